@@ -22,7 +22,7 @@ MOUNTS = Path("/proc/self/mountinfo")
 FORKS = "while :; do sh -c 'while :; do :; done' & sleep 0.01; done"
 
 
-def second() -> Hierarchy:
+def cgroup_v2() -> Hierarchy:
     """Return the cgroup v2 hierarchy. A v1 host may also mount it, without controllers."""
     lines = [line.split() for line in MOUNTS.read_text().splitlines() if " - cgroup2 " in line]
     if not lines:
@@ -34,7 +34,7 @@ def second() -> Hierarchy:
 def hierarchy(request: pytest.FixtureRequest) -> Iterator[tuple[Hierarchy, str]]:
     root = f"/pybernetes-test-{uuid.uuid4().hex[:8]}"
     try:
-        found = find(MOUNTS.read_text()) if request.param == "usual" else second()
+        found = find(MOUNTS.read_text()) if request.param == "usual" else cgroup_v2()
         found.make(root, Values())
     except (Unavailable, OSError) as error:
         pytest.skip(f"no control groups to be had: {error}")
@@ -43,13 +43,13 @@ def hierarchy(request: pytest.FixtureRequest) -> Iterator[tuple[Hierarchy, str]]
     assert found.children(root) == set()
 
 
-def test_a_group_goes_with_all_that_runs_in_it_even_if_it_forks(
+def test_removing_a_cgroup_kills_its_processes_even_if_they_fork(
     hierarchy: tuple[Hierarchy, str],
 ) -> None:
     groups, root = hierarchy
     inner = f"{root}/burstable/podu/main"
     groups.make(inner, Values(shares=100, pids=50))
-    join = "; ".join(f"echo $$ > {door}" for door in groups.procs_files(inner))
+    join = "; ".join(f"echo $$ > {procs_file}" for procs_file in groups.procs_files(inner))
     with subprocess.Popen(["sh", "-c", f"{join}; echo joined; {FORKS}"], stdout=-1) as program:
         assert program.stdout is not None
         assert program.stdout.readline() == b"joined\n"
@@ -65,30 +65,30 @@ def test_a_group_goes_with_all_that_runs_in_it_even_if_it_forks(
     assert groups.of(os.getpid()) != inner
 
 
-def test_groups_of_an_agent_that_never_came_back_go_unless_something_runs_there() -> None:
+def test_cgroups_of_a_dead_agent_are_removed_unless_they_have_processes() -> None:
     try:
         groups = find(MOUNTS.read_text())
         agents = {name: f"/pybernetes-{name}-0123456789" for name in ("lives", "died", "runs")}
         held = {name: leftovers.hold(groups, root) for name, root in agents.items()}
     except (Unavailable, OSError) as error:
         pytest.skip(f"no control groups to be had: {error}")
-    join = "; ".join(f"echo $$ > {door}" for door in groups.procs_files(agents["runs"]))
+    join = "; ".join(f"echo $$ > {procs_file}" for procs_file in groups.procs_files(agents["runs"]))
     with subprocess.Popen(
         ["sh", "-c", f"{join}; echo joined; read end"], stdin=-1, stdout=-1
-    ) as it:
-        assert it.stdout is not None
-        assert it.stdout.readline() == b"joined\n"
+    ) as process:
+        assert process.stdout is not None
+        assert process.stdout.readline() == b"joined\n"
         os.close(held.pop("died"))
         os.close(held.pop("runs"))
         leftovers.clear(groups)
         assert {name for name, root in agents.items() if groups.children(root)} == {"lives", "runs"}
-        it.communicate(b"\n")
+        process.communicate(b"\n")
     os.close(held.pop("lives"))
     leftovers.clear(groups)
     assert not [root for root in agents.values() if groups.directory(root).exists()]
 
 
-def test_an_agent_keeps_its_cgroups_when_another_clears_while_it_creates_them() -> None:
+def test_concurrent_cleanup_spares_cgroups_that_are_being_created() -> None:
     root = f"/pybernetes-together-{uuid.uuid4().hex[:10]}"
     try:
         groups = find(MOUNTS.read_text())

@@ -16,14 +16,14 @@ from tests.support.requirements import require_runtime
 from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench, running
 from tests.support.waiting import eventually
 
-ELSEWHERE = "10.99.0.7"
+CNI_POD_IP = "10.99.0.7"
 PLUGIN = f"""#!/bin/sh
 cat >/dev/null
 [ "$CNI_COMMAND" = ADD ] || exit 0
 case "$CNI_IFNAME" in
 lo) echo '{{"cniVersion": "0.3.1"}}' ;;
 *) echo '{{"cniVersion": "0.3.1", "interfaces": [{{"name": "eth0", "sandbox": "x"}}],
-  "ips": [{{"version": "4", "interface": 0, "address": "{ELSEWHERE}/24"}}]}}' ;;
+  "ips": [{{"version": "4", "interface": 0, "address": "{CNI_POD_IP}/24"}}]}}' ;;
 esac
 """
 
@@ -32,32 +32,32 @@ esac
 def engine(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalContainerd]:
     """A containerd whose pod IPs are assigned by a third-party CNI plugin."""
     require_runtime("cri")
-    made = LocalContainerd(tmp_path_factory.mktemp("containerd"))
+    containerd = LocalContainerd(tmp_path_factory.mktemp("containerd"))
     for name in ("other", "loopback"):
-        (made.plugins / name).write_text(PLUGIN)
-        (made.plugins / name).chmod(0o755)
-    tree = {"cniVersion": "0.3.1", "name": "other", "plugins": [{"type": "other"}]}
-    (made.configurations / "00-other.conflist").write_text(json.dumps(tree))
-    with made:
-        made.load_images()
-        yield made
+        (containerd.plugins / name).write_text(PLUGIN)
+        (containerd.plugins / name).chmod(0o755)
+    manifest = {"cniVersion": "0.3.1", "name": "other", "plugins": [{"type": "other"}]}
+    (containerd.configurations / "00-other.conflist").write_text(json.dumps(manifest))
+    with containerd:
+        containerd.load_images()
+        yield containerd
 
 
 @pytest.fixture
 async def bench(engine: LocalContainerd, tmp_path: Path) -> AsyncIterator[Bench]:
-    async with running("cri", tmp_path, engine.address) as made:
-        yield made
+    async with running("cri", tmp_path, engine.address) as test_bench:
+        yield test_bench
 
 
-async def test_a_pod_has_the_address_that_the_runtime_gave_it(bench: Bench) -> None:
+async def test_pod_ip_comes_from_the_cni_plugin_of_the_runtime(bench: Bench) -> None:
     await bench.sandbox(hosts=f"{bench.address}\tweb\n")
-    seen = await bench.runtime.inspect(bench.uid)
-    assert seen.sandbox is not None
-    assert seen.sandbox.ip == ELSEWHERE
-    assert await bench.run("cat /etc/hosts") == [f"{ELSEWHERE}\tweb"]
+    state = await bench.runtime.inspect(bench.uid)
+    assert state.sandbox is not None
+    assert state.sandbox.ip == CNI_POD_IP
+    assert await bench.run("cat /etc/hosts") == [f"{CNI_POD_IP}\tweb"]
 
 
-async def test_containers_outlive_their_runtime_and_are_followed_again(
+async def test_containers_survive_a_containerd_restart_and_events_resume(
     bench: Bench, engine: LocalContainerd
 ) -> None:
     await bench.sandbox()
@@ -84,7 +84,7 @@ async def test_containers_outlive_their_runtime_and_are_followed_again(
 
 
 @pytest.mark.parametrize("cni", ["ours", pytest.param("other", marks=pytest.mark.long)])
-def test_a_cluster_lives_on_containerd(cni, request, kubectl: None, tmp_path: Path) -> None:
+def test_cluster_runs_on_containerd(cni, request, kubectl: None, tmp_path: Path) -> None:
     get = request.getfixturevalue
     containerd = get("containerd") if cni == "ours" else get("engine").address
     cluster = LocalCluster(tmp_path / "cluster", runtime="cri")
@@ -95,8 +95,10 @@ def test_a_cluster_lives_on_containerd(cni, request, kubectl: None, tmp_path: Pa
         cluster.kubectl("create", "-f", "-", stdin=json.dumps(pod))
         cluster.kubectl("wait", "--for=condition=Ready", "pod/web", "--timeout=60s")
         assert cluster.kubectl("logs", "web") == "hello\n"
-        [listed] = (tmp_path / "cluster/nodes/node-1/log/containers").glob("web_default_main-*.log")
-        assert listed.read_text().endswith(" stdout F hello\n")
+        [log_file] = (tmp_path / "cluster/nodes/node-1/log/containers").glob(
+            "web_default_main-*.log"
+        )
+        assert log_file.read_text().endswith(" stdout F hello\n")
         assert cluster.kubectl("exec", "web", "--", "sh", "-c", "echo $HOSTNAME") == "web\n"
         version = "jsonpath={.items[0].status.nodeInfo.containerRuntimeVersion}"
         assert cluster.kubectl("get", "nodes", "-o", version).startswith("containerd://")

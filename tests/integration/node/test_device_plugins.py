@@ -43,23 +43,29 @@ class Gpus(pb_grpc.DevicePluginServicer):
 
     async def ListAndWatch(self, request: Any, context: Any) -> AsyncIterator[Any]:
         while True:
-            listed = await self.lists.get()
-            devices = [pb.Device(ID=id, health=health) for id, health in listed.items()]
+            health_by_id = await self.lists.get()
+            devices = [pb.Device(ID=id, health=health) for id, health in health_by_id.items()]
             yield pb.ListAndWatchResponse(devices=devices)
 
     async def GetPreferredAllocation(self, request: Any, context: Any) -> Any:
-        [asked], answer = request.container_requests, pb.PreferredAllocationResponse()
-        answer.container_responses.add(deviceIDs=["unknown", *asked.available_deviceIDs[::-1]])
-        return answer
+        [container_request], response = request.container_requests, pb.PreferredAllocationResponse()
+        response.container_responses.add(
+            deviceIDs=["unknown", *container_request.available_deviceIDs[::-1]]
+        )
+        return response
 
     async def Allocate(self, request: Any, context: Any) -> Any:
-        [asked], answer = request.container_requests, pb.AllocateResponse()
-        if "broken" in asked.devices_ids:
+        [container_request], response = request.container_requests, pb.AllocateResponse()
+        if "broken" in container_request.devices_ids:
             await context.abort(grpc.StatusCode.INTERNAL, "it is on fire")
-        given = answer.container_responses.add(envs={"GPUS": ",".join(asked.devices_ids)})
-        given.devices.add(container_path="/dev/gpu", host_path="/dev/zero")
-        given.mounts.add(container_path="/driver", host_path="/etc/passwd", read_only=True)
-        return answer
+        container_response = response.container_responses.add(
+            envs={"GPUS": ",".join(container_request.devices_ids)}
+        )
+        container_response.devices.add(container_path="/dev/gpu", host_path="/dev/zero")
+        container_response.mounts.add(
+            container_path="/driver", host_path="/etc/passwd", read_only=True
+        )
+        return response
 
     async def PreStartContainer(self, request: Any, context: Any) -> Any:
         self.started.append([*request.devices_ids])
@@ -67,10 +73,10 @@ class Gpus(pb_grpc.DevicePluginServicer):
 
 
 async def register(data_dir: Path, **fields: str) -> None:
-    usual = {"version": "v1beta1", "endpoint": "gpu.sock", "resource_name": GPU}
-    with short_path(data_dir / "device-plugins") as near:
-        async with grpc.aio.insecure_channel(f"unix:{near}/kubelet.sock") as channel:
-            request = pb.RegisterRequest(**usual | fields)
+    defaults = {"version": "v1beta1", "endpoint": "gpu.sock", "resource_name": GPU}
+    with short_path(data_dir / "device-plugins") as directory:
+        async with grpc.aio.insecure_channel(f"unix:{directory}/kubelet.sock") as channel:
+            request = pb.RegisterRequest(**defaults | fields)
             await pb_grpc.RegistrationStub(channel).Register(request, wait_for_ready=True)
 
 
@@ -78,8 +84,8 @@ async def register(data_dir: Path, **fields: str) -> None:
 async def registered(data_dir: Path) -> AsyncIterator[Gpus]:
     plugin, server = Gpus(), grpc.aio.server()
     pb_grpc.add_DevicePluginServicer_to_server(plugin, server)
-    with short_path(data_dir / "device-plugins") as near:
-        server.add_insecure_port(f"unix:{near}/gpu.sock")
+    with short_path(data_dir / "device-plugins") as directory:
+        server.add_insecure_port(f"unix:{directory}/gpu.sock")
         await server.start()
         try:
             await register(data_dir)
@@ -88,7 +94,7 @@ async def registered(data_dir: Path) -> AsyncIterator[Gpus]:
             await server.stop(0)
 
 
-def wanting(count: int, name: str = "main", script: str = SLEEP, **more: Any) -> Any:
+def gpu_container(count: int, name: str = "main", script: str = SLEEP, **more: Any) -> Any:
     return container(name, script, resources={"limits": {GPU: str(count)}}, **more)
 
 
@@ -99,7 +105,9 @@ def counts(node: PodBench) -> tuple[str | None, str | None]:
 
 def health(pod: Pod) -> dict[str, str]:
     found = [
-        each for one in pod.status.container_statuses for each in one.allocated_resources_status
+        each
+        for container_status in pod.status.container_statuses
+        for each in container_status.allocated_resources_status
     ]
     return {each.resource_id: each.health for status in found for each in status.resources}
 
@@ -109,18 +117,18 @@ async def test_pods_get_the_devices_of_a_plugin(tmp_path: Path) -> None:
     async with pod_bench.running(tmp_path, free_network(), "process") as node:
         async with registered(node.config.data_dir) as plugin:
             await node.until(lambda: counts(node) == ("3", "3"))
-            node.run("first", containers=[wanting(2)])
+            node.run("first", containers=[gpu_container(2)])
             await node.until(lambda: node.pod("first").status.phase == "Running")
             assert health(node.pod("first")) == {"b": "Healthy", "c": "Healthy"}
 
-            node.run("greedy", containers=[wanting(2)])
+            node.run("greedy", containers=[gpu_container(2)])
             await node.until(lambda: node.pod("greedy").status.phase == "Failed")
             assert node.pod("greedy").status.reason == "UnexpectedAdmissionError"
             assert f"{GPU}. Requested: 2, Available: 1" in node.pod("greedy").status.message
 
             # This pod never gets a sandbox. Its device must be released for the pod "next".
             stuck = {"runtimeClassName": "unknown", "activeDeadlineSeconds": 1}
-            node.run("stuck", containers=[wanting(1)], **stuck)
+            node.run("stuck", containers=[gpu_container(1)], **stuck)
             await node.until(lambda: node.pod("stuck").status.reason == "DeadlineExceeded")
 
             plugin.lists.put_nowait({"a": "Healthy", "b": "Healthy", "c": "Unhealthy"})
@@ -129,7 +137,9 @@ async def test_pods_get_the_devices_of_a_plugin(tmp_path: Path) -> None:
         await node.until(lambda: counts(node) == ("3", "0"))
 
         script = f"test -c /dev/gpu && test -s /driver && printf $GPUS > {MESSAGE}"
-        node.run("next", containers=[wanting(3, script=script, terminationMessagePath=MESSAGE)])
+        node.run(
+            "next", containers=[gpu_container(3, script=script, terminationMessagePath=MESSAGE)]
+        )
         await node.until(lambda: "is not registered" in json.dumps(node.events("next")))
         node.delete("first", grace_s=0)
         await node.until(lambda: "Killing" in dict(node.events("first")))
@@ -176,29 +186,29 @@ async def test_allocations_survive_a_restart_of_the_agent(tmp_path: Path) -> Non
     data_dir = tmp_path / ("long" * 30)
     async with running(data_dir) as agent, registered(data_dir):
         await agent.has(3, 3)
-        inits = [wanting(1, "sidecar", restartPolicy="Always"), wanting(1, "init")]
-        found = await agent.allocate("web", wanting(1), inits=inits)
+        inits = [gpu_container(1, "sidecar", restartPolicy="Always"), gpu_container(1, "init")]
+        found = await agent.allocate("web", gpu_container(1), inits=inits)
         assert found == {"sidecar": "c", "init": "b", "main": "b"}
     async with running(data_dir) as agent:
         assert agent.socket.counts() == {GPU: (0, 0)}
         with pytest.raises(StartError, match=f"the device plugin of {GPU} is not registered"):
-            await agent.allocate("db", wanting(1))
+            await agent.allocate("db", gpu_container(1))
         async with registered(data_dir):
             await agent.has(3, 3)
-            assert await agent.allocate("db", wanting(1)) == {"main": "a"}
-            assert await agent.allocate("web", wanting(1), inits=inits) == found
+            assert await agent.allocate("db", gpu_container(1)) == {"main": "a"}
+            assert await agent.allocate("web", gpu_container(1), inits=inits) == found
 
 
-async def test_a_pod_that_the_plugin_refuses_keeps_no_device(tmp_path: Path) -> None:
+async def test_failed_allocate_releases_the_devices_of_the_pod(tmp_path: Path) -> None:
     async with running(tmp_path) as agent, registered(tmp_path) as plugin:
         plugin.lists.put_nowait(dict.fromkeys(("good", "broken"), "Healthy"))
         await agent.has(2, 2)
         with pytest.raises(Rejected, match="code = Internal desc = it is on fire"):
-            await agent.allocate("web", wanting(1), wanting(1, "second"))
-        assert await agent.allocate("db", wanting(1)) == {"main": "good"}
+            await agent.allocate("web", gpu_container(1), gpu_container(1, "second"))
+        assert await agent.allocate("db", gpu_container(1)) == {"main": "good"}
 
 
-async def test_a_bad_registration_is_refused_with_its_cause(tmp_path: Path) -> None:
+async def test_invalid_registration_is_rejected_with_a_reason(tmp_path: Path) -> None:
     cases = {
         'API version "v1alpha" is not supported': {"version": "v1alpha"},
         'ResourceName "cpu" is invalid': {"resource_name": "cpu"},

@@ -37,7 +37,7 @@ pytestmark = pytest.mark.docker
 
 IMAGE = "python:3.11-slim"
 NETWORK = free_network()
-LATER = free_network()
+OTHER_NETWORK = free_network()
 GREET = f"import socket; socket.create_connection(('{NETWORK}.2.2', 80), 5); print('hi')"
 FOLLOWERS = 110
 """More than the 100 connections of aiohttp's default pool."""
@@ -47,30 +47,30 @@ SERVE = ["python3", "-m", "http.server", "80"]
 @pytest.fixture
 async def nodes(tmp_path: Path) -> AsyncIterator[list[tuple[Config, DockerRuntime]]]:
     """Start two agents concurrently, before the Docker network exists."""
-    mark = uuid.uuid4().hex[:6]
-    first = Config(cluster_cidr=f"{NETWORK}.0.0/16", bridge=f"pybt{mark}")
+    suffix = uuid.uuid4().hex[:6]
+    first = Config(cluster_cidr=f"{NETWORK}.0.0/16", bridge=f"pybt{suffix}")
     configs = [
         replace(
             first,
-            node_name=f"node-{number}-{mark}",
+            node_name=f"node-{number}-{suffix}",
             node_ip=f"{NETWORK}.{number}.1",
             data_dir=tmp_path / str(number),
         )
         for number in (1, 2)
     ]
-    made = [(config, DockerRuntime(config, SystemClock())) for config in configs]
+    runtimes = [(config, DockerRuntime(config, SystemClock())) for config in configs]
     try:
         async with asyncio.TaskGroup() as tasks:
-            for _, runtime in made:
+            for _, runtime in runtimes:
                 tasks.create_task(runtime.start(lambda _uid: None))
-        yield made
+        yield runtimes
     finally:
-        for config, runtime in made:
+        for config, runtime in runtimes:
             await runtime.close()
             await docker.cleanup(config)
 
 
-async def begin(runtime: DockerRuntime, uid: str, ip: str) -> None:
+async def start_pod(runtime: DockerRuntime, uid: str, ip: str) -> None:
     await sandbox(runtime, uid, ip)
     await runtime.start_container(
         uid, ContainerConfig(name="main", attempt=0, image=IMAGE, command=SERVE)
@@ -97,81 +97,85 @@ async def networks() -> set[str]:
         return {each["Name"] for each in await engine.networks.list()}
 
 
-async def test_nodes_share_a_network_and_nothing_else(
+async def test_nodes_share_the_docker_network_but_not_containers(
     nodes: list[tuple[Config, DockerRuntime]],
 ) -> None:
-    (one, first), (two, second) = nodes
-    mine, theirs = str(uuid.uuid4()), str(uuid.uuid4())
-    await begin(second, theirs, f"{NETWORK}.2.2")
-    await begin(first, mine, f"{NETWORK}.1.2")
-    assert await first.pods() == {mine}
+    (first_config, first), (second_config, second) = nodes
+    first_uid, second_uid = str(uuid.uuid4()), str(uuid.uuid4())
+    await start_pod(second, second_uid, f"{NETWORK}.2.2")
+    await start_pod(first, first_uid, f"{NETWORK}.1.2")
+    assert await first.pods() == {first_uid}
     async with asyncio.timeout(10):
-        while b"hi" not in await run(first, mine, GREET):
+        while b"hi" not in await run(first, first_uid, GREET):
             pass  # the server is not up yet; each attempt is a new process
-    await docker.cleanup(one)
-    assert one.bridge in await networks()
-    assert await second.pods() == {theirs}
-    await docker.cleanup(two)
-    assert two.bridge not in await networks()
+    await docker.cleanup(first_config)
+    assert first_config.bridge in await networks()
+    assert await second.pods() == {second_uid}
+    await docker.cleanup(second_config)
+    assert second_config.bridge not in await networks()
 
 
-async def test_a_network_of_an_earlier_cluster_gets_the_addresses_of_this_one(
+async def test_leftover_docker_network_gets_the_new_cluster_cidr(
     nodes: list[tuple[Config, DockerRuntime]],
 ) -> None:
     config, _ = nodes[0]
-    later = replace(config, cluster_cidr=f"{LATER}.0.0/16", node_ip=f"{LATER}.1.1")
-    runtime = DockerRuntime(later, SystemClock())
+    new_config = replace(
+        config, cluster_cidr=f"{OTHER_NETWORK}.0.0/16", node_ip=f"{OTHER_NETWORK}.1.1"
+    )
+    runtime = DockerRuntime(new_config, SystemClock())
     try:
         await runtime.start(lambda _uid: None)
-        await sandbox(runtime, str(uuid.uuid4()), f"{LATER}.1.2")
+        await sandbox(runtime, str(uuid.uuid4()), f"{OTHER_NETWORK}.1.2")
     finally:
         await runtime.close()
 
 
-async def test_a_node_of_the_same_name_in_another_cluster_is_left_alone(
+async def test_node_with_the_same_name_in_another_cluster_is_untouched(
     nodes: list[tuple[Config, DockerRuntime]],
 ) -> None:
     config, runtime = nodes[0]
     uid = str(uuid.uuid4())
-    await begin(runtime, uid, f"{NETWORK}.1.2")
-    namesake = replace(config, bridge=f"{config.bridge[:-1]}x", data_dir=config.data_dir / "other")
-    stranger = DockerRuntime(namesake, SystemClock())
+    await start_pod(runtime, uid, f"{NETWORK}.1.2")
+    other_config = replace(
+        config, bridge=f"{config.bridge[:-1]}x", data_dir=config.data_dir / "other"
+    )
+    other_runtime = DockerRuntime(other_config, SystemClock())
     try:
-        assert await stranger.pods() == set()
-        await stranger.remove_sandbox(uid)
-        await docker.cleanup(namesake)
+        assert await other_runtime.pods() == set()
+        await other_runtime.remove_sandbox(uid)
+        await docker.cleanup(other_config)
     finally:
-        await stranger.close()
-    seen = await runtime.inspect(uid)
-    assert [each.name for each in seen.running()] == ["main"]
+        await other_runtime.close()
+    state = await runtime.inspect(uid)
+    assert [each.name for each in state.running()] == ["main"]
 
 
-async def test_containers_end_with_the_network_they_had_joined(
+async def test_containers_are_stopped_when_their_sandbox_dies(
     nodes: list[tuple[Config, DockerRuntime]],
 ) -> None:
     config, runtime = nodes[0]
     uid = str(uuid.uuid4())
-    await begin(runtime, uid, f"{NETWORK}.1.2")
+    await start_pod(runtime, uid, f"{NETWORK}.1.2")
     async with aiodocker.Docker() as engine:
         await engine.containers.container(f"{config.node_name}-{uid}").kill()
     assert (await runtime.inspect(uid)).sandbox is None
     await sandbox(runtime, uid, f"{NETWORK}.1.2")
-    seen = await runtime.inspect(uid)
-    newest = seen.newest("main")
-    assert seen.sandbox is not None
+    state = await runtime.inspect(uid)
+    newest = state.newest("main")
+    assert state.sandbox is not None
     assert newest is not None
     assert newest.phase is Phase.EXITED
 
 
-async def test_a_command_that_reads_no_input_ends_all_the_same(
+async def test_exec_finishes_even_if_the_command_never_reads_stdin(
     nodes: list[tuple[Config, DockerRuntime]],
 ) -> None:
     runtime, uid = nodes[0][1], str(uuid.uuid4())
-    await begin(runtime, uid, f"{NETWORK}.1.2")
+    await start_pod(runtime, uid, f"{NETWORK}.1.2")
     session = await runtime.exec(uid, "main", ["sh", "-c", "exit 7"], tty=False, stdin=True)
     try:
         async with asyncio.timeout(10), asyncio.TaskGroup() as tasks:
-            writing = tasks.create_task(write_much(session))
+            writing = tasks.create_task(flood_stdin(session))
             assert [data async for _, data in session.output()] == []
             assert await session.wait() == 7
             writing.cancel()
@@ -179,7 +183,7 @@ async def test_a_command_that_reads_no_input_ends_all_the_same(
         await session.close()
 
 
-async def write_much(session: ExecSession) -> None:
+async def flood_stdin(session: ExecSession) -> None:
     with suppress(ConnectionError):
         while True:
             await session.write(bytes(1 << 18))
@@ -201,8 +205,10 @@ async def test_followed_logs_do_not_block_other_calls(nodes):
 
 async def test_the_network_gets_the_gateway_mode_once_no_node_uses_it(nodes):
     """Docker before version 28 stores the option but ignores it."""
-    config = replace(nodes[0][0], bridge=f"{nodes[0][0].bridge}g", cluster_cidr=f"{LATER}.0.0/16")
-    node = within(f"{LATER}.1.1", config.cluster_cidr)
+    config = replace(
+        nodes[0][0], bridge=f"{nodes[0][0].bridge}g", cluster_cidr=f"{OTHER_NETWORK}.0.0/16"
+    )
+    node = within(f"{OTHER_NETWORK}.1.1", config.cluster_cidr)
     async with connect() as engine:
 
         async def has_mode():

@@ -19,7 +19,7 @@ ENGINE = "/var/run/docker.sock"
 WITHIN_S = 15.0
 
 
-class Wire:
+class SocketProxy:
     """A Unix socket proxy to the Docker engine that can drop all connections."""
 
     def __init__(self, path: Path) -> None:
@@ -39,12 +39,12 @@ class Wire:
             writer.transport.abort()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        up, down = await asyncio.open_unix_connection(ENGINE)
-        self._open |= {writer, down}
+        engine_reader, engine_writer = await asyncio.open_unix_connection(ENGINE)
+        self._open |= {writer, engine_writer}
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(_copy(reader, down))
-            tasks.create_task(_copy(up, writer))
-        self._open -= {writer, down}
+            tasks.create_task(_copy(reader, engine_writer))
+            tasks.create_task(_copy(engine_reader, writer))
+        self._open -= {writer, engine_writer}
 
 
 async def _copy(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
@@ -56,11 +56,11 @@ async def _copy(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> N
 
 
 @pytest.mark.docker
-async def test_events_go_on_after_the_engine_was_away(
+async def test_events_resume_after_reconnecting_to_docker(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    wire = Wire(tmp_path / "engine.sock")
-    await wire.plug()
+    proxy = SocketProxy(tmp_path / "engine.sock")
+    await proxy.plug()
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path / 'engine.sock'}")
     config = Config(
         node_name=f"node-{uuid.uuid4().hex[:6]}",
@@ -69,27 +69,27 @@ async def test_events_go_on_after_the_engine_was_away(
         data_dir=tmp_path / "node",
         bridge=f"pybt{uuid.uuid4().hex[:6]}",
     )
-    uid, told = str(uuid.uuid4()), asyncio.Event()
+    uid, notified = str(uuid.uuid4()), asyncio.Event()
     runtime = DockerRuntime(config, SystemClock())
-    await runtime.start(lambda _uid: told.set())
+    await runtime.start(lambda _uid: notified.set())
     follower = asyncio.create_task(runtime.run_events())
     try:
         async with asyncio.timeout(WITHIN_S):
             await runtime.create_sandbox(
                 SandboxConfig(uid=uid, name="w", namespace="n", hostname="w", ip=f"{NETWORK}.1.2")
             )
-            await told.wait()
-            await wire.cut()
-            told.clear()
-            await wire.plug()
-            await told.wait()  # every pod is resynced after a reconnect
-            told.clear()
+            await notified.wait()
+            await proxy.cut()
+            notified.clear()
+            await proxy.plug()
+            await notified.wait()  # every pod is resynced after a reconnect
+            notified.clear()
             command = ["sh", "-c", "exit 1"]
             await runtime.start_container(
                 uid,
                 ContainerConfig(name="main", attempt=0, image="python:3.11-slim", command=command),
             )
-            await told.wait()
+            await notified.wait()
         assert not follower.done()
     finally:
         follower.cancel()
@@ -98,4 +98,4 @@ async def test_events_go_on_after_the_engine_was_away(
         await runtime.remove_sandbox(uid)
         await runtime.close()
         await docker.cleanup(config)
-        await wire.cut()
+        await proxy.cut()

@@ -51,15 +51,15 @@ def driver(small_cluster: LocalCluster) -> Iterator[None]:
     node = small_cluster.kubectl_json("get", "node", "node-1")
     data_dir = Path(node["metadata"]["annotations"][local_volumes.ROOT]).parent
     socket = data_dir / "plugins_registry" / "gpu.sock"
-    words = ["-m", "pybernetes.testing.dra_driver", DRIVER, str(socket)]
-    with subprocess.Popen([sys.executable, *words]) as running:
+    args = ["-m", "pybernetes.testing.dra_driver", DRIVER, str(socket)]
+    with subprocess.Popen([sys.executable, *args]) as process:
         try:
             yield
             # Without the driver the node could never release these pods, and the shared cluster
             # would never settle again.
             asyncio.run(settle(small_cluster))
         finally:
-            running.terminate()
+            process.terminate()
 
 
 async def settle(cluster: LocalCluster) -> None:
@@ -101,24 +101,24 @@ def gpus(pool: str, *taints: Json, count: int = 1) -> Json:
 
 
 def allocate(pyb: Pyb, claim: str) -> None:
-    given = {"request": "one", "driver": DRIVER, "pool": pyb.namespace}
-    results = [{**given, "device": "gpu-0"}]
-    held = {"metadata": {"finalizers": [FINALIZER]}}
+    device = {"request": "one", "driver": DRIVER, "pool": pyb.namespace}
+    results = [{**device, "device": "gpu-0"}]
+    finalizer_patch = {"metadata": {"finalizers": [FINALIZER]}}
     status = {"status": {"allocation": {"devices": {"results": results}}}}
     patch = ("patch", "resourceclaim", claim, "--type=merge")
-    pyb.kubectl(*patch, f"-p={json.dumps(held)}")
+    pyb.kubectl(*patch, f"-p={json.dumps(finalizer_patch)}")
     pyb.kubectl(*patch, "--subresource=status", f"-p={json.dumps(status)}")
 
 
 def claim_of(pyb: Pyb, name: str) -> str:
     found = pyb.wait(Pod, name, lambda pod: pod.status.resource_claim_statuses)
-    (told,) = found.status.resource_claim_statuses
-    assert told.name == "gpu"
-    assert told.resource_claim_name is not None
-    return told.resource_claim_name
+    (claim_status,) = found.status.resource_claim_statuses
+    assert claim_status.name == "gpu"
+    assert claim_status.resource_claim_name is not None
+    return claim_status.resource_claim_name
 
 
-def why_not(found: Pod) -> str:
+def unschedulable_message(found: Pod) -> str:
     scheduled = (each for each in found.status.conditions if each.type == "PodScheduled")
     return next((each.message for each in scheduled if each.status == "False"), "")
 
@@ -127,7 +127,7 @@ def events(pyb: Pyb, reason: str) -> list[str]:
     return [each.message for each in pyb.list(Event) if each.reason == reason]
 
 
-def test_a_pod_waits_for_a_claim_of_its_own_and_ends_with_it(pyb: Pyb) -> None:
+def test_claim_from_a_template_gates_its_pod_and_is_deleted_with_it(pyb: Pyb) -> None:
     pyb.apply(pod("job", "sh", "-c", "echo $CLAIM", resourceClaimTemplateName="one-gpu"))
     pyb.settle()
     assert events(pyb, "FailedResourceClaimCreation") == [
@@ -139,9 +139,13 @@ def test_a_pod_waits_for_a_claim_of_its_own_and_ends_with_it(pyb: Pyb) -> None:
     pyb.apply(TEMPLATE)
     name = claim_of(pyb, "job")
     assert name.startswith("job-gpu-")
-    pyb.wait(Pod, "job", lambda found: "device class gpu does not exist" in why_not(found))
+    pyb.wait(
+        Pod, "job", lambda found: "device class gpu does not exist" in unschedulable_message(found)
+    )
     pyb.apply(CLASS)
-    pyb.wait(Pod, "job", lambda found: "1 cannot allocate all claims." in why_not(found))
+    pyb.wait(
+        Pod, "job", lambda found: "1 cannot allocate all claims." in unschedulable_message(found)
+    )
 
     allocate(pyb, name)
     pyb.wait(Pod, "job", lambda found: found.status.phase == "Succeeded")
@@ -149,7 +153,7 @@ def test_a_pod_waits_for_a_claim_of_its_own_and_ends_with_it(pyb: Pyb) -> None:
     pyb.wait(ResourceClaim, name, "delete")
 
 
-def test_a_shared_claim_is_given_back_by_its_last_user(pyb: Pyb) -> None:
+def test_shared_claim_is_released_when_its_last_pod_is_deleted(pyb: Pyb) -> None:
     pyb.apply(CLASS, CLAIM)
     for name in ("a", "b"):
         pyb.apply(pod(name, "sleep", "900", resourceClaimName="shared"))
@@ -160,8 +164,8 @@ def test_a_shared_claim_is_given_back_by_its_last_user(pyb: Pyb) -> None:
     assert {each.name for each in users} == {"a", "b"}
 
     pyb.delete("pod", "a")
-    left = pyb.wait(ResourceClaim, "shared", lambda claim: len(claim.status.reserved_for) == 1)
-    assert left.status.allocation is not None
+    remaining = pyb.wait(ResourceClaim, "shared", lambda claim: len(claim.status.reserved_for) == 1)
+    assert remaining.status.allocation is not None
     pyb.delete("resourceclaim", "shared")
     pyb.settle()
     assert pyb.get(ResourceClaim, "shared").metadata.finalizers == (FINALIZER,)
@@ -169,10 +173,10 @@ def test_a_shared_claim_is_given_back_by_its_last_user(pyb: Pyb) -> None:
     pyb.wait(ResourceClaim, "shared", "delete")
 
 
-def test_a_pod_leaves_a_device_that_its_driver_taints(pyb: Pyb) -> None:
+def test_pod_is_evicted_when_its_device_is_tainted(pyb: Pyb) -> None:
     toleration = {"key": "hot", "operator": "Exists", "effect": "NoExecute"}
-    wanted = {"deviceClassName": "gpu", "tolerations": [toleration]}
-    spec = {"devices": {"requests": [{"name": "one", "exactly": wanted}]}}
+    request = {"deviceClassName": "gpu", "tolerations": [toleration]}
+    spec = {"devices": {"requests": [{"name": "one", "exactly": request}]}}
     pyb.apply(CLASS, {**CLAIM, "spec": spec}, gpus(pyb.namespace))
     pyb.apply(pod("victim", "sleep", "900", resourceClaimName="shared"))
     victim = pyb.wait(Pod, "victim", "Ready")
@@ -185,45 +189,54 @@ def test_a_pod_leaves_a_device_that_its_driver_taints(pyb: Pyb) -> None:
     pyb.wait(ResourceClaim, "shared", lambda claim: claim.status.allocation is None)
 
 
-def test_pods_share_out_devices_whatever_becomes_of_the_scheduler(pyb: Pyb) -> None:
+def test_devices_are_allocated_exclusively_across_a_scheduler_kill(pyb: Pyb) -> None:
     model = {"cel": {"expression": f"device.attributes['{pyb.namespace}'].size > 1"}}
-    pool, own = gpus(pyb.namespace, count=3), {**CLASS, "metadata": {"name": pyb.namespace}}
+    pool, device_class = (
+        gpus(pyb.namespace, count=3),
+        {**CLASS, "metadata": {"name": pyb.namespace}},
+    )
     for number, device in enumerate(pool["spec"]["devices"]):
         device["attributes"] = {f"{pyb.namespace}/size": {"int": number + 1}}
-    wanted = {"name": "one", "exactly": {"deviceClassName": pyb.namespace, "selectors": [model]}}
-    template = {**TEMPLATE, "spec": {"spec": {"devices": {"requests": [wanted]}}}}
-    pyb.apply(own, template, pool)
+    request = {"name": "one", "exactly": {"deviceClassName": pyb.namespace, "selectors": [model]}}
+    template = {**TEMPLATE, "spec": {"spec": {"devices": {"requests": [request]}}}}
+    pyb.apply(device_class, template, pool)
     for name in ("a", "b"):
         pyb.apply(pod(name, "sleep", "900", resourceClaimTemplateName="one-gpu"))
     for name in ("a", "b"):
         pyb.wait(Pod, name, "Ready")
     pyb.apply(pod("c", "sleep", "900", resourceClaimTemplateName="one-gpu"))
-    pyb.wait(Pod, "c", lambda found: "1 cannot allocate all claims" in why_not(found))
+    pyb.wait(Pod, "c", lambda found: "1 cannot allocate all claims" in unschedulable_message(found))
 
     LocalCluster.of(pyb.cluster.spec).kill("scheduler", signal.SIGKILL)
     pyb.delete("pod", "a")
     pyb.wait(Pod, "c", "Ready")
-    given = [claim.status.allocation for claim in pyb.list(ResourceClaim)]
-    devices = [found.device for each in given if each for found in each.devices.results]
+    allocations = [claim.status.allocation for claim in pyb.list(ResourceClaim)]
+    devices = [found.device for each in allocations if each for found in each.devices.results]
     assert sorted(devices) == ["gpu-1", "gpu-2"]
 
 
-def test_a_pod_gets_a_device_for_a_resource_that_no_node_has(pyb: Pyb) -> None:
+def test_extended_resource_is_backed_by_a_dra_device(pyb: Pyb) -> None:
     resource = "example.com/gpu"
-    own = {**CLASS, "metadata": {"name": pyb.namespace}, "spec": {"extendedResourceName": resource}}
+    device_class = {
+        **CLASS,
+        "metadata": {"name": pyb.namespace},
+        "spec": {"extendedResourceName": resource},
+    }
     amounts = {resource: 1}
     container = {"name": "main", "image": "python", "command": ["sh", "-c", "echo $CLAIM"]}
     container["resources"] = {"requests": amounts, "limits": amounts}
     spec = {"restartPolicy": "Never", "containers": [container]}
     for name in ("a", "b"):
         pyb.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
-        pyb.wait(Pod, name, lambda found: f"Insufficient {resource}" in why_not(found))
-    pyb.apply(gpus(pyb.namespace), own)
+        pyb.wait(
+            Pod, name, lambda found: f"Insufficient {resource}" in unschedulable_message(found)
+        )
+    pyb.apply(gpus(pyb.namespace), device_class)
     for name in ("a", "b"):
-        done = pyb.wait(Pod, name, lambda found: found.status.phase == "Succeeded")
-        told = done.status.extended_resource_claim_status
-        assert told is not None
-        assert pyb.logs(name) == f"{told.resource_claim_name}\n"
+        finished = pyb.wait(Pod, name, lambda found: found.status.phase == "Succeeded")
+        claim_status = finished.status.extended_resource_claim_status
+        assert claim_status is not None
+        assert pyb.logs(name) == f"{claim_status.resource_claim_name}\n"
 
 
 def test_a_quota_counts_each_device_once_under_all_its_names(pyb: Pyb) -> None:
@@ -236,8 +249,8 @@ def test_a_quota_counts_each_device_once_under_all_its_names(pyb: Pyb) -> None:
     )
     full = dict.fromkeys(limited, "3")
     quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "gpus"}}
-    own = {**CLASS, "metadata": {"name": name}, "spec": {"extendedResourceName": explicit}}
-    pyb.apply(own, gpus(name, count=2), {**quota, "spec": {"hard": full}})
+    device_class = {**CLASS, "metadata": {"name": name}, "spec": {"extendedResourceName": explicit}}
+    pyb.apply(device_class, gpus(name, count=2), {**quota, "spec": {"hard": full}})
     pyb.settle()
     spec = {"devices": {"requests": [{"name": "one", "exactly": {"deviceClassName": name}}]}}
     pyb.apply({**CLAIM, "spec": spec})
@@ -253,5 +266,5 @@ def test_a_quota_counts_each_device_once_under_all_its_names(pyb: Pyb) -> None:
     with pytest.raises(Forbidden, match=f"requests.{explicit}=3"):
         pyb.apply({**CLAIM, "metadata": {"name": "another"}, "spec": spec})
 
-    pyb.apply({**own, "spec": {"extendedResourceName": "example.com/renamed"}})
+    pyb.apply({**device_class, "spec": {"extendedResourceName": "example.com/renamed"}})
     pyb.wait(ResourceQuota, "gpus", lambda found: found.status.used[limited[0]] == "1")

@@ -32,43 +32,43 @@ from tests.support.runtime_bench import WITHIN_S, Bench, running
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
     require_runtime(request.param)
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""
-    async with running(request.param, tmp_path, socket) as made:
-        yield made
+    async with running(request.param, tmp_path, socket) as test_bench:
+        yield test_bench
 
 
 @pytest.fixture
 def registry() -> Iterator[ImageRegistry]:
-    with ImageRegistry() as up:
-        yield up
+    with ImageRegistry() as server:
+        yield server
 
 
-async def forget(bench: Bench, name: str) -> None:
+async def remove_image(bench: Bench, name: str) -> None:
     """Remove an image that a test has pulled."""
     for each in await bench.runtime.images():
         if name in each.names:
             await bench.runtime.remove_image(each.id)
 
 
-async def test_a_pod_may_mount_its_own_hosts_and_use_more_than_the_machine_has(
+async def test_pod_may_mount_etc_hosts_and_set_limits_above_node_capacity(
     bench: Bench, tmp_path: Path
 ) -> None:
     (tmp_path / "hosts").write_text("10.0.0.1 mine\n")
     await bench.sandbox(hosts="10.0.0.2 kubelet's\n", resolv_conf="search here\n")
     mount = BoundMount(str(tmp_path / "hosts"), "/etc/hosts")
     limits = Limits(cpu_milli=64_000)
-    said = await bench.run("cat /etc/hosts /etc/resolv.conf", mounts=[mount], limits=limits)
-    assert said == ["10.0.0.1 mine", "search here"]
+    output = await bench.run("cat /etc/hosts /etc/resolv.conf", mounts=[mount], limits=limits)
+    assert output == ["10.0.0.1 mine", "search here"]
 
 
-async def test_who_shares_processes_leaves_no_dead_ones(bench: Bench) -> None:
+async def test_shared_pid_namespace_reaps_zombies(bench: Bench) -> None:
     await bench.sandbox(share_processes=True)
     orphan = "sh -c 'sh -c \"exit 0\" & exec true' & wait; sleep 0.2; cat /proc/[0-9]*/stat"
-    said = await bench.run(orphan)
-    assert said[0].startswith("1 (pause)")
-    assert [line for line in said if " Z " in line] == []
+    output = await bench.run(orphan)
+    assert output[0].startswith("1 (pause)")
+    assert [line for line in output if " Z " in line] == []
 
 
-async def test_a_command_that_nobody_waits_for_any_more_ends_with_all_it_started(
+async def test_closing_an_exec_session_kills_its_process_tree(
     bench: Bench,
 ) -> None:
     await bench.sandbox()
@@ -79,32 +79,32 @@ async def test_a_command_that_nobody_waits_for_any_more_ends_with_all_it_started
         assert data == b"on\n"
         break
     await session.close()
-    left = "for each in /proc/[0-9]*/cmdline; do tr '\\0' ' ' <$each; echo; done"
+    list_processes = "for each in /proc/[0-9]*/cmdline; do tr '\\0' ' ' <$each; echo; done"
     async with asyncio.timeout(
         WITHIN_S
     ):  # killed processes take a moment to exit on a busy machine
-        while "sleep 777 " in await bench.command(left):
+        while "sleep 777 " in await bench.command(list_processes):
             pass
 
 
-async def test_keys_of_a_terminal_reach_the_program_at_once(bench: Bench) -> None:
+async def test_tty_input_reaches_the_process_unbuffered(bench: Bench) -> None:
     await bench.sandbox()
     await bench.begin("for-ever")
     read = ["python3", "-c", "import os,tty; tty.setraw(0); print('on'); print(os.read(0, 1))"]
     session = await bench.runtime.exec(bench.uid, "main", read, tty=True, stdin=True)
-    said = b""
+    output = b""
     try:
         async with asyncio.timeout(WITHIN_S):
             async for _, data in session.output():
-                said += data
-                if said == b"on\n":
+                output += data
+                if output == b"on\n":
                     await session.write(b"\x10")  # Ctrl-P
     finally:
         await session.close()
-    assert b"b'\\x10'" in said
+    assert b"b'\\x10'" in output
 
 
-async def test_an_image_says_who_its_programs_are_and_how_they_stop(
+async def test_image_user_and_stop_signal_are_honored(
     bench: Bench, registry: ImageRegistry
 ) -> None:
     name = registry.add("team/web:1", image(busybox(), StopSignal="SIGINT", User="web"))
@@ -126,41 +126,41 @@ async def test_an_image_says_who_its_programs_are_and_how_they_stop(
             await bench.run("id", image=name, security=Security(must_not_be_root=True))
     finally:
         await bench.runtime.remove_sandbox(bench.uid)
-        await forget(bench, name)
+        await remove_image(bench, name)
 
 
-async def test_an_image_is_pulled_with_the_login_that_fits(
+async def test_image_pull_tries_credentials_until_one_works(
     bench: Bench, registry: ImageRegistry
 ) -> None:
     name = registry.add("team/app:1", image(busybox(), Cmd=["/bin/busybox", "sleep", "99"]))
     registry.logins = {"ann:right"}
-    told: list[tuple[str, str]] = []
+    events: list[tuple[str, str]] = []
     await bench.sandbox()
 
     async def start(*logins: Login) -> None:
         config = ContainerConfig(
             name="main", attempt=0, image=name, logins={registry.host: logins} if logins else {}
         )
-        await bench.runtime.start_container(bench.uid, config, lambda *event: told.append(event))
+        await bench.runtime.start_container(bench.uid, config, lambda *event: events.append(event))
 
     try:
-        with pytest.raises(StartError, match=r"(?i)unauthorized|authoriz|no basic auth") as refused:
+        with pytest.raises(StartError, match=r"(?i)unauthorized|authoriz|no basic auth") as raised:
             await start()
-        assert refused.value.reason == "ErrImagePull"
-        assert [reason for reason, _ in told] == ["Pulling", "Failed"]
-        told.clear()
+        assert raised.value.reason == "ErrImagePull"
+        assert [reason for reason, _ in events] == ["Pulling", "Failed"]
+        events.clear()
         await start(Login("ann", "wrong"), Login("ann", "right"))
-        assert [reason for reason, _ in told] == ["Pulling", "Pulled"]
-        assert told[1][1].startswith(f'Successfully pulled image "{name}" in ')
+        assert [reason for reason, _ in events] == ["Pulling", "Pulled"]
+        assert events[1][1].startswith(f'Successfully pulled image "{name}" in ')
         run = (await bench.runtime.inspect(bench.uid)).newest("main")
         assert run is not None
         assert f"{registry.host}/team/app@sha256:" in run.image_id
     finally:
         await bench.runtime.remove_sandbox(bench.uid)
-        await forget(bench, name)
+        await remove_image(bench, name)
 
 
-async def test_a_device_and_a_mount_that_comes_later_are_seen(bench: Bench, tmp_path: Path) -> None:
+async def test_devices_and_propagated_mounts_are_visible(bench: Bench, tmp_path: Path) -> None:
     shared = tmp_path / "shared"
     shared.mkdir()
     await bench.sandbox()
@@ -169,16 +169,18 @@ async def test_a_device_and_a_mount_that_comes_later_are_seen(bench: Bench, tmp_
             "devices": {"/dev/mine": "/dev/zero"},
             "mounts": [BoundMount(str(shared), "/shared", propagation="HostToContainer")],
         }
-        look = "head -c 3 /dev/mine | od -c; while [ ! -e /shared/later/file ]; do sleep 0.1; done"
+        script = (
+            "head -c 3 /dev/mine | od -c; while [ ! -e /shared/later/file ]; do sleep 0.1; done"
+        )
         async with asyncio.timeout(WITHIN_S), asyncio.TaskGroup() as tasks:
-            running_ = tasks.create_task(bench.run(f"{look}; echo seen", **config))
+            task = tasks.create_task(bench.run(f"{script}; echo seen", **config))
             while not (await bench.runtime.inspect(bench.uid)).running():
                 pass
             (shared / "later").mkdir()
             mount("-t", "tmpfs", "none", str(shared / "later"))
             (shared / "later/file").touch()
-        assert running_.result()[-1] == "seen"
-        assert r"\0  \0  \0" in running_.result()[0]
+        assert task.result()[-1] == "seen"
+        assert r"\0  \0  \0" in task.result()[0]
         await bench.runtime.remove_sandbox(bench.uid)
 
 
@@ -193,44 +195,46 @@ def shared_mount(path: Path) -> Iterator[None]:
         subprocess.run(["umount", "--recursive", path], check=True)
 
 
-def mount(*words: str) -> None:
-    subprocess.run(["mount", *words], check=True)
+def mount(*args: str) -> None:
+    subprocess.run(["mount", *args], check=True)
 
 
-async def test_a_pod_may_name_a_group_without_a_user(bench: Bench) -> None:
+async def test_run_as_group_works_without_run_as_user(bench: Bench) -> None:
     await bench.sandbox()
     assert await bench.run("id -u; id -g", group=7) == ["0", "7"]
 
 
-async def test_a_command_that_is_not_there_says_so(bench: Bench) -> None:
+async def test_exec_of_a_missing_command_reports_not_found(bench: Bench) -> None:
     await bench.sandbox()
     await bench.begin("for-ever")
     session = await bench.runtime.exec(bench.uid, "main", ["nothing"], tty=False, stdin=False)
     try:
-        said = b"".join([data async for _, data in session.output()])
-        assert b'exec: "nothing": executable file not found' in said
+        output = b"".join([data async for _, data in session.output()])
+        assert b'exec: "nothing": executable file not found' in output
         assert await session.wait() != 0
     finally:
         await session.close()
 
 
-async def test_a_cri_runtime_pins_its_sandbox_image_and_names_its_image_disk(bench: Bench) -> None:
+async def test_cri_runtime_pins_the_sandbox_image_and_reports_its_imagefs(bench: Bench) -> None:
     if bench.kind != "cri":
         pytest.skip("Docker's images are never collected")
     images, now = await bench.runtime.images(), datetime.now(UTC)
-    seen = {each.id: now - timedelta(days=1) for each in images}
-    collected = removable(images, (), seen, Policy(), now)
+    first_seen = {each.id: now - timedelta(days=1) for each in images}
+    collected = removable(images, (), first_seen, Policy(), now)
     assert [each.names[0] for each in images if each not in collected] == [PAUSE]
     assert bench.runtime.folder.name == "io.containerd.snapshotter.v1.overlayfs"
 
 
-async def test_an_image_volume_is_unpacked_if_docker_names_no_layers(
+async def test_image_volume_is_unpacked_if_docker_exposes_no_layers(
     bench: Bench, registry: ImageRegistry, tmp_path: Path
 ) -> None:
     if bench.kind != "docker":
         pytest.skip("only Docker exports images")
-    made = image(layer(Entry("kept", b"1"), Entry("gone")), layer(Entry(".wh.gone"), Entry("new")))
-    name = registry.add("team/files:1", made)
+    built_image = image(
+        layer(Entry("kept", b"1"), Entry("gone")), layer(Entry(".wh.gone"), Entry("new"))
+    )
+    name = registry.add("team/files:1", built_image)
     async with connect() as docker:
         images = DockerImages(docker)
         pulled = await images.pull_image(ContainerConfig(name="files", attempt=0, image=name))

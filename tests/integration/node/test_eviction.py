@@ -37,36 +37,36 @@ def small_node(
     file.write_text(json.dumps(settings))
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYBERNETES_NODEAGENT_CONFIG", str(file))
-        with pyb_factory.in_processes() as up:
-            yield LocalCluster.of(up.spec)
+        with pyb_factory.in_processes() as cluster:
+            yield LocalCluster.of(cluster.spec)
 
 
 def run(cluster: LocalCluster, name: str, *command: str, **spec: Any) -> None:
     resources = spec.pop("resources", {})
     container = {"name": "main", "image": "none", "command": command, "resources": resources}
     container["volumeMounts"] = spec.pop("mounts", [])
-    tree = {
+    manifest = {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {"name": name},
         "spec": {"containers": [container], "terminationGracePeriodSeconds": 0, **spec},
     }
-    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(tree))
+    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
 
 
 @pytest.fixture(autouse=True)
-def nothing_left(small_node: LocalCluster) -> Iterator[None]:
+def delete_pods(small_node: LocalCluster) -> Iterator[None]:
     """Delete all pods after each test."""
     yield
     small_node.kubectl("delete", "pods", "--all", "--now")
 
 
-def test_who_takes_more_than_requested_goes_when_memory_is_short(small_node: LocalCluster) -> None:
+def test_pod_above_its_request_is_evicted_under_memory_pressure(small_node: LocalCluster) -> None:
     kubectl = small_node.kubectl
     [node] = small_node.kubectl_json("get", "nodes")["items"]
     assert node["status"]["allocatable"]["memory"] == f"{FOR_PODS_MIB * 3 // 4}Mi"
-    asked = {"requests": {"memory": "150Mi"}}
-    run(small_node, "modest", "python3", "-c", HOLD, "120", resources=asked)
+    resources = {"requests": {"memory": "150Mi"}}
+    run(small_node, "modest", "python3", "-c", HOLD, "120", resources=resources)
     kubectl("wait", "pod/modest", "--for=condition=Ready", "--timeout=60s")
     run(small_node, "greedy", "python3", "-c", HOLD, "200")
     kubectl("wait", "pod/greedy", "--for=jsonpath={.status.phase}=Failed", "--timeout=60s")
@@ -77,12 +77,12 @@ def test_who_takes_more_than_requested_goes_when_memory_is_short(small_node: Loc
     [disruption] = [each for each in status["conditions"] if each["type"] == "DisruptionTarget"]
     assert disruption["reason"] == "TerminationByKubelet"
     assert small_node.kubectl_json("get", "pod", "modest")["status"]["phase"] == "Running"
-    told = kubectl("get", "events", "-o", "jsonpath={.items[*].reason}").split()
-    assert {"Evicted", "EvictionThresholdMet", "NodeHasInsufficientMemory"} <= set(told)
+    condition = kubectl("get", "events", "-o", "jsonpath={.items[*].reason}").split()
+    assert {"Evicted", "EvictionThresholdMet", "NodeHasInsufficientMemory"} <= set(condition)
     kubectl("wait", "node/node-1", "--for=condition=MemoryPressure=false", "--timeout=60s")
 
 
-def test_who_keeps_more_on_disk_than_allowed_goes(small_node: LocalCluster) -> None:
+def test_pod_over_its_emptydir_size_limit_is_evicted(small_node: LocalCluster) -> None:
     volumes = [{"name": "files", "emptyDir": {"sizeLimit": "4Mi"}}]
     mounts = [{"name": "files", "mountPath": "/files"}]
     run(small_node, "filling", "sh", "-c", FILL, volumes=volumes, mounts=mounts)
@@ -95,19 +95,19 @@ def test_who_keeps_more_on_disk_than_allowed_goes(small_node: LocalCluster) -> N
     assert '\nkubelet_evictions{eviction_signal="emptydirfs.limit"} 1.0\n' in metrics
 
 
-def test_who_was_put_there_without_asking_is_refused(small_node: LocalCluster) -> None:
-    asked = {"requests": {"memory": "1Gi"}}
-    run(small_node, "huge", "sleep", "1000", resources=asked, nodeName="node-1")
+def test_pod_bound_by_node_name_is_rejected_if_it_does_not_fit(small_node: LocalCluster) -> None:
+    resources = {"requests": {"memory": "1Gi"}}
+    run(small_node, "huge", "sleep", "1000", resources=resources, nodeName="node-1")
     small_node.kubectl("wait", "pod/huge", "--for=jsonpath={.status.phase}=Failed")
     status = small_node.kubectl_json("get", "pod", "huge")["status"]
-    room = f"used: 0, capacity: {FOR_PODS_MIB * 3 // 4 * MIB}"
+    usage = f"used: 0, capacity: {FOR_PODS_MIB * 3 // 4 * MIB}"
     assert status["reason"] == "OutOfmemory"
     assert status["message"] == (
-        f"Pod was rejected: Node didn't have enough resource: memory, requested: {1 << 30}, {room}"
+        f"Pod was rejected: Node didn't have enough resource: memory, requested: {1 << 30}, {usage}"
     )
 
 
-def test_a_resize_waits_until_the_node_has_enough_left(small_node: LocalCluster) -> None:
+def test_resize_is_deferred_until_the_node_has_capacity(small_node: LocalCluster) -> None:
     kubectl, wait = small_node.kubectl, ("wait", "pod/grows", "--timeout=30s")
     sizes = ({"memory": "100Mi"}, {"memory": "200Mi"}, {"memory": "16Mi"})
     first, second, third = ({"requests": each, "limits": each} for each in sizes)
@@ -124,19 +124,19 @@ def test_a_resize_waits_until_the_node_has_enough_left(small_node: LocalCluster)
 
     resize(second)
     kubectl(*wait, "--for=condition=PodResizePending")
-    [told] = [each for each in status()["conditions"] if each["type"] == "PodResizePending"]
-    assert told["reason"] == "Deferred"
-    assert told["message"].startswith("Node didn't have enough resource: memory, requested: ")
+    [condition] = [each for each in status()["conditions"] if each["type"] == "PodResizePending"]
+    assert condition["reason"] == "Deferred"
+    assert condition["message"].startswith("Node didn't have enough resource: memory, requested: ")
     assert status()["containerStatuses"][0]["allocatedResources"] == sizes[0]
     kubectl("delete", "pod", "other", "--now")
-    at = "{.status.containerStatuses[0].resources.limits.memory}"
-    kubectl(*wait, f"--for=jsonpath={at}=200Mi")
+    limit_path = "{.status.containerStatuses[0].resources.limits.memory}"
+    kubectl(*wait, f"--for=jsonpath={limit_path}=200Mi")
     assert "PodResizePending" not in {each["type"] for each in status()["conditions"]}
     resize(third)
     kubectl(*wait, "--for=condition=PodResizeInProgress")
-    [told] = [each for each in status()["conditions"] if each["type"] == "PodResizeInProgress"]
-    assert told["reason"] == "Error"
-    assert told["message"].startswith("cannot decrease memory limits: attempting to set")
+    [condition] = [each for each in status()["conditions"] if each["type"] == "PodResizeInProgress"]
+    assert condition["reason"] == "Error"
+    assert condition["message"].startswith("cannot decrease memory limits: attempting to set")
     assert status()["containerStatuses"][0]["resources"] == second
     events = kubectl("get", "events", "-o", "jsonpath={.items[*].reason}").split()
     assert {"ResizeDeferred", "ResizeStarted", "ResizeCompleted", "ResizeError"} <= set(events)

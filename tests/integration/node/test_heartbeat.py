@@ -37,7 +37,7 @@ class Bench:
         self.api, self.client, self.clock = api, client, FakeClock()
         self.runtime = FakeRuntime(Config(), self.clock)
         self.events = EventRecorder(client, component="kubelet", clock=self.clock, ids=SystemIds())
-        self.heart = self.new_agent(directory)
+        self.heartbeat = self.new_agent(directory)
 
     def new_agent(self, directory: Path, **flags: Any) -> Heartbeat:
         config, settings = Config(data_dir=directory, **flags), Settings()
@@ -59,7 +59,7 @@ class Bench:
 
     async def beat(self, after_s: float = 10) -> None:
         self.clock.advance(after_s)
-        await self.heart.beat()
+        await self.heartbeat.beat()
 
     def node(self) -> Node:
         return self.api.get(Node, "node-1")
@@ -67,7 +67,7 @@ class Bench:
     def lease(self) -> Lease:
         return self.api.get(Lease, "node-1", LEASE_NAMESPACE)
 
-    def told(self) -> list[str]:
+    def event_reasons(self) -> list[str]:
         """Return the reasons of the events so far."""
         return [each.split(" of ")[0] for each in self.events.left()]
 
@@ -81,7 +81,7 @@ async def bench(tmp_path: Path) -> AsyncIterator[Bench]:
         yield Bench(api, ObjectsClient(channel, field_manager="nodeagent"), tmp_path)
 
 
-async def test_a_beat_registers_the_node_and_its_lease(bench: Bench) -> None:
+async def test_first_heartbeat_registers_the_node_and_its_lease(bench: Bench) -> None:
     await bench.beat()
     assert bench.conditions()["Ready"] == "True"
     assert bench.node().spec.pod_cidr == "10.244.1.0/24"
@@ -91,7 +91,7 @@ async def test_a_beat_registers_the_node_and_its_lease(bench: Bench) -> None:
 async def test_a_netlink_error_keeps_the_neighbors(
     bench: Bench, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    bench.heart = bench.new_agent(tmp_path, external_ip="192.0.2.1")
+    bench.heartbeat = bench.new_agent(tmp_path, external_ip="192.0.2.1")
     await bench.beat()
     before = bench.node().metadata.annotations[node_agents.NEIGHBORS]
     # the kernel rejects this address family
@@ -101,7 +101,7 @@ async def test_a_netlink_error_keeps_the_neighbors(
     assert bench.lease().spec.renew_time == bench.clock.now()
 
 
-async def test_a_quiet_beat_renews_the_lease_alone(bench: Bench) -> None:
+async def test_heartbeat_without_changes_only_renews_the_lease(bench: Bench) -> None:
     await bench.beat()
     before = bench.node().metadata.resource_version
     await bench.beat()
@@ -109,7 +109,7 @@ async def test_a_quiet_beat_renews_the_lease_alone(bench: Bench) -> None:
     assert bench.lease().spec.renew_time == bench.clock.now()
 
 
-async def test_a_node_that_was_called_unknown_is_ready_with_the_next_beat(bench: Bench) -> None:
+async def test_node_marked_unknown_is_ready_after_the_next_heartbeat(bench: Bench) -> None:
     await bench.beat()
     unknown: Json = {"status": {"conditions": [{"type": "Ready", "status": "Unknown"}]}}
     await bench.client.patch(
@@ -119,7 +119,7 @@ async def test_a_node_that_was_called_unknown_is_ready_with_the_next_beat(bench:
     assert bench.conditions()["Ready"] == "True"
 
 
-async def test_a_node_that_was_deleted_is_born_again_and_owns_its_lease(bench: Bench) -> None:
+async def test_deleted_node_is_registered_again_and_owns_its_lease(bench: Bench) -> None:
     await bench.beat()
     await bench.client.delete(Node, "node-1")
     await bench.beat()
@@ -134,33 +134,35 @@ async def test_a_node_is_ready_before_its_lease_can_be_written(
     async def refuse(*_arguments: object) -> None:
         raise NotFound('namespaces "kube-node-lease" not found')
 
-    monkeypatch.setattr(bench.heart, "_renew", refuse)
+    monkeypatch.setattr(bench.heartbeat, "_renew", refuse)
     with pytest.raises(NotFound):
         await bench.beat()
     assert bench.conditions()["Ready"] == "True"
 
 
-async def test_events_tell_of_a_reboot_a_cordon_and_a_runtime_that_is_down(bench: Bench) -> None:
+async def test_reboot_cordon_and_runtime_outage_emit_events(bench: Bench) -> None:
     await bench.beat()
-    assert bench.told() == [
+    assert bench.event_reasons() == [
         "NodeHasSufficientMemory",
         "NodeHasNoDiskPressure",
         "NodeHasSufficientPID",
     ]
-    elsewhere: Json = {"status": {"nodeInfo": {"bootID": "before"}}}
-    await bench.client.patch(Node, "node-1", elsewhere, subresource="status")
+    old_boot_id: Json = {"status": {"nodeInfo": {"bootID": "before"}}}
+    await bench.client.patch(Node, "node-1", old_boot_id, subresource="status")
     await bench.client.patch(Node, "node-1", {"spec": {"unschedulable": True}})
     bench.runtime.fault = "container runtime is down"
     await bench.beat()
-    assert bench.told()[3:] == ["NodeNotSchedulable", "Rebooted", "NodeNotReady"]
+    assert bench.event_reasons()[3:] == ["NodeNotSchedulable", "Rebooted", "NodeNotReady"]
     assert bench.conditions()["Ready"] == "False"
     bench.runtime.fault = ""
     await bench.beat()
-    assert bench.told()[6:] == ["NodeReady"]
+    assert bench.event_reasons()[6:] == ["NodeReady"]
 
 
-async def test_a_node_may_be_left_for_others_to_make(bench: Bench, tmp_path: Path) -> None:
-    bench.heart = bench.new_agent(tmp_path, register_node=False)
+async def test_register_node_false_waits_for_the_node_to_be_created(
+    bench: Bench, tmp_path: Path
+) -> None:
+    bench.heartbeat = bench.new_agent(tmp_path, register_node=False)
     with pytest.raises(NotFound):
         await bench.beat()
     await bench.client.create(Node, {"metadata": {"name": "node-1"}})

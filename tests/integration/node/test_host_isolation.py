@@ -62,17 +62,17 @@ async def observe(kind: str, top: Path, *, has_volume: bool) -> dict[str, Any]:
     mounts = [BoundMount(str(top / "volume"), "/mnt")] if has_volume else []
     async with running(kind, top / "own/nodes") as bench:
         await bench.sandbox()
-        said = await bench.run(f"{top}/venv/bin/python {script} 2>&1", mounts=mounts)
+        output = await bench.run(f"{top}/venv/bin/python {script} 2>&1", mounts=mounts)
         await bench.start_until_output(WAIT, name="neighbour", env={"TOKEN": "secret"})
         neighbour = (await bench.runtime.inspect(bench.uid)).newest("neighbour").pid
-        named = " ".join(map(str, secrets.values()))  # naming a path must not reveal it
-        await bench.start_until_output(f": {project} {top} {named}; {WAIT}", mounts=mounts)
+        secret_paths = " ".join(map(str, secrets.values()))  # naming a path must not reveal it
+        await bench.start_until_output(f": {project} {top} {secret_paths}; {WAIT}", mounts=mounts)
         secrets["later-in-project"] = cluster(project / "later")
         secrets["through-proc"] = Path(f"/proc/{os.getpid()}/root{secrets['own']}")
         secrets["neighbour"] = Path(f"/proc/{neighbour}/environ")
-        tries = (f"grep -qs secret {path} && echo {name}" for name, path in secrets.items())
-        read = await bench.command("; ".join(tries))
-    return {"said": said, "read": read}
+        commands = (f"grep -qs secret {path} && echo {name}" for name, path in secrets.items())
+        readable = await bench.command("; ".join(commands))
+    return {"said": output, "read": readable}
 
 
 def run_observer(
@@ -87,9 +87,9 @@ def run_observer(
     root = Path(__file__).parents[__name__.count(".")]
     environment = {**os.environ, "TMPDIR": "/tmp", "PYTHONPATH": str(root)}
     command = [*wrapper, *user, sys.executable, "-c", program]
-    done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
-    assert done.returncode == 0, done.stderr
-    found = json.loads(done.stdout)
+    result = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
+    assert result.returncode == 0, result.stderr
+    found = json.loads(result.stdout)
     assert found["said"] == [f"hello {found['top']}/venv"]
     return found["read"]
 
@@ -108,9 +108,9 @@ def is_on_overlay() -> bool:
 
 
 @pytest.mark.needs("root")
-def test_as_root_not_even_a_cluster_that_is_created_later_is_readable() -> None:
-    read = run_observer("process", rootless=False, has_volume=False)
-    assert read == (["later-in-project"] if is_on_overlay() else [])
+def test_as_root_even_a_cluster_created_later_is_hidden() -> None:
+    readable = run_observer("process", rootless=False, has_volume=False)
+    assert readable == (["later-in-project"] if is_on_overlay() else [])
 
 
 @pytest.mark.needs("root")
@@ -118,23 +118,23 @@ def test_on_an_overlay_root_pods_start_and_existing_clusters_are_hidden(tmp_path
     if is_on_overlay() or Path(__file__).stat().st_dev != Path("/").stat().st_dev:
         pytest.skip("the tests would not be visible in an overlay of /")
     wrapper = ["unshare", "--mount", "sh", "-ec", ON_OVERLAY, str(tmp_path)]
-    read = run_observer("process", rootless=False, has_volume=False, wrapper=wrapper)
-    assert read == ["later-in-project"]
+    readable = run_observer("process", rootless=False, has_volume=False, wrapper=wrapper)
+    assert readable == ["later-in-project"]
 
 
 @pytest.mark.needs("setpriv")
 @pytest.mark.parametrize("has_volume", [False, True])
-def test_rootless_the_clusters_that_exist_are_hidden(has_volume: bool) -> None:
+def test_rootless_pods_cannot_read_existing_clusters(has_volume: bool) -> None:
     assert run_observer("plain", rootless=True, has_volume=has_volume) == ["later-in-project"]
 
 
 @pytest.mark.needs("root")
-def test_root_on_the_hosts_network_does_not_see_the_clusters_that_exist() -> None:
+def test_plain_runtime_as_root_hides_existing_clusters() -> None:
     assert ALWAYS_HIDDEN.isdisjoint(run_observer("plain", rootless=False, has_volume=False))
 
 
 @pytest.mark.needs("root")
-async def test_root_of_a_container_reads_only_what_every_user_may(tmp_path: Path) -> None:
+async def test_container_root_reads_only_world_readable_files(tmp_path: Path) -> None:
     if is_on_overlay():
         pytest.skip("overlays stack only two deep")
     with tempfile.TemporaryDirectory(dir="/var/lib") as name:

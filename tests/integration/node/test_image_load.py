@@ -29,32 +29,32 @@ from tests.support.requirements import require_runtime
 
 pytestmark = pytest.mark.needs("root", "busybox")
 
-MADE = image(layer(Entry("motd", b"hello")), layer(Entry("other")), Cmd=["run"])
+SAMPLE_IMAGE = image(layer(Entry("motd", b"hello")), layer(Entry("other")), Cmd=["run"])
 
 
-def docker_archive(path: Path, made: Image, *names: str) -> Path:
+def docker_archive(path: Path, source_image: Image, *names: str) -> Path:
     """Write an archive directory in `docker save` format, with uncompressed layers."""
     path.mkdir()
-    layers = [gzip.decompress(each) for each in made.blobs]
+    layers = [gzip.decompress(each) for each in source_image.blobs]
     for number, each in enumerate(layers):
         (path / str(number)).mkdir()
         (path / str(number) / "layer.tar").write_bytes(each)
-    (path / "config.json").write_bytes(made.config)
-    listed = [f"{number}/layer.tar" for number in range(len(layers))]
-    tree = [{"Config": "config.json", "RepoTags": list(names) or None, "Layers": listed}]
-    (path / "manifest.json").write_text(json.dumps(tree))
+    (path / "config.json").write_bytes(source_image.config)
+    layer_paths = [f"{number}/layer.tar" for number in range(len(layers))]
+    manifest = [{"Config": "config.json", "RepoTags": list(names) or None, "Layers": layer_paths}]
+    (path / "manifest.json").write_text(json.dumps(manifest))
     return path
 
 
-def layout(path: Path, made: Image, name: str) -> Path:
+def layout(path: Path, source_image: Image, name: str) -> Path:
     """Write an OCI layout, as buildx and podman do."""
     (path / "blobs" / "sha256").mkdir(parents=True)
-    several = index({"s390x": image(), ARCHITECTURE: made})
-    for data in (several, made.manifest, made.config, *made.blobs):
+    image_index = index({"s390x": image(), ARCHITECTURE: source_image})
+    for data in (image_index, source_image.manifest, source_image.config, *source_image.blobs):
         (path / "blobs" / "sha256" / digest_of(data).removeprefix("sha256:")).write_bytes(data)
     annotations = {"org.opencontainers.image.ref.name": name}
-    listed = [describe(several, f"{OCI}.index.v1+json", annotations=annotations)]
-    (path / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": listed}))
+    manifests = [describe(image_index, f"{OCI}.index.v1+json", annotations=annotations)]
+    (path / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": manifests}))
     return path
 
 
@@ -73,12 +73,12 @@ def cluster(tmp_path: Path) -> ClusterSpec:
     return spec
 
 
-def command(verb: str, cluster: ClusterSpec, *words: str | Path) -> int:
-    return main([verb, f"--data-dir={cluster.data_dir}", *map(str, words)])
+def command(verb: str, cluster: ClusterSpec, *args: str | Path) -> int:
+    return main([verb, f"--data-dir={cluster.data_dir}", *map(str, args)])
 
 
 def test_a_loaded_image_survives_a_reboot(cluster: ClusterSpec, tmp_path: Path) -> None:
-    assert command("load", cluster, docker_archive(tmp_path / "saved", MADE, "app:1")) == 0
+    assert command("load", cluster, docker_archive(tmp_path / "saved", SAMPLE_IMAGE, "app:1")) == 0
     rebooted = Store(cluster.image_store)
     rebooted._boot = "another boot"
     rebooted.open()
@@ -88,18 +88,20 @@ def test_a_loaded_image_survives_a_reboot(cluster: ClusterSpec, tmp_path: Path) 
 def test_archives_of_every_kind_are_loaded(
     cluster: ClusterSpec, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    saved = docker_archive(tmp_path / "saved", MADE, "team/app:1", "localhost/app")
+    saved = docker_archive(tmp_path / "saved", SAMPLE_IMAGE, "team/app:1", "localhost/app")
     for source in (saved, packed(saved, ""), packed(saved, "gz")):
         assert command("load", cluster, source) == 0
-        said = "Loaded docker.io/team/app:1\nLoaded localhost/app:latest\n"
-        assert capsys.readouterr().out == said
-    laid = layout(tmp_path / "layout", MADE, "localhost/other:2")
-    assert command("load", cluster, laid, packed(laid, "gz")) == 0
-    assert command("load", cluster, docker_archive(tmp_path / "x", MADE), "--as", "third") == 0
+        expected = "Loaded docker.io/team/app:1\nLoaded localhost/app:latest\n"
+        assert capsys.readouterr().out == expected
+    oci_layout = layout(tmp_path / "layout", SAMPLE_IMAGE, "localhost/other:2")
+    assert command("load", cluster, oci_layout, packed(oci_layout, "gz")) == 0
+    assert (
+        command("load", cluster, docker_archive(tmp_path / "x", SAMPLE_IMAGE), "--as", "third") == 0
+    )
     assert command("images", cluster) == 0
-    shown = capsys.readouterr().out.splitlines()
+    lines = capsys.readouterr().out.splitlines()
     names = ["docker.io/library/third:latest", "docker.io/team/app:1"]
-    assert [line.split()[0] for line in shown[-4:]] == [
+    assert [line.split()[0] for line in lines[-4:]] == [
         *names,
         "localhost/app:latest",
         "localhost/other:2",
@@ -110,35 +112,35 @@ def test_archives_of_every_kind_are_loaded(
     assert [sorted(os.listdir(each)) for each in layers] == [["other"], ["motd"]]
 
 
-def test_what_cannot_be_loaded_says_why(
+def test_load_errors_name_the_cause(
     cluster: ClusterSpec, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    broken = docker_archive(tmp_path / "broken", MADE, "app")
+    broken = docker_archive(tmp_path / "broken", SAMPLE_IMAGE, "app")
     (broken / "0" / "layer.tar").write_bytes(layer(Entry("motd", b"changed")))
     (tmp_path / "text").write_text("no archive")
     (tmp_path / "empty").mkdir()
-    for source, why in (
-        (docker_archive(tmp_path / "nameless", MADE), "has no name in its archive"),
+    for source, message in (
+        (docker_archive(tmp_path / "nameless", SAMPLE_IMAGE), "has no name in its archive"),
         (broken, "has the wrong digest sha256:"),
         (tmp_path / "text", "is not an image archive"),
         (tmp_path / "empty", "neither manifest.json nor index.json"),
         ("example.invalid/none", "example.invalid/none is neither a file nor an image"),
     ):
         assert command("load", cluster, source) == 1
-        assert why in capsys.readouterr().err
+        assert message in capsys.readouterr().err
 
 
-def test_a_cluster_without_images_says_how_to_have_some(
+def test_load_with_images_disabled_explains_how_to_enable_them(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     spec = ClusterSpec(tmp_path / "cluster", runtime="process", images="never")
     save(spec)
-    assert command("load", spec, docker_archive(tmp_path / "saved", MADE, "app")) == 1
+    assert command("load", spec, docker_archive(tmp_path / "saved", SAMPLE_IMAGE, "app")) == 1
     assert "up --images=auto" in capsys.readouterr().err
 
 
 @pytest.mark.docker
-def test_an_image_comes_from_the_engine_that_built_it(
+def test_image_is_loaded_from_the_docker_engine(
     cluster: ClusterSpec, capsys: pytest.CaptureFixture[str]
 ) -> None:
     name = f"pybernetes-test/{uuid.uuid4().hex}:dev"
@@ -154,7 +156,7 @@ def test_an_image_comes_from_the_engine_that_built_it(
 
 
 @pytest.mark.parametrize("runtime", [pytest.param("docker", marks=pytest.mark.docker), "cri"])
-def test_nodes_with_an_engine_get_archives_by_it(
+def test_docker_and_cri_clusters_load_archives_into_their_engine(
     runtime: str, tmp_path: Path, request: pytest.FixtureRequest, capsys: pytest.CaptureFixture[str]
 ) -> None:
     require_runtime(runtime)
@@ -163,7 +165,10 @@ def test_nodes_with_an_engine_get_archives_by_it(
     save(spec)
     name = f"pybernetes-test/{uuid.uuid4().hex}:dev"
     try:
-        assert command("load", spec, packed(docker_archive(tmp_path / "x", MADE, name), "")) == 0
+        assert (
+            command("load", spec, packed(docker_archive(tmp_path / "x", SAMPLE_IMAGE, name), ""))
+            == 0
+        )
         assert capsys.readouterr().out in (f"Loaded {name}\n", f"Loaded docker.io/{name}\n")
         if runtime == "docker":
             assert command("load", spec, name, f"--as={name}2") == 0
@@ -175,9 +180,9 @@ def test_nodes_with_an_engine_get_archives_by_it(
     assert f"the {runtime} runtime manages this cluster's images" in capsys.readouterr().err
 
 
-def test_an_image_with_more_layers_than_an_overlay_takes_is_refused(
+def test_image_with_too_many_layers_for_overlayfs_is_rejected(
     cluster: ClusterSpec, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    made = image(*(layer(Entry(f"file-{number}")) for number in range(128)))
-    assert command("load", cluster, docker_archive(tmp_path / "deep", made, "deep:1")) == 1
+    source_image = image(*(layer(Entry(f"file-{number}")) for number in range(128)))
+    assert command("load", cluster, docker_archive(tmp_path / "deep", source_image, "deep:1")) == 1
     assert "it has 128 layers, and at most 127 can be mounted" in capsys.readouterr().err

@@ -60,22 +60,22 @@ HELLO = layer(
 
 @pytest.fixture
 def registry_() -> Iterator[ImageRegistry]:
-    with ImageRegistry() as running:
-        yield running
+    with ImageRegistry() as server:
+        yield server
 
 
 @pytest.fixture
 def store(tmp_path: Path) -> Store:
-    made = Store(tmp_path / "images")
-    made.open()
-    return made
+    image_store = Store(tmp_path / "images")
+    image_store.open()
+    return image_store
 
 
 async def pull(store: Store, name: str, *logins: Login) -> StoredImage:
     return await Puller(store, "x86_64").pull(parse(name), logins)
 
 
-def left(store: Store) -> list[str]:
+def leftovers(store: Store) -> list[str]:
     """Return the layer and staging directories left in the store."""
     return [str(each) for name in ("layers", "making") for each in (store.path / name).iterdir()]
 
@@ -83,8 +83,8 @@ def left(store: Store) -> list[str]:
 async def test_a_pulled_image_has_its_layers_ready_to_be_mounted(
     store: Store, registry_: ImageRegistry
 ) -> None:
-    made = image(BASE, HELLO, Cmd=["run"])
-    name = registry_.add("team/app:1", {"arm64": image(), "amd64": made})
+    source_image = image(BASE, HELLO, Cmd=["run"])
+    name = registry_.add("team/app:1", {"arm64": image(), "amd64": source_image})
     pulled = await pull(store, name)
     top, base = map(store.layer, pulled.layers)
     su = (base / "bin/su").stat()
@@ -103,7 +103,7 @@ async def test_a_pulled_image_has_its_layers_ready_to_be_mounted(
     assert store.find(digest) == store.find(name) == pulled
 
 
-async def test_a_token_that_arrives_in_several_pieces_is_read_whole(
+async def test_token_response_in_several_chunks_is_read_completely(
     store: Store, registry_: ImageRegistry
 ) -> None:
     registry_.logins, registry_.uses_token_auth, registry_.token_padding = {"a:b"}, True, 3 * MIB
@@ -126,7 +126,9 @@ async def test_an_index_may_list_another_index(store: Store, registry_: ImageReg
         await pull(store, name)
 
 
-async def test_what_is_here_is_not_sent_again(store: Store, registry_: ImageRegistry) -> None:
+async def test_cached_images_and_layers_are_not_downloaded_again(
+    store: Store, registry_: ImageRegistry
+) -> None:
     name = registry_.add("app:1", image(BASE))
     first = await pull(store, name)
     registry_.requests.clear()
@@ -138,13 +140,13 @@ async def test_what_is_here_is_not_sent_again(store: Store, registry_: ImageRegi
     assert store.find(second.id) is not None
 
 
-async def test_whoever_wants_the_same_image_at_the_same_time_shares_the_work(
+async def test_concurrent_pulls_download_each_layer_once(
     tmp_path: Path, store: Store, registry_: ImageRegistry
 ) -> None:
     name = registry_.add("app:1", image(BASE, HELLO))
-    others = [store, Store(store.path), Store(store.path)]
+    stores = [store, Store(store.path), Store(store.path)]
     async with asyncio.TaskGroup() as tasks:
-        pulls = [tasks.create_task(pull(each, name)) for each in others]
+        pulls = [tasks.create_task(pull(each, name)) for each in stores]
     assert len({each.result().layers for each in pulls}) == 1
     blobs = [each.path for each in registry_.requests if each.path.endswith(tuple(layers_of(name)))]
     assert len(blobs) == len(set(blobs))
@@ -154,40 +156,40 @@ def layers_of(_name: str) -> list[str]:
     return [digest_of(each) for each in image(BASE, HELLO).blobs]
 
 
-async def test_a_login_is_tried_after_the_other_and_never_told_to_another_host(
+async def test_credentials_are_tried_in_order_and_not_sent_on_redirects(
     store: Store, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     name = registry_.add("private/app:1", image(BASE))
     registry_.logins = {"ann:secret"}
     wrong, right = Login("ann", "guess"), Login("ann", "secret")
-    with ImageRegistry() as elsewhere:
-        elsewhere.content, registry_.blob_redirect_url = (
+    with ImageRegistry() as blob_host:
+        blob_host.content, registry_.blob_redirect_url = (
             registry_.content,
-            f"http://{elsewhere.host}",
+            f"http://{blob_host.host}",
         )
-        for sells_tokens in (False, True):
-            registry_.uses_token_auth = sells_tokens
+        for token_auth in (False, True):
+            registry_.uses_token_auth = token_auth
             for logins in ((), (wrong,)):
                 with pytest.raises(ImageError, match="denies access to private/app"):
                     await pull(store, name, *logins)
             pulled = await pull(store, name, wrong, right)
             assert store.remove(pulled.id)
-        assert {each.authorization for each in elsewhere.requests} == {""}
-        assert all(each.path.endswith(SIGNED) for each in elsewhere.requests)
-        elsewhere.requests.clear()
-        elsewhere.logins, elsewhere.uses_token_auth = {"x:y"}, True
+        assert {each.authorization for each in blob_host.requests} == {""}
+        assert all(each.path.endswith(SIGNED) for each in blob_host.requests)
+        blob_host.requests.clear()
+        blob_host.logins, blob_host.uses_token_auth = {"x:y"}, True
         monkeypatch.setattr(registry, "RETRY_S", 0.001)
         with pytest.raises(ImageError, match="denies access"):
             await pull(store, name, right)
-        assert {each.authorization for each in elsewhere.requests} == {""}
-        elsewhere.logins |= {""}  # allow anonymous access
+        assert {each.authorization for each in blob_host.requests} == {""}
+        blob_host.logins |= {""}  # allow anonymous access
         assert await pull(store, name, right) == pulled
     assert any(each.authorization == "Bearer a-token" for each in registry_.requests)
     registry_.logins, registry_.blob_redirect_url = {"lasting"}, ""
     assert await pull(store, name, Login("ann", "", "lasting")) == pulled
 
 
-async def test_a_mirror_is_asked_first_and_passed_over_if_it_has_nothing(
+async def test_mirrors_are_tried_first_and_skipped_if_they_lack_the_image(
     store: Store, registry_: ImageRegistry
 ) -> None:
     registry_.add("library/app:1", image(BASE))
@@ -198,7 +200,7 @@ async def test_a_mirror_is_asked_first_and_passed_over_if_it_has_nothing(
     assert [each.path for each in empty.requests] == ["/v2/library/app/manifests/1"]
 
 
-async def test_a_connection_that_breaks_is_taken_up_where_it_broke(
+async def test_interrupted_download_is_resumed(
     store: Store, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(registry, "RETRY_S", 0.001)
@@ -212,7 +214,7 @@ async def test_a_connection_that_breaks_is_taken_up_where_it_broke(
         await pull(store, registry_.add("app:2", image(layer(Entry("noise", noise[::-1])))))
 
 
-def damaged() -> Iterator[tuple[str, bytes, str]]:
+def corrupt_layers() -> Iterator[tuple[str, bytes, str]]:
     """Yield (name, blob, expected error pattern) for layers that must fail to unpack."""
     yield "huge", layer(Entry("huge", size=1 << 60)), "not enough disk space"
     yield "cut", layer(Entry("cut", b"x" * 5000))[:3000], "layer is truncated|unexpected end"
@@ -222,40 +224,40 @@ def damaged() -> Iterator[tuple[str, bytes, str]]:
     yield "frames", b"\x28\xb5\x2f\xfd" + bytes(range(256)), "damaged"
 
 
-@pytest.mark.parametrize(("name", "sent", "why"), list(damaged()))
-async def test_a_damaged_layer_says_what_is_wrong_and_leaves_nothing(
-    store: Store, registry_: ImageRegistry, name: str, sent: bytes, why: str
+@pytest.mark.parametrize(("name", "sent", "message"), list(corrupt_layers()))
+async def test_corrupt_layer_is_reported_and_leaves_no_files(
+    store: Store, registry_: ImageRegistry, name: str, sent: bytes, message: str
 ) -> None:
-    made = image(BASE, sent, packed=(BASE, sent))
-    with pytest.raises(ImageError, match=why):
-        await pull(store, registry_.add(f"{name}:1", made))
+    source_image = image(BASE, sent, packed=(BASE, sent))
+    with pytest.raises(ImageError, match=message):
+        await pull(store, registry_.add(f"{name}:1", source_image))
     assert not any(store.images())
     store.sweep()
-    assert left(store) == []
+    assert leftovers(store) == []
 
 
-async def test_content_that_is_not_what_was_asked_for_is_refused(
+async def test_content_with_the_wrong_digest_is_rejected(
     store: Store, registry_: ImageRegistry
 ) -> None:
-    made = image(BASE)
-    name = registry_.add("app:1", made)
-    blob, config = digest_of(made.blobs[0]), digest_of(made.config)
+    source_image = image(BASE)
+    name = registry_.add("app:1", source_image)
+    blob, config = digest_of(source_image.blobs[0]), digest_of(source_image.config)
     right = dict(registry_.content)
-    registry_.content[blob] = image(HELLO).blobs[0].ljust(len(made.blobs[0]), b"\0")
+    registry_.content[blob] = image(HELLO).blobs[0].ljust(len(source_image.blobs[0]), b"\0")
     with pytest.raises(ImageError, match=f"{blob} has the wrong digest|damaged|longer than"):
         await pull(store, name)
     registry_.content = {**right, config: b"{}"}
     with pytest.raises(ImageError, match=f"{config} has the wrong digest"):
         await pull(store, name)
     registry_.content = right
-    lies = image(HELLO, packed=made.blobs)
+    mismatched = image(HELLO, packed=source_image.blobs)
     with pytest.raises(ImageError, match="has the wrong digest"):
-        await pull(store, registry_.add("app:2", lies))
+        await pull(store, registry_.add("app:2", mismatched))
     with pytest.raises(ImageError, match=f"{registry_.host}/app:3: not found"):
         await pull(store, f"{registry_.host}/app:3")
 
 
-async def test_nothing_of_a_layer_gets_out_of_its_directory(
+async def test_layer_entries_cannot_escape_the_layer_directory(
     tmp_path: Path, store: Store, registry_: ImageRegistry
 ) -> None:
     outside = tmp_path / "outside"
@@ -283,7 +285,7 @@ async def test_nothing_of_a_layer_gets_out_of_its_directory(
 
 
 @pytest.mark.parametrize("how", ["plain", "zstd"])
-async def test_layers_come_packed_in_several_ways(
+async def test_uncompressed_and_zstd_layers_are_unpacked(
     store: Store, registry_: ImageRegistry, how: str
 ) -> None:
     sent = BASE
@@ -295,7 +297,7 @@ async def test_layers_come_packed_in_several_ways(
     assert (store.layer(pulled.layers[0]) / "bin/su").read_bytes() == b"program"
 
 
-async def test_an_image_without_layers_has_one_to_mount(
+async def test_image_without_layers_gets_an_empty_layer(
     store: Store, registry_: ImageRegistry
 ) -> None:
     pulled = await pull(store, registry_.add("none:1", image()))
@@ -314,14 +316,14 @@ asyncio.run(Puller(store, "x86_64").pull(parse(sys.argv[2]), ()))
 """
 
 
-async def test_a_pull_that_is_killed_leaves_nothing_that_the_next_one_minds(
+async def test_killed_pull_does_not_affect_the_next_pull(
     store: Store, registry_: ImageRegistry
 ) -> None:
     name = registry_.add("app:1", image(BASE, layer(Entry("noise", os.urandom(2 * MIB)))))
     registry_.breaks_after, registry_.resumes = MIB, Event()
     process = await asyncio.create_subprocess_exec(sys.executable, "-c", PULL, store.path, name)
-    making = store.path / "making"
-    while not any(making.glob("*/noise")):
+    staging = store.path / "making"
+    while not any(staging.glob("*/noise")):
         assert process.returncode is None
         await asyncio.sleep(0.001)
     process.send_signal(signal.SIGKILL)
@@ -329,46 +331,46 @@ async def test_a_pull_that_is_killed_leaves_nothing_that_the_next_one_minds(
     registry_.resumes.set()
     pulled = await pull(store, name)
     assert [store.layer(each).exists() for each in pulled.layers] == [True, True]
-    assert [each for each in making.iterdir() if not each.name.startswith("removed-")] == []
+    assert [each for each in staging.iterdir() if not each.name.startswith("removed-")] == []
     Store(store.path).open()
-    assert list(making.iterdir()) == []
+    assert list(staging.iterdir()) == []
 
 
-async def test_images_in_use_stay_and_a_power_cut_takes_what_was_not_on_disk(
+async def test_images_in_use_are_kept_and_unsynced_ones_dropped_on_reboot(
     store: Store, registry_: ImageRegistry
 ) -> None:
     pulled = await pull(store, registry_.add("app:1", image(BASE)))
-    used = store.hold(pulled.layers[0])
-    assert used is not None
+    lock_fd = store.hold(pulled.layers[0])
+    assert lock_fd is not None
     assert not store.remove(pulled.id)
     store.flush()
     await pull(store, registry_.add("app:2", image(HELLO)))
-    os.close(used)
+    os.close(lock_fd)
     for path in (store.path / "images").iterdir():
         path.write_text(path.read_text().replace(store._boot, "an earlier one"))
     (store.path / "boot").write_text("an earlier one")
     Store(store.path).open()
     assert [each.image.id for each in store.images()] == [pulled.id]
-    assert [Path(each).name for each in left(store)] == [pulled.layers[0]]
+    assert [Path(each).name for each in leftovers(store)] == [pulled.layers[0]]
     assert store.remove(pulled.id)
-    assert left(store) == []
+    assert leftovers(store) == []
 
 
-async def test_an_image_that_goes_while_it_is_brought_to_the_disk_does_not_come_back(
+async def test_image_removed_during_a_flush_is_not_restored(
     store: Store, registry_: ImageRegistry
 ) -> None:
     await pull(store, registry_.add("app:1", image(BASE)))
     (file,) = (store.path / "images").iterdir()
     with store.exclusive():
-        settling = asyncio.create_task(asyncio.to_thread(store.flush))
+        flush = asyncio.create_task(asyncio.to_thread(store.flush))
         while not waits_for_a_lock():  # noqa: ASYNC110
             await asyncio.sleep(0.001)
         file.unlink()
-    await settling
+    await flush
     assert list(store.images()) == []
     assert not file.exists()
 
 
 def waits_for_a_lock() -> bool:
     found = (line.split() for line in Path("/proc/locks").read_text().splitlines())
-    return any(words[1] == "->" and words[5] == str(os.getpid()) for words in found)
+    return any(fields[1] == "->" and fields[5] == str(os.getpid()) for fields in found)

@@ -56,7 +56,7 @@ async def registry(directory: Path) -> AsyncIterator[str]:
         await process.wait()
 
 
-async def test_what_docker_pushed_is_pulled_with_its_password(tmp_path: Path) -> None:
+async def test_image_pushed_by_docker_is_pulled_with_basic_auth(tmp_path: Path) -> None:
     store = Store(tmp_path / "images")
     store.open()
     content = layer(folder("srv", 0o1777), Entry("srv/motd", b"hello", mode=0o4711, owner=5))
@@ -65,8 +65,8 @@ async def test_what_docker_pushed_is_pulled_with_its_password(tmp_path: Path) ->
         name = f"{host}/team/{uuid.uuid4().hex}:1"
         login = (*docker, "login", "--username=ann", "--password-stdin", host)
         subprocess.run(login, input=b"secret", check=True, capture_output=True)
-        make = (*docker, "import", "--change", 'CMD ["run"]', "-", name)
-        subprocess.run(make, input=content, check=True, capture_output=True)
+        import_command = (*docker, "import", "--change", 'CMD ["run"]', "-", name)
+        subprocess.run(import_command, input=content, check=True, capture_output=True)
         try:
             push = (*docker, "push", "--quiet", name)
             await asyncio.to_thread(subprocess.run, push, check=True, capture_output=True)

@@ -83,10 +83,10 @@ def run_pod(cluster: LocalCluster, name: str, command: list[str], **spec: Any) -
     return cluster.kubectl("logs", name)
 
 
-def test_a_pod_has_a_token_the_authority_and_its_namespace(cluster: LocalCluster) -> None:
-    said = run_pod(cluster, "plain", ["python3", "-c", PLAIN]).splitlines()
+def test_pod_gets_a_token_the_ca_certificate_and_its_namespace(cluster: LocalCluster) -> None:
+    output = run_pod(cluster, "plain", ["python3", "-c", PLAIN]).splitlines()
     user = "system:serviceaccount:default:default"
-    assert said == [
+    assert output == [
         "default",
         f'pods is forbidden: User "{user}" cannot list resource "pods" in API group "" '
         'in the namespace "default"',
@@ -109,36 +109,38 @@ def run_with_libraries(cluster: LocalCluster, name: str, program: str) -> str:
     return run_pod(cluster, name, [], serviceAccountName=name, containers=[container])
 
 
-def test_the_official_client_finds_everything(cluster: LocalCluster) -> None:
-    said = run_with_libraries(cluster, "robot", OFFICIAL)
-    assert said.startswith("403 ")
-    assert 'User \\"system:serviceaccount:default:robot\\" cannot list' in said
-    assert said.splitlines()[-1] == "system:serviceaccount:default:robot"
+def test_official_client_loads_the_in_cluster_config(cluster: LocalCluster) -> None:
+    output = run_with_libraries(cluster, "robot", OFFICIAL)
+    assert output.startswith("403 ")
+    assert 'User \\"system:serviceaccount:default:robot\\" cannot list' in output
+    assert output.splitlines()[-1] == "system:serviceaccount:default:robot"
 
 
 def test_a_pod_verifies_its_own_token(cluster: LocalCluster) -> None:
-    said = run_with_libraries(cluster, "verifier", VERIFYING)
-    assert said.strip() == "system:serviceaccount:default:verifier verifier"
+    output = run_with_libraries(cluster, "verifier", VERIFYING)
+    assert output.strip() == "system:serviceaccount:default:verifier verifier"
 
 
-def test_who_wants_no_token_gets_none(cluster: LocalCluster) -> None:
+def test_automount_service_account_token_false_mounts_no_token(cluster: LocalCluster) -> None:
     path = Path("/var/run/secrets/kubernetes.io/serviceaccount/token")
     program = f"import os; print(os.path.exists({str(path)!r}))"
     command = ["python3", "-c", program]
-    said = run_pod(cluster, "shy", command, automountServiceAccountToken=False)
-    assert said.strip() == "False"
+    output = run_pod(cluster, "shy", command, automountServiceAccountToken=False)
+    assert output.strip() == "False"
 
 
-def test_a_pod_needs_its_account(cluster: LocalCluster) -> None:
-    with pytest.raises(AssertionError) as refused:
+def test_pod_with_a_missing_service_account_is_rejected(cluster: LocalCluster) -> None:
+    with pytest.raises(AssertionError) as raised:
         run_pod(cluster, "lost", ["true"], serviceAccountName="nobody")
     assert (
         'pods "lost" is forbidden: error looking up service account default/nobody: '
         'serviceaccount "nobody" not found'
-    ) in str(refused.value)
+    ) in str(raised.value)
 
 
-def test_a_pod_of_a_new_namespace_waits_for_its_account(cluster: LocalCluster) -> None:
+def test_pod_in_a_new_namespace_waits_for_the_default_service_account(
+    cluster: LocalCluster,
+) -> None:
     manifest = [
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "fresh"}},
         {
