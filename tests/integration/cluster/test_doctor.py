@@ -1,4 +1,4 @@
-"""`pybernetes doctor`, what `up` and `why` say about the host, and the README's quick start."""
+"""`pybernetes doctor`, the host checks of `up` and `why`, and the README's quick start."""
 
 import json
 import os
@@ -60,7 +60,8 @@ def home(monkeypatch):
 def as_user(lab, home):
     """Run a script as an unprivileged user, on a machine without a route out."""
     machine = lab.add("laptop")
-    machine.run("umount", "/proc/sys/kernel/random/boot_id")  # or no user may mount a new /proc
+    # required to mount a new /proc without root
+    machine.run("umount", "/proc/sys/kernel/random/boot_id")
     data = home / ".pybernetes"
     machine.env = {"HOME": str(home), "XDG_STATE_HOME": str(home), "KUBECONFIG": "/dev/null"}
     machine.env |= {"PYBERNETES_DATA_DIR": str(data)}

@@ -172,7 +172,7 @@ def check_commands(host):
 
 
 def check_upgrade(host):
-    """Another package gives a new image on the cached dependencies, and settings are kept."""
+    """A changed package builds a new image on the cached dependencies and keeps the settings."""
     machine = host.machine
     package = machine.directory / "pybernetes"
     checkout = Path(container.__file__).parents[3]

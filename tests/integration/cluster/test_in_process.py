@@ -1,6 +1,6 @@
-"""Whole clusters as tasks of one event loop: they come, they crash, they go without a trace.
+"""In-process clusters, run as tasks of one event loop: startup, crashes and cleanup.
 
-They live on uvloop: asyncio forgets sockets that are closed in the midst of a handshake.
+They use uvloop, because asyncio leaks sockets that are closed during a handshake.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ from pybernetes.pytest import Clusters
 
 
 def left() -> tuple[int, int, int]:
-    """Count what a cluster could leave in this process: the loop's pool of threads is its own."""
+    """Count open file descriptors, threads (except the loop's pool) and tasks."""
     threads = [each for each in threading.enumerate() if not each.name.startswith("uvloop_")]
     return len(os.listdir("/proc/self/fd")), len(threads), len(asyncio.all_tasks())
 
@@ -38,7 +38,7 @@ def test_clusters_one_after_the_other_leave_nothing(tmp_path: Path) -> None:
                 ]
             assert (spec.logs / "apiserver.log").read_text().count("serving gRPC") == 1
             seen.append(left())
-        assert seen[2:] == seen[1:-1]  # the first ones load modules and start threads that stay
+        assert seen[2:] == seen[1:-1]  # the first cluster starts long-lived threads
 
     uvloop.run(story())
 

@@ -134,7 +134,8 @@ def test_a_port_mapping_leads_to_a_pod_whose_log_is_exported(user: User, tmp_pat
     spec = {"containers": [container], "terminationGracePeriodSeconds": 0}
     user.kubectl("run web --image=none", f"--overrides={json.dumps({'spec': spec})}")
     user.kubectl("wait pod/web --for=condition=Ready --timeout=120s")
-    patience = ("--retry", "60", "--retry-delay", "1", "--retry-all-errors")  # for the route
+    # until the route exists
+    patience = ("--retry", "60", "--retry-delay", "1", "--retry-all-errors")
     page = run("curl", "-s", "--noproxy", "*", *patience, f"http://127.0.0.1:{user.port}/absent")
     assert "Error code: 404" in page
     assert user.kind(f"export logs {tmp_path} -n v1.x -q") == (0, f"{tmp_path}\n", "")

@@ -1,4 +1,4 @@
-"""What others install: a wheel, and one built from a source archive."""
+"""Packaging: a wheel built from the sdist installs and runs."""
 
 import os
 import runpy
@@ -32,7 +32,7 @@ def protos_in(directory: Path) -> dict[Path, bytes]:
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A wheel, made of a source archive as for a user who has nothing else."""
+    """A wheel built from the sdist alone."""
     made = tmp_path_factory.mktemp("dist")
     said(
         sys.executable,
@@ -51,7 +51,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def installed(wheel: Path, tmp_path: Path) -> Iterator[dict[str, str]]:
-    """The environment of a program that has the wheel, with this one's dependencies."""
+    """Environment variables that use the installed wheel with this venv's dependencies."""
     there = tmp_path / "site-packages"
     said(*PIP, "install", "--quiet", "--no-compile", "--no-deps", f"--target={there}", wheel)
     env = {**os.environ, "PYTHONPATH": str(there), "PYBERNETES_DATA_DIR": str(tmp_path / "home")}

@@ -1,4 +1,4 @@
-"""pytest with `pyb`, `pyb_cluster` and `pyb_factory`, run as users do who are not root."""
+"""The `pyb`, `pyb_cluster` and `pyb_factory` fixtures, run without root privileges."""
 
 import os
 import shutil
@@ -124,7 +124,7 @@ def test_what_never_comes(pyb: Pyb):
 
 
 def without_privileges() -> tuple[str, ...]:
-    """Return what a command begins with that is to have no more rights than any user's."""
+    """Return a command prefix that drops all capabilities."""
     if os.getuid() != 0:
         return ()
     return ("setpriv", "--inh-caps=-all", "--bounding-set=-all", "--no-new-privs")
@@ -242,7 +242,7 @@ def test_a_dedicated_cluster(pyb: Pyb): ...
 
 
 def test_a_cluster_in_docker_can_be_used_without_linux(pytester, pyb_cluster, monkeypatch) -> None:
-    """The shared cluster stands for it, and this `docker exec` runs commands on the host."""
+    """The shared cluster stands in for it; a fake `docker exec` runs commands on the host."""
     docker = pytester.path / "docker"
     docker.write_text(f'#!/bin/sh\nshift 4\nexec {sys.executable} "$@"\n')
     docker.chmod(0o755)

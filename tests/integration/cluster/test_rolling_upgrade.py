@@ -84,7 +84,10 @@ def client_pod(through, machine):
 
 
 class Client(HTTPConnection):
-    """Never retries. With `keeps_alive`, it reconnects only if the server says it will close."""
+    """An HTTP client that never retries.
+
+    With `keeps_alive`, it reconnects only after `Connection: close`.
+    """
 
     def __init__(self, place, address, port=80, *, keeps_alive=False):
         super().__init__(address, port)
@@ -157,7 +160,7 @@ def staying_ready(machine):
 
 
 def readiness(found):
-    """Even a brief change shows in the time of the last transition."""
+    """Include `lastTransitionTime`, which reveals even a brief change."""
     status = found["status"]
     (ready,) = (each for each in status["conditions"] if each["type"] == "Ready")
     containers = [
@@ -291,6 +294,6 @@ def test_a_rolling_upgrade_fails_no_request_and_keeps_the_quorum(lab):
     assert refused.returncode == 1
     assert f"1 of 3 control-plane machines did not respond ({third.address})" in refused.stderr
     assert is_running(first, store)
-    upgrade(machines[-1])  # a worker has no member
+    upgrade(machines[-1])  # a worker runs no store member
     upgrade(first, "--force")
     second.kubectl("create", "configmap", "written")

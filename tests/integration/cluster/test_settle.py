@@ -1,4 +1,4 @@
-"""`settle` on real processes: what was asked for is there, without any further wait."""
+"""After `settle` on real processes, the desired state is reached without further waiting."""
 
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
@@ -20,7 +20,7 @@ SLEEPS = ["sh", "-c", "trap exit TERM; while :; do sleep 0.1; done"]
 
 @pytest.fixture(scope="module")
 def local(pyb_factory: Clusters) -> Iterator[LocalCluster]:
-    """Not shared: these tests leave behind what never ends."""
+    """A dedicated cluster, because these tests create objects that never settle."""
     with pyb_factory.in_processes(nodes=2) as up:
         yield LocalCluster.of(up.spec)
 
@@ -48,7 +48,7 @@ def deployment(name: str, replicas: int = 3, **spec: Any) -> Json:
 
 
 async def endpoints(client: ObjectsClient, service: str) -> list[bool]:
-    """Return of each endpoint of a service whether it is ready."""
+    """Return the readiness of each endpoint of a Service."""
     selector = f"kubernetes.io/service-name={service}"
     found = await client.list(EndpointSlice, "default", label_selector=selector)
     return [bool(each.conditions.ready) for part in found.items for each in part.endpoints]
@@ -129,6 +129,6 @@ async def test_a_container_that_cannot_run_is_named(
 
 
 def is_held_back(pod: Json | None) -> bool:
-    """Say whether a pod's container waits for its next start; between two it runs for a moment."""
+    """Return whether a container is in restart backoff; it runs briefly between backoffs."""
     statuses = pod["status"].get("containerStatuses", ()) if pod else ()
     return any("waiting" in each["state"] and each.get("restartCount") for each in statuses)

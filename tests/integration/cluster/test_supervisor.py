@@ -1,4 +1,4 @@
-"""A cluster that is left alone: hung services, a dead supervisor, upgrades, a full disk."""
+"""The supervisor: hung services, a dead supervisor, upgrades, a full disk."""
 
 import os
 import re
@@ -47,7 +47,7 @@ def container_of(cluster):
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory):
-    """For tests that leave it ready; they count restarts from what they find."""
+    """A shared cluster. Tests must leave it ready and count restarts relative to their start."""
     with running(LocalCluster(tmp_path_factory.mktemp("shared") / "c", runtime="fake")) as cluster:
         yield cluster
 
@@ -70,7 +70,7 @@ def test_a_frozen_service_is_restarted_and_a_paused_one_is_left_alone(shared):
 
 
 def test_services_that_die_together_are_all_heard_from_again(shared):
-    """One is restarted between the moments in which another closes its pipe and is reaped."""
+    """One service is restarted after another has closed its pipe but before it is reaped."""
     names = ("apiserver", "controller", "scheduler", "proxy")
     for _ in range(3):
         before = restarts_of(shared)
@@ -177,7 +177,7 @@ def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
         supervisor = run_dir.locked_by(cluster.spec.run)
         with faults.DiskFiller(disk) as filler:
             filler.fill()
-            for log in cluster.spec.logs.iterdir():  # not even the rest of a block is left
+            for log in cluster.spec.logs.iterdir():  # leave no space even in the last block
                 os.truncate(log, 4_096)
             filler.fill()
             for name in cluster.processes():

@@ -1,4 +1,4 @@
-"""`pybernetes up` and `down` as a user types them: what is kept, what is refused, what is left."""
+"""`pybernetes up` and `down`: persistence, rejected flags and cleanup."""
 
 import json
 import os
@@ -25,7 +25,7 @@ from tests.support.local_cluster import (
 from tests.support.traces import interfaces, traces
 
 IDLE_MIB_MAX = 170 if sys.version_info < (3, 12) else 215
-"""It is about 155 on Python 3.11, and 190 on 3.14."""
+"""Measured: about 155 MiB on Python 3.11, and 190 MiB on 3.14."""
 
 
 def pids_of(cluster: LocalCluster) -> dict[str, int]:
@@ -123,7 +123,7 @@ def test_a_killed_service_is_back_before_its_clients_give_up(tmp_path: Path) -> 
         before = pids_of(cluster)
         for name in ("apiserver", "store-1"):
             cluster.kill(name)
-            cluster.kubectl("create", "configmap", name)  # refused by nobody, so not sent again
+            cluster.kubectl("create", "configmap", name)  # must succeed without a retry
         after = cluster.processes()
         assert {name for name in before if after[name]["pid"] != before[name]} == {
             "apiserver",
