@@ -30,7 +30,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("token", "there is no cluster in"),
     ],
 )
-def test_a_bad_argument_is_named_and_nothing_is_saved(
+def test_a_bad_argument_is_reported_and_nothing_is_saved(
     command: str, message: str, home: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(command.split()) == 1
@@ -47,13 +47,13 @@ def test_a_timeout_must_be_a_duration(seconds: str, capsys: pytest.CaptureFixtur
 
 
 @pytest.mark.parametrize("flag", ["--data-dir", "--scheduler-config"])
-def test_a_symlink_loop_is_named(flag: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_symlink_loop_is_reported(flag: str, capsys: pytest.CaptureFixture[str]) -> None:
     Path("loop").symlink_to("loop")
     assert main(["up", flag, "loop"]) == 1
     assert "Too many levels of symbolic links" in capsys.readouterr().err
 
 
-def test_a_value_of_the_wrong_type_in_cluster_json_is_named(
+def test_a_wrong_type_in_cluster_json_is_reported(
     home: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     home.mkdir()
@@ -72,8 +72,8 @@ def test_list_separates_a_long_name_from_the_state(
 
 
 def stderr_of(*command: str | Path) -> tuple[int, str]:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    return done.returncode, done.stderr
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    return result.returncode, result.stderr
 
 
 def test_standard_streams_may_be_closed() -> None:
@@ -81,16 +81,16 @@ def test_standard_streams_may_be_closed() -> None:
 
 
 @pytest.mark.needs("root")
-def test_a_loopback_interface_that_is_down_is_named() -> None:
+def test_a_loopback_interface_that_is_down_is_reported() -> None:
     assert stderr_of("unshare", "-n", PYBERNETES, "up") == (
         1,
         "pybernetes: the loopback interface is down; run `ip link set lo up`\n",
     )
 
 
-def test_a_service_that_cannot_start_says_why() -> None:
+def test_a_service_that_cannot_start_prints_the_cause() -> None:
     module = "pybernetes.services.scheduler"
-    code, said = stderr_of(sys.executable, "-m", module, "--config=missing.yaml")
+    code, stderr = stderr_of(sys.executable, "-m", module, "--config=missing.yaml")
     assert code == 1
-    assert "Traceback" not in said
-    assert said.endswith("--config missing.yaml: No such file or directory\n")
+    assert "Traceback" not in stderr
+    assert stderr.endswith("--config missing.yaml: No such file or directory\n")

@@ -44,9 +44,9 @@ def test_a_crash_fails_a_test_unless_it_is_expected(pytester: pytest.Pytester) -
     shutil.copy(ROOT / "tests" / "conftest.py", pytester.path)
     (pytester.path / "durations.json").write_text("{}")
     (pytester.path / "test_it.py").write_text(TESTS)
-    done = pytester.runpytest_subprocess()
-    done.assert_outcomes(passed=3, errors=2)
-    done.stdout.fnmatch_lines(["*teardown of test_unexpected*", "* crashed (pid *", "ZeroDiv*"])
+    result = pytester.runpytest_subprocess()
+    result.assert_outcomes(passed=3, errors=2)
+    result.stdout.fnmatch_lines(["*teardown of test_unexpected*", "* crashed (pid *", "ZeroDiv*"])
 
 
 @pytest.mark.crashes("planted bug")
@@ -58,9 +58,9 @@ def test_a_crash_fails_pybernetes_chaos(tmp_path: Path) -> None:
         (cluster.data_dir / "crash").touch()
         flags = ("--seconds=2", "--faults=kill", "--targets=scheduler")
         command = (PYBERNETES, "chaos", f"--data-dir={cluster.data_dir}", *flags)
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
     finally:
         cluster.down()
-    assert done.returncode == 1, done.stdout + done.stderr
-    assert "pybernetes-scheduler crashed" in done.stdout
-    assert "RuntimeError: planted bug" in done.stdout
+    assert result.returncode == 1, result.stdout + result.stderr
+    assert "pybernetes-scheduler crashed" in result.stdout
+    assert "RuntimeError: planted bug" in result.stdout

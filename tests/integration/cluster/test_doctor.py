@@ -33,11 +33,11 @@ def run(*command, **options):
     return subprocess.run(command, capture_output=True, text=True, check=False, **options)
 
 
-def checks(done):
+def checks(result):
     """Return the checks by name. The exit code must be 1 exactly if one is an error."""
-    assert done.stdout, done.stderr
-    found = {each["name"]: each for each in json.loads(done.stdout)["checks"]}
-    assert done.returncode == any(each["status"] == "error" for each in found.values())
+    assert result.stdout, result.stderr
+    found = {each["name"]: each for each in json.loads(result.stdout)["checks"]}
+    assert result.returncode == any(each["status"] == "error" for each in found.values())
     return found
 
 
@@ -99,27 +99,33 @@ def test_without_a_cluster_each_restriction_has_a_fix(home):
     ],
 )
 def test_bad_flags_are_refused(home, arguments, code, message):
-    done = run(PYBERNETES, *arguments)
-    assert (done.returncode, done.stdout) == (code, "")
-    assert message in done.stderr
+    result = run(PYBERNETES, *arguments)
+    assert (result.returncode, result.stdout) == (code, "")
+    assert message in result.stderr
 
 
 @pytest.mark.needs("setpriv")
 def test_runtime_docker_without_root_is_refused_before_it_is_saved(home, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", f"unix://{home}/docker.sock")
-    done = run(*somebody(), PYBERNETES, "up", "--runtime=docker")
-    assert done.returncode == 1
-    assert "--in-docker" in done.stderr
+    result = run(*somebody(), PYBERNETES, "up", "--runtime=docker")
+    assert result.returncode == 1
+    assert "--in-docker" in result.stderr
     assert not (home / ".pybernetes").exists()
 
 
 @pytest.mark.needs("root")
-def test_a_healthy_cluster_passes_and_keeps_no_objects(cluster):
+def test_a_healthy_cluster_passes_and_no_objects_are_left(cluster):
     found = checks(run(PYBERNETES, "doctor", "--json", f"--data-dir={cluster.data_dir}"))
     assert failed(found) == {}
     assert {found[name]["status"] for name in POD_CHECKS} == {"ok"}
-    left = ("get", "pods,services", "-n=kube-system", "-l=pybernetes.io/doctor", "-o=name")
-    until(lambda: cluster.kubectl(*left), "")
+    list_leftovers = (
+        "get",
+        "pods,services",
+        "-n=kube-system",
+        "-l=pybernetes.io/doctor",
+        "-o=name",
+    )
+    until(lambda: cluster.kubectl(*list_leftovers), "")
 
 
 @pytest.mark.needs("root", "nft")
@@ -150,8 +156,8 @@ def test_the_quick_start_pulls_an_image_and_serves_a_page_without_root(as_user):
     with as_user.machine.network(), ImageRegistry() as registry:
         registry.add("traefik/whoami:latest", web)
         as_user.machine.env["PYBERNETES_NODEAGENT_REGISTRY_MIRRORS"] = f"docker.io={registry.host}"
-        done = as_user("\n".join(start))
-    assert done.returncode == 0, done.stderr
+        result = as_user("\n".join(start))
+    assert result.returncode == 0, result.stderr
     until(lambda: as_user(fetch).stdout, "hello")
     found = checks(as_user("pybernetes doctor --json"))
     assert {found[name]["status"] for name in POD_CHECKS} == {"ok"}, failed(found)
@@ -159,7 +165,7 @@ def test_the_quick_start_pulls_an_image_and_serves_a_page_without_root(as_user):
 
 
 @pytest.mark.needs("root", "setpriv", "kubectl")
-def test_up_why_and_doctor_point_to_full_if_its_absence_is_the_cause(as_user):
+def test_up_why_and_doctor_suggest_full_only_if_it_would_help(as_user):
     scripts = {
         "dns": "echo could not resolve host: db; exit 1",
         "files": "/app/server",

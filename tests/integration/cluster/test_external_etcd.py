@@ -11,7 +11,7 @@ from ..machines.test_join_and_leave import refusal
 pytestmark = [pytest.mark.needs("etcd", "etcdctl"), pytest.mark.timeout(240)]
 
 
-def test_a_cluster_keeps_its_objects_in_etcd_and_bad_flags_change_nothing(lab):
+def test_objects_are_stored_in_etcd_and_bad_flags_change_nothing(lab):
     machine = lab.add("one")
     etcd = Etcd(lab.directory / "pki", [machine])
     servers, ca, cert, key = etcd.up_flags

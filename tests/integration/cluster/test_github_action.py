@@ -26,7 +26,10 @@ def test_no_input_is_interpolated_into_a_script() -> None:
 def test_actionlint_accepts_the_action_and_our_workflows(tmp_path: Path) -> None:
     """actionlint reads only workflows, so one uses the action and repeats its steps."""
     inputs = {name: {"type": "string"} for name in ACTION["inputs"]}
-    use = {"uses": "./", "with": {name: it["default"] for name, it in ACTION["inputs"].items()}}
+    use = {
+        "uses": "./",
+        "with": {name: value["default"] for name, value in ACTION["inputs"].items()},
+    }
     workflow = {
         "on": {"workflow_call": {"inputs": inputs}},
         "jobs": {"test": {"runs-on": "ubuntu-latest", "steps": [use, *STEPS]}},
@@ -35,15 +38,15 @@ def test_actionlint_accepts_the_action_and_our_workflows(tmp_path: Path) -> None
     shutil.copytree(ROOT / ".github", tmp_path / ".github")
     (tmp_path / ".github/workflows/test.yml").write_text(yaml.safe_dump(workflow))
     shutil.copy(ROOT / "action.yml", tmp_path)
-    done = subprocess.run(["actionlint"], cwd=tmp_path, capture_output=True, text=True)
-    assert (done.returncode, done.stdout + done.stderr) == (0, "")
+    result = subprocess.run(["actionlint"], cwd=tmp_path, capture_output=True, text=True)
+    assert (result.returncode, result.stdout + result.stderr) == (0, "")
 
 
 @pytest.mark.needs("kubectl")
 @pytest.mark.timeout(300)
 def test_the_steps_install_the_package_and_create_a_cluster(tmp_path: Path) -> None:
-    given = {"kubeconfig": "my $(config)", "runtime": "process", "python": sys.executable}
-    inputs = {name: each["default"] for name, each in ACTION["inputs"].items()} | given
+    overrides = {"kubeconfig": "my $(config)", "runtime": "process", "python": sys.executable}
+    inputs = {name: each["default"] for name, each in ACTION["inputs"].items()} | overrides
     files = {name: tmp_path / name for name in ("GITHUB_PATH", "GITHUB_ENV")}
     env = {**os.environ, "HOME": str(tmp_path), "PYBERNETES_DATA_DIR": str(tmp_path / "data")}
     env |= {"RUNNER_TEMP": str(tmp_path), "GITHUB_ACTION_PATH": str(ROOT)}
@@ -55,10 +58,12 @@ def test_the_steps_install_the_package_and_create_a_cluster(tmp_path: Path) -> N
     try:
         for step in STEPS:
             variables = step.get("env", {})
-            names = {key: re.findall(r"inputs\.(\w+)", it)[0] for key, it in variables.items()}
-            own = {key: inputs[name] for key, name in names.items()}
+            names = {
+                key: re.findall(r"inputs\.(\w+)", value)[0] for key, value in variables.items()
+            }
+            step_env = {key: inputs[name] for key, name in names.items()}
             script = ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", step["run"]]
-            subprocess.run(script, cwd=tmp_path, env=env | own, check=True)
+            subprocess.run(script, cwd=tmp_path, env=env | step_env, check=True)
             env["PATH"] = f"{files['GITHUB_PATH'].read_text().strip()}:{env['PATH']}"
         env |= dict(line.split("=", 1) for line in files["GITHUB_ENV"].read_text().splitlines())
         assert run("kubectl", "get", "nodes", "-o", "name", env=env) == "node/kind-control-plane\n"

@@ -39,7 +39,7 @@ mount -t tmpfs none "$0"; cd "$0"; mkdir lower upper work root
 mount -t overlay -o lowerdir=lower,upperdir=upper,workdir=work none root
 exec "$1" -c "$2" "$0/root"
 """
-STORY = """
+SCENARIO = """
 import asyncio, pathlib, sys
 from tests.support.image_layers import Entry, busybox, folder, image, layer
 from tests.support.image_registry import ImageRegistry
@@ -74,23 +74,23 @@ def status(found):
 
 
 @pytest.mark.needs("libseccomp")
-def test_in_an_unprivileged_container_pods_run_or_wait_with_the_fix(pyb_factory, tmp_path):
+def test_in_an_unprivileged_container_pods_run_or_report_the_fix(pyb_factory, tmp_path):
     def pybernetes(*arguments):
-        where = f"--data-dir={tmp_path / 'data'}"
-        return run(sys.executable, "-c", UNPRIVILEGED, PYBERNETES, *arguments, where)
+        data_dir_flag = f"--data-dir={tmp_path / 'data'}"
+        return run(sys.executable, "-c", UNPRIVILEGED, PYBERNETES, *arguments, data_dir_flag)
 
-    made = image(layer(Entry("etc/motd", owner=7), Entry("var/.wh..wh..opq")), Cmd=["run"])
+    app_image = image(layer(Entry("etc/motd", owner=7), Entry("var/.wh..wh..opq")), Cmd=["run"])
     other_user = {
         "securityContext": {"runAsUser": 1000, "runAsGroup": 7},
         "resources": {"limits": {"memory": "1Gi"}},
     }
     mounts = {"volumeMounts": [{"name": "data", "mountPath": "/data"}]}
-    said = pybernetes(
+    output = pybernetes(
         "up", "--runtime=process", f"--api-port={free_port()}", f"--owner={os.getpid()}"
     )
     try:
-        assert str(UNPRIVILEGED_CONTAINER) in said
-        assert "app:1" in pybernetes("load", docker_archive(tmp_path / "app", made, "app:1"))
+        assert str(UNPRIVILEGED_CONTAINER) in output
+        assert "app:1" in pybernetes("load", docker_archive(tmp_path / "app", app_image, "app:1"))
         with pyb_factory.existing(tmp_path / "data/kubeconfig") as cluster:
             pyb = cluster.namespace()
             pyb.apply(
@@ -106,7 +106,7 @@ def test_in_an_unprivileged_container_pods_run_or_wait_with_the_fix(pyb_factory,
                 pyb.wait(
                     "pod",
                     name,
-                    lambda it, state=state: status(it)["state"] == state,
+                    lambda current, state=state: status(current)["state"] == state,
                     timeout_s=WAIT_S,
                 )
             for name in ("user", "root"):
@@ -116,17 +116,17 @@ def test_in_an_unprivileged_container_pods_run_or_wait_with_the_fix(pyb_factory,
             for name in ("images", "volumes"):  # they never settle
                 pyb.delete("pod", name)
             pyb.settle()
-            told = {each["message"] for each in pyb.list("events")}
-            assert f"memory limits are not enforced: {CGROUPS_READ_ONLY}" in told
+            messages = {each["message"] for each in pyb.list("events")}
+            assert f"memory limits are not enforced: {CGROUPS_READ_ONLY}" in messages
     finally:
         pybernetes("down", "--purge")
 
 
 @pytest.mark.needs("ip", "busybox")
-def test_in_a_privileged_container_pods_run_on_its_files_and_on_images_in_overlayfs(tmp_path):
+def test_a_privileged_container_runs_host_and_overlayfs_image_pods(tmp_path):
     if tuple(map(int, os.uname().release.split(".")[:2])) < (6, 8):
         pytest.skip("this kernel cannot store whiteouts in overlayfs")
-    command = ["unshare", "-mn", "sh", "-c", PRIVILEGED, tmp_path, sys.executable, STORY]
+    command = ["unshare", "-mn", "sh", "-c", PRIVILEGED, tmp_path, sys.executable, SCENARIO]
     assert subprocess.check_output(command, text=True, timeout=WAIT_S).splitlines() == [
         "web 10.0.0.1 web nameserver 10.0.0.2",
         "/a/kept /b/new /c/new",

@@ -77,10 +77,10 @@ class Host:
         return self.machine.attempt(*command, env=env, timeout_s=BUILD_TIMEOUT_S)
 
     def run(self, *arguments, **variables):
-        done = self.attempt(*arguments, **variables)
-        print(arguments, done.stdout, done.stderr, sep="\n")
-        assert done.returncode == 0, done.stderr
-        return done.stdout
+        result = self.attempt(*arguments, **variables)
+        print(arguments, result.stdout, result.stderr, sep="\n")
+        assert result.returncode == 0, result.stderr
+        return result.stdout
 
     def create(self, *arguments, **variables):
         return self.run("up", "--in-docker", "--base-image=base", *arguments, **variables)
@@ -88,7 +88,7 @@ class Host:
     def status(self, *arguments):
         return json.loads(self.run("status", "--json", *arguments))
 
-    def fetches(self, port):
+    def wait_for_page(self, port):
         url = f"http://127.0.0.1:{port}/"
         until(lambda: self.machine.attempt("curl", "-s", url).stdout, "hello\n")
 
@@ -127,10 +127,10 @@ def check_ports(host):
     machine.kubectl("apply", "-f", "-", stdin=WEB)
     machine.kubectl("rollout", "status", "deployment/web", READY_TIMEOUT)
     for port in (80, 8081, 30080):
-        host.fetches(port)
+        host.wait_for_page(port)
     moved = host.status()["docker"]["moved_ports"]
     assert list(moved) == ["9000"]
-    host.fetches(moved["9000"])
+    host.wait_for_page(moved["9000"])
     assert machine.kubectl("exec", "deployment/web", "--", "wget", "-qO-", "web") == "hello\n"
     rows = [each.split() for each in machine.path("/proc/1/net/tcp").read_text().splitlines()]
     assert {each[1].partition(":")[0] for each in rows if each[3] == "0A"} == {"0100007F"}
@@ -192,7 +192,7 @@ def check_upgrade(host):
     )
     whoami = ("kubectl", "--kubeconfig=/dev/null", *server, "--token=secret", "auth", "whoami")
     assert "alice" in machine.run(*whoami)
-    host.fetches(80)
+    host.wait_for_page(80)
 
 
 def check_restore(host):
@@ -207,7 +207,7 @@ def check_restore(host):
     assert IMAGE in host.run("images")
     assert machine.run("docker", "ps", "--quiet") == ""
     host.run("restore", archive)
-    host.fetches(80)
+    host.wait_for_page(80)
 
 
 def check_second_cluster(host):
@@ -218,9 +218,12 @@ def check_second_cluster(host):
     assert f"--simulated-config: {config}" in failed.stderr
     config.write_text("{}\n")
     host.create(*arguments)
-    listed = [(it["name"], it["state"], it["api"]) for it in json.loads(host.run("list", "--json"))]
+    listed = [
+        (each["name"], each["state"], each["api"])
+        for each in json.loads(host.run("list", "--json"))
+    ]
     assert listed == [("default", "up", "127.0.0.1:6443"), ("two", "up", "127.0.0.1:6444")]
     kubeconfig = machine.data_dir / "clusters/two/kubeconfig"
     machine.run("kubectl", f"--kubeconfig={kubeconfig}", "--context=pybernetes-two", "get", "nodes")
     host.run("down", "--purge", "--name=two")
-    host.fetches(80)
+    host.wait_for_page(80)

@@ -18,40 +18,40 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.pytest import Clusters
 
 
-def left() -> tuple[int, int, int]:
+def resource_counts() -> tuple[int, int, int]:
     """Count open file descriptors, threads (except the loop's pool) and tasks."""
     threads = [each for each in threading.enumerate() if not each.name.startswith("uvloop_")]
     return len(os.listdir("/proc/self/fd")), len(threads), len(asyncio.all_tasks())
 
 
-def test_clusters_one_after_the_other_leave_nothing(tmp_path: Path) -> None:
-    async def story() -> None:
-        seen = []
+def test_consecutive_clusters_leak_no_descriptors_threads_or_tasks(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        counts = []
         for number in range(6):
-            shape = ClusterSpec(tmp_path / str(number), runtime="process")
+            initial_spec = ClusterSpec(tmp_path / str(number), runtime="process")
             async with (
-                running(shape, tmp_path / "keys") as spec,
+                running(initial_spec, tmp_path / "keys") as spec,
                 connect(spec.kubeconfig) as client,
             ):
                 assert [node.metadata.name for node in (await client.list(Node)).items] == [
                     "node-1"
                 ]
             assert (spec.logs / "apiserver.log").read_text().count("serving gRPC") == 1
-            seen.append(left())
-        assert seen[2:] == seen[1:-1]  # the first cluster starts long-lived threads
+            counts.append(resource_counts())
+        assert counts[2:] == counts[1:-1]  # the first cluster starts long-lived threads
 
-    uvloop.run(story())
+    uvloop.run(scenario())
 
 
-def test_pods_end_with_their_cluster(tmp_path: Path) -> None:
-    async def story() -> None:
+def test_pods_are_cleaned_up_when_the_cluster_stops(tmp_path: Path) -> None:
+    async def scenario() -> None:
         container = {"name": "main", "image": "any", "command": ["sleep", "600"]}
-        tree = {"metadata": {"name": "sleeper"}, "spec": {"containers": [container]}}
+        manifest = {"metadata": {"name": "sleeper"}, "spec": {"containers": [container]}}
         async with running(
             ClusterSpec(tmp_path / "c", runtime="process"), tmp_path / "keys"
         ) as spec:
             async with connect(spec.kubeconfig) as client:
-                since = (await client.create(Pod, tree, "default")).metadata.resource_version
+                since = (await client.create(Pod, manifest, "default")).metadata.resource_version
                 async for event in client.watch(Pod, "default", resource_version=since):
                     if event.object.status.phase == "Running":
                         break
@@ -59,15 +59,15 @@ def test_pods_end_with_their_cluster(tmp_path: Path) -> None:
             assert len(list(pods.iterdir())) == 1
         assert list(pods.iterdir()) == []
 
-    uvloop.run(story())
+    uvloop.run(scenario())
 
 
-def test_a_service_that_crashes_ends_the_cluster_and_is_named(tmp_path: Path) -> None:
+def test_a_service_crash_stops_the_cluster_and_is_reported(tmp_path: Path) -> None:
     clusters = Clusters(tmp_path)
     try:
         with pytest.raises(ClusterError, match='controller crashed: .*"no-such".*; its log: '):
             clusters(controllers="no-such")
-        with clusters(nodes=0) as next_one, next_one.namespace() as pyb:
+        with clusters(nodes=0) as second_cluster, second_cluster.namespace() as pyb:
             assert pyb.list("pods") == []
     finally:
         clusters.close()

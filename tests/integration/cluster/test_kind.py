@@ -17,7 +17,7 @@ from tests.support.local_cluster import PYBERNETES, Lines, LocalCluster, run
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.needs("kubectl")]
 
-OTHERS = {
+EXISTING_KUBECONFIG = {
     "apiVersion": "v1",
     "kind": "Config",
     "clusters": [{"name": "other", "cluster": {"server": "https://127.0.0.1:9"}}],
@@ -48,13 +48,13 @@ class User:
         inherited = {key: value for key, value in os.environ.items() if key not in unset}
         return {**inherited, "HOME": str(self.home), "PYBERNETES_KIND_RUNTIME": "process"}
 
-    def kind(self, words: str, stdin: str = "") -> tuple[int, str, str]:
-        command = [self.home / "kind", *words.split()]
-        done = subprocess.run(command, input=stdin, env=self.env, capture_output=True, text=True)
-        return done.returncode, done.stdout, done.stderr
+    def kind(self, arguments: str, stdin: str = "") -> tuple[int, str, str]:
+        command = [self.home / "kind", *arguments.split()]
+        result = subprocess.run(command, input=stdin, env=self.env, capture_output=True, text=True)
+        return result.returncode, result.stdout, result.stderr
 
-    def kubectl(self, words: str, *more: str) -> str:
-        return run("kubectl", *words.split(), *more, env=self.env)
+    def kubectl(self, arguments: str, *more: str) -> str:
+        return run("kubectl", *arguments.split(), *more, env=self.env)
 
     @property
     def cluster(self) -> LocalCluster:
@@ -67,7 +67,7 @@ def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
     (user.home / "kind").symlink_to(PYBERNETES)
     kubeconfig = user.home / ".kube/config"
     kubeconfig.parent.mkdir()
-    kubeconfig.write_text(json.dumps(OTHERS))
+    kubeconfig.write_text(json.dumps(EXISTING_KUBECONFIG))
     try:
         create = "create cluster --config - --wait 1m --image kindest/node:v1.29.2"
         code, out, err = user.kind(create, CONFIG % user.port)
@@ -76,11 +76,11 @@ def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
         yield user
     finally:
         assert user.kind("delete cluster -n v1.x") == (0, "", 'Deleting cluster "v1.x" ...\n')
-    assert yaml.safe_load(kubeconfig.read_text()) == OTHERS
+    assert yaml.safe_load(kubeconfig.read_text()) == EXISTING_KUBECONFIG
     assert not (user.home / ".pybernetes").exists()
 
 
-def test_clusters_nodes_and_contexts_have_the_names_of_kind(user: User) -> None:
+def test_clusters_nodes_and_contexts_are_named_as_in_kind(user: User) -> None:
     assert user.kind("get clusters") == (0, "v1.x\n", "")
     assert user.kind("get nodes --name=v1.x") == (0, f"{NODE}\nv1.x-worker\n", "")
     assert user.kubectl("config current-context") == "kind-v1.x\n"
@@ -92,7 +92,7 @@ def test_clusters_nodes_and_contexts_have_the_names_of_kind(user: User) -> None:
     assert "metrics.k8s.io" not in user.kubectl("api-versions")
 
 
-def test_exit_codes_are_those_of_kind(user: User) -> None:
+def test_exit_codes_match_kind(user: User) -> None:
     exists = 'failed to create cluster: node(s) already exist for a cluster with the name "v1.x"'
     assert user.kind("create cluster --name v1.x") == (1, "", f"ERROR: {exists}\n")
     assert user.kind("-q delete cluster --name absent") == (0, "", "")
@@ -113,8 +113,8 @@ def test_a_mirror_pod_shows_the_restarts_and_the_log_of_its_service(user: User) 
         killed = user.cluster.kill("scheduler")
         lines.until(lambda line: f"pid={killed} " in line)
         lines.until(lambda line: "event=starting" in line)
-    ended = "{.status.containerStatuses[0].lastState.terminated.exitCode}=137"
-    user.kubectl(f"wait {pod} --for=jsonpath={ended} --timeout=60s")
+    terminated = "{.status.containerStatuses[0].lastState.terminated.exitCode}=137"
+    user.kubectl(f"wait {pod} --for=jsonpath={terminated} --timeout=60s")
     user.kubectl(f"delete {pod} --now")
     user.kubectl(f"wait {pod} --for=create --timeout=60s")
     user.kubectl(f"wait {pod} --for=condition=Ready --timeout=60s")
@@ -122,7 +122,7 @@ def test_a_mirror_pod_shows_the_restarts_and_the_log_of_its_service(user: User) 
 
 
 @pytest.mark.needs("curl")
-def test_a_port_mapping_leads_to_a_pod_whose_log_is_exported(user: User, tmp_path: Path) -> None:
+def test_a_port_mapping_reaches_a_pod_and_its_log_is_exported(user: User, tmp_path: Path) -> None:
     port = free_port()
     container = {
         "name": "web",
@@ -135,8 +135,8 @@ def test_a_port_mapping_leads_to_a_pod_whose_log_is_exported(user: User, tmp_pat
     user.kubectl("run web --image=none", f"--overrides={json.dumps({'spec': spec})}")
     user.kubectl("wait pod/web --for=condition=Ready --timeout=120s")
     # until the route exists
-    patience = ("--retry", "60", "--retry-delay", "1", "--retry-all-errors")
-    page = run("curl", "-s", "--noproxy", "*", *patience, f"http://127.0.0.1:{user.port}/absent")
+    retry_flags = ("--retry", "60", "--retry-delay", "1", "--retry-all-errors")
+    page = run("curl", "-s", "--noproxy", "*", *retry_flags, f"http://127.0.0.1:{user.port}/absent")
     assert "Error code: 404" in page
     assert user.kind(f"export logs {tmp_path} -n v1.x -q") == (0, f"{tmp_path}\n", "")
     (log,) = tmp_path.glob("v1.x-worker/pods/default_web_*/web/0.log")

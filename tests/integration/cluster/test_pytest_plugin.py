@@ -130,7 +130,7 @@ def without_privileges() -> tuple[str, ...]:
     return ("setpriv", "--inh-caps=-all", "--bounding-set=-all", "--no-new-privs")
 
 
-def test_tests_have_clusters_without_root(pytester: pytest.Pytester) -> None:
+def test_the_fixtures_work_without_root(pytester: pytest.Pytester) -> None:
     (pytester.path / "pytest.ini").write_text(SETTINGS)
     (pytester.path / "test_it.py").write_text(WEB + RUN)
     run = pytester.run(*without_privileges(), sys.executable, "-m", "pytest", "--pyb-failures=left")
@@ -144,8 +144,8 @@ def test_tests_have_clusters_without_root(pytester: pytest.Pytester) -> None:
             "Objects, events and logs: left/*",
         ]
     )
-    (left,) = (pytester.path / "left").iterdir()
-    assert {"events.txt", "objects.yaml"} < {each.name for each in left.iterdir()}
+    (failure_dir,) = (pytester.path / "left").iterdir()
+    assert {"events.txt", "objects.yaml"} < {each.name for each in failure_dir.iterdir()}
 
 
 def test_a_killed_run_leaves_no_process(pytester: pytest.Pytester) -> None:
@@ -165,7 +165,7 @@ def test_a_killed_run_leaves_no_process(pytester: pytest.Pytester) -> None:
     assert run_dir.living(directory) == {}
 
 
-def test_a_marker_that_makes_no_sense_is_explained(pytester: pytest.Pytester) -> None:
+def test_an_unknown_marker_argument_prints_the_usage(pytester: pytest.Pytester) -> None:
     (pytester.path / "test_it.py").write_text(
         "import pytest\n@pytest.mark.pybernetes(node=1)\ndef test_it(pyb): ...\n"
     )
@@ -174,14 +174,14 @@ def test_a_marker_that_makes_no_sense_is_explained(pytester: pytest.Pytester) ->
     run.stdout.fnmatch_lines(["*pytest.mark.pybernetes does not take node; usage: pybernetes(*"])
 
 
-def test_who_uses_no_fixture_loads_nothing_of_ours() -> None:
+def test_importing_the_plugin_loads_no_other_pybernetes_module() -> None:
     script = "import sys, pybernetes.pytest.plugin; print(*sorted(sys.modules))"
-    done = subprocess.run(
+    result = subprocess.run(
         (sys.executable, "-c", script), capture_output=True, text=True, check=True
     )
-    loaded = [name for name in done.stdout.split() if name.startswith("pybernetes")]
+    loaded = [name for name in result.stdout.split() if name.startswith("pybernetes")]
     assert loaded == ["pybernetes", "pybernetes.pytest", "pybernetes.pytest.plugin"]
-    assert "asyncio" not in done.stdout.split()
+    assert "asyncio" not in result.stdout.split()
 
 
 OLD_PYTEST_ON_WINDOWS = """

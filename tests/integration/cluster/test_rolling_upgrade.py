@@ -38,7 +38,7 @@ def deploy(machine, machines=1):
     main["readinessProbe"] = {"httpGet": {"port": PORT}, "periodSeconds": 1, "timeoutSeconds": 30}
     labels = {"labels": {"app": "web"}}
     pods = {"metadata": labels, "spec": {"terminationGracePeriodSeconds": 0, "containers": [main]}}
-    selecting = {"selector": {"matchLabels": labels["labels"]}, "template": pods}
+    web_spec = {"selector": {"matchLabels": labels["labels"]}, "template": pods}
     idle = {"name": "main", "image": IMAGE, "command": ["sleep", "3600"]}
     clients = {
         "selector": {"matchLabels": {"app": "client"}},
@@ -48,11 +48,11 @@ def deploy(machine, machines=1):
         },
     }
     ports = [{"port": 80, "targetPort": PORT, "nodePort": NODE_PORT}]
-    policy = {"podSelector": selecting["selector"], "ingress": [{"ports": [{"port": PORT}]}]}
+    policy = {"podSelector": web_spec["selector"], "ingress": [{"ports": [{"port": PORT}]}]}
     objects = [
         {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
         for version, kind, name, spec in (
-            ("apps/v1", "Deployment", "web", {"replicas": 3, **selecting}),
+            ("apps/v1", "Deployment", "web", {"replicas": 3, **web_spec}),
             ("apps/v1", "DaemonSet", "client", clients),
             (
                 "v1",
@@ -74,12 +74,12 @@ def deploy(machine, machines=1):
     return found["status"]["loadBalancer"]["ingress"][0]["ip"]
 
 
-def client_pod(through, machine):
+def client_pod(control_plane, machine):
     selectors = (
         "--selector=app=client",
         f"--field-selector=spec.nodeName={machine.spec.node_name(1)}",
     )
-    (pod,) = through.kubectl_json("get", "pods", *selectors)["items"]
+    (pod,) = control_plane.kubectl_json("get", "pods", *selectors)["items"]
     return Endpoint.of_pod(machine, machine.data_dir / "nodes" / "node-1", pod)
 
 
@@ -89,9 +89,9 @@ class Client(HTTPConnection):
     With `keeps_alive`, it reconnects only after `Connection: close`.
     """
 
-    def __init__(self, place, address, port=80, *, keeps_alive=False):
+    def __init__(self, source, address, port=80, *, keeps_alive=False):
         super().__init__(address, port)
-        self.place, self.keeps_alive = place, keeps_alive
+        self.place, self.keeps_alive = source, keeps_alive
 
     def __str__(self):
         where = f"{self.place.address} to {self.host}:{self.port}"
@@ -119,17 +119,17 @@ class Client(HTTPConnection):
         return outcome
 
 
-def clients_at(place, ingress_address, *node_addresses):
+def clients_at(source, ingress_address, *node_addresses):
     return [
-        Client(place, "web.default.svc.cluster.local"),
-        *(Client(place, each, NODE_PORT) for each in node_addresses),
-        Client(place, ingress_address),
-        Client(place, ingress_address, keeps_alive=True),
+        Client(source, "web.default.svc.cluster.local"),
+        *(Client(source, each, NODE_PORT) for each in node_addresses),
+        Client(source, ingress_address),
+        Client(source, ingress_address, keeps_alive=True),
     ]
 
 
 @contextmanager
-def failing_no_request(clients, interval_s):
+def assert_no_request_fails(clients, interval_s):
     def keep_requesting(client):
         outcomes = Counter([client.get()])
         while not stop.wait(interval_s):
@@ -137,11 +137,11 @@ def failing_no_request(clients, interval_s):
         return outcomes + Counter([client.get()])
 
     stop = threading.Event()
-    with ExitStack() as held:
+    with ExitStack() as stack:
         for client in clients:
-            until(held.enter_context(closing(client)).get, OK)
-        pool = held.enter_context(ThreadPoolExecutor(len(clients)))
-        held.callback(stop.set)
+            until(stack.enter_context(closing(client)).get, OK)
+        pool = stack.enter_context(ThreadPoolExecutor(len(clients)))
+        stack.callback(stop.set)
         running = {str(each): pool.submit(keep_requesting, each) for each in clients}
         yield
     outcomes = {name: each.result() for name, each in running.items()}
@@ -150,7 +150,7 @@ def failing_no_request(clients, interval_s):
 
 
 @contextmanager
-def staying_ready(machine):
+def assert_readiness_unchanged(machine):
     paths = ("/api/v1/nodes", "/api/v1/namespaces/default/pods")
     before = {path: json.loads(machine.kubectl("get", "--raw", path)) for path in paths}
     yield
@@ -201,7 +201,7 @@ def slow_request(machine):
         yield connection
 
 
-def test_an_upgrade_of_one_machine_is_seamless_and_survives_failures_of_both_proxies(lab):
+def test_a_single_machine_upgrade_is_seamless_and_survives_proxy_failures(lab):
     machine = lab.add("one")
     script = "ip -4 route show table all; nft list tables"
     network_state = partial(machine.run, "sh", "-c", script)
@@ -215,7 +215,7 @@ def test_an_upgrade_of_one_machine_is_seamless_and_survives_failures_of_both_pro
         Client(host, "127.0.0.1"),
     ]
     socket_file = machine.spec.run / HANDOVER_SOCKET
-    with failing_no_request(clients, 0.05), staying_ready(machine):
+    with assert_no_request_fails(clients, 0.05), assert_readiness_unchanged(machine):
         with slow_request(machine) as connection:
             old = pid_of(machine, "proxy")
             upgrade(machine)
@@ -278,9 +278,9 @@ def test_a_rolling_upgrade_fails_no_request_and_keeps_the_quorum(lab):
     clients = [Client(outside, each.address, NODE_PORT) for each in machines]
     clients += [Client(outside, each.address) for each in cluster.control_plane]
     for machine in machines:
-        for place in (Endpoint.of_machine(machine), client_pod(first, machine)):
-            clients += clients_at(place, address, machine.address)
-    with failing_no_request(clients, 0.05), staying_ready(first):
+        for source in (Endpoint.of_machine(machine), client_pod(first, machine)):
+            clients += clients_at(source, address, machine.address)
+    with assert_no_request_fails(clients, 0.05), assert_readiness_unchanged(first):
         for machine in machines:
             was_leader = cluster.store_leader() is machine
             upgrade(machine)

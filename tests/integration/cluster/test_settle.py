@@ -15,7 +15,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Clusters, waiting
 from tests.support.local_cluster import LocalCluster
 
-SLEEPS = ["sh", "-c", "trap exit TERM; while :; do sleep 0.1; done"]
+SLEEP_COMMAND = ["sh", "-c", "trap exit TERM; while :; do sleep 0.1; done"]
 
 
 @pytest.fixture(scope="module")
@@ -39,7 +39,7 @@ async def cluster(local: LocalCluster) -> AsyncIterator[Components]:
 
 def deployment(name: str, replicas: int = 3, **spec: Any) -> Json:
     labels = {"app": name}
-    container = {"name": "main", "image": "none", "command": SLEEPS}
+    container = {"name": "main", "image": "none", "command": SLEEP_COMMAND}
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container], **spec}}
     return {
         "metadata": {"name": name},
@@ -59,7 +59,7 @@ async def phases(client: ObjectsClient, app: str) -> list[str]:
     return [pod.status.phase for pod in found.items]
 
 
-async def test_a_deployment_runs_and_is_reached_and_goes_again(
+async def test_settle_waits_for_deployment_creation_scaling_and_deletion(
     client: ObjectsClient, cluster: Components
 ) -> None:
     service = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
@@ -78,7 +78,7 @@ async def test_a_deployment_runs_and_is_reached_and_goes_again(
 
 
 @pytest.mark.parametrize("process", ["apiserver", "controller", "scheduler", "node-1"])
-async def test_a_component_that_dies_meanwhile_is_waited_for(
+async def test_settle_waits_for_a_killed_component(
     client: ObjectsClient, cluster: Components, local: LocalCluster, process: str
 ) -> None:
     await client.create(Deployment, deployment(f"after-{process}", 4), "default")
@@ -88,11 +88,11 @@ async def test_a_component_that_dies_meanwhile_is_waited_for(
     await client.delete(Deployment, f"after-{process}", "default")
 
 
-async def test_a_pod_that_no_node_takes_holds_up_nobody(
+async def test_an_unschedulable_pod_does_not_block_settle(
     client: ObjectsClient, cluster: Components
 ) -> None:
-    lost = deployment("lost", 1, nodeSelector={"disk": "golden"})
-    await client.create(Deployment, lost, "default")
+    unschedulable = deployment("lost", 1, nodeSelector={"disk": "golden"})
+    await client.create(Deployment, unschedulable, "default")
     await cluster.settle()
     (pod,) = (await client.list(Pod, "default", label_selector="app=lost")).items
     assert [(each.type, each.reason) for each in pod.status.conditions] == [
@@ -101,7 +101,7 @@ async def test_a_pod_that_no_node_takes_holds_up_nobody(
     await client.delete(Deployment, "lost", "default")
 
 
-async def test_a_loop_that_fails_for_ever_is_named(
+async def test_a_permanently_failing_controller_is_reported(
     client: ObjectsClient, cluster: Components
 ) -> None:
     await client.create(Deployment, deployment("odd", 1, serviceAccountName="nobody"), "default")
@@ -116,19 +116,19 @@ async def test_a_loop_that_fails_for_ever_is_named(
     await cluster.settle()
 
 
-async def test_a_container_that_cannot_run_is_named(
+async def test_a_crash_looping_container_is_reported(
     client: ObjectsClient, cluster: Components
 ) -> None:
     spec = {"containers": [{"name": "main", "image": "none", "command": ["false"]}]}
     await client.create(Pod, {"metadata": {"name": "bad"}, "spec": spec}, "default")
-    await waiting.wait(client, Pod.resource, "bad", "default", is_held_back, "held back", 30)
+    await waiting.wait(client, Pod.resource, "bad", "default", is_in_backoff, "held back", 30)
     with pytest.raises(NotSettledError, match=r"pods: default/bad .*restarting failed container"):
         await cluster.settle(1)
     await client.delete(Pod, "bad", "default")
     await cluster.settle()
 
 
-def is_held_back(pod: Json | None) -> bool:
+def is_in_backoff(pod: Json | None) -> bool:
     """Return whether a container is in restart backoff; it runs briefly between backoffs."""
     statuses = pod["status"].get("containerStatuses", ()) if pod else ()
     return any("waiting" in each["state"] and each.get("restartCount") for each in statuses)

@@ -26,24 +26,26 @@ on_h2 = pytest.mark.parametrize("transport_cluster", ["h2"], indirect=True)
 
 
 @on_h2
-async def test_status_shows_a_failing_controller_and_a_service_that_does_not_respond(
+async def test_status_shows_a_failing_controller_and_an_unresponsive_service(
     transport_cluster: LocalCluster,
 ) -> None:
     spec, status = transport_cluster.spec, ("status", f"--data-dir={transport_cluster.data_dir}")
     labels = {"app": "refused"}
     pod = {"priorityClassName": "missing", "containers": [{"name": "main", "image": "none"}]}
     template = {"metadata": {"labels": labels}, "spec": pod}
-    tree = {"selector": {"matchLabels": labels}, "template": template}
+    replica_set_spec = {"selector": {"matchLabels": labels}, "template": template}
     async with connect(spec.kubeconfig) as client:
-        await client.create(ReplicaSet, {"metadata": {"name": "refused"}, "spec": tree}, "default")
+        await client.create(
+            ReplicaSet, {"metadata": {"name": "refused"}, "spec": replica_set_spec}, "default"
+        )
         found = {"failing": 0}
         while not found["failing"]:
-            shown = json.loads(run(PYBERNETES, *status, "--verbose", "--json"))
-            (found,) = (x for x in shown["controller"]["controllers"] if x["name"] == "replicaset")
-        assert shown["controller"]["is_leader"]
+            report = json.loads(run(PYBERNETES, *status, "--verbose", "--json"))
+            (found,) = (x for x in report["controller"]["controllers"] if x["name"] == "replicaset")
+        assert report["controller"]["is_leader"]
         assert found["last_error"]["key"] == "default/refused"
         assert "no PriorityClass with name missing" in found["last_error"]["message"]
-        assert "default/kubernetes" in [each["service"] for each in shown["proxy"]["routes"]]
+        assert "default/kubernetes" in [each["service"] for each in report["proxy"]["routes"]]
         await client.delete(ReplicaSet, "refused", "default")
     text = run(PYBERNETES, *status, "--verbose")
     assert re.search(r"^default/kubernetes +[\d.]+:443/TCP +1/1 +0$", text, re.M)
@@ -68,7 +70,7 @@ async def test_status_shows_a_failing_controller_and_a_service_that_does_not_res
     ],
     ids=["controller", "proxy"],
 )
-async def test_callers_need_the_right_to_list_what_the_reply_reveals(
+async def test_callers_need_rbac_list_permission_on_the_exposed_resources(
     transport_cluster: LocalCluster, tmp_path: Path, service, stub, message, missing, rule
 ) -> None:
     spec, user = transport_cluster.spec, f"reader-of-{service}"

@@ -22,13 +22,13 @@ from tests.support.small_disk import small_disk
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
 
 
-def until(cluster, name, **wanted):
+def until(cluster, name, **expected):
     """Return the states that a process goes through until its status has these values."""
     states = []
     for status in control.statuses(cluster.spec, 90):
         (found,) = (each for each in status["processes"] if each["name"] == name)
         states.append(found["state"])
-        if found.items() >= wanted.items():
+        if found.items() >= expected.items():
             return states
     raise AssertionError(f"the supervisor has exited; {name} was {states}")
 
@@ -69,7 +69,7 @@ def test_a_frozen_service_is_restarted_and_a_paused_one_is_left_alone(shared):
     until(shared, "scheduler", state="ready", pid=paused)
 
 
-def test_services_that_die_together_are_all_heard_from_again(shared):
+def test_services_killed_together_are_all_restarted(shared):
     """One service is restarted after another has closed its pipe but before it is reaped."""
     names = ("apiserver", "controller", "scheduler", "proxy")
     for _ in range(3):
@@ -105,10 +105,10 @@ def test_services_keep_their_settings_when_the_supervisor_dies_during_up(tmp_pat
         cluster.down()
 
 
-def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_settings(tmp_path):
+def test_status_works_without_a_supervisor_and_up_restores_its_settings(tmp_path):
     cluster = LocalCluster(tmp_path / "c")
     cluster.data_dir.mkdir(mode=0o755)
-    where = f"--data-dir={cluster.data_dir}"
+    data_dir_flag = f"--data-dir={cluster.data_dir}"
     setting = "PYBERNETES_APISERVER_DISABLE_ADMISSION_PLUGINS"
     run(*cluster.up_command, env={**os.environ, setting: "ServiceAccount"})
     try:
@@ -116,12 +116,12 @@ def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_setting
         container = start_pod(cluster)
         before = cluster.processes()
         assert f"{setting}: this cluster is running with another value" in failing(
-            "up", where, env={**os.environ, setting: "LimitRanger"}
+            "up", data_dir_flag, env={**os.environ, setting: "LimitRanger"}
         )
         faults.kill(cluster.spec, "supervisor")
         faults.kill(cluster.spec, "scheduler")
         faults.freeze(cluster.spec, "controller")
-        assert "The supervisor is dead" in failing("status", where)
+        assert "The supervisor is dead" in failing("status", data_dir_flag)
         assert {name: (x["state"], x["pid"]) for name, x in cluster.processes().items()} == {
             **{name: ("unsupervised", x["pid"]) for name, x in before.items()},
             "scheduler": ("stopped", 0),
@@ -130,17 +130,17 @@ def test_status_is_true_without_a_supervisor_and_up_replaces_it_with_its_setting
         assert run_dir.wait_gone(before["proxy"]["pid"], 60)  # once it has drained
         assert all(run_dir.wait_gone(each["pid"], 0) for each in before.values())
         assert container_of(cluster) == container
-        tried = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
-        assert "volumes" not in tried["spec"]  # no token: the plugin is still disabled
+        dry_run = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
+        assert "volumes" not in dry_run["spec"]  # no token: the plugin is still disabled
         run_dir.end([run_dir.locked_by(cluster.spec.run)], 60)  # as a reboot does
         cluster.up()
-        tried = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
-        assert "volumes" not in tried["spec"]
+        dry_run = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
+        assert "volumes" not in dry_run["spec"]
         faults.freeze(cluster.spec, "supervisor")
-        assert "The supervisor does not respond" in failing("status", where)
+        assert "The supervisor does not respond" in failing("status", data_dir_flag)
     finally:
         cluster.down()
-    assert failing("status", where) == "The cluster is down.\n"
+    assert failing("status", data_dir_flag) == "The cluster is down.\n"
     assert launch.read(cluster.spec).settings == {}
 
 
@@ -158,9 +158,9 @@ def test_after_a_package_upgrade_up_runs_the_new_code_and_pods_keep_running(tmp_
         source.write_text(source.read_text().replace("    try:", "    print('new code')\n    try:"))
         status = run(*command, "status", f"--data-dir={cluster.data_dir}", env=env)
         assert "The package has changed" in status
-        said = run(*command, *replace(cluster, nodes=2).up_command[1:], env=env)
-        assert "restarting the services" in said
-        assert "node node-2 is Ready" in said
+        output = run(*command, *replace(cluster, nodes=2).up_command[1:], env=env)
+        assert "restarting the services" in output
+        assert "node node-2 is Ready" in output
         assert "new code" in (cluster.spec.logs / "proxy.log").read_text()
         assert container_of(cluster) == container
     finally:
@@ -210,19 +210,19 @@ def shell(cluster, script):
 @pytest.mark.needs("etcdctl")
 def test_lost_store_data_is_refused_and_the_documented_remedies_work(tmp_path):
     with running(LocalCluster(tmp_path / "c", stores=3)) as cluster:
-        where = f"--data-dir={cluster.data_dir}"
+        data_dir_flag = f"--data-dir={cluster.data_dir}"
         cluster.kubectl("create", "configmap", "kept")
         shell(cluster, "Back up")
         cluster.down()
         shutil.rmtree(cluster.data_dir / "store-2")
-        assert "store-2 failed to start" in failing("up", where)
+        assert "store-2 failed to start" in failing("up", data_dir_flag)
         cluster.kubectl("get", "configmap", "kept")
         shell(cluster, "Replace store-2")
         cluster.down()
         for name in ("store-1", "store-3"):
             shutil.rmtree(cluster.data_dir / name)
         assert f"the store's data is missing from {cluster.data_dir}/store-1, " in failing(
-            "up", where
+            "up", data_dir_flag
         )
         shell(cluster, "Restore")
         cluster.kubectl("get", "configmap", "kept")
@@ -249,11 +249,11 @@ def test_the_chaos_command_reports_its_faults_and_refuses_bad_input(shared):
         (f"--url=http://127.0.0.1:{free_port()}", "fails before any fault"),
     ):
         assert message in failing(*chaos, flag)
-    said = run(PYBERNETES, *chaos, "--seconds=2", "--seed=1", "--faults=kill", "--targets=proxy")
-    assert re.search(r"^kill proxy +1 +[\d.]+ s +[\d.]+ s +0\nall +1 .* 0 of \d+$", said, re.M)
+    output = run(PYBERNETES, *chaos, "--seconds=2", "--seed=1", "--faults=kill", "--targets=proxy")
+    assert re.search(r"^kill proxy +1 +[\d.]+ s +[\d.]+ s +0\nall +1 .* 0 of \d+$", output, re.M)
     assert shared.processes()["proxy"]["restarts"] == before + 1
 
 
-def test_the_disk_of_the_whole_machine_is_never_filled():
+def test_the_disk_fault_refuses_the_root_file_system():
     with pytest.raises(ClusterError, match="needs a dedicated file system"):
         faults.check_disk(Path("/"))

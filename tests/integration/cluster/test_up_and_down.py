@@ -51,11 +51,11 @@ def test_a_second_up_keeps_the_objects_and_down_leaves_nothing(tmp_path: Path) -
         assert len(traces(spec, links)) > len(links)
         cluster.down()
         assert traces(spec, links) == []
-        said = cluster.up()
-        assert "node node-1 is Ready" in said
+        output = cluster.up()
+        assert "node node-1 is Ready" in output
         assert cluster.kubectl_json("get", "configmap", "kept")["data"] == {"a": "b"}
-        moved = f"--for=jsonpath={{.status.podIP}}={first}"
-        cluster.kubectl("wait", "pod/sleeper", moved, "--timeout=30s")
+        has_first_ip = f"--for=jsonpath={{.status.podIP}}={first}"
+        cluster.kubectl("wait", "pod/sleeper", has_first_ip, "--timeout=30s")
         status = cluster.kubectl_json("get", "pod", "sleeper")["status"]
         assert status["podIPs"] == [{"ip": first}]
         cluster.kubectl("wait", "pod/sleeper", "--for=condition=Ready", "--timeout=60s")
@@ -66,7 +66,7 @@ def test_a_second_up_keeps_the_objects_and_down_leaves_nothing(tmp_path: Path) -
     assert not cluster.data_dir.exists()
 
 
-def test_up_finds_a_cluster_that_is_up_and_a_killed_supervisor_is_replaced(tmp_path: Path) -> None:
+def test_up_is_idempotent_and_replaces_a_killed_supervisor(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     cluster.up()
     try:
@@ -80,16 +80,16 @@ def test_up_finds_a_cluster_that_is_up_and_a_killed_supervisor_is_replaced(tmp_p
         with pytest.raises(ClusterError, match=r"--api-address.*run `pybernetes down`"):
             bring_up(cluster.data_dir, "", {"api_address": "127.0.0.2"}, 60)
         cluster.up()
-        again = pids_of(cluster)
-        assert set(again) == set(first)
-        assert not set(again.values()) & set(first.values())
+        second = pids_of(cluster)
+        assert set(second) == set(first)
+        assert not set(second.values()) & set(first.values())
         for pid in first.values():
             assert run_dir.wait_gone(pid, 10)
     finally:
         cluster.down(purge=True)
 
 
-def test_nodes_come_and_go_while_a_cluster_is_up_and_other_changes_are_refused(
+def test_a_running_cluster_accepts_only_node_count_changes(
     tmp_path: Path,
 ) -> None:
     with running(LocalCluster(tmp_path / "c")) as cluster:
@@ -97,8 +97,8 @@ def test_nodes_come_and_go_while_a_cluster_is_up_and_other_changes_are_refused(
         assert "node node-2 is Ready" in replace(cluster, nodes=2).up()
         assert pids_of(cluster).items() > before.items()
         save(replace(cluster.spec, nodes=1))  # as an `up` that was interrupted
-        sleeping = ("--image=none", "--replicas=2", "--", "sleep", "900")
-        cluster.kubectl("create", "deployment", "web", *sleeping)
+        sleep_arguments = ("--image=none", "--replicas=2", "--", "sleep", "900")
+        cluster.kubectl("create", "deployment", "web", *sleep_arguments)
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
         replace(cluster, nodes=1).up()
         assert pids_of(cluster) == before
@@ -111,13 +111,13 @@ def test_nodes_come_and_go_while_a_cluster_is_up_and_other_changes_are_refused(
             assert f"{flag}: Invalid value: {value}: this cluster is running with" in refused
 
 
-def test_an_idle_cluster_takes_little_memory(tmp_path: Path) -> None:
+def test_an_idle_cluster_uses_little_memory(tmp_path: Path) -> None:
     with running(LocalCluster(tmp_path / "cluster")) as cluster:
         memory = cluster.memory_mib()
         assert sum(memory.values()) < IDLE_MIB_MAX, memory
 
 
-def test_a_killed_service_is_back_before_its_clients_give_up(tmp_path: Path) -> None:
+def test_a_killed_service_restarts_before_its_clients_time_out(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     with running(cluster):
         before = pids_of(cluster)
@@ -132,7 +132,7 @@ def test_a_killed_service_is_back_before_its_clients_give_up(tmp_path: Path) -> 
         assert after["apiserver"]["detail"] == "killed by SIGKILL"
 
 
-def test_several_clusters_are_up_at_once_by_name(tmp_path: Path) -> None:
+def test_several_named_clusters_run_concurrently(tmp_path: Path) -> None:
     home = {**os.environ, "PYBERNETES_DATA_DIR": str(tmp_path / "home")}
     names = ("default", "ci-7")
     run(PYBERNETES, "up", "--runtime=process", env=home)
@@ -143,8 +143,8 @@ def test_several_clusters_are_up_at_once_by_name(tmp_path: Path) -> None:
         }
         assert [listed[name]["state"] for name in names] == ["up", "up"]
         for name in names:
-            said = run(PYBERNETES, "env", f"--name={name}", env=home)
-            found = dict(line.removeprefix("export ").split("=", 1) for line in said.splitlines())
+            output = run(PYBERNETES, "env", f"--name={name}", env=home)
+            found = dict(line.removeprefix("export ").split("=", 1) for line in output.splitlines())
             assert found["USE_EXISTING_CLUSTER"] == "true"
             grpc = json.loads(run(PYBERNETES, "status", f"--name={name}", "--json", env=home))[
                 "grpc"
@@ -152,8 +152,8 @@ def test_several_clusters_are_up_at_once_by_name(tmp_path: Path) -> None:
             assert grpc["address"] == listed[name]["api"]
             assert grpc == {key: found[f"PYBERNETES_GRPC_{key.upper()}"] for key in grpc}
             run("kubectl", "create", "configmap", f"of-{name}", env={**home, **found})
-            there = run("kubectl", "get", "configmaps", "-o", "name", env={**home, **found})
-            assert there.split() == ["configmap/kube-root-ca.crt", f"configmap/of-{name}"]
+            configmaps = run("kubectl", "get", "configmaps", "-o", "name", env={**home, **found})
+            assert configmaps.split() == ["configmap/kube-root-ca.crt", f"configmap/of-{name}"]
         files = [f"{listed[name]['data_dir']}/kubeconfig" for name in names]
         merged = {**home, "KUBECONFIG": ":".join(files)}
         for name, context in zip(names, ("pybernetes", "pybernetes-ci-7"), strict=True):
@@ -171,7 +171,7 @@ def test_several_clusters_are_up_at_once_by_name(tmp_path: Path) -> None:
     assert not (tmp_path / "home").exists()
 
 
-def test_a_cluster_ends_with_its_owner(tmp_path: Path) -> None:
+def test_a_cluster_stops_when_its_owner_process_exits(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     with subprocess.Popen(["sleep", "900"]) as owner:
         run(*cluster.up_command, f"--owner={owner.pid}")
@@ -185,7 +185,7 @@ def test_a_cluster_ends_with_its_owner(tmp_path: Path) -> None:
     )
 
 
-def test_a_taken_port_is_named(tmp_path: Path) -> None:
+def test_a_port_in_use_is_reported(tmp_path: Path) -> None:
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -202,12 +202,12 @@ def test_damaged_data_is_refused_with_an_explanation(tmp_path: Path) -> None:
 
 
 def test_down_without_a_cluster_succeeds(tmp_path: Path) -> None:
-    said = run(PYBERNETES, "down", "--purge", f"--data-dir={tmp_path}")
-    assert said == f"There is no cluster in {tmp_path}; nothing to stop.\n"
+    output = run(PYBERNETES, "down", "--purge", f"--data-dir={tmp_path}")
+    assert output == f"There is no cluster in {tmp_path}; nothing to stop.\n"
     assert tmp_path.exists()
 
 
-def test_a_process_that_cannot_start_is_named_with_its_reason(tmp_path: Path) -> None:
+def test_a_process_that_cannot_start_is_reported_with_its_reason(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     cluster.up()
     cluster.down()
@@ -219,7 +219,7 @@ def test_a_process_that_cannot_start_is_named_with_its_reason(tmp_path: Path) ->
     assert run_dir.locked_by(cluster.data_dir / "run") is None
 
 
-def test_nodes_that_only_pretend_need_no_network(tmp_path: Path) -> None:
+def test_nodes_with_the_fake_runtime_need_no_network(tmp_path: Path) -> None:
     with running(LocalCluster(tmp_path / "cluster", runtime="fake")) as cluster:
         assert cluster.processes()["node-1"]["state"] == "ready"
         assert cluster.spec.node_ip(1).startswith("127.")
