@@ -36,7 +36,7 @@ _INVALID_TOKEN: Final = re.compile(
 _KEYWORDS: Final = frozenset(("true", "false", "null", "in"))
 _SIMPLE: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 _ESCAPED: Final = re.compile(
-    r"\\(?:([0-3][0-7]{2})|[xX]([0-9a-fA-F]{2})|[uU]([0-9a-fA-F]{4,8})|(.))"
+    r"\\(?:([0-3][0-7]{2})|[xX]([0-9a-fA-F]{2})|(u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8})|(.))"
 )
 _BYTE_ESCAPED: Final = re.compile(rb"\\(?:([0-3][0-7]{2})|[xX]([0-9a-fA-F]{2})|([^uU]))")
 
@@ -90,7 +90,7 @@ def _character(escape: re.Match[str]) -> str:
     octal, by_byte, code_point, simple = escape.groups()
     if simple:
         return _SIMPLE.get(simple, simple)
-    number = int(octal, 8) if octal else int(by_byte or code_point, 16)
+    number = int(octal, 8) if octal else int(by_byte or code_point[1:], 16)
     if number > 0x10FFFF or 0xD800 <= number < 0xE000:
         raise ValueError("invalid unicode code point")
     return chr(number)

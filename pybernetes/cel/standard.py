@@ -57,13 +57,13 @@ def _quotient(one: int, other: int) -> int:
     if other == 0:
         raise EvaluationError("division by zero")
     magnitude = abs(one) // abs(other)
-    return int64(magnitude if (one < 0) == (other < 0) else -magnitude)
+    return magnitude if (one < 0) == (other < 0) else -magnitude
 
 
 def _remainder(one: int, other: int) -> int:
     if other == 0:
         raise EvaluationError("modulus by zero")
-    return int64(abs(one) % abs(other) * (-1 if one < 0 else 1))
+    return abs(one) % abs(other) * (-1 if one < 0 else 1)
 
 
 def _ratio(one: float, other: float) -> float:
@@ -139,7 +139,7 @@ _ARITHMETIC: Final = (
     _binary("_*_", INT, lambda a, b: int64(a * b)),
     _binary("_*_", UINT, lambda a, b: uint64(a * b)),
     _binary("_/_", DOUBLE, _ratio),
-    _binary("_/_", INT, _quotient),
+    _binary("_/_", INT, lambda a, b: int64(_quotient(a, b))),
     _binary("_/_", UINT, lambda a, b: uint64(_quotient(int(a), int(b)))),
     _binary("_%_", INT, _remainder),
     _binary("_%_", UINT, lambda a, b: uint64(_remainder(int(a), int(b)))),

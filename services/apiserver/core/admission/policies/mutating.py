@@ -71,7 +71,7 @@ def _patched(obj: Json, operations: list[Any], _: Type) -> Json:
     found = []
     for operation in operations:
         _check_names(operation.get("value"), "Object", is_root=False)
-        found.append({key: plain(value) for key, value in operation.items() if value != ""})
+        found.append({key: plain(value) for key, value in operation.items()})
     try:
         changed: Json = patches.apply_json_patch(obj, found)
     except patches.FailedTest:

@@ -93,3 +93,9 @@ def test_invalid_mutation_has_an_error_message(expression: str, why: str) -> Non
     with pytest.raises(Fault) as caught:
         mutate(expression)
     assert str(caught.value) == why
+
+
+def test_json_patch_can_set_an_empty_string() -> None:
+    labels = "JSONPatch{op: 'add', path: '/metadata/labels', value: {}}"
+    found = mutate(f"[{labels}, JSONPatch{{op: 'add', path: '/metadata/labels/a', value: ''}}]")
+    assert found["metadata"]["labels"] == {"a": ""}
