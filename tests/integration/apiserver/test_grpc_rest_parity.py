@@ -28,7 +28,7 @@ pytestmark = pytest.mark.timeout(300)
 NAME, HOME = "probe", "default"
 BY_NAME = f"metadata.name={NAME}"
 EVERYWHERE, TENANT, STREAMER = "everywhere", "tenant", "streamer"
-"""Users with all rights in the cluster, all rights in HOME, and rights on STREAMS only."""
+"""Users with full access to the cluster, full access to NAMESPACE, and access to STREAMS only."""
 STREAMS = ("attach", "exec", "log", "portforward", "proxy")
 METHODS = {"get": "GET", "create": "POST", "update": "PUT", "patch": "PATCH", "delete": "DELETE"}
 METHODS |= {"list": "GET", "watch": "GET", "deletecollection": "DELETE"}
@@ -113,7 +113,7 @@ class World:
         return 200
 
     def send(self, protocol: str, call: Call) -> tuple[str, int, list[Any]]:
-        """Return the audit ID, the status code and what admission was asked."""
+        """Return the audit ID, the status code and the admission requests."""
         self.webhook.requests.clear()
         audit_id = f"call-{next(IDS)}"
         code = getattr(self, protocol)(call, audit_id)
@@ -122,7 +122,8 @@ class World:
         admitted = [
             json.dumps([each["userInfo"]["username"], *map(each.get, keys)])
             for each in asked
-            if each["userInfo"]["username"] != "system:apiserver"  # it updates statuses meanwhile
+            # it updates statuses in the background
+            if each["userInfo"]["username"] != "system:apiserver"
         ]
         return audit_id, 200 if code < 300 else code, sorted(admitted)
 
@@ -154,7 +155,7 @@ class World:
         for call, ((rest_id, *over_rest), (grpc_id, *over_grpc)) in sent.items():
             wanted, found = (over_rest, audit[rest_id]), (over_grpc, audit[grpc_id])
             if call.subresource in STREAMS and over_rest[0] != 403 and over_grpc[0] != 404:
-                # REST opens the stream; gRPC has none, and must do nothing at all.
+                # REST opens the stream; gRPC does not support it and must have no side effects.
                 record = audit[rest_id][-1]
                 notes = {k: v for k, v in record["annotations"].items() if "authorization" in k}
                 wanted = [405, []], [{**record, "annotations": notes, "code": 405}]
@@ -275,7 +276,7 @@ def discovered(world: World) -> Iterator[tuple[str, Any, list[str]]]:
 
 @pytest.fixture(scope="module")
 def resources(world: World) -> list[tuple[str, Any, list[str]]]:
-    """Discovery. Each stored resource gets an object NAME, put in past validation."""
+    """Return discovery, after storing an object NAME of each resource, bypassing validation."""
     found = list(discovered(world))
     with grpc.insecure_channel(f"127.0.0.1:{world.server.store_port}") as store:
         for version, resource, _ in reversed(found):  # the preferred version is written last

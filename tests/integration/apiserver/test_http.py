@@ -162,7 +162,7 @@ def test_a_watch_list_ends_its_beginning_with_a_bookmark(api: ApiServerProcess) 
         assert mark["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
         create(api, "initial-2", {"initial": "yes"})
         assert next(events)[0] == "ADDED"
-        kind, last = next(events)  # before the deadline ends it
+        kind, last = next(events)  # sent just before the watch times out
         assert kind == "BOOKMARK"
         assert int(version(last)) > int(version(mark))
         assert list(events) == []

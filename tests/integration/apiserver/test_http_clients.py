@@ -1,4 +1,4 @@
-"""Stock clients on our front: curl, Python's own, aiohttp and grpcio, with and without TLS."""
+"""curl, http.client, aiohttp and grpcio against our HTTP server, with and without TLS."""
 
 import asyncio
 import http.client
@@ -28,7 +28,7 @@ from pybernetes.transport.http.request import Request
 from pybernetes.transport.server import Server
 
 LARGE = bytes(range(256)) * (12 << 12)
-"""12 MiB: many pieces, many windows."""
+"""12 MiB, which spans many chunks and flow-control windows."""
 
 CLIENT_S = 30.0
 
@@ -106,7 +106,7 @@ async def served(
 
 
 async def curl(served: Served, *arguments: str) -> tuple[str, bytes]:
-    """Return which version of HTTP curl spoke, and what it got."""
+    """Return the HTTP version and status code that curl reports, and the response body."""
     command = ["curl", "-sS", "--max-time", "20", "-w", "%{stderr}%{http_version} %{http_code}"]
     if served.is_secure:
         bob = served.bob

@@ -1,4 +1,4 @@
-"""Idle connections without credentials lock nobody out, even with few file descriptors."""
+"""Idle unauthenticated connections do not block other clients, even with a low fd limit."""
 
 import resource
 import socket

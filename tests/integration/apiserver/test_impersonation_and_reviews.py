@@ -1,4 +1,4 @@
-"""A live server knows its callers, says what they may, and lets nobody borrow a name."""
+"""Impersonation, token and access reviews, and service account tokens on a live server."""
 
 import json
 import ssl

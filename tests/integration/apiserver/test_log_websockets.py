@@ -1,4 +1,4 @@
-"""Logs over websockets: whole, followed, and left early; this test plays the node's agent."""
+"""Pod logs over WebSockets, served by a fake node agent."""
 
 import asyncio
 import base64
@@ -18,7 +18,7 @@ from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_api
 from tests.support.fake_node import PODS, fake_node
 
 pytestmark = [
-    # The official client leaves its websockets to the collector.
+    # The official client leaves its WebSockets to the garbage collector.
     pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning"),
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
@@ -28,7 +28,7 @@ LOG = b"one\n" + bytes(range(256)) * 20
 
 
 class Logging(pb_grpc.NodeAgentServicer):
-    """Has one log; who follows it is told no more, until leaving."""
+    """Serves one log; with follow, then blocks until the client disconnects."""
 
     def __init__(self) -> None:
         self.left = asyncio.Event()
@@ -71,7 +71,7 @@ def connect(api: ApiServerProcess, query: str = "", *protocols: str) -> WebSocke
 
 
 def messages(socket: WebSocket) -> list[tuple[int, bytes]]:
-    """Return what comes until the server closes, and in what kind of messages."""
+    """Return the opcode and data of each message until the server closes the socket."""
     found = []
     while (message := socket.recv_data())[0] != ABNF.OPCODE_CLOSE:
         found.append(message)

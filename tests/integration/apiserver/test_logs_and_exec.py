@@ -1,4 +1,4 @@
-"""kubectl logs and exec through the API server to a node agent that this test plays."""
+"""kubectl logs and exec through the API server to a fake node agent."""
 
 import asyncio
 import subprocess
@@ -23,7 +23,7 @@ Context = grpc.aio.ServicerContext[Any, Any]
 
 
 class PlayedAgent(pb_grpc.NodeAgentServicer):
-    """Says what it was asked for."""
+    """A node agent whose output is derived from the request."""
 
     async def Logs(self, request: pb.LogsRequest, context: Context) -> AsyncIterator[pb.LogsChunk]:
         if request.previous:
@@ -67,7 +67,7 @@ def api(
 
 @pytest.fixture
 async def pod(api: ApiServerProcess) -> AsyncIterator[str]:
-    """A pod on a node whose agent we are."""
+    """A pod on a node with the fake agent."""
     async with fake_node(api, PlayedAgent()) as name:
         yield name
 

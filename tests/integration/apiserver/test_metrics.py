@@ -1,4 +1,4 @@
-"""Requests over REST and gRPC move the API server's metrics."""
+"""Requests over REST and gRPC update the API server's metrics."""
 
 import asyncio
 import base64
@@ -65,7 +65,8 @@ async def test_grpc_calls_count_in_the_series_of_the_same_rest_requests(
     assert seen.sum(REQUESTS, **ours, verb="APPLY", code="201") == 1
     assert seen.sum(f"{SLI}_count", **ours) == seen.sum(REQUESTS, **ours) == 9
     assert seen.sum(f"{SLI}_sum", **ours) == pytest.approx(seen.sum(f"{SECONDS}_sum", **ours))
-    assert {"1.0", "5.0", "30.0"} <= seen.values(f"{SLI}_bucket", "le")  # the mixin's objectives
+    # the SLO thresholds of kubernetes-mixin
+    assert {"1.0", "5.0", "30.0"} <= seen.values(f"{SLI}_bucket", "le")
     assert seen.sum("apiserver_current_inflight_requests") == 1  # the scrape itself
 
 
@@ -89,7 +90,7 @@ async def test_a_grpc_watch_is_long_running_and_not_in_flight(
         seen = scrape(kube)
     assert seen.sum("apiserver_longrunning_requests", **labels) == 1
     assert seen.sum("apiserver_current_inflight_requests") == 1
-    async with asyncio.timeout(30):  # the server learns of the end a little later
+    async with asyncio.timeout(30):  # the server notices the cancellation slightly later
         while not (seen := await asyncio.to_thread(scrape, kube)).sum(REQUESTS, **labels):
             pass
     assert seen.sum("apiserver_longrunning_requests", **labels) == 0
@@ -133,7 +134,8 @@ def test_each_request_reports_the_lifetime_of_its_certificate(kube: ApiServerPro
     kube.request("GET", "/version", user=None)
     kube.request("GET", "/version")
     after = scrape(kube)
-    assert after.sum(f"{name}_count") - before.sum(f"{name}_count") == 2  # with the scrape's
+    # including the scrape's own request
+    assert after.sum(f"{name}_count") - before.sum(f"{name}_count") == 2
     assert after.sum(f"{name}_bucket", le="604800.0") == 0  # none expires within a week
 
 

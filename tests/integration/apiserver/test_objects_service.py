@@ -1,4 +1,4 @@
-"""The Objects service: the same rules and the same errors as REST, by certificate."""
+"""The gRPC Objects service with client certificates: the same rules and errors as REST."""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -126,7 +126,7 @@ async def test_discovery_lists_what_is_served(client: ObjectsClient) -> None:
     found = {
         resource.plural: verbs
         for resource, verbs in await client.discover()
-        if resource.group != "metrics.k8s.io"  # whose pods are figures
+        if resource.group != "metrics.k8s.io"  # its "pods" resource is PodMetrics
     }
     assert {"pods", "deployments", "endpointslices", "leases"} <= set(found)
     assert "deletecollection" in found["pods"]
@@ -138,7 +138,7 @@ async def test_watches_say_how_far_they_are_when_somebody_asks(client: ObjectsCl
     bookmarks: list[int] = []
 
     async def reaches(revision: int) -> None:
-        """Watch from the start on until a bookmark says that this revision was reached."""
+        """Watch from `start` until a bookmark reaches this revision."""
         async with asyncio.timeout(10), aclosing(watch(start)) as events:
             async for event in events:
                 assert event.type == "BOOKMARK"
@@ -152,7 +152,7 @@ async def test_watches_say_how_far_they_are_when_somebody_asks(client: ObjectsCl
     made = await client.create(Pod, POD, "default")
     revision = int(await client.request_progress())
     assert revision >= int(made.metadata.resource_version)
-    await reaches(revision)  # though it began only after somebody asked
+    await reaches(revision)  # even though the watch started after the progress request
     async with asyncio.timeout(10), aclosing(watch(str(revision))) as open_before:
         following = asyncio.ensure_future(anext(open_before))
         await client.delete(Pod, made.metadata.name, "default", grace_period_s=0)

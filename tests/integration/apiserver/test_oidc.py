@@ -1,4 +1,4 @@
-"""Several issuers, each with its own rules, as an AuthenticationConfiguration says."""
+"""Several OIDC issuers with their own rules, configured by an AuthenticationConfiguration."""
 
 import asyncio
 import secrets
@@ -130,7 +130,7 @@ async def test_a_changed_file_is_read_again(
     tree["jwt"][1]["claimMappings"]["username"]["prefix"] = "new:"
     file.write_text(yaml.safe_dump(tree))
     async with asyncio.timeout(30):
-        while True:  # it is looked at once a second
+        while True:  # the file is polled once per second
             token = second.token(aud="c", email="jo@acme.io", jti=secrets.token_hex())
             if (await known.identify(token, ())).user.name == "new:jo@acme.io":
                 break

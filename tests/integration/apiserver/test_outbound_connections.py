@@ -1,4 +1,4 @@
-"""Clients of third parties' servers: proxies, certificate chains, keepalive pings."""
+"""Outbound connections to third-party servers: proxies, certificate chains, keepalive pings."""
 
 import asyncio
 import base64
@@ -31,7 +31,7 @@ from pybernetes.services.nodeagent.images.registry import registry_of
 from tests.support.http_server import Handler, HttpServer
 
 HOST = "outside.test"
-"""Only the proxy knows this name."""
+"""Only the proxy can resolve this name."""
 LOGIN = "Basic " + base64.b64encode(b"jo:p@ss").decode()
 HEADERS, SETTINGS, PING = 1, 4, 6
 PEM = serialization.Encoding.PEM
@@ -90,7 +90,7 @@ def server(chain: Path) -> Iterator[HttpServer]:
 async def tunnels(
     request: pytest.FixtureRequest, server: HttpServer, chain: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[list[str]]:
-    """Set HTTPS_PROXY to a proxy that leads to `server`; yield the targets of its tunnels."""
+    """Set HTTPS_PROXY to a proxy that forwards to `server`; yield its CONNECT targets."""
     targets: list[str] = []
 
     async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -129,7 +129,8 @@ async def tunnels(
 async def ask_remote() -> object:
     remote = Remote(None, 30)
     try:
-        return await remote.get(f"https://{HOST}/moved")  # to loopback, which needs no proxy
+        # redirects to loopback, which bypasses the proxy
+        return await remote.get(f"https://{HOST}/moved")
     finally:
         await remote.close()
 
@@ -195,7 +196,7 @@ async def test_only_our_own_servers_get_keepalive_pings(
     tasks: list[asyncio.Task[None]] = []
 
     async def serve(name: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Speak just enough HTTP/2 to get a call, and never respond to it."""
+        """Implement just enough HTTP/2 to receive a call, and never respond to it."""
         with closing(writer), suppress(asyncio.IncompleteReadError, OSError):
             await reader.readexactly(len(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"))
             writer.write(
@@ -229,7 +230,7 @@ async def test_only_our_own_servers_get_keepalive_pings(
     async with AsyncExitStack() as stack:
         await call("plugin")
         await call("probed", keepalive=False)
-        for name in ("ours", "ours again"):  # the others have been silent for longer than these
+        for name in ("ours", "ours again"):  # the other channels have been idle longer than these
             await call(name)
             while (name, PING) not in seen:
                 seen.add(await frames.get())
