@@ -14,7 +14,7 @@ from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
 from pybernetes.schema import scheme, wire
 from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
 
-CALL_S = 10.0
+TIMEOUT_S = 10.0
 PROTOBUF = pb.PAYLOAD_PROTOBUF
 MAPS = pb.ResourceRef(version="v1", resource="configmaps", namespace="default")
 
@@ -32,7 +32,7 @@ async def stub(api: ApiServerProcess) -> "AsyncIterator[pb_grpc.ObjectsAsyncStub
     await channel.close()
 
 
-def named(name: str) -> pb.ResourceRef:
+def ref_to(name: str) -> pb.ResourceRef:
     return pb.ResourceRef(version="v1", resource="configmaps", namespace="default", name=name)
 
 
@@ -44,36 +44,42 @@ def body(name: str, **data: str) -> bytes:
     )
 
 
-def opened(raw: bytes) -> Json:
+def decode_object(raw: bytes) -> Json:
     envelope = wire.unwrap(raw)
     type_ = scheme.load().kind("", envelope.api_version, envelope.kind)
     assert type_ is not None
     return {"kind": envelope.kind, **wire.decode(type_, envelope.raw)}
 
 
-async def test_every_call_speaks_protobuf_when_asked(stub: "pb_grpc.ObjectsAsyncStub") -> None:
+async def test_every_rpc_supports_the_protobuf_payload(stub: "pb_grpc.ObjectsAsyncStub") -> None:
     create = pb.CreateRequest(ref=MAPS, object=body("a", k="1"), payload=PROTOBUF)
-    made = opened((await stub.Create(create, timeout=CALL_S)).object)
-    assert made["data"] == {"k": "1"}
-    update = pb.UpdateRequest(ref=named("a"), object=body("a", k="2"), payload=PROTOBUF)
-    assert opened((await stub.Update(update, timeout=CALL_S)).object)["data"] == {"k": "2"}
-    patch = pb.PatchRequest(ref=named("a"), patch=b'{"data":{"k":"3"}}', payload=PROTOBUF)
-    assert opened((await stub.Patch(patch, timeout=CALL_S)).object)["data"] == {"k": "3"}
+    created = decode_object((await stub.Create(create, timeout=TIMEOUT_S)).object)
+    assert created["data"] == {"k": "1"}
+    update = pb.UpdateRequest(ref=ref_to("a"), object=body("a", k="2"), payload=PROTOBUF)
+    assert decode_object((await stub.Update(update, timeout=TIMEOUT_S)).object)["data"] == {
+        "k": "2"
+    }
+    patch = pb.PatchRequest(ref=ref_to("a"), patch=b'{"data":{"k":"3"}}', payload=PROTOBUF)
+    assert decode_object((await stub.Patch(patch, timeout=TIMEOUT_S)).object)["data"] == {"k": "3"}
 
-    get = pb.GetRequest(ref=named("a"), payload=PROTOBUF)
-    found = opened((await stub.Get(get, timeout=CALL_S)).object)
-    as_json = orjson.loads((await stub.Get(pb.GetRequest(ref=named("a")), timeout=CALL_S)).object)
+    get = pb.GetRequest(ref=ref_to("a"), payload=PROTOBUF)
+    found = decode_object((await stub.Get(get, timeout=TIMEOUT_S)).object)
+    as_json = orjson.loads(
+        (await stub.Get(pb.GetRequest(ref=ref_to("a")), timeout=TIMEOUT_S)).object
+    )
     assert found == {key: as_json[key] for key in as_json if key != "apiVersion"}
-    listed = await stub.List(pb.ListRequest(ref=MAPS, payload=PROTOBUF), timeout=CALL_S)
-    assert "a" in [opened(item)["metadata"]["name"] for item in listed.items]
+    listed = await stub.List(pb.ListRequest(ref=MAPS, payload=PROTOBUF), timeout=TIMEOUT_S)
+    assert "a" in [decode_object(item)["metadata"]["name"] for item in listed.items]
 
-    delete = pb.DeleteRequest(ref=named("a"), payload=PROTOBUF)
-    assert opened((await stub.Delete(delete, timeout=CALL_S)).object)["status"] == "Success"
+    delete = pb.DeleteRequest(ref=ref_to("a"), payload=PROTOBUF)
+    assert (
+        decode_object((await stub.Delete(delete, timeout=TIMEOUT_S)).object)["status"] == "Success"
+    )
 
 
-async def test_watches_carry_protobuf_when_asked(stub: "pb_grpc.ObjectsAsyncStub") -> None:
+async def test_watch_supports_the_protobuf_payload(stub: "pb_grpc.ObjectsAsyncStub") -> None:
     await stub.Create(
-        pb.CreateRequest(ref=MAPS, object=body("w"), payload=PROTOBUF), timeout=CALL_S
+        pb.CreateRequest(ref=MAPS, object=body("w"), payload=PROTOBUF), timeout=TIMEOUT_S
     )
     request = pb.WatchRequest(
         ref=MAPS,
@@ -82,36 +88,36 @@ async def test_watches_carry_protobuf_when_asked(stub: "pb_grpc.ObjectsAsyncStub
         allow_bookmarks=True,
         timeout_seconds=5,
     )
-    seen: list[tuple[str, str]] = []
-    call = stub.Watch(request, timeout=CALL_S)
+    received: list[tuple[str, str]] = []
+    call = stub.Watch(request, timeout=TIMEOUT_S)
     async for event in call:
-        obj = opened(event.object)
-        seen.append((event.type, obj["metadata"].get("name", "")))
+        obj = decode_object(event.object)
+        received.append((event.type, obj["metadata"].get("name", "")))
         if event.type == "BOOKMARK":
             break
     call.cancel()
-    assert ("ADDED", "w") in seen
-    assert seen[-1] == ("BOOKMARK", "")
+    assert ("ADDED", "w") in received
+    assert received[-1] == ("BOOKMARK", "")
 
 
 @pytest.mark.parametrize("payload", [pb.PAYLOAD_JSON, pb.PAYLOAD_PROTOBUF])
-async def test_errors_carry_the_whole_status_whatever_the_payload(
+async def test_errors_carry_the_full_status_with_either_payload(
     stub: "pb_grpc.ObjectsAsyncStub", payload: "pb.Payload.ValueType"
 ) -> None:
-    with pytest.raises(grpc.aio.AioRpcError) as refused:
-        await stub.Get(pb.GetRequest(ref=named("none"), payload=payload), timeout=CALL_S)
-    assert refused.value.code() is grpc.StatusCode.NOT_FOUND
-    metadata = dict(refused.value.trailing_metadata() or ())
+    with pytest.raises(grpc.aio.AioRpcError) as raised:
+        await stub.Get(pb.GetRequest(ref=ref_to("none"), payload=payload), timeout=TIMEOUT_S)
+    assert raised.value.code() is grpc.StatusCode.NOT_FOUND
+    metadata = dict(raised.value.trailing_metadata() or ())
     status = orjson.loads(metadata[STATUS_METADATA_KEY])
     assert status["details"] == {"name": "none", "kind": "configmaps"}
 
 
-async def test_what_is_no_payload_is_refused(stub: "pb_grpc.ObjectsAsyncStub") -> None:
+async def test_malformed_payload_is_rejected(stub: "pb_grpc.ObjectsAsyncStub") -> None:
     for request in (
         pb.CreateRequest(ref=MAPS, object=b"{}", payload=PROTOBUF),
         pb.CreateRequest(ref=MAPS, object=b"k8s\0\x0a\xff", payload=PROTOBUF),
         pb.CreateRequest(ref=MAPS, object=body("x")),
     ):
-        with pytest.raises(grpc.aio.AioRpcError) as refused:
-            await stub.Create(request, timeout=CALL_S)
-        assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+        with pytest.raises(grpc.aio.AioRpcError) as raised:
+            await stub.Create(request, timeout=TIMEOUT_S)
+        assert raised.value.code() is grpc.StatusCode.INVALID_ARGUMENT

@@ -25,14 +25,14 @@ from tests.support.webhook_server import WebhookServer
 
 pytestmark = pytest.mark.timeout(300)
 
-NAME, HOME = "probe", "default"
+NAME, NAMESPACE = "probe", "default"
 BY_NAME = f"metadata.name={NAME}"
-EVERYWHERE, TENANT, STREAMER = "everywhere", "tenant", "streamer"
+CLUSTER_ADMIN, TENANT, STREAMER = "everywhere", "tenant", "streamer"
 """Users with full access to the cluster, full access to NAMESPACE, and access to STREAMS only."""
 STREAMS = ("attach", "exec", "log", "portforward", "proxy")
 METHODS = {"get": "GET", "create": "POST", "update": "PUT", "patch": "PATCH", "delete": "DELETE"}
 METHODS |= {"list": "GET", "watch": "GET", "deletecollection": "DELETE"}
-OF_COLLECTIONS = ("list", "watch", "deletecollection")
+COLLECTION_VERBS = ("list", "watch", "deletecollection")
 RBAC = "/apis/rbac.authorization.k8s.io/v1"
 POLICY = {
     "kind": "Policy",
@@ -40,7 +40,7 @@ POLICY = {
     "omitStages": ["RequestReceived"],
     "rules": [{"level": "None", "users": [ADMIN]}, {"level": "Metadata"}],
 }
-REQUIRED = {
+REQUIRED_FIELDS = {
     "customresourcedefinitions": {"spec": custom_resources.definition("probes")["spec"]},
     "apiservices": {"spec": {"group": "probe.example.com", "version": "v1"}},
     "widgets": {"spec": {"replicas": 1}},
@@ -63,13 +63,13 @@ class Call:
     headers: tuple[tuple[str, str], ...] = ()
 
 
-class World:
+class Harness:
     """An API server with an audit log, and a mutating webhook that sees every write."""
 
     def __init__(self, server: ApiServerProcess, webhook: WebhookServer) -> None:
         self.server, self.webhook = server, webhook
         self.admin = ApiSession(server)
-        users = (EVERYWHERE, TENANT, STREAMER)
+        users = (CLUSTER_ADMIN, TENANT, STREAMER)
         self.sessions = {user: ApiSession(server, user) for user in users}
         self.channels = {user: channel(server.certificates[user], server.port) for user in users}
 
@@ -118,10 +118,10 @@ class World:
         audit_id = f"call-{next(IDS)}"
         code = getattr(self, protocol)(call, audit_id)
         keys = ("operation", "kind", "resource", "subResource", "namespace", "name", "dryRun")
-        asked = [review["request"] for _, review in self.webhook.requests]
+        admission_requests = [review["request"] for _, review in self.webhook.requests]
         admitted = [
             json.dumps([each["userInfo"]["username"], *map(each.get, keys)])
-            for each in asked
+            for each in admission_requests
             # it updates statuses in the background
             if each["userInfo"]["username"] != "system:apiserver"
         ]
@@ -153,14 +153,16 @@ class World:
         audit = self.audit({each[0] for pair in sent.values() for each in pair})
         differences = []
         for call, ((rest_id, *over_rest), (grpc_id, *over_grpc)) in sent.items():
-            wanted, found = (over_rest, audit[rest_id]), (over_grpc, audit[grpc_id])
+            expected, found = (over_rest, audit[rest_id]), (over_grpc, audit[grpc_id])
             if call.subresource in STREAMS and over_rest[0] != 403 and over_grpc[0] != 404:
                 # REST opens the stream; gRPC does not support it and must have no side effects.
                 record = audit[rest_id][-1]
-                notes = {k: v for k, v in record["annotations"].items() if "authorization" in k}
-                wanted = [405, []], [{**record, "annotations": notes, "code": 405}]
-            if found != wanted:
-                differences.append(f"{call}\n  REST {wanted}\n  gRPC {found}")
+                annotations = {
+                    k: v for k, v in record["annotations"].items() if "authorization" in k
+                }
+                expected = [405, []], [{**record, "annotations": annotations, "code": 405}]
+            if found != expected:
+                differences.append(f"{call}\n  REST {expected}\n  gRPC {found}")
         assert not differences, f"{len(differences)} differ:\n" + "\n".join(differences[:10])
         return {call: over_grpc[1:] for call, (_, over_grpc) in sent.items()}
 
@@ -198,10 +200,10 @@ def allow(_path: str, review: Any) -> Any:
     return {"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response}
 
 
-def configure(world: World) -> None:
+def configure(world: Harness) -> None:
     def create(path: str, name: str, **fields: Any) -> None:
-        answer = world.admin.request("POST", path, {"metadata": {"name": name}, **fields})
-        assert answer.status == 201, answer.body
+        response = world.admin.request("POST", path, {"metadata": {"name": name}, **fields})
+        assert response.status == 201, response.body
 
     def bind(place: str, user: str, role: str) -> None:
         role_ref = {"kind": "ClusterRole", "name": role}
@@ -210,8 +212,8 @@ def configure(world: World) -> None:
     rule = {"apiGroups": ["*"], "resources": [f"*/{each}" for each in STREAMS], "verbs": ["*"]}
     create(f"{RBAC}/clusterroles", STREAMER, rules=[rule])
     bind("clusterrolebindings", STREAMER, STREAMER)
-    bind("clusterrolebindings", EVERYWHERE, "cluster-admin")
-    bind(f"namespaces/{HOME}/rolebindings", TENANT, "cluster-admin")
+    bind("clusterrolebindings", CLUSTER_ADMIN, "cluster-admin")
+    bind(f"namespaces/{NAMESPACE}/rolebindings", TENANT, "cluster-admin")
     scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
     version = custom_resources.version(subresources={"status": {}, "scale": scale})
     custom_resources.define(world.server, "widgets", version)
@@ -237,10 +239,10 @@ def configure(world: World) -> None:
 
 
 @pytest.fixture(scope="module")
-def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
     directory = tmp_path_factory.mktemp("protocols")
     server = ApiServerProcess(directory, "pybernetes")
-    for user in (EVERYWHERE, TENANT, STREAMER):
+    for user in (CLUSTER_ADMIN, TENANT, STREAMER):
         server.certificates[user] = issuer.issue(
             issuer.make_ca(server.pki), user, [], [], server.pki
         )
@@ -250,18 +252,18 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         f"--audit-log-path={directory}/audit.log",
     )
     with WebhookServer(tmp_path_factory.mktemp("webhook"), allow) as webhook:
-        made = World(server, webhook)
+        harness = Harness(server, webhook)
         try:
             server.start_store()
             server.start_apiserver()
-            configure(made)
-            yield made
+            configure(harness)
+            yield harness
         finally:
-            made.close()
+            harness.close()
             server.stop_all()
 
 
-def discovered(world: World) -> Iterator[tuple[str, Any, list[str]]]:
+def discovered(world: Harness) -> Iterator[tuple[str, Any, list[str]]]:
     """Yield each resource of each group version, with the names of its subresources."""
     groups = world.admin.request("GET", "/apis").body["groups"]
     for version in ["v1", *(v["groupVersion"] for group in groups for v in group["versions"])]:
@@ -275,19 +277,19 @@ def discovered(world: World) -> Iterator[tuple[str, Any, list[str]]]:
 
 
 @pytest.fixture(scope="module")
-def resources(world: World) -> list[tuple[str, Any, list[str]]]:
+def resources(world: Harness) -> list[tuple[str, Any, list[str]]]:
     """Return discovery, after storing an object NAME of each resource, bypassing validation."""
     found = list(discovered(world))
     with grpc.insecure_channel(f"127.0.0.1:{world.server.store_port}") as store:
         for version, resource, _ in reversed(found):  # the preferred version is written last
             if "watch" not in resource["verbs"]:
                 continue
-            home = HOME if resource["namespaced"] else ""
+            namespace = NAMESPACE if resource["namespaced"] else ""
             meta = {"name": NAME, "uid": NAME, "creationTimestamp": "2026-01-01T00:00:00Z"}
-            meta |= {"namespace": home} if home else {}
+            meta |= {"namespace": namespace} if namespace else {}
             tree = {"kind": resource["kind"], "apiVersion": version, "metadata": meta}
-            tree |= REQUIRED.get(resource["name"], {})
-            parts = (version.rpartition("/")[0], resource["name"], home, NAME)
+            tree |= REQUIRED_FIELDS.get(resource["name"], {})
+            parts = (version.rpartition("/")[0], resource["name"], namespace, NAME)
             key = "/registry/" + "/".join(filter(None, parts))
             put = rpc_pb2.PutRequest(
                 key=key.encode(), value=json.dumps(tree, separators=(",", ":")).encode()
@@ -297,21 +299,24 @@ def resources(world: World) -> list[tuple[str, Any, list[str]]]:
 
 
 def calls_to(version: str, resource: Any, subresources: list[str]) -> Iterator[Call]:
-    home = HOME if resource["namespaced"] else ""
+    namespace = NAMESPACE if resource["namespaced"] else ""
     body = json.dumps({"metadata": {"name": NAME}}).encode()
-    base = Call(EVERYWHERE, "", version, resource["name"], home, NAME, body=body)
-    wrong = ("unknown", next(each for each in ("proxy", "token") if each not in subresources))
+    base = Call(CLUSTER_ADMIN, "", version, resource["name"], namespace, NAME, body=body)
+    invalid_subresources = (
+        "unknown",
+        next(each for each in ("proxy", "token") if each not in subresources),
+    )
     if resource["name"] == "namespaces":  # over REST these would name resources in the namespace
-        wrong = ()
+        invalid_subresources = ()
     for verb in METHODS:
-        name = "" if verb in (*OF_COLLECTIONS, "create") else NAME
+        name = "" if verb in (*COLLECTION_VERBS, "create") else NAME
         yield replace(base, verb=verb, name=name)
-        if not home:  # a RoleBinding must not reach a cluster-scoped resource
-            yield replace(base, user=TENANT, verb=verb, name=name, namespace=HOME)
-        if verb in OF_COLLECTIONS:
+        if not namespace:  # a RoleBinding must not reach a cluster-scoped resource
+            yield replace(base, user=TENANT, verb=verb, name=name, namespace=NAMESPACE)
+        if verb in COLLECTION_VERBS:
             continue
-        for subresource in (*subresources, *wrong):
-            user = STREAMER if subresource in STREAMS else EVERYWHERE
+        for subresource in (*subresources, *invalid_subresources):
+            user = STREAMER if subresource in STREAMS else CLUSTER_ADMIN
             yield replace(base, user=user, verb=verb, subresource=subresource)
     yield replace(base, verb="create")
     yield replace(base, verb="update", name="")
@@ -321,20 +326,26 @@ def calls_to(version: str, resource: Any, subresources: list[str]) -> Iterator[C
         yield replace(base, user=STREAMER, verb=verb, name="" if verb == "watch" else NAME)
 
 
-def test_every_resource_subresource_and_verb(world: World, resources: list[Any]) -> None:
+def test_every_resource_subresource_and_verb_matches_rest(
+    world: Harness, resources: list[Any]
+) -> None:
     results = world.compare([call for each in resources for call in calls_to(*each)])
     assert {"pods", "nodes", "widgets", "gadgets"} <= {call.resource for call in results}
     assert {code for code, _ in results.values()} >= {200, 403, 404, 405, 415, 422}
     assert [call for call, (code, _) in results.items() if code >= 500] == []
-    admitted = {(call.resource, call.subresource) for call, (_, asked) in results.items() if asked}
+    admitted = {
+        (call.resource, call.subresource)
+        for call, (_, admission_requests) in results.items()
+        if admission_requests
+    }
     assert admitted >= {("pods", ""), ("pods", "eviction"), ("widgets", "status"), ("gadgets", "")}
     allowed = {call.user for call, (code, _) in results.items() if code == 200}
-    assert allowed == {EVERYWHERE}
+    assert allowed == {CLUSTER_ADMIN}
 
 
 @pytest.mark.usefixtures("resources")
-def test_impersonation_is_the_same(world: World) -> None:
-    call = Call(EVERYWHERE, "delete", "v1", "configmaps", HOME, NAME)
+def test_impersonation_matches_rest(world: Harness) -> None:
+    call = Call(CLUSTER_ADMIN, "delete", "v1", "configmaps", NAMESPACE, NAME)
     jo, masters = ("impersonate-user", "jo"), ("impersonate-group", "system:masters")
     expected = {
         replace(call, headers=(jo,)): 403,
@@ -351,45 +362,51 @@ def test_impersonation_is_the_same(world: World) -> None:
 @pytest.mark.parametrize(
     ("call", "code"),
     [
-        *((Call(STREAMER, verb, "v1", "pods", HOME, "", "proxy"), 405) for verb in METHODS),
-        *((Call(EVERYWHERE, verb, "v1", "pods", HOME), 405) for verb in ("get", "delete")),
-        (Call(EVERYWHERE, "list", "v1", "pods", HOME, subresource="status"), 405),
-        (Call(EVERYWHERE, "get", "v1", "pods", name=f"{HOME}/{NAME}"), 400),
-        (Call(TENANT, "create", "v1", "namespaces", name=HOME), 405),
+        *((Call(STREAMER, verb, "v1", "pods", NAMESPACE, "", "proxy"), 405) for verb in METHODS),
+        *((Call(CLUSTER_ADMIN, verb, "v1", "pods", NAMESPACE), 405) for verb in ("get", "delete")),
+        (Call(CLUSTER_ADMIN, "list", "v1", "pods", NAMESPACE, subresource="status"), 405),
+        (Call(CLUSTER_ADMIN, "get", "v1", "pods", name=f"{NAMESPACE}/{NAME}"), 400),
+        (Call(TENANT, "create", "v1", "namespaces", name=NAMESPACE), 405),
     ],
 )
-def test_a_ref_that_no_path_can_express_is_refused(world: World, call: Call, code: int) -> None:
+def test_ref_without_an_equivalent_rest_path_is_rejected(
+    world: Harness, call: Call, code: int
+) -> None:
     assert world.send("grpc", call)[1:] == (code, [])
 
 
-def test_a_certificate_of_another_ca_is_refused_on_both_ports(world: World, tmp_path: Path) -> None:
+def test_certificate_from_another_ca_is_rejected_on_both_ports(
+    world: Harness, tmp_path: Path
+) -> None:
     files = issuer.issue(issuer.make_ca(tmp_path), "mallory", ["system:masters"], [], tmp_path)
     files = replace(files, ca=world.server.certificates[ADMIN].ca)
     request = pb.ListRequest(ref=pb.ResourceRef(version="v1", resource="secrets"))
     for port in (world.server.port, world.server.grpc_port):
-        with channel(files, port) as opened, pytest.raises(grpc.RpcError) as refused:
-            ObjectsStub(opened).List(request, timeout=60)
-        assert refused.value.code() in (
+        with channel(files, port) as grpc_channel, pytest.raises(grpc.RpcError) as raised:
+            ObjectsStub(grpc_channel).List(request, timeout=60)
+        assert raised.value.code() in (
             grpc.StatusCode.UNAUTHENTICATED,
             grpc.StatusCode.UNAVAILABLE,
         )
 
 
-def test_loopback_endpoints_are_refused_over_both(world: World) -> None:
-    def creating(ip: str) -> Call:
+def test_loopback_endpoints_are_rejected_over_rest_and_grpc(world: Harness) -> None:
+    def create_call(ip: str) -> Call:
         tree = {
             "metadata": {"name": "a"},
             "addressType": "IPv4",
             "endpoints": [{"addresses": [ip]}],
         }
         body = json.dumps(tree).encode()
-        return Call(TENANT, "create", "discovery.k8s.io/v1", "endpointslices", HOME, body=body)
+        return Call(TENANT, "create", "discovery.k8s.io/v1", "endpointslices", NAMESPACE, body=body)
 
-    results = world.compare([creating("127.0.0.1"), creating("10.0.0.1")])
+    results = world.compare([create_call("127.0.0.1"), create_call("10.0.0.1")])
     assert [code for code, _ in results.values()] == [422, 200]
 
 
-def test_admission_sees_the_namespace_that_only_the_object_names(world: World) -> None:
-    body = json.dumps({"metadata": {"name": "a", "namespace": HOME}}).encode()
-    _, code, (review,) = world.send("grpc", Call(EVERYWHERE, "create", "v1", "secrets", body=body))
-    assert (code, json.loads(review)[-3]) == (200, HOME)
+def test_admission_sees_a_namespace_set_only_in_the_object(world: Harness) -> None:
+    body = json.dumps({"metadata": {"name": "a", "namespace": NAMESPACE}}).encode()
+    _, code, (review,) = world.send(
+        "grpc", Call(CLUSTER_ADMIN, "create", "v1", "secrets", body=body)
+    )
+    assert (code, json.loads(review)[-3]) == (200, NAMESPACE)

@@ -35,9 +35,9 @@ def config_map(name: str, labels: dict[str, str] | None = None, **data: str) -> 
 
 
 def create(api: ApiServerProcess, *args: Any, **data: str) -> dict[str, Any]:
-    status, made = api.request("POST", MAPS, config_map(*args, **data))
-    assert status == 201, made
-    result: dict[str, Any] = made
+    status, created = api.request("POST", MAPS, config_map(*args, **data))
+    assert status == 201, created
+    result: dict[str, Any] = created
     return result
 
 
@@ -46,19 +46,19 @@ def version(obj: dict[str, Any]) -> str:
     return found
 
 
-def test_an_update_of_an_old_version_is_a_conflict(api: ApiServerProcess) -> None:
-    made = create(api, "versions", a="1")
-    made["data"] = {"a": "2"}
-    status, updated = api.request("PUT", f"{MAPS}/versions", made)
+def test_update_with_a_stale_resource_version_conflicts(api: ApiServerProcess) -> None:
+    created = create(api, "versions", a="1")
+    created["data"] = {"a": "2"}
+    status, updated = api.request("PUT", f"{MAPS}/versions", created)
     assert (status, updated["data"]) == (200, {"a": "2"})
-    status, refused = api.request("PUT", f"{MAPS}/versions", made)
-    assert (status, refused["reason"]) == (409, "Conflict")
-    assert refused["details"] == {"name": "versions", "kind": "configmaps"}
-    status, same = api.request("PUT", f"{MAPS}/versions", updated)
-    assert version(same) == version(updated)
+    status, error = api.request("PUT", f"{MAPS}/versions", created)
+    assert (status, error["reason"]) == (409, "Conflict")
+    assert error["details"] == {"name": "versions", "kind": "configmaps"}
+    status, unchanged = api.request("PUT", f"{MAPS}/versions", updated)
+    assert version(unchanged) == version(updated)
 
 
-def test_concurrent_patches_are_all_kept(api: ApiServerProcess) -> None:
+def test_concurrent_patches_are_all_applied(api: ApiServerProcess) -> None:
     create(api, "contended")
 
     def patch(number: int) -> int:
@@ -72,17 +72,17 @@ def test_concurrent_patches_are_all_kept(api: ApiServerProcess) -> None:
     assert len(found["data"]) == 24
 
 
-def test_no_address_and_no_port_is_given_twice(api: ApiServerProcess) -> None:
-    def make(number: int) -> dict[str, Any]:
+def test_cluster_ips_and_node_ports_are_allocated_uniquely(api: ApiServerProcess) -> None:
+    def create_service(number: int) -> dict[str, Any]:
         spec = {"type": "NodePort", "ports": [{"port": 80}]}
         body = {"metadata": {"name": f"svc-{number}"}, "spec": spec}
-        status, made = api.request("POST", "/api/v1/namespaces/default/services", body)
-        assert status == 201, made
-        result: dict[str, Any] = made["spec"]
+        status, created = api.request("POST", "/api/v1/namespaces/default/services", body)
+        assert status == 201, created
+        result: dict[str, Any] = created["spec"]
         return result
 
     with ThreadPoolExecutor(8) as pool:
-        specs = list(pool.map(make, range(32)))
+        specs = list(pool.map(create_service, range(32)))
     assert len({spec["clusterIP"] for spec in specs}) == 32
     assert len({spec["ports"][0]["nodePort"] for spec in specs}) == 32
 
@@ -94,7 +94,7 @@ def test_generated_names_differ(api: ApiServerProcess) -> None:
     assert all(name.startswith("made-") and len(name) == 10 for name in names)
 
 
-def test_a_list_comes_in_pages_of_one_revision(api: ApiServerProcess) -> None:
+def test_paginated_list_is_a_consistent_snapshot(api: ApiServerProcess) -> None:
     for number in range(7):
         create(api, f"page-{number}", {"paged": "yes"})
     found: list[str] = []
@@ -115,16 +115,16 @@ def test_a_list_comes_in_pages_of_one_revision(api: ApiServerProcess) -> None:
     assert len(old["items"]) == 7
 
 
-def test_field_selectors_select_and_unknown_ones_are_refused(api: ApiServerProcess) -> None:
+def test_field_selectors_filter_and_unknown_fields_are_rejected(api: ApiServerProcess) -> None:
     create(api, "chosen")
     _, found = api.request("GET", f"{MAPS}?fieldSelector=metadata.name=chosen")
     assert [item["metadata"]["name"] for item in found["items"]] == ["chosen"]
-    status, refused = api.request("GET", f"{MAPS}?fieldSelector=data.x=1")
+    status, error = api.request("GET", f"{MAPS}?fieldSelector=data.x=1")
     assert status == 400
-    assert '"data.x" is not a known field selector' in refused["message"]
+    assert '"data.x" is not a known field selector' in error["message"]
 
 
-def test_a_watch_goes_on_from_a_resource_version(api: ApiServerProcess) -> None:
+def test_watch_resumes_from_a_resource_version(api: ApiServerProcess) -> None:
     start = version(create(api, "watched", a="1"))
     with api.watch(f"{MAPS}?watch=1&resourceVersion={start}") as events:
         headers = {"Content-Type": "application/merge-patch+json"}
@@ -132,12 +132,12 @@ def test_a_watch_goes_on_from_a_resource_version(api: ApiServerProcess) -> None:
         api.request("DELETE", f"{MAPS}/watched")
         kind, obj = next(events)
         assert (kind, obj["data"]) == ("MODIFIED", {"a": "2"})
-        kind, gone = next(events)
-        assert (kind, gone["data"]) == ("DELETED", {"a": "2"})
-        assert int(version(gone)) > int(version(obj))
+        kind, deleted = next(events)
+        assert (kind, deleted["data"]) == ("DELETED", {"a": "2"})
+        assert int(version(deleted)) > int(version(obj))
 
 
-def test_a_selector_turns_changes_into_additions_and_deletions(api: ApiServerProcess) -> None:
+def test_watch_selector_turns_updates_into_added_and_deleted(api: ApiServerProcess) -> None:
     start = version(create(api, "turning", {"on": "no"}))
     headers = {"Content-Type": "application/merge-patch+json"}
     query = f"watch=1&labelSelector=on%3Dyes&resourceVersion={start}"
@@ -148,7 +148,7 @@ def test_a_selector_turns_changes_into_additions_and_deletions(api: ApiServerPro
         assert [next(events)[0], next(events)[0]] == ["ADDED", "DELETED"]
 
 
-def test_a_watch_list_ends_its_beginning_with_a_bookmark(api: ApiServerProcess) -> None:
+def test_watch_list_ends_initial_events_with_a_bookmark(api: ApiServerProcess) -> None:
     create(api, "initial", {"initial": "yes"})
     query = (
         "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
@@ -157,18 +157,18 @@ def test_a_watch_list_ends_its_beginning_with_a_bookmark(api: ApiServerProcess) 
     with api.watch(f"{MAPS}?{query}") as events:
         kind, obj = next(events)
         assert (kind, obj["metadata"]["name"]) == ("ADDED", "initial")
-        kind, mark = next(events)
+        kind, bookmark = next(events)
         assert kind == "BOOKMARK"
-        assert mark["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
+        assert bookmark["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
         create(api, "initial-2", {"initial": "yes"})
         assert next(events)[0] == "ADDED"
         kind, last = next(events)  # sent just before the watch times out
         assert kind == "BOOKMARK"
-        assert int(version(last)) > int(version(mark))
+        assert int(version(last)) > int(version(bookmark))
         assert list(events) == []
 
 
-def test_tables_and_metadata_alone_come_on_request(api: ApiServerProcess) -> None:
+def test_table_and_partial_object_metadata_are_negotiated(api: ApiServerProcess) -> None:
     create(api, "tabled", a="1")
     _, table = api.request("GET", f"{MAPS}/tabled", headers={"Accept": TABLE})
     assert table["kind"] == "Table"
@@ -179,26 +179,26 @@ def test_tables_and_metadata_alone_come_on_request(api: ApiServerProcess) -> Non
     assert "data" not in listed["items"][0]
 
 
-def test_media_types_that_are_not_known_are_refused(api: ApiServerProcess) -> None:
+def test_unknown_media_types_are_rejected(api: ApiServerProcess) -> None:
     assert api.request("GET", MAPS, headers={"Accept": "image/png"})[0] == 406
-    status, refused = api.request("POST", MAPS, b"x", headers={"Content-Type": "text/csv"})
-    assert (status, refused["reason"]) == (415, "UnsupportedMediaType")
+    status, error = api.request("POST", MAPS, b"x", headers={"Content-Type": "text/csv"})
+    assert (status, error["reason"]) == (415, "UnsupportedMediaType")
     headers = {"Content-Type": "application/apply-patch+cbor"}
-    status, refused = api.request("PATCH", f"{MAPS}/x", b"{}", headers=headers)
-    assert (status, refused["reason"]) == (415, "UnsupportedMediaType")
+    status, error = api.request("PATCH", f"{MAPS}/x", b"{}", headers=headers)
+    assert (status, error["reason"]) == (415, "UnsupportedMediaType")
     assert api.request("POST", MAPS, b"{")[0] == 400
     yaml = b"metadata:\n  name: from-yaml\ndata: {day: '2026-01-01'}\n"
     assert api.request("POST", MAPS, yaml, headers={"Content-Type": "application/yaml"})[0] == 201
 
 
-def test_a_body_that_is_too_big_is_refused(api: ApiServerProcess) -> None:
-    status, refused = api.request("POST", MAPS, config_map("big", a="x" * (4 << 20)))
-    assert (status, refused["reason"]) == (413, "RequestEntityTooLarge")
+def test_oversized_body_is_rejected(api: ApiServerProcess) -> None:
+    status, error = api.request("POST", MAPS, config_map("big", a="x" * (4 << 20)))
+    assert (status, error["reason"]) == (413, "RequestEntityTooLarge")
 
 
 def test_a_dry_run_changes_nothing(api: ApiServerProcess) -> None:
-    status, made = api.request("POST", f"{MAPS}?dryRun=All", config_map("dry"))
-    assert (status, made["metadata"]["name"]) == (201, "dry")
+    status, created = api.request("POST", f"{MAPS}?dryRun=All", config_map("dry"))
+    assert (status, created["metadata"]["name"]) == (201, "dry")
     assert api.request("GET", f"{MAPS}/dry")[0] == 404
     create(api, "wet")
     assert api.request("DELETE", f"{MAPS}/wet?dryRun=All")[0] == 200
@@ -213,25 +213,25 @@ def test_a_collection_is_deleted_by_selector(api: ApiServerProcess) -> None:
     assert api.request("GET", f"{MAPS}/sweep-2")[0] == 200
 
 
-def test_preconditions_protect_a_deletion(api: ApiServerProcess) -> None:
+def test_delete_checks_preconditions(api: ApiServerProcess) -> None:
     create(api, "guarded")
     options = {"preconditions": {"uid": "another"}}
-    status, refused = api.request("DELETE", f"{MAPS}/guarded", options)
-    assert (status, refused["reason"]) == (409, "Conflict")
-    status, done = api.request("DELETE", f"{MAPS}/guarded")
-    assert (status, done["status"], done["details"]["name"]) == (200, "Success", "guarded")
+    status, error = api.request("DELETE", f"{MAPS}/guarded", options)
+    assert (status, error["reason"]) == (409, "Conflict")
+    status, response = api.request("DELETE", f"{MAPS}/guarded")
+    assert (status, response["status"], response["details"]["name"]) == (200, "Success", "guarded")
 
 
-def test_who_is_not_known_sees_only_health_and_version(api: ApiServerProcess) -> None:
+def test_anonymous_user_can_only_read_health_and_version(api: ApiServerProcess) -> None:
     assert api.request("GET", "/readyz", user=None) == (200, "ok")
     assert api.request("GET", "/version", user=None)[1]["gitVersion"] == "v1.36.0"
-    status, refused = api.request("GET", MAPS, user=None)
-    assert (status, refused["message"]) == (401, "Unauthorized")
-    wrong = {"Authorization": "Bearer nonsense"}
-    assert api.request("GET", "/api", user=None, headers=wrong)[0] == 401
+    status, error = api.request("GET", MAPS, user=None)
+    assert (status, error["message"]) == (401, "Unauthorized")
+    bad_token = {"Authorization": "Bearer nonsense"}
+    assert api.request("GET", "/api", user=None, headers=bad_token)[0] == 401
 
 
-def test_a_token_names_its_user(api: ApiServerProcess) -> None:
+def test_bearer_token_authenticates_its_user(api: ApiServerProcess) -> None:
     headers = {"Authorization": f"Bearer {BOB_TOKEN}"}
     path = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
     status, review = api.request("POST", path, {}, user=None, headers=headers)
@@ -241,14 +241,14 @@ def test_a_token_names_its_user(api: ApiServerProcess) -> None:
         "uid": "uid-1",
         "groups": ["dev", "ops", "system:authenticated"],
     }
-    status, refused = api.request("GET", f"{MAPS}/x", user=None, headers=headers)
-    assert (status, refused["reason"]) == (403, "Forbidden")
-    asked = {"spec": {"token": BOB_TOKEN}}
-    _, review = api.request("POST", "/apis/authentication.k8s.io/v1/tokenreviews", asked)
+    status, error = api.request("GET", f"{MAPS}/x", user=None, headers=headers)
+    assert (status, error["reason"]) == (403, "Forbidden")
+    token_review = {"spec": {"token": BOB_TOKEN}}
+    _, review = api.request("POST", "/apis/authentication.k8s.io/v1/tokenreviews", token_review)
     assert review["status"]["authenticated"] is True
 
 
-def test_what_does_not_exist_is_said_to_be_missing(api: ApiServerProcess) -> None:
+def test_unknown_paths_return_404_and_wrong_methods_405(api: ApiServerProcess) -> None:
     status, missing = api.request("GET", "/apis/apps/v1/namespaces/default/gadgets")
     assert (status, missing["reason"]) == (404, "NotFound")
     assert missing["message"] == "the server could not find the requested resource"
@@ -256,7 +256,7 @@ def test_what_does_not_exist_is_said_to_be_missing(api: ApiServerProcess) -> Non
     assert api.request("PUT", MAPS, {})[0] == 405
 
 
-def test_both_versions_of_events_are_one(api: ApiServerProcess) -> None:
+def test_core_and_events_api_share_the_same_events(api: ApiServerProcess) -> None:
     event = {
         "metadata": {"name": "happened"},
         "eventTime": "2026-01-01T00:00:00.000000Z",
@@ -269,14 +269,14 @@ def test_both_versions_of_events_are_one(api: ApiServerProcess) -> None:
         "reportingInstance": "test-1",
     }
     path = "/apis/events.k8s.io/v1/namespaces/default/events"
-    status, made = api.request("POST", path, event)
-    assert (status, made.get("note")) == (201, "It happened.")
+    status, created = api.request("POST", path, event)
+    assert (status, created.get("note")) == (201, "It happened.")
     _, old = api.request("GET", "/api/v1/namespaces/default/events/happened")
     assert (old["message"], old["involvedObject"]["name"]) == ("It happened.", "p")
 
 
-def test_it_survives_the_death_of_its_store_and_its_own(api: ApiServerProcess) -> None:
-    made = create(api, "kept")
+def test_data_and_watches_survive_store_and_apiserver_restarts(api: ApiServerProcess) -> None:
+    created = create(api, "kept")
     api.kill("store")
     api.start_store()
     assert api.request("GET", f"{MAPS}/kept")[0] == 200
@@ -287,35 +287,38 @@ def test_it_survives_the_death_of_its_store_and_its_own(api: ApiServerProcess) -
     api.kill("apiserver")
     api.start_apiserver()
     _, found = api.request("GET", f"{MAPS}/kept")
-    assert found == made
+    assert found == created
     assert api.stop("apiserver") == 0
     api.start_apiserver()
     with api.watch(f"{MAPS}?watch=1&resourceVersion={start}") as events:
-        kind, told = next(events)
-    assert (kind, told["metadata"]["name"]) == ("ADDED", "after-2")
+        kind, obj = next(events)
+    assert (kind, obj["metadata"]["name"]) == ("ADDED", "after-2")
 
 
-def test_bad_writes_get_the_status_that_kubernetes_gives(api: ApiServerProcess) -> None:
-    def refusal(method: str, path: str, body: Any, **more: Any) -> tuple[int, str]:
-        status, answer = api.request(method, path, body, **more)
-        return status, answer["message"]
+def test_invalid_writes_return_the_same_status_as_kubernetes(api: ApiServerProcess) -> None:
+    def error_of(method: str, path: str, body: Any, **options: Any) -> tuple[int, str]:
+        status, response = api.request(method, path, body, **options)
+        return status, response["message"]
 
-    assert refusal("POST", f"{MAPS}?dryRun=Foo", {}) == (
+    assert error_of("POST", f"{MAPS}?dryRun=Foo", {}) == (
         422,
         'CreateOptions.meta.k8s.io "" is invalid: dryRun: Unsupported value: ["Foo"]: '
         'supported values: "All"',
     )
-    assert refusal("PUT", f"{MAPS}/a?fieldValidation=Wrong", {}) == (
+    assert error_of("PUT", f"{MAPS}/a?fieldValidation=Wrong", {}) == (
         422,
         'UpdateOptions.meta.k8s.io "" is invalid: fieldValidation: Unsupported value: "Wrong": '
         'supported values: "", "Ignore", "Strict", "Warn"',
     )
-    assert refusal("PUT", f"{MAPS}/a", {"data": {}}) == (
+    assert error_of("PUT", f"{MAPS}/a", {"data": {}}) == (
         400,
         "the name of the object (a based on URL) was undeterminable: name must be provided",
     )
-    six = {"metadata": {"name": "a"}, "spec": {"ipFamilies": ["IPv6"], "ports": [{"port": 80}]}}
-    assert refusal("POST", "/api/v1/namespaces/default/services?dryRun=All", six) == (
+    ipv6_service = {
+        "metadata": {"name": "a"},
+        "spec": {"ipFamilies": ["IPv6"], "ports": [{"port": 80}]},
+    }
+    assert error_of("POST", "/api/v1/namespaces/default/services?dryRun=All", ipv6_service) == (
         422,
         'Service "a" is invalid: spec.ipFamilies[0]: Invalid value: "IPv6": '
         "not configured on this cluster",
@@ -323,7 +326,7 @@ def test_bad_writes_get_the_status_that_kubernetes_gives(api: ApiServerProcess) 
     spec = {"containers": [{"name": "c", "image": "i", "env": [{"value": "v"}]}]}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a"}, "spec": spec}
     path = "/api/v1/namespaces/default/pods/a?fieldManager=m"
-    assert refusal(
+    assert error_of(
         "PATCH", path, pod, headers={"Content-Type": "application/apply-patch+yaml"}
     ) == (
         422,

@@ -30,11 +30,11 @@ from pybernetes.transport.server import Server
 LARGE = bytes(range(256)) * (12 << 12)
 """12 MiB, which spans many chunks and flow-control windows."""
 
-CLIENT_S = 30.0
+CLIENT_TIMEOUT_S = 30.0
 
 
 @dataclass
-class Served:
+class RunningServer:
     port: int
     bob: TlsFiles
     is_secure: bool
@@ -44,7 +44,7 @@ class Served:
         return f"{'https' if self.is_secure else 'http'}://127.0.0.1:{self.port}"
 
 
-async def answer(request: Request, reply: Reply) -> None:
+async def handle_request(request: Request, reply: Reply) -> None:
     match request.path:
         case "/large":
             await reply.respond(200, (), LARGE)
@@ -76,46 +76,52 @@ def grpc_server() -> Server:
 @pytest.fixture(scope="module")
 def files(tmp_path_factory: pytest.TempPathFactory) -> dict[str, TlsFiles]:
     directory = tmp_path_factory.mktemp("pki")
-    authority = issuer.make_ca(directory)
+    ca = issuer.make_ca(directory)
     return {
-        "server": issuer.issue(authority, "server", [], ["127.0.0.1"], directory),
-        "bob": issuer.issue(authority, "bob", ["dev"], [], directory),
+        "server": issuer.issue(ca, "server", [], ["127.0.0.1"], directory),
+        "bob": issuer.issue(ca, "bob", ["dev"], [], directory),
     }
 
 
 @asynccontextmanager
-async def serving(files: dict[str, TlsFiles], *, is_secure: bool) -> AsyncIterator[Served]:
+async def running_server(
+    files: dict[str, TlsFiles], *, is_secure: bool
+) -> AsyncIterator[RunningServer]:
     async with asyncio.TaskGroup() as tasks:
         context = server_ssl_context(files["server"]) if is_secure else None
-        calls = grpc_server()
-        front = Front(answer, tasks, SystemClock(), context=context, grpc=calls.accept)
+        rpc_server = grpc_server()
+        front = Front(handle_request, tasks, SystemClock(), context=context, grpc=rpc_server.accept)
         port = await front.start("127.0.0.1:0")
         try:
-            yield Served(port, files["bob"], is_secure)
+            yield RunningServer(port, files["bob"], is_secure)
         finally:
             await front.drain(1.0)
-            await calls.stop(0)
+            await rpc_server.stop(0)
 
 
 @pytest.fixture(params=[True, False], ids=["tls", "clear"])
 async def served(
     request: pytest.FixtureRequest, files: dict[str, TlsFiles]
-) -> AsyncIterator[Served]:
-    async with serving(files, is_secure=request.param) as made:
-        yield made
+) -> AsyncIterator[RunningServer]:
+    async with running_server(files, is_secure=request.param) as server:
+        yield server
 
 
-async def curl(served: Served, *arguments: str) -> tuple[str, bytes]:
+async def curl(served: RunningServer, *arguments: str) -> tuple[str, bytes]:
     """Return the HTTP version and status code that curl reports, and the response body."""
     command = ["curl", "-sS", "--max-time", "20", "-w", "%{stderr}%{http_version} %{http_code}"]
     if served.is_secure:
         bob = served.bob
         command += ["--cacert", str(bob.ca), "--cert", str(bob.cert), "--key", str(bob.key)]
-    done = await asyncio.to_thread(
-        subprocess.run, [*command, *arguments], capture_output=True, timeout=CLIENT_S, check=False
+    result = await asyncio.to_thread(
+        subprocess.run,
+        [*command, *arguments],
+        capture_output=True,
+        timeout=CLIENT_TIMEOUT_S,
+        check=False,
     )
-    assert done.returncode == 0, done.stderr
-    return done.stderr.decode(), done.stdout
+    assert result.returncode == 0, result.stderr
+    return result.stderr.decode(), result.stdout
 
 
 pytest_curl = pytest.mark.needs("curl")
@@ -123,50 +129,52 @@ pytest_curl = pytest.mark.needs("curl")
 
 @pytest_curl
 @pytest.mark.parametrize("version", ["1.1", "2"])
-async def test_curl_gets_and_sends_in_both_versions(
-    served: Served, version: str, tmp_path: Path
+async def test_curl_downloads_and_uploads_over_http1_and_http2(
+    served: RunningServer, version: str, tmp_path: Path
 ) -> None:
-    modern = "--http2" if served.is_secure else "--http2-prior-knowledge"
-    speaks = "--http1.1" if version == "1.1" else modern
+    http2_flag = "--http2" if served.is_secure else "--http2-prior-knowledge"
+    version_flag = "--http1.1" if version == "1.1" else http2_flag
     file = tmp_path / "large"
     file.write_bytes(LARGE)
-    told, got = await curl(served, speaks, f"{served.url}/large")
-    assert (told, got == LARGE) == (f"{version} 200", True)
-    told, got = await curl(served, speaks, f"{served.url}/pieces")
-    assert got.split() == [b"%d" % number for number in range(100)]
-    told, got = await curl(served, speaks, "-I", f"{served.url}/large")
-    assert (told, f"content-length: {len(LARGE)}" in got.decode().lower()) == (
+    status, body = await curl(served, version_flag, f"{served.url}/large")
+    assert (status, body == LARGE) == (f"{version} 200", True)
+    status, body = await curl(served, version_flag, f"{served.url}/pieces")
+    assert body.split() == [b"%d" % number for number in range(100)]
+    status, body = await curl(served, version_flag, "-I", f"{served.url}/large")
+    assert (status, f"content-length: {len(LARGE)}" in body.decode().lower()) == (
         f"{version} 200",
         True,
     )
     for arguments in (["-T", str(file)], ["--data-binary", f"@{file}"]):
-        told, got = await curl(served, speaks, *arguments, f"{served.url}/sent")
-        assert told == f"{version} 200"
-        assert got.split()[1:] == [version.encode(), b"%d" % len(LARGE)]
-    told, got = await curl(served, speaks, "-T", str(file), f"{served.url}/refuse")
-    assert (told, got) == (f"{version} 401", b"not before I know you")
+        status, body = await curl(served, version_flag, *arguments, f"{served.url}/sent")
+        assert status == f"{version} 200"
+        assert body.split()[1:] == [version.encode(), b"%d" % len(LARGE)]
+    status, body = await curl(served, version_flag, "-T", str(file), f"{served.url}/refuse")
+    assert (status, body) == (f"{version} 401", b"not before I know you")
 
 
 @pytest_curl
-async def test_curl_that_would_upgrade_goes_on_in_http_1(files: dict[str, TlsFiles]) -> None:
-    async with serving(files, is_secure=False) as served:
+async def test_h2c_upgrade_is_ignored_and_curl_stays_on_http1(files: dict[str, TlsFiles]) -> None:
+    async with running_server(files, is_secure=False) as served:
         for arguments in ([], ["-d", "body"]):
-            told, got = await curl(served, "--http2", *arguments, f"{served.url}/sent")
-            assert told == "1.1 200"
-            assert got.endswith(b"4" if arguments else b"0")
+            status, body = await curl(served, "--http2", *arguments, f"{served.url}/sent")
+            assert status == "1.1 200"
+            assert body.endswith(b"4" if arguments else b"0")
 
 
 @pytest_curl
-async def test_curl_sends_chunks_and_waits_to_be_told(served: Served, tmp_path: Path) -> None:
+async def test_curl_uploads_chunked_with_expect_100_continue(
+    served: RunningServer, tmp_path: Path
+) -> None:
     file = tmp_path / "some"
     file.write_bytes(b"x" * 100_000)
     chunked = ["--http1.1", "-H", "Transfer-Encoding: chunked", "-H", "Expect: 100-continue"]
-    told, got = await curl(served, *chunked, "-T", str(file), f"{served.url}/sent")
-    assert (told, got) == ("1.1 200", b"PUT 1.1 100000")
+    status, body = await curl(served, *chunked, "-T", str(file), f"{served.url}/sent")
+    assert (status, body) == ("1.1 200", b"PUT 1.1 100000")
 
 
-async def test_pythons_own_client_keeps_its_connection(served: Served) -> None:
-    def ask() -> None:
+async def test_http_client_reuses_its_connection(served: RunningServer) -> None:
+    def send_requests() -> None:
         connection: http.client.HTTPConnection
         if served.is_secure:
             context = client_ssl_context(served.bob)
@@ -174,13 +182,13 @@ async def test_pythons_own_client_keeps_its_connection(served: Served) -> None:
         else:
             connection = http.client.HTTPConnection("127.0.0.1", served.port)
         try:
-            ends_seen = set()
+            local_addresses = set()
             for number in range(20):
                 connection.request("POST", "/", b"x" * number)
                 response = connection.getresponse()
                 assert response.read() == b"POST 1.1 %d" % number
-                ends_seen.add(connection.sock.getsockname())
-            assert len(ends_seen) == 1
+                local_addresses.add(connection.sock.getsockname())
+            assert len(local_addresses) == 1
             connection.request("GET", "/large")
             assert connection.getresponse().read() == LARGE
             connection.request("PUT", "/", iter([b"a", b"b" * 100_000]), encode_chunked=True)
@@ -188,26 +196,26 @@ async def test_pythons_own_client_keeps_its_connection(served: Served) -> None:
         finally:
             connection.close()
 
-    await asyncio.to_thread(ask)
+    await asyncio.to_thread(send_requests)
 
 
-async def test_aiohttp_asks_much_at_once(served: Served) -> None:
+async def test_aiohttp_sends_many_concurrent_requests(served: RunningServer) -> None:
     tls: Any = client_ssl_context(served.bob) if served.is_secure else False
     connector = aiohttp.TCPConnector(ssl=tls)
     async with aiohttp.ClientSession(served.url, connector=connector) as session:
 
-        async def ask(number: int) -> None:
+        async def send_requests(number: int) -> None:
             async with session.post("/", data=bytes(number * 100)) as response:
                 assert await response.text() == f"POST 1.1 {number * 100}"
 
         async with asyncio.TaskGroup() as tasks:
             for number in range(200):
-                tasks.create_task(ask(number))
+                tasks.create_task(send_requests(number))
         async with session.get("/pieces") as response:
             assert len((await response.read()).split()) == 100
 
 
-async def test_grpc_has_the_same_port(served: Served) -> None:
+async def test_grpc_is_served_on_the_same_port(served: RunningServer) -> None:
     address = f"127.0.0.1:{served.port}"
     dial: Callable[[], grpc.aio.Channel] = (
         (lambda: grpc.aio.secure_channel(address, channel_credentials(served.bob)))
@@ -219,19 +227,19 @@ async def test_grpc_has_the_same_port(served: Served) -> None:
         for size in (0, 10, 1_000_000):
             assert await echo(bytes(size), timeout=10) == bytes(size)
         missing = channel.unary_unary("/test.Echo/Missing")
-        with pytest.raises(grpc.aio.AioRpcError) as refused:
+        with pytest.raises(grpc.aio.AioRpcError) as raised:
             await missing(b"", timeout=10)
-        assert refused.value.code() is grpc.StatusCode.UNIMPLEMENTED
+        assert raised.value.code() is grpc.StatusCode.UNIMPLEMENTED
 
 
-async def test_a_certificate_of_another_authority_ends_the_handshake(
+async def test_certificate_from_another_ca_fails_the_handshake(
     files: dict[str, TlsFiles], tmp_path: Path
 ) -> None:
-    stranger = issuer.issue(issuer.make_ca(tmp_path), "bob", ["dev"], [], tmp_path)
+    untrusted = issuer.issue(issuer.make_ca(tmp_path), "bob", ["dev"], [], tmp_path)
     context = ssl.create_default_context(cafile=str(files["server"].ca))
-    context.load_cert_chain(stranger.cert, stranger.key)
+    context.load_cert_chain(untrusted.cert, untrusted.key)
 
-    async def ask(port: int) -> None:
+    async def send_requests(port: int) -> None:
         reader, writer = await asyncio.open_connection("127.0.0.1", port, ssl=context)
         try:
             writer.write(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n")
@@ -240,6 +248,6 @@ async def test_a_certificate_of_another_authority_ends_the_handshake(
         finally:
             writer.transport.abort()
 
-    async with serving(files, is_secure=True) as served:
+    async with running_server(files, is_secure=True) as served:
         with pytest.raises((ssl.SSLError, ConnectionError)):
-            await ask(served.port)
+            await send_requests(served.port)

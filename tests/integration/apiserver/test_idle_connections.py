@@ -15,11 +15,11 @@ SOFT_LIMIT, HARD_LIMIT = 256, 512
 IDLE = 600
 
 
-def test_every_listener_makes_room_and_says_so(tmp_path: Path) -> None:
+def test_every_listener_closes_idle_connections_and_logs_it(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     limits = f'ulimit -Sn {SOFT_LIMIT} && ulimit -Hn {HARD_LIMIT} && exec "$@"'
-    with ExitStack() as held:
-        held.callback(cluster.down)
+    with ExitStack() as stack:
+        stack.callback(cluster.down)
         run("sh", "-c", limits, "-", *cluster.up_command)
         spec, processes = cluster.spec, cluster.processes()
         listeners = [("127.0.0.1", spec.api_port)] + [
@@ -33,8 +33,8 @@ def test_every_listener_makes_room_and_says_so(tmp_path: Path) -> None:
                 assert idle[-HARD_LIMIT // 4 - 1].recv(1) == b""
                 if address == listeners[0]:
                     assert "node-1" in cluster.kubectl("get", "nodes")
-        assert {name: it["pid"] for name, it in cluster.processes().items()} == {
-            name: it["pid"] for name, it in processes.items()
+        assert {name: info["pid"] for name, info in cluster.processes().items()} == {
+            name: info["pid"] for name, info in processes.items()
         }
         for name, process in processes.items():
             assert resource.prlimit(process["pid"], resource.RLIMIT_NOFILE)[0] == HARD_LIMIT

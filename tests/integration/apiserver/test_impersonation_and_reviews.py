@@ -23,38 +23,38 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProces
         yield found
 
 
-def test_kubectl_tells_who_one_is(server: ApiServerProcess) -> None:
-    said = server.kubectl("auth", "whoami", user=BOB)
-    assert "bob" in said
-    assert "[dev system:authenticated]" in said
-    said = server.kubectl("auth", "whoami", "--as=jane", "--as-group=dev", "--as-uid=7")
-    assert "jane" in said
-    assert "[dev system:authenticated]" in said
-    assert "7" in said
+def test_kubectl_auth_whoami_with_and_without_impersonation(server: ApiServerProcess) -> None:
+    output = server.kubectl("auth", "whoami", user=BOB)
+    assert "bob" in output
+    assert "[dev system:authenticated]" in output
+    output = server.kubectl("auth", "whoami", "--as=jane", "--as-group=dev", "--as-uid=7")
+    assert "jane" in output
+    assert "[dev system:authenticated]" in output
+    assert "7" in output
 
 
-def test_kubectl_tells_what_one_may(server: ApiServerProcess) -> None:
+def test_kubectl_auth_can_i_reports_permissions(server: ApiServerProcess) -> None:
     assert server.kubectl("auth", "can-i", "delete", "nodes").strip().endswith("yes")
     assert "*.*" in server.kubectl("auth", "can-i", "--list")
-    own = server.kubectl("auth", "can-i", "--list", user=BOB)
-    assert "selfsubjectreviews.authentication.k8s.io" in own
-    assert "/openapi/*" in own
-    assert "*.*" not in own
+    bob_rules = server.kubectl("auth", "can-i", "--list", user=BOB)
+    assert "selfsubjectreviews.authentication.k8s.io" in bob_rules
+    assert "/openapi/*" in bob_rules
+    assert "*.*" not in bob_rules
     server.kubectl("auth", "can-i", "list", "pods", "--as=bob", fails=True)
     assert server.kubectl("auth", "can-i", "get", "/version", user=BOB).strip() == "yes"
 
 
-def test_who_may_not_is_told_what(server: ApiServerProcess) -> None:
-    refused = server.kubectl("get", "pods", user=BOB, fails=True)
+def test_forbidden_error_names_the_user_verb_and_resource(server: ApiServerProcess) -> None:
+    stderr = server.kubectl("get", "pods", user=BOB, fails=True)
     assert (
         'pods is forbidden: User "bob" cannot list resource "pods" in API group "" '
         'in the namespace "default"'
-    ) in refused
-    refused = server.kubectl("get", "pods", "--as=jane", user=BOB, fails=True)
-    assert 'User "bob" cannot impersonate-on:user-info:list resource "pods"' in refused
+    ) in stderr
+    stderr = server.kubectl("get", "pods", "--as=jane", user=BOB, fails=True)
+    assert 'User "bob" cannot impersonate-on:user-info:list resource "pods"' in stderr
 
 
-def test_a_token_is_reviewed(server: ApiServerProcess) -> None:
+def test_token_review_authenticates_only_valid_tokens(server: ApiServerProcess) -> None:
     path = "/apis/authentication.k8s.io/v1/tokenreviews"
     status, review = server.request("POST", path, {"spec": {"token": BOB_TOKEN}})
     assert status == 201
@@ -72,7 +72,7 @@ def test_a_token_is_reviewed(server: ApiServerProcess) -> None:
     assert server.request("POST", path, {"spec": {}})[0] in (400, 422)
 
 
-def test_a_question_about_access_must_be_complete(server: ApiServerProcess) -> None:
+def test_subject_access_review_is_validated_and_evaluated(server: ApiServerProcess) -> None:
     path = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
     status, error = server.request("POST", path, {"spec": {}})
     assert status == 422
@@ -80,24 +80,24 @@ def test_a_question_about_access_must_be_complete(server: ApiServerProcess) -> N
         "spec.resourceAttributes",
         "spec.user",
     ]
-    wanted = {"verb": "get", "resource": "pods", "namespace": "default"}
+    attributes = {"verb": "get", "resource": "pods", "namespace": "default"}
     _, review = server.request(
-        "POST", path, {"spec": {"user": "x", "groups": ["a"], "resourceAttributes": wanted}}
+        "POST", path, {"spec": {"user": "x", "groups": ["a"], "resourceAttributes": attributes}}
     )
     assert review["status"] == {"allowed": False}
     groups = ["system:masters"]
     _, review = server.request(
-        "POST", path, {"spec": {"groups": groups, "resourceAttributes": wanted}}
+        "POST", path, {"spec": {"groups": groups, "resourceAttributes": attributes}}
     )
     assert review["status"]["allowed"] is True
     local = "/apis/authorization.k8s.io/v1/namespaces/default/localsubjectaccessreviews"
-    other = {"spec": {"user": "x", "resourceAttributes": {**wanted, "namespace": "other"}}}
+    other = {"spec": {"user": "x", "resourceAttributes": {**attributes, "namespace": "other"}}}
     status, error = server.request("POST", local, other)
     assert status == 422
     assert "must match metadata.namespace" in error["message"]
 
 
-def test_a_bad_token_is_nobody(server: ApiServerProcess) -> None:
+def test_invalid_token_is_unauthorized_even_on_public_paths(server: ApiServerProcess) -> None:
     headers = {"Authorization": "Bearer nobody's"}
     status, error = server.request("GET", "/api/v1/pods", user=None, headers=headers)
     assert (status, error["message"], error["reason"]) == (401, "Unauthorized", "Unauthorized")
@@ -105,7 +105,9 @@ def test_a_bad_token_is_nobody(server: ApiServerProcess) -> None:
     assert server.request("GET", "/version", user=None)[0] == 200
 
 
-def test_a_service_account_speaks_with_its_token(server: ApiServerProcess) -> None:
+def test_service_account_token_authenticates_until_account_is_deleted(
+    server: ApiServerProcess,
+) -> None:
     server.kubectl("create", "serviceaccount", "robot")
     token = server.kubectl("create", "token", "robot").strip()
     headers = {"Authorization": f"Bearer {token}"}
@@ -130,7 +132,7 @@ def test_a_service_account_speaks_with_its_token(server: ApiServerProcess) -> No
     assert server.request("GET", "/api", user=None, headers=headers)[0] == 401
 
 
-def test_a_token_request_must_make_sense(server: ApiServerProcess) -> None:
+def test_token_request_is_validated_and_bound_to_a_secret(server: ApiServerProcess) -> None:
     server.kubectl("create", "serviceaccount", "picky")
     path = "/api/v1/namespaces/default/serviceaccounts/picky/token"
     status, error = server.request("POST", path, {"spec": {"expirationSeconds": 599}})
@@ -143,19 +145,19 @@ def test_a_token_request_must_make_sense(server: ApiServerProcess) -> None:
         "cannot bind token to object of type /v1, Kind=ConfigMap",
     )
     secret = {"metadata": {"name": "tied"}}
-    _, made = server.request("POST", "/api/v1/namespaces/default/secrets", secret)
+    _, created = server.request("POST", "/api/v1/namespaces/default/secrets", secret)
     bound = {"apiVersion": "v1", "kind": "Secret", "name": "tied", "uid": "another"}
     assert server.request("POST", path, {"spec": {"boundObjectRef": bound}})[0] == 409
-    bound["uid"] = made["metadata"]["uid"]
-    status, answer = server.request("POST", path, {"spec": {"boundObjectRef": bound}})
-    assert (status, answer["spec"]["expirationSeconds"]) == (201, 3600)
-    headers = {"Authorization": f"Bearer {answer['status']['token']}"}
+    bound["uid"] = created["metadata"]["uid"]
+    status, response = server.request("POST", path, {"spec": {"boundObjectRef": bound}})
+    assert (status, response["spec"]["expirationSeconds"]) == (201, 3600)
+    headers = {"Authorization": f"Bearer {response['status']['token']}"}
     assert server.request("GET", "/api", user=None, headers=headers)[0] == 200
     server.kubectl("delete", "secret", "tied")
     assert server.request("GET", "/api", user=None, headers=headers)[0] == 401
 
 
-def test_a_token_for_others_is_none_for_us_but_can_be_reviewed(server: ApiServerProcess) -> None:
+def test_token_for_another_audience_is_rejected_but_reviewable(server: ApiServerProcess) -> None:
     server.kubectl("create", "serviceaccount", "vaulted")
     token = server.kubectl("create", "token", "vaulted", "--audience=vault").strip()
     headers = {"Authorization": f"Bearer {token}"}
@@ -168,7 +170,7 @@ def test_a_token_for_others_is_none_for_us_but_can_be_reviewed(server: ApiServer
     assert review["status"]["user"]["username"] == "system:serviceaccount:default:vaulted"
 
 
-def test_anybody_can_check_a_token_with_the_published_key(server: ApiServerProcess) -> None:
+def test_token_verifies_against_the_published_jwks(server: ApiServerProcess) -> None:
     server.kubectl("create", "serviceaccount", "public")
     token = server.kubectl("create", "token", "public", "--duration=20m").strip()
     _, configuration = server.request("GET", "/.well-known/openid-configuration")
@@ -182,7 +184,7 @@ def test_anybody_can_check_a_token_with_the_published_key(server: ApiServerProce
     assert claims["kubernetes.io"]["serviceaccount"]["name"] == "public"
 
 
-def test_an_account_follows_its_tokens_issuer_to_the_keys(tmp_path: Path) -> None:
+def test_service_account_discovers_the_jwks_from_its_token_issuer(tmp_path: Path) -> None:
     server = ApiServerProcess(tmp_path, "pybernetes")
     issuer = f"https://127.0.0.1:{server.port}"
     server.flags = (f"--service-account-issuer={issuer}",)
@@ -195,9 +197,9 @@ def test_an_account_follows_its_tokens_issuer_to_the_keys(tmp_path: Path) -> Non
 
         headers = {"Authorization": f"Bearer {token}"}
         context = ssl.create_default_context(cafile=server.certificates[BOB].ca)
-        wanted = Request(f"{issuer}/.well-known/openid-configuration", headers=headers)
-        with urlopen(wanted, context=context) as answer:
-            uri = json.load(answer)["jwks_uri"]
+        request = Request(f"{issuer}/.well-known/openid-configuration", headers=headers)
+        with urlopen(request, context=context) as response:
+            uri = json.load(response)["jwks_uri"]
         keys = jwt.PyJWKClient(uri, headers=headers, ssl_context=context)
         key = keys.get_signing_key_from_jwt(token)
         claims = jwt.decode(token, key, ["ES256"], audience=issuer, issuer=issuer)
@@ -206,10 +208,10 @@ def test_an_account_follows_its_tokens_issuer_to_the_keys(tmp_path: Path) -> Non
         server.stop_all()
 
 
-def test_some_namespaces_stay(server: ApiServerProcess) -> None:
+def test_namespace_lifecycle_admission(server: ApiServerProcess) -> None:
     for name in ("default", "kube-system", "kube-public"):
-        refused = server.kubectl("delete", "namespace", name, fails=True)
-        assert f'namespaces "{name}" is forbidden: this namespace may not be deleted' in refused
+        stderr = server.kubectl("delete", "namespace", name, fails=True)
+        assert f'namespaces "{name}" is forbidden: this namespace may not be deleted' in stderr
     server.kubectl("create", "namespace", "passing")
     server.kubectl("delete", "namespace", "passing", "--wait=false")
     pod = {"metadata": {"name": "late"}, "spec": {"containers": [{"name": "a", "image": "x"}]}}

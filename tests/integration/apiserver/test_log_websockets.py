@@ -23,15 +23,15 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
 
-WITHIN_S = 10
+TIMEOUT_S = 10
 LOG = b"one\n" + bytes(range(256)) * 20
 
 
-class Logging(pb_grpc.NodeAgentServicer):
+class FakeLogAgent(pb_grpc.NodeAgentServicer):
     """Serves one log; with follow, then blocks until the client disconnects."""
 
     def __init__(self) -> None:
-        self.left = asyncio.Event()
+        self.disconnected = asyncio.Event()
 
     async def Logs(
         self, request: pb.LogsRequest, context: "grpc.aio.ServicerContext[Any, Any]"
@@ -44,7 +44,7 @@ class Logging(pb_grpc.NodeAgentServicer):
             try:
                 await asyncio.Event().wait()
             finally:
-                self.left.set()
+                self.disconnected.set()
 
 
 @pytest.fixture(scope="module")
@@ -54,10 +54,10 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
 
 
 @pytest.fixture
-async def agent(api: ApiServerProcess) -> AsyncIterator[Logging]:
-    played = Logging()
-    async with fake_node(api, played):
-        yield played
+async def agent(api: ApiServerProcess) -> AsyncIterator[FakeLogAgent]:
+    fake_agent = FakeLogAgent()
+    async with fake_node(api, fake_agent):
+        yield fake_agent
 
 
 def connect(api: ApiServerProcess, query: str = "", *protocols: str) -> WebSocket:
@@ -66,7 +66,7 @@ def connect(api: ApiServerProcess, query: str = "", *protocols: str) -> WebSocke
         f"wss://127.0.0.1:{api.port}{PODS}/talker/log?container=one{query}",
         subprotocols=list(protocols) or None,
         sslopt={"ca_certs": files.ca, "certfile": files.cert, "keyfile": files.key},
-        timeout=WITHIN_S,
+        timeout=TIMEOUT_S,
     )
 
 
@@ -80,64 +80,68 @@ def messages(socket: WebSocket) -> list[tuple[int, bytes]]:
 
 
 @pytest.mark.parametrize("protocols", [(), ("binary.k8s.io",), ("other", "binary.k8s.io")])
-async def test_a_log_comes_as_bytes(
-    api: ApiServerProcess, agent: Logging, protocols: tuple[str, ...]
+async def test_log_is_sent_as_binary_messages(
+    api: ApiServerProcess, agent: FakeLogAgent, protocols: tuple[str, ...]
 ) -> None:
     socket = await asyncio.to_thread(connect, api, "", *protocols)
     assert socket.getsubprotocol() == (protocols[-1] if protocols else None)
-    said = await asyncio.to_thread(messages, socket)
-    assert said[0] == (ABNF.OPCODE_BINARY, b"")
-    assert b"".join(data for _, data in said) == LOG
+    received = await asyncio.to_thread(messages, socket)
+    assert received[0] == (ABNF.OPCODE_BINARY, b"")
+    assert b"".join(data for _, data in received) == LOG
 
 
-async def test_a_log_comes_as_text_in_base64(api: ApiServerProcess, agent: Logging) -> None:
+async def test_log_is_sent_as_base64_text_messages(
+    api: ApiServerProcess, agent: FakeLogAgent
+) -> None:
     protocols = ("base64.binary.k8s.io", "binary.k8s.io")
     socket = await asyncio.to_thread(connect, api, "", *protocols)
     assert socket.getsubprotocol() == protocols[0]
-    said = await asyncio.to_thread(messages, socket)
-    assert {kind for kind, _ in said} == {ABNF.OPCODE_TEXT}
-    assert b"".join(base64.b64decode(data) for _, data in said) == LOG
+    received = await asyncio.to_thread(messages, socket)
+    assert {kind for kind, _ in received} == {ABNF.OPCODE_TEXT}
+    assert b"".join(base64.b64decode(data) for _, data in received) == LOG
 
 
-async def test_a_log_is_followed_until_its_reader_leaves(
-    api: ApiServerProcess, agent: Logging
+async def test_log_is_followed_until_the_client_disconnects(
+    api: ApiServerProcess, agent: FakeLogAgent
 ) -> None:
-    for leave in (WebSocket.close, WebSocket.shutdown):
-        agent.left.clear()
+    for disconnect in (WebSocket.close, WebSocket.shutdown):
+        agent.disconnected.clear()
         socket = await asyncio.to_thread(connect, api, "&follow=true")
-        got = b""
-        while len(got) < len(LOG):
-            got += bytes(await asyncio.to_thread(socket.recv))
-        assert got == LOG
-        assert not agent.left.is_set()
-        await asyncio.to_thread(leave, socket)
-        async with asyncio.timeout(WITHIN_S):
-            await agent.left.wait()
+        received = b""
+        while len(received) < len(LOG):
+            received += bytes(await asyncio.to_thread(socket.recv))
+        assert received == LOG
+        assert not agent.disconnected.is_set()
+        await asyncio.to_thread(disconnect, socket)
+        async with asyncio.timeout(TIMEOUT_S):
+            await agent.disconnected.wait()
 
 
-async def test_a_refusal_is_an_answer_and_no_websocket(
-    api: ApiServerProcess, agent: Logging
+async def test_errors_are_http_responses_without_an_upgrade(
+    api: ApiServerProcess, agent: FakeLogAgent
 ) -> None:
     for query, status in (("&previous=true", 404), ("&tailLines=-1", 422)):
-        with pytest.raises(WebSocketBadStatusException) as refused:
+        with pytest.raises(WebSocketBadStatusException) as raised:
             await asyncio.to_thread(connect, api, query)
-        assert refused.value.status_code == status
+        assert raised.value.status_code == status
     with pytest.raises(WebSocketBadStatusException, match="403"):
         await asyncio.to_thread(connect, api, "", "chat")
 
 
-async def test_the_official_client_streams_a_log(api: ApiServerProcess, agent: Logging) -> None:
+async def test_the_official_client_streams_a_log(
+    api: ApiServerProcess, agent: FakeLogAgent
+) -> None:
     def read() -> tuple[int | None, str]:
         config_file = api.environment()["KUBECONFIG"]
-        with config.new_client_from_config(config_file=config_file) as connected:
-            call = client.CoreV1Api(connected).read_namespaced_pod_log
+        with config.new_client_from_config(config_file=config_file) as api_client:
+            call = client.CoreV1Api(api_client).read_namespaced_pod_log
             arguments: Any = {"container": "one", "_preload_content": False}
             session = stream(call, "talker", "default", **arguments)
-            session.run_forever(timeout=WITHIN_S)
-            said = session.returncode, session.read_all()
+            session.run_forever(timeout=TIMEOUT_S)
+            result = session.returncode, session.read_all()
             session.close()
-            connected.rest_client.pool_manager.clear()
-            return said
+            api_client.rest_client.pool_manager.clear()
+            return result
 
     code, text = await asyncio.to_thread(read)
     assert text.startswith("one\n")

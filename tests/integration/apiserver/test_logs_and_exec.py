@@ -22,7 +22,7 @@ pytestmark = pytest.mark.usefixtures("kubectl")
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
-class PlayedAgent(pb_grpc.NodeAgentServicer):
+class FakeAgent(pb_grpc.NodeAgentServicer):
     """A node agent whose output is derived from the request."""
 
     async def Logs(self, request: pb.LogsRequest, context: Context) -> AsyncIterator[pb.LogsChunk]:
@@ -68,7 +68,7 @@ def api(
 @pytest.fixture
 async def pod(api: ApiServerProcess) -> AsyncIterator[str]:
     """A pod on a node with the fake agent."""
-    async with fake_node(api, PlayedAgent()) as name:
+    async with fake_node(api, FakeAgent()) as name:
         yield name
 
 
@@ -89,26 +89,26 @@ async def kubectl(
     return process.returncode, out.decode(), err.decode()
 
 
-async def test_logs_come_from_the_container_asked_for(api: ApiServerProcess, pod: str) -> None:
+async def test_logs_come_from_the_requested_container(api: ApiServerProcess, pod: str) -> None:
     code, out, _ = await kubectl(api, "logs", pod, "-c", "two", "--tail=2")
     assert (code, out) == (0, "two line 3\ntwo line 4\n")
     code, out, _ = await kubectl(api, "logs", "-f", pod, "-c", "one")
     assert (code, len(out.splitlines())) == (0, 5)
 
 
-async def test_logs_explain_what_is_missing(api: ApiServerProcess, pod: str) -> None:
+async def test_log_errors_name_the_missing_container(api: ApiServerProcess, pod: str) -> None:
     path = f"{PODS}/{pod}/log"
-    status, refused = await asyncio.to_thread(api.request, "GET", path)
+    status, error = await asyncio.to_thread(api.request, "GET", path)
     assert status == 400
-    assert "choose one of: [one two]" in refused["message"]
-    _, refused = await asyncio.to_thread(api.request, "GET", f"{path}?container=three")
-    assert refused["message"] == "container three is not valid for pod talker"
+    assert "choose one of: [one two]" in error["message"]
+    _, error = await asyncio.to_thread(api.request, "GET", f"{path}?container=three")
+    assert error["message"] == "container three is not valid for pod talker"
     code, _, err = await kubectl(api, "logs", pod, "-c", "one", "--previous")
     assert code != 0
     assert "previous container not found" in err
 
 
-async def test_exec_carries_bytes_both_ways(api: ApiServerProcess, pod: str) -> None:
+async def test_exec_streams_stdin_and_stdout(api: ApiServerProcess, pod: str) -> None:
     code, out, _ = await kubectl(api, "exec", pod, "-c", "one", "--", "echo", "hello", "you")
     assert (code, out) == (0, "hello you\n")
     sent = b"x" * 200_000 + b"\n"
@@ -116,20 +116,20 @@ async def test_exec_carries_bytes_both_ways(api: ApiServerProcess, pod: str) -> 
     assert (code, out) == (0, sent.decode())
 
 
-async def test_exec_hands_on_the_exit_code(api: ApiServerProcess, pod: str) -> None:
+async def test_exec_propagates_the_exit_code(api: ApiServerProcess, pod: str) -> None:
     code, _, err = await kubectl(api, "exec", pod, "-c", "one", "--", "fail", "7")
     assert code == 7
     assert "it failed" in err
     assert "command terminated with exit code 7" in err
 
 
-async def test_exec_says_why_there_is_no_command(api: ApiServerProcess, pod: str) -> None:
+async def test_exec_reports_a_command_that_cannot_start(api: ApiServerProcess, pod: str) -> None:
     code, _, err = await kubectl(api, "exec", pod, "-c", "one", "--", "nonsense")
     assert code != 0
     assert "no such command" in err
 
 
-async def test_a_node_that_is_away_is_named(api: ApiServerProcess, pod: str) -> None:
+async def test_error_names_the_unreachable_node(api: ApiServerProcess, pod: str) -> None:
     headers = {"Content-Type": "application/merge-patch+json"}
     patch = {"status": {"daemonEndpoints": {"kubeletEndpoint": {"Port": 1}}}}
     path = "/api/v1/nodes/node-1/status"

@@ -37,7 +37,7 @@ async def client(kube: ApiServerProcess) -> AsyncIterator[ObjectsClient]:
         yield ObjectsClient(channel, field_manager="test")
 
 
-async def test_grpc_calls_count_in_the_series_of_the_same_rest_requests(
+async def test_grpc_and_rest_requests_share_metric_series(
     kube: ApiServerProcess, client: ObjectsClient
 ) -> None:
     path = "/api/v1/namespaces/default/limitranges"
@@ -54,20 +54,29 @@ async def test_grpc_calls_count_in_the_series_of_the_same_rest_requests(
         await client.get(LimitRange, "absent", "default")
     await client.list(LimitRange, "default")
     await client.apply(LimitRange, {"metadata": {"name": "applied"}}, "default")
-    seen, ours = scrape(kube), {"group": "", "version": "v1", "resource": "limitranges"}
+    metrics, resource_labels = (
+        scrape(kube),
+        {"group": "", "version": "v1", "resource": "limitranges"},
+    )
     for labels in (
         {"verb": "POST", "scope": "resource", "code": "201", "dry_run": ""},
         {"verb": "POST", "scope": "resource", "code": "201", "dry_run": "All"},
         {"verb": "GET", "scope": "resource", "code": "404"},
         {"verb": "LIST", "scope": "namespace", "code": "200"},
     ):
-        assert seen.sum(REQUESTS, **ours, **labels) == 2, labels
-    assert seen.sum(REQUESTS, **ours, verb="APPLY", code="201") == 1
-    assert seen.sum(f"{SLI}_count", **ours) == seen.sum(REQUESTS, **ours) == 9
-    assert seen.sum(f"{SLI}_sum", **ours) == pytest.approx(seen.sum(f"{SECONDS}_sum", **ours))
+        assert metrics.sum(REQUESTS, **resource_labels, **labels) == 2, labels
+    assert metrics.sum(REQUESTS, **resource_labels, verb="APPLY", code="201") == 1
+    assert (
+        metrics.sum(f"{SLI}_count", **resource_labels)
+        == metrics.sum(REQUESTS, **resource_labels)
+        == 9
+    )
+    assert metrics.sum(f"{SLI}_sum", **resource_labels) == pytest.approx(
+        metrics.sum(f"{SECONDS}_sum", **resource_labels)
+    )
     # the SLO thresholds of kubernetes-mixin
-    assert {"1.0", "5.0", "30.0"} <= seen.values(f"{SLI}_bucket", "le")
-    assert seen.sum("apiserver_current_inflight_requests") == 1  # the scrape itself
+    assert {"1.0", "5.0", "30.0"} <= metrics.values(f"{SLI}_bucket", "le")
+    assert metrics.sum("apiserver_current_inflight_requests") == 1  # the scrape itself
 
 
 async def test_a_forbidden_grpc_call_counts_as_403(kube: ApiServerProcess) -> None:
@@ -87,16 +96,16 @@ async def test_a_grpc_watch_is_long_running_and_not_in_flight(
     labels = {"verb": "WATCH", "resource": "configmaps", "scope": "namespace"}
     async with aclosing(client.watch(ConfigMap, "default", resource_version=since)) as events:
         await anext(events)
-        seen = scrape(kube)
-    assert seen.sum("apiserver_longrunning_requests", **labels) == 1
-    assert seen.sum("apiserver_current_inflight_requests") == 1
+        metrics = scrape(kube)
+    assert metrics.sum("apiserver_longrunning_requests", **labels) == 1
+    assert metrics.sum("apiserver_current_inflight_requests") == 1
     async with asyncio.timeout(30):  # the server notices the cancellation slightly later
-        while not (seen := await asyncio.to_thread(scrape, kube)).sum(REQUESTS, **labels):
+        while not (metrics := await asyncio.to_thread(scrape, kube)).sum(REQUESTS, **labels):
             pass
-    assert seen.sum("apiserver_longrunning_requests", **labels) == 0
+    assert metrics.sum("apiserver_longrunning_requests", **labels) == 0
 
 
-def slowly(_: str, review: dict[str, Any]) -> object:
+def allow_slowly(_: str, review: dict[str, Any]) -> object:
     time.sleep(WEBHOOK_S)
     return {**review, "response": {"uid": review["request"]["uid"], "allowed": True}}
 
@@ -107,7 +116,7 @@ async def test_the_sli_excludes_the_time_of_admission_webhooks(
     template = {"spec": {"containers": [{"name": "main", "image": "none"}]}}
     tree = {"metadata": {"generateName": "t-"}, "template": template}
     rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["podtemplates"]}
-    with WebhookServer(tmp_path, slowly) as server:
+    with WebhookServer(tmp_path, allow_slowly) as server:
         bundle = base64.b64encode(server.files.ca.read_bytes()).decode()
         hook = {
             **{"name": "slow.example.com", "sideEffects": "None", "timeoutSeconds": 30},
@@ -117,15 +126,15 @@ async def test_the_sli_excludes_the_time_of_admission_webhooks(
         }
         for kind in ("mutating", "validating"):
             path = f"/apis/admissionregistration.k8s.io/v1/{kind}webhookconfigurations"
-            made = {"metadata": {"name": "slow"}, "webhooks": [hook]}
-            assert kube.request("POST", path, made)[0] == 201
+            body = {"metadata": {"name": "slow"}, "webhooks": [hook]}
+            assert kube.request("POST", path, body)[0] == 201
         assert kube.request("POST", "/api/v1/namespaces/default/podtemplates", tree)[0] == 201
         await client.create(PodTemplate, tree, "default")
         assert len(server.requests) == 4
-    seen, labels = scrape(kube), {"resource": "podtemplates", "verb": "POST"}
-    assert seen.sum(f"{SLI}_count", **labels) == 2
-    sli_s = seen.sum(f"{SLI}_sum", **labels)
-    assert 0 < sli_s <= seen.sum(f"{SECONDS}_sum", **labels) - 4 * WEBHOOK_S
+    metrics, labels = scrape(kube), {"resource": "podtemplates", "verb": "POST"}
+    assert metrics.sum(f"{SLI}_count", **labels) == 2
+    sli_s = metrics.sum(f"{SLI}_sum", **labels)
+    assert 0 < sli_s <= metrics.sum(f"{SECONDS}_sum", **labels) - 4 * WEBHOOK_S
 
 
 def test_each_request_reports_the_lifetime_of_its_certificate(kube: ApiServerProcess) -> None:
@@ -145,7 +154,7 @@ def test_a_crd_passes_through_the_work_queue(kube: ApiServerProcess) -> None:
     names = {"kind": "Note", "plural": "notes"}
     spec = {"group": "example.com", "scope": "Cluster", "names": names, "versions": [version]}
     assert scrape(kube).sum("workqueue_adds_total", name="crd_controller") == 0
-    made = {"metadata": {"name": "notes.example.com"}, "spec": spec}
-    kube.request("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", made)
+    body = {"metadata": {"name": "notes.example.com"}, "spec": spec}
+    kube.request("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", body)
     kube.kubectl("wait", "--for=condition=Established", "crd/notes.example.com")
     assert scrape(kube).sum("workqueue_queue_duration_seconds_count", name="crd_controller") >= 1

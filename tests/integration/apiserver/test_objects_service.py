@@ -38,7 +38,7 @@ async def client(api: ApiServerProcess) -> AsyncIterator[ObjectsClient]:
     await channel.close()
 
 
-async def test_a_certificate_says_who_one_is(api: ApiServerProcess) -> None:
+async def test_client_certificate_identifies_the_user(api: ApiServerProcess) -> None:
     channel = dial(f"127.0.0.1:{api.grpc_port}", api.certificates[BOB])
     try:
         with pytest.raises(errors.Forbidden, match='User "bob" cannot list resource "pods"'):
@@ -47,7 +47,7 @@ async def test_a_certificate_says_who_one_is(api: ApiServerProcess) -> None:
         await channel.close()
 
 
-async def test_errors_arrive_whole(client: ObjectsClient) -> None:
+async def test_errors_keep_their_causes_and_details(client: ObjectsClient) -> None:
     with pytest.raises(errors.Invalid) as caught:
         await client.create(Pod, {"metadata": {"name": "x"}, "spec": {}}, "default")
     assert [cause.field for cause in caught.value.causes] == ["spec.containers"]
@@ -56,7 +56,7 @@ async def test_errors_arrive_whole(client: ObjectsClient) -> None:
     assert missing.value.details == {"name": "none", "kind": "pods"}
 
 
-async def test_a_pod_lives_and_goes_gracefully(client: ObjectsClient) -> None:
+async def test_pod_is_bound_updated_and_deleted_gracefully(client: ObjectsClient) -> None:
     pod = await client.create(Pod, POD, "default")
     name = pod.metadata.name
     binding = {"target": {"kind": "Node", "name": "node-1"}}
@@ -79,24 +79,24 @@ async def test_a_pod_lives_and_goes_gracefully(client: ObjectsClient) -> None:
         await client.get(Pod, name, "default")
 
 
-async def test_a_namespace_goes_once_it_is_finalized(client: ObjectsClient) -> None:
+async def test_namespace_is_deleted_once_finalized(client: ObjectsClient) -> None:
     await client.create(Namespace, {"metadata": {"name": "short"}})
     await client.delete(Namespace, "short")
-    going = await client.get(Namespace, "short")
-    assert going.status.phase == "Terminating"
+    terminating = await client.get(Namespace, "short")
+    assert terminating.status.phase == "Terminating"
     final = {"metadata": {"name": "short"}, "spec": {"finalizers": []}}
-    whole = {"apiVersion": "v1", "kind": "Namespace", **final}
-    await client.update(Namespace, whole, subresource="finalize")
+    namespace = {"apiVersion": "v1", "kind": "Namespace", **final}
+    await client.update(Namespace, namespace, subresource="finalize")
     with pytest.raises(errors.NotFound):
         await client.get(Namespace, "short")
 
 
-async def test_a_lease_has_one_taker(client: ObjectsClient) -> None:
-    made = await client.create(Lease, {"metadata": {"name": "one"}, "spec": {}}, "default")
-    taking = {"metadata": {"resourceVersion": made.metadata.resource_version}}
+async def test_only_one_concurrent_lease_update_succeeds(client: ObjectsClient) -> None:
+    created = await client.create(Lease, {"metadata": {"name": "one"}, "spec": {}}, "default")
+    precondition = {"metadata": {"resourceVersion": created.metadata.resource_version}}
 
-    async def take(holder: str) -> bool:
-        patch = {**taking, "spec": {"holderIdentity": holder}}
+    async def acquire(holder: str) -> bool:
+        patch = {**precondition, "spec": {"holderIdentity": holder}}
         try:
             await client.patch(Lease, "one", patch, "default")
         except errors.Conflict:
@@ -104,13 +104,11 @@ async def test_a_lease_has_one_taker(client: ObjectsClient) -> None:
         return True
 
     async with asyncio.TaskGroup() as tasks:
-        tries = [tasks.create_task(take(str(number))) for number in range(8)]
-    assert sum(each.result() for each in tries) == 1
+        attempts = [tasks.create_task(acquire(str(number))) for number in range(8)]
+    assert sum(each.result() for each in attempts) == 1
 
 
-async def test_a_watch_goes_on_over_the_death_of_the_store(
-    api: ApiServerProcess, client: ObjectsClient
-) -> None:
+async def test_watch_survives_a_store_restart(api: ApiServerProcess, client: ObjectsClient) -> None:
     start = (await client.list(ConfigMap)).resource_version
     events = client.watch(ConfigMap, "default", resource_version=start)
     async with aclosing(events), asyncio.timeout(30):
@@ -122,7 +120,7 @@ async def test_a_watch_goes_on_over_the_death_of_the_store(
         assert (await anext(events)).object.metadata.name == "after"
 
 
-async def test_discovery_lists_what_is_served(client: ObjectsClient) -> None:
+async def test_discovery_lists_resources_and_verbs(client: ObjectsClient) -> None:
     found = {
         resource.plural: verbs
         for resource, verbs in await client.discover()
@@ -133,11 +131,11 @@ async def test_discovery_lists_what_is_served(client: ObjectsClient) -> None:
     assert found["tokenreviews"] == ("create",)
 
 
-async def test_watches_say_how_far_they_are_when_somebody_asks(client: ObjectsClient) -> None:
+async def test_progress_request_sends_bookmarks_to_watches(client: ObjectsClient) -> None:
     start = (await client.list(Lease, "default")).resource_version
     bookmarks: list[int] = []
 
-    async def reaches(revision: int) -> None:
+    async def wait_for_bookmark(revision: int) -> None:
         """Watch from `start` until a bookmark reaches this revision."""
         async with asyncio.timeout(10), aclosing(watch(start)) as events:
             async for event in events:
@@ -149,14 +147,14 @@ async def test_watches_say_how_far_they_are_when_somebody_asks(client: ObjectsCl
     def watch(version: str) -> Any:
         return client.watch(Lease, "default", resource_version=version)
 
-    made = await client.create(Pod, POD, "default")
+    created = await client.create(Pod, POD, "default")
     revision = int(await client.request_progress())
-    assert revision >= int(made.metadata.resource_version)
-    await reaches(revision)  # even though the watch started after the progress request
-    async with asyncio.timeout(10), aclosing(watch(str(revision))) as open_before:
-        following = asyncio.ensure_future(anext(open_before))
-        await client.delete(Pod, made.metadata.name, "default", grace_period_s=0)
+    assert revision >= int(created.metadata.resource_version)
+    await wait_for_bookmark(revision)  # even though the watch started after the progress request
+    async with asyncio.timeout(10), aclosing(watch(str(revision))) as open_watch:
+        next_event = asyncio.ensure_future(anext(open_watch))
+        await client.delete(Pod, created.metadata.name, "default", grace_period_s=0)
         later = int(await client.request_progress())
-        event = await following
+        event = await next_event
     assert (event.type, later > revision) == ("BOOKMARK", True)
     assert int(event.object.metadata.resource_version) >= later

@@ -19,7 +19,7 @@ from pybernetes.services.apiserver.auth.external_authenticators import external_
 from pybernetes.services.apiserver.auth.options import AuthenticationOptions
 from tests.support.identity_provider import IdentityProvider, identity_provider
 
-US = "https://kubernetes.default.svc"
+API_AUDIENCE = "https://kubernetes.default.svc"
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +33,7 @@ def providers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Identit
 
 def settings(providers: list[IdentityProvider]) -> dict[str, Any]:
     first, second = providers
-    authority = (first.directory / "ca.crt").read_text()
+    ca_pem = (first.directory / "ca.crt").read_text()
     second.issuer = "https://issuer.example"
     return {
         "kind": "AuthenticationConfiguration",
@@ -43,7 +43,7 @@ def settings(providers: list[IdentityProvider]) -> dict[str, Any]:
             {
                 "issuer": {
                     "url": first.url,
-                    "certificateAuthority": authority,
+                    "certificateAuthority": ca_pem,
                     "audiences": ["a", "b"],
                     "audienceMatchPolicy": "MatchAny",
                 },
@@ -67,7 +67,7 @@ def settings(providers: list[IdentityProvider]) -> dict[str, Any]:
                 "issuer": {
                     "url": "https://issuer.example",
                     "discoveryURL": f"{second.url}/.well-known/openid-configuration",
-                    "certificateAuthority": authority,
+                    "certificateAuthority": ca_pem,
                     "audiences": ["c"],
                 },
                 "claimMappings": {
@@ -80,50 +80,54 @@ def settings(providers: list[IdentityProvider]) -> dict[str, Any]:
 
 
 @pytest.fixture
-async def known(providers: list[IdentityProvider], tmp_path: Path) -> AsyncIterator[Authenticators]:
+async def authenticators(
+    providers: list[IdentityProvider], tmp_path: Path
+) -> AsyncIterator[Authenticators]:
     file = tmp_path / "authentication.yaml"
     file.write_text(yaml.safe_dump(settings(providers)))
     async with AsyncExitStack() as stack:
         options = AuthenticationOptions(authentication_config=file)
-        tokens, anonymous = external_authenticators(options, SystemClock(), US, stack)
+        tokens, anonymous = external_authenticators(options, SystemClock(), API_AUDIENCE, stack)
         assert anonymous == {"enabled": True, "conditions": [{"path": "/livez"}]}
-        yield Authenticators(tokens, [US])
+        yield Authenticators(tokens, [API_AUDIENCE])
 
 
-async def test_expressions_make_users_of_claims(
-    known: Authenticators, providers: list[IdentityProvider]
+async def test_cel_expressions_validate_claims_and_map_them_to_users(
+    authenticators: Authenticators, providers: list[IdentityProvider]
 ) -> None:
     claims = {"sub": "jane", "aud": "b", "hd": "acme.io", "roles": "dev,ops", "team": ["blue"]}
-    user = (await known.identify(providers[0].token(**claims), ())).user
+    user = (await authenticators.identify(providers[0].token(**claims), ())).user
     assert (user.name, user.uid) == ("jane:first", "jane")
     assert user.groups == ("dev", "ops", "system:authenticated")
     assert user.extra == (("acme.io/team", ("blue",)),)
-    for wrong, said in (
+    for overrides, message in (
         ({"hd": "other"}, "not of acme.io"),
         ({"sub": "system:admin"}, "reserved"),
         ({"aud": "c"}, "verify token"),
     ):
-        with pytest.raises(Unauthorized, match=said):
-            await known.identify(providers[0].token(**{**claims, **wrong}), ())
+        with pytest.raises(Unauthorized, match=message):
+            await authenticators.identify(providers[0].token(**{**claims, **overrides}), ())
 
 
-async def test_an_issuer_may_be_found_elsewhere(
-    known: Authenticators, providers: list[IdentityProvider]
+async def test_discovery_url_may_differ_from_the_issuer_url(
+    authenticators: Authenticators, providers: list[IdentityProvider]
 ) -> None:
     second = providers[1]
-    user = (await known.identify(second.token(aud="c", email="jo@acme.io"), ())).user
+    user = (await authenticators.identify(second.token(aud="c", email="jo@acme.io"), ())).user
     assert user.name == "jo@acme.io"
     with pytest.raises(Unauthorized, match="email not verified"):
-        await known.identify(second.token(aud="c", email="jo@acme.io", email_verified=False), ())
+        await authenticators.identify(
+            second.token(aud="c", email="jo@acme.io", email_verified=False), ()
+        )
     with pytest.raises(Unauthorized, match="invalid bearer token"):
-        await known.identify(second.token(iss="https://nobody.example"), ())
+        await authenticators.identify(second.token(iss="https://nobody.example"), ())
     forged = providers[0].token(iss=second.issuer, aud="c", email="jo@acme.io")
     with pytest.raises(Unauthorized, match="verify token"):
-        await known.identify(forged, ())
+        await authenticators.identify(forged, ())
 
 
-async def test_a_changed_file_is_read_again(
-    known: Authenticators, providers: list[IdentityProvider], tmp_path: Path
+async def test_authentication_config_is_reloaded(
+    authenticators: Authenticators, providers: list[IdentityProvider], tmp_path: Path
 ) -> None:
     file, second = tmp_path / "authentication.yaml", providers[1]
     tree = yaml.safe_load(file.read_text())
@@ -132,31 +136,31 @@ async def test_a_changed_file_is_read_again(
     async with asyncio.timeout(30):
         while True:  # the file is polled once per second
             token = second.token(aud="c", email="jo@acme.io", jti=secrets.token_hex())
-            if (await known.identify(token, ())).user.name == "new:jo@acme.io":
+            if (await authenticators.identify(token, ())).user.name == "new:jo@acme.io":
                 break
             await asyncio.sleep(0.05)
 
 
 @pytest.mark.parametrize("key_name", ["same", ""])
-async def test_a_key_that_is_replaced_under_its_name_is_fetched_again(
+async def test_key_rotated_with_the_same_kid_is_refetched(
     providers: list[IdentityProvider], tmp_path: Path, key_name: str
 ) -> None:
     file, second, clock = tmp_path / "file.yaml", providers[1], FakeClock(datetime.now(UTC))
     file.write_text(yaml.safe_dump(settings(providers)))
     async with AsyncExitStack() as stack:
         tokens, _ = external_authenticators(
-            AuthenticationOptions(authentication_config=file), clock, US, stack
+            AuthenticationOptions(authentication_config=file), clock, API_AUDIENCE, stack
         )
-        known = Authenticators(tokens, [US])
+        authenticators = Authenticators(tokens, [API_AUDIENCE])
         for email in ("first@acme.io", "second@acme.io"):
             second.rotate(key_name)
             clock.advance(2)
             token = second.token(aud="c", email=email)
-            assert (await known.identify(token, ())).user.name == email
+            assert (await authenticators.identify(token, ())).user.name == email
 
 
 async def test_groups_may_be_a_distributed_claim(
-    known: Authenticators, providers: list[IdentityProvider]
+    authenticators: Authenticators, providers: list[IdentityProvider]
 ) -> None:
     first, second = providers
 
@@ -165,7 +169,7 @@ async def test_groups_may_be_a_distributed_claim(
         token = second.token(
             aud="c", email="jo@acme.io", _claim_names={"roles": source}, _claim_sources=sources
         )
-        return (await known.identify(token, ())).user.groups[:-1]
+        return (await authenticators.identify(token, ())).user.groups[:-1]
 
     second.claims = {
         "own": second.token(aud="c", roles=["dev", "ops"]),
@@ -177,21 +181,21 @@ async def test_groups_may_be_a_distributed_claim(
     }
     assert await groups("own") == ("oidc:dev", "oidc:ops")
     assert await groups("other-issuer") == ("oidc:dev",)
-    for access_token, said in (
+    for access_token, message in (
         ("forged", "verify token"),
         ("other-audience", "verify token"),
         ("empty", 'does not contain the claim "roles"'),
         ("text", "not a JWT"),
         ("unknown", "404"),
     ):
-        with pytest.raises(Unauthorized, match=said):
+        with pytest.raises(Unauthorized, match=message):
             await groups(access_token)
     with pytest.raises(Unauthorized, match="not in _claim_sources"):
         await groups("own", source="two")
 
 
-def test_an_oidc_flag_without_an_issuer_is_refused() -> None:
+def test_oidc_flag_without_an_issuer_is_rejected() -> None:
     options = AuthenticationOptions(oidc_groups_claim="groups")
     assert options.has_external_authenticators
     with pytest.raises(ValueError, match="oidc-issuer-url and oidc-client-id must be specified"):
-        external_authenticators(options, SystemClock(), US, AsyncExitStack())
+        external_authenticators(options, SystemClock(), API_AUDIENCE, AsyncExitStack())

@@ -32,12 +32,12 @@ from tests.support.http_server import Handler, HttpServer
 
 HOST = "outside.test"
 """Only the proxy can resolve this name."""
-LOGIN = "Basic " + base64.b64encode(b"jo:p@ss").decode()
+PROXY_AUTHORIZATION = "Basic " + base64.b64encode(b"jo:p@ss").decode()
 HEADERS, SETTINGS, PING = 1, 4, 6
 PEM = serialization.Encoding.PEM
 
 
-class Answers(Handler):
+class JsonHandler(Handler):
     def do_GET(self) -> None:
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.send_response(307 if self.path == "/moved" else 200)
@@ -63,8 +63,8 @@ def chain(tmp_path_factory: pytest.TempPathFactory) -> Path:
         names = [x509.DNSName(HOST), x509.IPAddress(ip_address("127.0.0.1"))]
         builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
         builder = builder.add_extension(x509.BasicConstraints(name != "leaf", None), critical=True)
-        made = builder.sign(signing_key, hashes.SHA256())
-        (directory / f"{name}.crt").write_bytes(made.public_bytes(PEM))
+        certificate = builder.sign(signing_key, hashes.SHA256())
+        (directory / f"{name}.crt").write_bytes(certificate.public_bytes(PEM))
         signer = subject, key
     private = key.private_bytes(
         PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -82,7 +82,7 @@ def server_context(chain: Path) -> ssl.SSLContext:
 
 @pytest.fixture(scope="module")
 def server(chain: Path) -> Iterator[HttpServer]:
-    with HttpServer(Answers, server_context(chain)) as running:
+    with HttpServer(JsonHandler, server_context(chain)) as running:
         yield running
 
 
@@ -103,14 +103,14 @@ async def tunnels(
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         head = (await reader.readuntil(b"\r\n\r\n")).decode()
-        if f"Proxy-Authorization: {LOGIN}\r\n" not in head:
+        if f"Proxy-Authorization: {PROXY_AUTHORIZATION}\r\n" not in head:
             writer.write(b"HTTP/1.1 407 No\r\nContent-Length: 0\r\n\r\n")
             await copy(reader, writer)
             return
         targets.append(head.split()[1])
-        theirs, to_them = await asyncio.open_connection("127.0.0.1", server.port)
+        upstream_reader, upstream_writer = await asyncio.open_connection("127.0.0.1", server.port)
         writer.write(b"HTTP/1.1 200 Connection established\r\n\r\n")
-        await asyncio.gather(copy(reader, to_them), copy(theirs, writer))
+        await asyncio.gather(copy(reader, upstream_writer), copy(upstream_reader, writer))
 
     tls = server_context(chain) if request.param == "https" else None
     tasks: list[asyncio.Task[None]] = []
@@ -126,7 +126,7 @@ async def tunnels(
         await asyncio.gather(*tasks)
 
 
-async def ask_remote() -> object:
+async def call_remote() -> object:
     remote = Remote(None, 30)
     try:
         # redirects to loopback, which bypasses the proxy
@@ -135,7 +135,7 @@ async def ask_remote() -> object:
         await remote.close()
 
 
-async def ask_webhook() -> object:
+async def call_webhook() -> object:
     webhooks = Webhooks(None, None, SystemClock(), random.Random(0))
     try:
         return await webhooks.call({"url": f"https://{HOST}/"}, {}, 30)
@@ -143,26 +143,26 @@ async def ask_webhook() -> object:
         await webhooks.close()
 
 
-async def ask_registry() -> object:
+async def call_registry() -> object:
     async with registry_of(parse(f"{HOST}/app:1"), None, HOST, is_insecure=False) as registry:
         return (await registry.manifest("1"))[0]
 
 
-@pytest.mark.parametrize("ask", [ask_remote, ask_webhook, ask_registry])
-async def test_requests_go_through_the_proxy(tunnels: list[str], ask) -> None:
-    assert await ask() == {"a": 1}
+@pytest.mark.parametrize("send", [call_remote, call_webhook, call_registry])
+async def test_requests_go_through_the_proxy(tunnels: list[str], send) -> None:
+    assert await send() == {"a": 1}
     assert tunnels == [f"{HOST}:443"]
 
 
-@pytest.mark.parametrize("ask", [ask_remote, ask_webhook])
-async def test_a_refusal_of_the_proxy_is_reported_without_the_password(
-    tunnels: list[str], ask, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("send", [call_remote, call_webhook])
+async def test_proxy_error_is_reported_without_the_password(
+    tunnels: list[str], send, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HTTPS_PROXY", os.environ["HTTPS_PROXY"].replace("p%40ss", "wrong"))
     with pytest.raises(
         (RemoteError, Unavailable), match="proxy responded with status 407"
     ) as error:
-        await ask()
+        await send()
     assert "wrong" not in str(error.value)
     assert tunnels == []
 
@@ -172,14 +172,14 @@ async def test_a_refusal_of_the_proxy_is_reported_without_the_password(
 async def test_any_certificate_of_the_chain_may_be_the_trust_anchor(
     server: HttpServer, chain: Path, anchor: str, has_certificate: bool, tmp_path: Path
 ) -> None:
-    own = pki.issue(pki.make_ca(tmp_path), "client", [], [], tmp_path)
-    ca = own.ca if anchor == "another" else chain / f"{anchor}.crt"
-    files = TlsFiles(ca, own.cert, own.key)
+    client_files = pki.issue(pki.make_ca(tmp_path), "client", [], [], tmp_path)
+    ca = client_files.ca if anchor == "another" else chain / f"{anchor}.crt"
+    files = TlsFiles(ca, client_files.cert, client_files.key)
     remote = Remote(
         client_ssl_context(files) if has_certificate else client_context(ca_file=ca), 30
     )
-    refused = pytest.raises(RemoteError, match="CERTIFICATE_VERIFY_FAILED")
-    with refused if anchor == "another" else nullcontext():
+    expect_failure = pytest.raises(RemoteError, match="CERTIFICATE_VERIFY_FAILED")
+    with expect_failure if anchor == "another" else nullcontext():
         try:
             assert await remote.get(f"https://127.0.0.1:{server.port}/") == {"a": 1}
         finally:
@@ -223,16 +223,16 @@ async def test_only_our_own_servers_get_keepalive_pings(
             rpc_channel.dial(target, None, pair=pair, **options)
         )
         stack.callback(channel.unary_unary("/t.T/Slow")(b"", wait_for_ready=True).cancel)
-        while (name, HEADERS) not in seen:
-            seen.add(await frames.get())
+        while (name, HEADERS) not in received:
+            received.add(await frames.get())
 
-    seen: set[tuple[str, int]] = set()
+    received: set[tuple[str, int]] = set()
     async with AsyncExitStack() as stack:
         await call("plugin")
         await call("probed", keepalive=False)
         for name in ("ours", "ours again"):  # the other channels have been idle longer than these
             await call(name)
-            while (name, PING) not in seen:
-                seen.add(await frames.get())
+            while (name, PING) not in received:
+                received.add(await frames.get())
     await asyncio.gather(*tasks)
-    assert {name for name, kind in seen if kind == PING} == {"ours", "ours again"}
+    assert {name for name, kind in received if kind == PING} == {"ours", "ours again"}
