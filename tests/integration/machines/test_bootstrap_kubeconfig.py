@@ -176,7 +176,8 @@ def test_without_an_api_address_a_neighbor_with_a_route_gets_nothing(
     proxy = pid_of(one, "proxy")
     one.kill(proxy, signal.SIGSTOP)  # or it would restore the table at once
     one.run("nft", "delete", "table", "ip", f"pybernetes-{spec.bridge}")
-    assert neighbor.run(*probe, "30", targets[0]).split() == targets[:1]  # it was the table
+    # proves that the table blocked it
+    assert neighbor.run(*probe, "30", targets[0]).split() == targets[:1]
     one.kill(proxy)
     until(lambda: spec.bridge in one.run("nft", "list", "tables"))
     one.pybernetes("down")

@@ -1,4 +1,4 @@
-"""A cluster outlives its certificates and its CAs."""
+"""Renewal of a cluster's certificates, and offline replacement of its CAs."""
 
 import json
 import os

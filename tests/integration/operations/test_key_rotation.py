@@ -48,7 +48,7 @@ def status(cluster: LocalCluster, *flags: str) -> str:
 
 
 def is_accepted(cluster: LocalCluster, *credentials: str) -> bool:
-    """Say whether the API server authenticates a client over REST."""
+    """Return whether the API server authenticates a REST client with these credentials."""
     command = ["kubectl", "--kubeconfig=/dev/null", "get", "--raw=/api", *credentials]
     command += [f"--server=https://127.0.0.1:{cluster.api_port}"]
     command += [f"--certificate-authority={cluster.spec.pki / 'ca.crt'}"]
@@ -74,7 +74,7 @@ async def write(client: ObjectsClient, name: str) -> None:
 
 
 async def watch(client: ObjectsClient, counts: list[int]) -> None:
-    """Collect what the pod writes. A watch that ends must resume where it was."""
+    """Collect the counts that the pod writes, resuming the watch from its last resourceVersion."""
     version = (await client.list(ConfigMap, "default")).resource_version
     while True:
         selector = "metadata.name=user"
@@ -90,7 +90,7 @@ async def watch(client: ObjectsClient, counts: list[int]) -> None:
 
 @asynccontextmanager
 async def under_load(cluster: LocalCluster) -> AsyncIterator[Callable[..., Awaitable[str]]]:
-    """Fail if a write fails or the watch misses one. Yields what runs `rotate` meanwhile."""
+    """Fail if a write fails or the watch misses one. Yield a function that runs `rotate`."""
     counts: list[int] = []
     tls = TlsFiles(*(cluster.spec.pki / name for name in ADMIN))
     async with dial(f"127.0.0.1:{cluster.api_port}", tls) as channel, asyncio.TaskGroup() as tasks:

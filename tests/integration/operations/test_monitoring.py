@@ -208,7 +208,7 @@ def test_prometheus_follows_new_nodes_a_restart_and_a_rotation(tmp_path: Path) -
             cluster.down()
             until_empty(lambda: prometheus.query("up == 1"))
             with socket.create_server(("127.0.0.1", cluster.spec.ports["scheduler"])):
-                run(PYBERNETES, "up", where)  # which has to give the scheduler another port
+                run(PYBERNETES, "up", where)  # must move the scheduler to another port
             prometheus.wait_for_targets([*LOCAL, ("kubelet", "node-2")])
             run(PYBERNETES, "up", where, "--nodes=1")
             prometheus.wait_for_targets(LOCAL)

@@ -39,7 +39,7 @@ from tests.support.webhook_server import WebhookServer
 
 pytestmark = pytest.mark.timeout(400)
 
-# What each alert must say on its cause: label matchers.
+# The label matchers that each alert must satisfy to identify its cause.
 OF_OBJECTS = {
     "PodCrashLooping": 'pod=~"checkout-.*",container="checkout"',
     "ContainerOOMKilled": 'pod=~"recommender-.*"',
@@ -152,7 +152,7 @@ class Shop:
 
 @pytest.fixture(scope="module")
 def healthy(tmp_path_factory: pytest.TempPathFactory, kubectl: None) -> Iterator[Shop]:
-    """Its first check is that no alert is pending or firing; later tests break it."""
+    """A healthy cluster. The first test checks that no alert is active; later tests add faults."""
     require("root", "prometheus")
     directory = tmp_path_factory.mktemp("monitoring")
     with running(LocalCluster(directory / "cluster", stores=3, simulated_nodes=1)) as cluster:
@@ -260,7 +260,7 @@ def test_every_query_of_a_dashboard_returns_data(broken: Shop, name: str) -> Non
 
 
 def has_data(prometheus: Prometheus, expr: str, legend: str) -> bool:
-    """Say whether a query has a series with all the labels of its legend."""
+    """Return whether a query has a series with all the labels of its legend."""
     labels = set(re.findall(r"{{(\w+)}}", legend))
     return any(labels <= found.keys() for found, _ in prometheus.query(expr))
 
@@ -278,7 +278,7 @@ def test_a_stopped_controller_and_a_lost_quorum_raise_alerts(broken: Shop) -> No
     for name in stopped:
         broken.cluster.kill(name, signal.SIGSTOP)
     try:
-        # Not from their history: StateMetricsMissing may have fired before the first scrape.
+        # Check only current alerts: StateMetricsMissing may have fired before the first scrape.
         firing = [f'ALERTS{{alertstate="firing",alertname="{n}",{it}}}' for n, it in alerts.items()]
         until_empty(lambda: [each for each in firing if not broken.prometheus.query(each)])
     finally:

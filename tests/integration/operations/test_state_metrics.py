@@ -79,7 +79,7 @@ def get(cluster: LocalCluster, token: str, path: str = "/metrics/state") -> tupl
 
 
 def first_success(cluster: LocalCluster, token: str) -> str:
-    """Scrape a restarting controller: another process has no event for us."""
+    """Poll a restarting controller until a scrape succeeds; there is no event to wait for."""
     deadline_s = time.monotonic() + RESTART_S
     while True:
         try:

@@ -106,7 +106,7 @@ def cluster(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def rollout(cluster) -> list[dict]:
-    """Deploys the healthy application and updates it; the reports from that time."""
+    """Deploy and update the healthy application; return the reports taken meanwhile."""
     seen = []
     with ThreadPoolExecutor() as threads:
         deploying = threads.submit(deploy_storefront, cluster)

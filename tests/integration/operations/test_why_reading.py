@@ -1,4 +1,4 @@
-"""What a diagnosis reads, and what it leaves alone."""
+"""Which objects and logs a diagnosis reads, and the limits on them."""
 
 from collections.abc import Iterator
 

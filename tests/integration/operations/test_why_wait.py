@@ -1,4 +1,4 @@
-"""A failed `pyb.wait` gives the diagnosis after its first line."""
+"""A failed `pyb.wait` prints the diagnosis after the timeout message."""
 
 import asyncio
 
