@@ -159,7 +159,9 @@ def test_several_named_clusters_run_concurrently(tmp_path: Path) -> None:
         for name, context in zip(names, ("pybernetes", "pybernetes-ci-7"), strict=True):
             run("kubectl", f"--context={context}", "get", "configmap", f"of-{name}", env=merged)
         config = json.loads(run("kubectl", "config", "view", "--raw", "-ojson", env=merged))
-        keys = {it["name"]: b64decode(it["user"]["client-key-data"]) for it in config["users"]}
+        keys = {
+            entry["name"]: b64decode(entry["user"]["client-key-data"]) for entry in config["users"]
+        }
         assert {user: key.splitlines()[0] for user, key in keys.items()} == dict.fromkeys(
             ("pybernetes", "pybernetes-ci-7"), b"-----BEGIN RSA PRIVATE KEY-----"
         )

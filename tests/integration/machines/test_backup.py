@@ -18,10 +18,12 @@ pytestmark = pytest.mark.timeout(600)
 NO_IMAGES = "--images=never"
 
 
-def refusal(machine, *arguments):
-    done = machine.attempt("pybernetes", *arguments)
-    assert (done.returncode, "Traceback" in done.stderr) == (1, False), done.stdout + done.stderr
-    return done.stdout + done.stderr
+def error_of(machine, *arguments):
+    result = machine.attempt("pybernetes", *arguments)
+    assert (result.returncode, "Traceback" in result.stderr) == (1, False), (
+        result.stdout + result.stderr
+    )
+    return result.stdout + result.stderr
 
 
 def status(machine):
@@ -30,7 +32,7 @@ def status(machine):
 
 def states(machine):
     listed = status(machine)["machines"]
-    return {it["name"]: it["state"] + " unfenced" * it["is_unfenced"] for it in listed}
+    return {item["name"]: item["state"] + " unfenced" * item["is_unfenced"] for item in listed}
 
 
 def wait_until_fenced(*machines):
@@ -41,22 +43,22 @@ def wait_until_fenced(*machines):
 
 def rejoin(machine):
     """Run the command that `up` prints."""
-    machine.run(*shlex.split(refusal(machine, "up").strip().splitlines()[-1]))
+    machine.run(*shlex.split(error_of(machine, "up").strip().splitlines()[-1]))
 
 
-def names(machine):
+def configmap_names(machine):
     found = machine.kubectl_json("get", "configmaps")["items"]
     return {each["metadata"]["name"] for each in found} - {"kube-root-ca.crt"}
 
 
-def start_pod(through, machine):
-    on = json.dumps({"spec": {"nodeName": machine.name}})
-    run = ("run", machine.name, "--image=none", f"--overrides={on}")
-    through.kubectl(*run, "--command", "--", "sleep", "900")
-    through.kubectl("wait", f"pod/{machine.name}", "--for=condition=Ready", "--timeout=90s")
+def start_pod(control_plane, machine):
+    overrides = json.dumps({"spec": {"nodeName": machine.name}})
+    run = ("run", machine.name, "--image=none", f"--overrides={overrides}")
+    control_plane.kubectl(*run, "--command", "--", "sleep", "900")
+    control_plane.kubectl("wait", f"pod/{machine.name}", "--for=condition=Ready", "--timeout=90s")
 
 
-def sleepers(machine):
+def sleep_pids(machine):
     found = set()
     for pid in machine.pids():
         try:
@@ -72,25 +74,25 @@ def back_up(machine):
     return machine.directory / "backup.tar.gz"
 
 
-def test_a_restore_on_a_spare_machine_fences_the_old_one_which_rejoins_with_its_pod(lab):
+def test_a_restore_on_a_spare_fences_the_old_machine_which_can_rejoin(lab):
     old, spare = lab.add("old"), lab.add("spare")
     form_cluster([old], [], NO_IMAGES)
     start_pod(old, old)
-    pod = sleepers(old)
+    pod = sleep_pids(old)
     archive = back_up(old)
     old.kubectl("create", "configmap", "later")
-    assert f"still respond: old ({old.address})" in refusal(spare, "restore", archive)
+    assert f"still respond: old ({old.address})" in error_of(spare, "restore", archive)
     spare.pybernetes("restore", archive, "--replace")
     wait_until_fenced(old)
-    assert f"pybernetes join {spare.address} --control-plane" in refusal(old, "status")
+    assert f"pybernetes join {spare.address} --control-plane" in error_of(old, "status")
     rejoin(old)
     assert states(old) == {"old": "Ready", "spare": "Ready"}
-    assert (names(old), sleepers(old), len(pod)) == (set(), pod, 1)
+    assert (configmap_names(old), sleep_pids(old), len(pod)) == (set(), pod, 1)
     assert len(list(old.data_dir.glob("replaced.*/store-1/member.json"))) == 1
     assert len(list(old.data_dir.glob("replaced.*/pki/ca.key"))) == 1
 
 
-def test_a_machine_that_joined_after_the_backup_rejoins_although_the_ca_was_rotated(lab):
+def test_a_machine_newer_than_the_backup_rejoins_after_a_ca_rotation(lab):
     a, late, worker = lab.add("a"), lab.add("late"), lab.add("worker")
     form_cluster([a], [], NO_IMAGES)
     archive = back_up(a)
@@ -122,7 +124,7 @@ def test_an_old_quorum_behind_a_partition_is_reported_and_then_fenced(lab):
     form_cluster([a, b], [worker], NO_IMAGES)
     join(c, a, control_plane=True)
     start_pod(a, worker)
-    pod = sleepers(worker)
+    pod = sleep_pids(worker)
     a.kubectl("label", "pod", "worker", "state=backed-up")
     archive = back_up(b)
     join(late, a, control_plane=True)
@@ -133,7 +135,7 @@ def test_an_old_quorum_behind_a_partition_is_reported_and_then_fenced(lab):
         lab.cut(a, other)
     a.pybernetes("restore", archive)
     b.kubectl("create", "configmap", "in-the-old-cluster")
-    assert "may still run the old cluster: b, c" in refusal(a, "status")
+    assert "may still run the old cluster: b, c" in error_of(a, "status")
     lab.heal()
     wait_until_fenced(b, c, late)
     until(lambda: worker.spec.epoch == a.spec.epoch)
@@ -142,44 +144,44 @@ def test_an_old_quorum_behind_a_partition_is_reported_and_then_fenced(lab):
     c.boot()
     for machine in (b, c):
         rejoin(machine)
-    assert "needs a --token" in refusal(late, "join", a.address, "--control-plane")
+    assert "needs a --token" in error_of(late, "join", a.address, "--control-plane")
     join(late, b, control_plane=True)
     join(late_worker, c)
     wait_until_ready(a, *lab.machines.values())
     assert states(late) == dict.fromkeys(lab.machines, "Ready")
-    assert (names(late), sleepers(worker)) == (set(), pod)
+    assert (configmap_names(late), sleep_pids(worker)) == (set(), pod)
     assert c.kubectl_json("get", "pod", "worker")["metadata"]["labels"]["state"] == "backed-up"
     c.kubectl("delete", "pod", "worker", "--grace-period=1", "--timeout=90s")
-    assert sleepers(worker) == set()
+    assert sleep_pids(worker) == set()
 
 
-def test_recovery_from_one_survivor_keeps_its_pods_and_fences_members_that_return(lab):
+def test_recovery_from_one_survivor_keeps_pods_and_fences_old_members(lab):
     a, b, c = lab.add("a"), lab.add("b"), lab.add("c")
     form_cluster([a, b, c], [], NO_IMAGES)
     start_pod(a, c)
-    pod = sleepers(c)
+    pod = sleep_pids(c)
     b.pybernetes("down")
-    assert "quorum without this machine" in refusal(b, "recover", "--yes")
+    assert "quorum without this machine" in error_of(b, "recover", "--yes")
     c.kubectl("create", "configmap", "last")
     a.power_off()
     b.power_off()
-    asked = refusal(c, "recover")
-    assert f"dropped: a ({a.address}), b ({b.address})" in asked
-    assert "nothing has changed" in asked
+    prompt = error_of(c, "recover")
+    assert f"dropped: a ({a.address}), b ({b.address})" in prompt
+    assert "nothing has changed" in prompt
     c.pybernetes("recover", "--yes")
-    assert (names(c), sleepers(c)) == ({"last"}, pod)
+    assert (configmap_names(c), sleep_pids(c)) == ({"last"}, pod)
     assert states(c) == {"a": "MustRejoin unfenced", "b": "MustRejoin unfenced", "c": "Ready"}
     c.pybernetes("remove", "b")
     a.boot()
-    assert f"pybernetes join {c.address} --control-plane" in refusal(a, "up")
+    assert f"pybernetes join {c.address} --control-plane" in error_of(a, "up")
     rejoin(a)
     b.boot()
-    refusal(b, "up")
+    error_of(b, "up")
     until((b.data_dir / "removed").exists)
-    assert (states(a), names(a)) == ({"a": "Ready", "c": "Ready"}, {"last"})
+    assert (states(a), configmap_names(a)) == ({"a": "Ready", "c": "Ready"}, {"last"})
 
 
-async def test_a_drill_and_a_worker_cannot_stop_the_cluster_and_a_replacement_can(lab):
+async def test_only_restore_replace_can_fence_a_running_cluster(lab):
     a, worker, spare = lab.add("a"), lab.add("worker"), lab.add("spare")
     form_cluster([a], [worker], NO_IMAGES)
     a.kubectl("create", "configmap", "kept")
@@ -187,9 +189,9 @@ async def test_a_drill_and_a_worker_cannot_stop_the_cluster_and_a_replacement_ca
     a.kubectl("rollout", "status", "deployment/app")
     archive = back_up(a)
     spare.pybernetes("restore", archive, "--copy")
-    assert (states(spare), names(spare)) == ({"spare": "Ready"}, {"kept"})
+    assert (states(spare), configmap_names(spare)) == ({"spare": "Ready"}, {"kept"})
     assert spare.kubectl("get", "nodes", "-oname") == "node/spare\n"
-    until(lambda: sleepers(spare))
+    until(lambda: sleep_pids(spare))
     assert (spare.spec.pki / "ca.crt").read_text() != (a.spec.pki / "ca.crt").read_text()
 
     pki, request = worker.spec.pki, pb.FenceRequest(epoch=pb.Epoch(number=2**60))
@@ -216,7 +218,7 @@ def test_a_cluster_moves_to_etcd_and_back_while_a_workers_pod_runs(lab):
     host.start("etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
     form_cluster([a, b], [worker], NO_IMAGES)
     start_pod(a, worker)
-    pod = sleepers(worker)
+    pod = sleep_pids(worker)
     for flags in ([f"--etcd-servers={url}"], []):
         b.pybernetes("down")
         a.pybernetes("down")
@@ -225,8 +227,8 @@ def test_a_cluster_moves_to_etcd_and_back_while_a_workers_pod_runs(lab):
         assert (b.spec.etcd_servers, b.spec.stores) == ((url, 0) if flags else ("", 1))
         until(lambda: worker.spec.epoch == a.spec.epoch)
         assert states(b) == dict.fromkeys(("a", "b", "worker"), "Ready")
-        assert sleepers(worker) == pod
+        assert sleep_pids(worker) == pod
         if flags:  # its node agent must accept a lower resourceVersion
             b.kubectl("delete", "pod", "worker", "--grace-period=1", "--timeout=90s")
             start_pod(b, worker)
-            pod = sleepers(worker)
+            pod = sleep_pids(worker)

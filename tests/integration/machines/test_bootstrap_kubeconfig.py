@@ -42,7 +42,7 @@ WEB = {
         },
     },
 }
-REACHED = """
+PROBE_SCRIPT = """
 import socket, sys
 from concurrent.futures import ThreadPoolExecutor
 def reached(target):
@@ -58,7 +58,7 @@ kind: NetworkPolicy
 metadata: {name: closed}
 spec: {podSelector: {}}
 """
-WAIT = """
+WAIT_SCRIPT = """
 import socket, sys, time
 while socket.socket().connect_ex((sys.argv[1], 80)):
     time.sleep(0.1)
@@ -72,12 +72,15 @@ class Worker:
     def __init__(self, machine: Machine, control: Machine, *agent_flags: str) -> None:
         self.machine = machine
         self.directory = machine.directory / "agent"
-        self.invitation = machine.directory / "join.kubeconfig"
-        self.invitation.write_text(control.pybernetes("token"))
-        agent = (f"--bootstrap-kubeconfig={self.invitation}", f"--data-dir={self.directory}")
+        self.bootstrap_kubeconfig = machine.directory / "join.kubeconfig"
+        self.bootstrap_kubeconfig.write_text(control.pybernetes("token"))
+        agent = (
+            f"--bootstrap-kubeconfig={self.bootstrap_kubeconfig}",
+            f"--data-dir={self.directory}",
+        )
         self._flags = {
             "nodeagent": (*agent, *RUNTIME, *agent_flags),
-            "proxy": (f"--kubeconfig={self.invitation}",),
+            "proxy": (f"--kubeconfig={self.bootstrap_kubeconfig}",),
         }
         self._running = {}
         for service in self._flags:
@@ -100,10 +103,10 @@ class Worker:
 
 @pytest.fixture
 def machines(lab: Lab) -> tuple[Machine, Machine]:
-    made = lab.add("one"), lab.add("two")
-    for each in made:
+    pair = lab.add("one"), lab.add("two")
+    for each in pair:
         each.run("iptables", "-P", "FORWARD", "DROP")  # as Docker does
-    return made
+    return pair
 
 
 def up(machine: Machine, *flags: str) -> None:
@@ -115,8 +118,8 @@ def pid_of(machine: Machine, service: str) -> int:
     return next(each["pid"] for each in processes if each["name"] == service)
 
 
-def assert_proxy_can_be_revoked(one: Machine, invitation: object) -> None:
-    as_proxy = ("kubectl", f"--kubeconfig={invitation}", "--context=proxy", "auth")
+def assert_proxy_can_be_revoked(one: Machine, bootstrap_kubeconfig: object) -> None:
+    as_proxy = ("kubectl", f"--kubeconfig={bootstrap_kubeconfig}", "--context=proxy", "auth")
     name = one.run(*as_proxy, "whoami", "-o=jsonpath={.status.userInfo.username}")
     label = name.replace("system:kube-proxy:", "pybernetes.io/proxy=")
     assert "endpointslices" in one.run(*as_proxy, "can-i", "--list")
@@ -139,12 +142,12 @@ def test_a_joined_machine_renews_its_certificates(machines: tuple[Machine, Machi
     one.pybernetes("up")
     one.kubectl("create", "service", "clusterip", "web", "--tcp=80:8000")
     address = one.kubectl("get", "service/web", "-o=jsonpath={.spec.clusterIP}")
-    assert two.run(sys.executable, "-c", WAIT, address) == "connected\n"
+    assert two.run(sys.executable, "-c", WAIT_SCRIPT, address) == "connected\n"
     for pod in one.kubectl("get", "pods", "-o=name").split():
         assert one.kubectl("exec", pod, "--", "echo", "hello") == "hello\n"
 
 
-def test_without_an_api_address_a_neighbor_with_a_route_gets_nothing(
+def test_without_an_api_address_nothing_is_reachable_from_a_neighbor(
     machines: tuple[Machine, Machine],
 ) -> None:
     one, neighbor = machines
@@ -158,7 +161,7 @@ def test_without_an_api_address_a_neighbor_with_a_route_gets_nothing(
     spec = one.spec
     (pod,) = one.kubectl_json("get", "pods")["items"]
     service = one.kubectl_json("get", "service/web")["spec"]
-    one.run(sys.executable, "-c", WAIT, service["clusterIP"])
+    one.run(sys.executable, "-c", WAIT_SCRIPT, service["clusterIP"])
     node_ports = (service["ports"][0]["nodePort"], 8080, spec.ports["node-1"], spec.api_port)
     targets = [
         f"{pod['status']['podIP']}:8000",
@@ -167,7 +170,7 @@ def test_without_an_api_address_a_neighbor_with_a_route_gets_nothing(
         f"{spec.dns_address}:53",
         *(f"{spec.node_ip(1)}:{port}" for port in node_ports),
     ]
-    probe = ("python3", "-c", REACHED)
+    probe = ("python3", "-c", PROBE_SCRIPT)
     assert one.run(*probe, "30", *targets).split() == targets
     in_pod = ("exec", pod["metadata"]["name"], "--")
     assert one.kubectl(*in_pod, *probe, "30", *targets).split() == targets

@@ -249,7 +249,7 @@ def test_pods_services_and_policies_work_over_direct_routes_and_vxlan(lab):
         assert_pods_reach_each_other(pods)
         assert near.address not in one.run("ip", "neighbour", "show", "dev", DEVICE)
         assert one.kubectl_json("get", "node/far")["status"]["addresses"] == addresses
-    assert_proxy_can_be_revoked(one, neighbor.invitation)
+    assert_proxy_can_be_revoked(one, neighbor.bootstrap_kubeconfig)
     neighbor.stop("nodeagent")
     remote.remove()
     assert network_state(far) == before

@@ -14,7 +14,7 @@ import yaml
 
 from pybernetes.cluster.run_dir import pause_marker
 
-from ..machines.test_bootstrap_kubeconfig import REACHED, WAIT, machines
+from ..machines.test_bootstrap_kubeconfig import PROBE_SCRIPT, WAIT_SCRIPT, machines
 from .test_pod_egress import SEEN_AS, SERVER, pod
 
 __all__ = ["machines"]
@@ -88,8 +88,8 @@ def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_pa
             service("front", type="LoadBalancer", loadBalancerSourceRanges=ranges),
             service("neighbor", externalIPs=[outside.address], clusterIP=FURTHER_IP),
         )
-        outside.run(sys.executable, "-c", WAIT, BALANCER)
-        host.run(sys.executable, "-c", WAIT, outside.address)
+        outside.run(sys.executable, "-c", WAIT_SCRIPT, BALANCER)
+        host.run(sys.executable, "-c", WAIT_SCRIPT, outside.address)
 
         assert seen_as(outside, f"tcp:{BALANCER}:80", f"udp:{BALANCER}:80") == [outside.address] * 2
         with pytest.raises(AssertionError, match="ConnectionResetError"):
@@ -104,7 +104,9 @@ def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_pa
         assert seen_as(host, *targets) == [node] * 4
         # An external IP takes only its own port, and a ServiceCIDR does not take the LAN.
         assert seen_as(host, f"tcp:{outside.address}:8000") == [host.address]
-        assert outside.run(sys.executable, "-c", REACHED, "0.5", f"{FURTHER_IP}:80").split() == []
+        assert (
+            outside.run(sys.executable, "-c", PROBE_SCRIPT, "0.5", f"{FURTHER_IP}:80").split() == []
+        )
 
         processes = json.loads(lab.pybernetes("status", "--json"))["processes"]
         pids = {each["name"]: each["pid"] for each in processes}

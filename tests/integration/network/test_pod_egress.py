@@ -14,7 +14,7 @@ import yaml
 
 from pybernetes.cluster.run_dir import pause_marker
 
-from ..machines.test_bootstrap_kubeconfig import WAIT, machines
+from ..machines.test_bootstrap_kubeconfig import WAIT_SCRIPT, machines
 
 __all__ = ["machines"]
 
@@ -104,7 +104,7 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
         listed = host.run(*kubectl, "get", "pods", "-o=json")
         client, server = (each["status"] for each in json.loads(listed)["items"])
         cluster_ip = host.run(*kubectl, "get", "svc/server", "-o=jsonpath={.spec.clusterIP}")
-        host.run(sys.executable, "-c", WAIT, cluster_ip)
+        host.run(sys.executable, "-c", WAIT_SCRIPT, cluster_ip)
 
         expected = {
             f"tcp:{outside.address}:8000": host.address,
@@ -134,7 +134,7 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
             assert seen_as("client", f"tcp:{outside.address}:8000") == [host.address]
         finally:
             host.kill(proxy, signal.SIGKILL)
-        host.run(sys.executable, "-c", WAIT, cluster_ip)
+        host.run(sys.executable, "-c", WAIT_SCRIPT, cluster_ip)
         assert seen_as("client", *expected) == [*expected.values()]
         host.run("iptables", "-P", "FORWARD", "DROP")  # as before the flush
     assert "pybernetes" not in host.run("nft", "list", "tables")

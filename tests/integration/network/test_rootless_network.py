@@ -23,7 +23,7 @@ from pybernetes.services.proxy.firewall import is_bridge_filtered
 from tests.support.local_cluster import PYBERNETES, run
 from tests.support.routes import ingress
 
-from ..machines.test_bootstrap_kubeconfig import CLOSED, REACHED
+from ..machines.test_bootstrap_kubeconfig import CLOSED, PROBE_SCRIPT
 from ..node.test_rootless_runtime import NOBODY, somebody
 
 pytestmark = [pytest.mark.needs("setpriv"), pytest.mark.timeout(300)]
@@ -223,7 +223,7 @@ def test_network_policies_are_enforced(rootless: Rootless) -> None:
 
     def reached() -> list[str]:
         pyb.settle()
-        return pyb.exec("b", sys.executable, "-IS", "-c", REACHED, "0.3", *targets).split()
+        return pyb.exec("b", sys.executable, "-IS", "-c", PROBE_SCRIPT, "0.3", *targets).split()
 
     pyb.apply(CLOSED)
     assert reached() == [b]

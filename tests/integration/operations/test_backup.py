@@ -37,11 +37,11 @@ def pybernetes(cluster, command, *arguments, env=None):
     return run(PYBERNETES, command, f"--data-dir={cluster.data_dir}", *arguments, env=env)
 
 
-def refused(cluster, command, *arguments, env=None):
+def error_of(cluster, command, *arguments, env=None):
     return failing(command, f"--data-dir={cluster.data_dir}", *map(str, arguments), env=env)
 
 
-def names(cluster):
+def configmap_names(cluster):
     found = cluster.kubectl_json("get", "configmaps")["items"]
     return {each["metadata"]["name"] for each in found} - {"kube-root-ca.crt"}
 
@@ -58,7 +58,7 @@ def stopped_afterwards(cluster):
         cluster.down()
 
 
-def test_a_backup_brings_back_objects_keys_and_settings_also_elsewhere(tmp_path, monkeypatch):
+def test_a_restore_in_another_directory_has_objects_keys_and_settings(tmp_path, monkeypatch):
     (config := tmp_path / "encryption.yaml").write_text(CONFIG)
     file, damaged = tmp_path / "b.tar.gz", tmp_path / "damaged.tar.gz"
     monkeypatch.setenv(ENCRYPTION, str(config))
@@ -70,45 +70,45 @@ def test_a_backup_brings_back_objects_keys_and_settings_also_elsewhere(tmp_path,
         assert stat.S_IMODE(file.stat().st_mode) == 0o600
         assert history.read(cluster.spec).destination == str(file)
         cluster.kubectl("create", "configmap", "later")
-        seen = revision(cluster, "later")
-        assert "stop it with `pybernetes down`" in refused(cluster, "restore", file)
-        assert "has a quorum" in refused(cluster, "recover", "--yes")
+        later_revision = revision(cluster, "later")
+        assert "stop it with `pybernetes down`" in error_of(cluster, "restore", file)
+        assert "has a quorum" in error_of(cluster, "recover", "--yes")
         kubeconfig = shutil.copy(cluster.kubeconfig, tmp_path / "kubeconfig")
-    assert ENCRYPTION in refused(cluster, "backup", tmp_path / "without-key")
+    assert ENCRYPTION in error_of(cluster, "backup", tmp_path / "without-key")
     assert list((tmp_path / "without-key").iterdir()) == []
     config.unlink()
 
     elsewhere = replace(cluster, data_dir=tmp_path / "elsewhere")
     damaged.write_bytes(file.read_bytes()[:-9])
-    assert "truncated" in refused(elsewhere, "restore", damaged)
+    assert "truncated" in error_of(elsewhere, "restore", damaged)
     assert not elsewhere.data_dir.exists()
     with stopped_afterwards(elsewhere):
         pybernetes(elsewhere, "restore", file, "--api-address=127.0.0.2")
-        assert names(elsewhere) == {"kept"}
-        assert revision(elsewhere, "kept") > seen
+        assert configmap_names(elsewhere) == {"kept"}
+        assert revision(elsewhere, "kept") > later_revision
         assert elsewhere.spec.api_endpoint in elsewhere.kubectl("get", "endpointslices")
         server = f"--server=https://127.0.0.2:{cluster.api_port}"
-        as_before = ("kubectl", f"--kubeconfig={kubeconfig}", server, "get")
-        assert json.loads(run(*as_before, "secret", "s", "-ojson"))["data"] == {"k": "dg=="}
-        watch = f"/api/v1/configmaps?watch=1&resourceVersion={seen}"
-        assert json.loads(run(*as_before, "--raw", watch))["object"]["code"] == 410
+        old_kubectl_get = ("kubectl", f"--kubeconfig={kubeconfig}", server, "get")
+        assert json.loads(run(*old_kubectl_get, "secret", "s", "-ojson"))["data"] == {"k": "dg=="}
+        watch = f"/api/v1/configmaps?watch=1&resourceVersion={later_revision}"
+        assert json.loads(run(*old_kubectl_get, "--raw", watch))["object"]["code"] == 410
 
 
 @pytest.mark.needs("root")
-def test_a_restore_that_fills_the_disk_never_starts_and_can_be_repeated(tmp_path):
+def test_a_restore_that_fills_the_disk_blocks_startup_until_repeated(tmp_path):
     with small_disk(tmp_path / "disk", 96) as disk:
         with running(LocalCluster(disk / "c", runtime="fake", stores=3)) as cluster:
             (large := tmp_path / "large").write_bytes(os.urandom(1_000_000))
             cluster.kubectl("create", "configmap", "kept", f"--from-file={large}")
         pybernetes(cluster, "backup", file := tmp_path / "b.tar.gz")
         (filler := disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).free - 1_500_000))
-        assert "No space left on device" in refused(cluster, "restore", file)
+        assert "No space left on device" in error_of(cluster, "restore", file)
         for command in ("up", "supervise", "backup", "recover"):
-            assert f"run `pybernetes restore {file}` again" in refused(cluster, command)
+            assert f"run `pybernetes restore {file}` again" in error_of(cluster, command)
         filler.unlink()
         with stopped_afterwards(cluster):
             pybernetes(cluster, "restore", file)
-            assert names(cluster) == {"kept"}
+            assert configmap_names(cluster) == {"kept"}
         assert len(list(cluster.data_dir.glob("replaced.*/store-3/member.json"))) == 1
 
 
@@ -123,11 +123,13 @@ def test_recovery_keeps_the_survivors_last_write_and_the_pods(tmp_path):
         for name in ("store-1", "store-3"):
             shutil.rmtree(cluster.data_dir / name)
         command = (PYBERNETES, "recover", f"--data-dir={cluster.data_dir}")
-        asked = subprocess.run(command, input="no\n", capture_output=True, text=True, check=False)
-        assert (asked.returncode, "ends at revision" in asked.stdout) == (1, True)
+        declined = subprocess.run(
+            command, input="no\n", capture_output=True, text=True, check=False
+        )
+        assert (declined.returncode, "ends at revision" in declined.stdout) == (1, True)
         assert not list(cluster.data_dir.glob("replaced.*"))
         run(*command, stdin="yes\n")
-        assert names(cluster) == {"last"}
+        assert configmap_names(cluster) == {"last"}
         assert cluster.kubectl("exec", "bare", "--", "echo", "alive") == "alive\n"
         assert cluster.kubectl_json("get", "pod", "bare")["status"]["containerStatuses"] == before
 
@@ -169,9 +171,7 @@ def minio(directory):
 
 
 @pytest.mark.needs("minio", "curl", "boto3")
-def test_scheduled_backups_reach_s3_with_saved_credentials_and_restore_from_there(
-    tmp_path, monkeypatch
-):
+def test_scheduled_s3_backups_use_saved_credentials_and_can_be_restored(tmp_path, monkeypatch):
     for name in [name for name in os.environ if name.startswith("AWS_")]:
         monkeypatch.delenv(name)
     monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
@@ -181,7 +181,7 @@ def test_scheduled_backups_reach_s3_with_saved_credentials_and_restore_from_ther
         cluster.kubectl("create", "configmap", "kept")
         env = {**os.environ, **variables}
         wrong = {**env, "AWS_SECRET_ACCESS_KEY": "wrong"}
-        assert "SignatureDoesNotMatch" in refused(
+        assert "SignatureDoesNotMatch" in error_of(
             cluster, "up", "--backup-to=s3://bucket", env=wrong
         )
         s3.put_object(Bucket="bucket", Key=(other := "a/pybernetes-20200101T000000Z.tar.gz"))
@@ -198,24 +198,24 @@ def test_scheduled_backups_reach_s3_with_saved_credentials_and_restore_from_ther
         for file in (*cluster.spec.logs.iterdir(), cluster.data_dir / "cluster.json"):
             assert secret not in file.read_text()
         pybernetes(cluster, "restore", f"s3://bucket/{keys[0]}", env=env)
-        assert names(cluster) == {"kept"}
+        assert configmap_names(cluster) == {"kept"}
 
 
 def test_a_failing_schedule_is_shown_and_a_restart_does_not_repeat_a_backup(tmp_path):
-    place = tmp_path / "backups"
+    destination = tmp_path / "backups"
     with running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster:
-        pybernetes(cluster, "up", f"--backup-to={place}")
+        pybernetes(cluster, "up", f"--backup-to={destination}")
         until(lambda: history.read(cluster.spec).scheduled_time)
-        (first,) = place.iterdir()
+        (first,) = destination.iterdir()
         run_dir.end([run_dir.locked_by(cluster.spec.run)], 0)
         cluster.up()
-        assert f"{first}\nBackups:      every 12h to {place}" in pybernetes(cluster, "status")
-        shutil.rmtree(place)
-        place.touch()
+        assert f"{first}\nBackups:      every 12h to {destination}" in pybernetes(cluster, "status")
+        shutil.rmtree(destination)
+        destination.touch()
         pybernetes(cluster, "up", "--backup-interval=1s")
         until(lambda: history.read(cluster.spec).failing)
         assert "FAILED: [Errno 17] File exists" in pybernetes(cluster, "status")
-        place.unlink()
+        destination.unlink()
         until(lambda: not history.read(cluster.spec).failing)
         assert (
             "File exists"
@@ -223,21 +223,21 @@ def test_a_failing_schedule_is_shown_and_a_restart_does_not_repeat_a_backup(tmp_
         )
 
 
-def test_a_schedule_that_cannot_work_is_refused_by_up(tmp_path):
+def test_up_rejects_an_invalid_backup_schedule(tmp_path):
     cluster = LocalCluster(tmp_path / "c")
     for flags, message in (
         (["--backup-keep=3"], "need --backup-to"),
         ([f"--backup-to={tmp_path}/c/backups"], "outside the data directory"),
         (["--backup-to=gs://bucket"], "must be a path or s3://"),
     ):
-        assert message in refused(cluster, "up", *flags)
+        assert message in error_of(cluster, "up", *flags)
     without_boto3 = (
         "import sys; sys.modules['boto3'] = None;"
         "from pybernetes.cli.main import main; main(sys.argv[1:])"
     )
     up = ("up", f"--data-dir={cluster.data_dir}", "--backup-to=s3://bucket")
-    done = subprocess.run(
+    result = subprocess.run(
         (sys.executable, "-c", without_boto3, *up), capture_output=True, text=True, check=True
     )
-    assert "pip install 'pybernetes[s3]'" in done.stderr
+    assert "pip install 'pybernetes[s3]'" in result.stderr
     assert not cluster.data_dir.exists()

@@ -40,10 +40,10 @@ async def test_keys_are_loaded_into_an_empty_etcd_and_read_at_one_revision(tmp_p
                 found += page
                 everything = pb.DeleteRangeRequest(key=b"\0", range_end=b"\0")
                 await pb_grpc.KVStub(channel).DeleteRange(everything)
-            left = await store.time_to_live(each.lease for each in found[1:3])
-    assert [(it.key, it.value) for it in found] == [(it.key, it.value) for it in keys]
-    assert [bool(it.lease) for it in found] == [bool(it.lease) for it in keys]
-    assert 0 < left[found[1].lease] <= 600 < left[found[2].lease] <= 9_000
+            ttls = await store.time_to_live(each.lease for each in found[1:3])
+    assert [(item.key, item.value) for item in found] == [(item.key, item.value) for item in keys]
+    assert [bool(item.lease) for item in found] == [bool(item.lease) for item in keys]
+    assert 0 < ttls[found[1].lease] <= 600 < ttls[found[2].lease] <= 9_000
 
 
 @contextmanager
@@ -69,28 +69,28 @@ def etcd_with_tls(directory):
 
 
 @pytest.mark.needs("kubectl", "etcdctl")
-def test_the_documented_migration_to_etcd_works_and_so_does_the_way_back(tmp_path):
+def test_the_documented_migration_to_etcd_and_back_works(tmp_path):
     page = (ROOT / "docs" / "backup.md").read_text()
     commands = page.partition("# Migrate\n")[2].partition("```")[0]
     with (
         etcd_with_tls(tmp_path) as url,
-        running(LocalCluster(tmp_path / "c", runtime="fake")) as it,
+        running(LocalCluster(tmp_path / "c", runtime="fake")) as cluster,
     ):
-        where = f"--data-dir={it.data_dir}"
-        it.kubectl("create", "configmap", "before")
+        data_dir_flag = f"--data-dir={cluster.data_dir}"
+        cluster.kubectl("create", "configmap", "before")
         env = {
             **os.environ,
             "ETCD_SERVERS": url,
-            "PYBERNETES_DATA_DIR": str(it.data_dir),
+            "PYBERNETES_DATA_DIR": str(cluster.data_dir),
             "PATH": f"{PYBERNETES.parent}{os.pathsep}{os.environ['PATH']}",
         }
         run("bash", "-euc", f"cd {tmp_path}\n{commands}", env=env)
-        assert "store-1" not in it.processes()
-        it.kubectl("create", "configmap", "on-etcd")
-        it.down()
+        assert "store-1" not in cluster.processes()
+        cluster.kubectl("create", "configmap", "on-etcd")
+        cluster.down()
         archive = str(tmp_path / "etcd.tar.gz")
-        run(PYBERNETES, "backup", where, archive)
-        assert "not empty" in failing("restore", where, archive, f"--etcd-servers={url}")
-        run(PYBERNETES, "restore", where, archive)
-        assert "store-1" in it.processes()
-        it.kubectl("get", "configmap", "before", "on-etcd")
+        run(PYBERNETES, "backup", data_dir_flag, archive)
+        assert "not empty" in failing("restore", data_dir_flag, archive, f"--etcd-servers={url}")
+        run(PYBERNETES, "restore", data_dir_flag, archive)
+        assert "store-1" in cluster.processes()
+        cluster.kubectl("get", "configmap", "before", "on-etcd")

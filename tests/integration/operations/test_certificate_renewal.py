@@ -28,7 +28,7 @@ def start_pod(cluster: LocalCluster, name: str) -> None:
 
 def test_certificates_are_renewed_even_after_they_have_expired(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c", stores=3)
-    where = f"--data-dir={cluster.data_dir}"
+    data_dir_flag = f"--data-dir={cluster.data_dir}"
     try:
         run(*cluster.up_command, "--certificate-lifetime=20s")
         spec = cluster.spec
@@ -56,14 +56,16 @@ def test_certificates_are_renewed_even_after_they_have_expired(tmp_path: Path) -
         (container,) = cluster.kubectl_json("get", "pod", "first")["status"]["containerStatuses"]
         assert container["restartCount"] == 0
         assert {name: cluster.processes()[name]["pid"] for name in pids} == pids
-        shown = json.loads(run(PYBERNETES, "status", where, "--json"))["certificates"]
-        assert datetime.fromisoformat(shown["ca_expires"]).year >= datetime.now(UTC).year + 9
-        assert "renewed automatically" in run(PYBERNETES, "status", where)
+        certificates = json.loads(run(PYBERNETES, "status", data_dir_flag, "--json"))[
+            "certificates"
+        ]
+        assert datetime.fromisoformat(certificates["ca_expires"]).year >= datetime.now(UTC).year + 9
+        assert "renewed automatically" in run(PYBERNETES, "status", data_dir_flag)
     finally:
         cluster.down()
 
 
-def test_the_documented_replacement_of_the_cas_revokes_old_credentials(tmp_path: Path) -> None:
+def test_the_documented_ca_replacement_revokes_old_credentials(tmp_path: Path) -> None:
     script = re.search(r"### Offline replacement.*?```sh\n(.*?)```", MANUAL.read_text(), re.DOTALL)[
         1
     ]
@@ -81,16 +83,16 @@ def test_the_documented_replacement_of_the_cas_revokes_old_credentials(tmp_path:
         cluster.kubectl("get", "configmap", "kept")
         ca = (cluster.spec.pki / "ca.crt").read_text()
         assert ca != old_ca
-        stranger = ["kubectl", "--kubeconfig=/dev/null", "get", "--raw=/api"]
-        stranger += [f"--server=https://127.0.0.1:{cluster.api_port}"]
-        stranger += [f"--certificate-authority={cluster.spec.pki / 'ca.crt'}"]
+        kubectl_get = ["kubectl", "--kubeconfig=/dev/null", "get", "--raw=/api"]
+        kubectl_get += [f"--server=https://127.0.0.1:{cluster.api_port}"]
+        kubectl_get += [f"--certificate-authority={cluster.spec.pki / 'ca.crt'}"]
         for credentials in (old, [f"--token={token}"]):
-            done = subprocess.run([*stranger, *credentials], capture_output=True, check=False)
-            assert b"You must be logged in" in done.stderr
+            result = subprocess.run([*kubectl_get, *credentials], capture_output=True, check=False)
+            assert b"You must be logged in" in result.stderr
 
         def published(namespace: str, name: str, key: str) -> str:
             found = cluster.kubectl_json("get", "configmaps", "-n", namespace)["items"]
-            return "".join(it["data"][key] for it in found if it["metadata"]["name"] == name)
+            return "".join(item["data"][key] for item in found if item["metadata"]["name"] == name)
 
         until(lambda: published("default", "kube-root-ca.crt", "ca.crt") == ca)
         trust = ("kube-system", "extension-apiserver-authentication", "client-ca-file")

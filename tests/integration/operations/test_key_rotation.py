@@ -39,7 +39,7 @@ def rotate(cluster: LocalCluster, *arguments: str) -> str:
     return run(PYBERNETES, "rotate", *arguments, f"--data-dir={cluster.data_dir}")
 
 
-def refusal(cluster: LocalCluster, *arguments: str) -> str:
+def rotate_error(cluster: LocalCluster, *arguments: str) -> str:
     return failing("rotate", *arguments, f"--data-dir={cluster.data_dir}")
 
 
@@ -52,9 +52,9 @@ def is_accepted(cluster: LocalCluster, *credentials: str) -> bool:
     command = ["kubectl", "--kubeconfig=/dev/null", "get", "--raw=/api", *credentials]
     command += [f"--server=https://127.0.0.1:{cluster.api_port}"]
     command += [f"--certificate-authority={cluster.spec.pki / 'ca.crt'}"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert done.returncode == 0 or "You must be logged in" in done.stderr, done.stderr
-    return done.returncode == 0
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert result.returncode == 0 or "You must be logged in" in result.stderr, result.stderr
+    return result.returncode == 0
 
 
 def secret_data(cluster: LocalCluster, key: str) -> str:
@@ -62,7 +62,7 @@ def secret_data(cluster: LocalCluster, key: str) -> str:
     return base64.b64decode(data.get(key, "")).decode()
 
 
-def published(cluster: LocalCluster, namespace: str, name: str, key: str) -> str:
+def configmap_value(cluster: LocalCluster, namespace: str, name: str, key: str) -> str:
     return cluster.kubectl_json("get", "configmap", "-n", namespace, name)["data"][key]
 
 
@@ -98,8 +98,8 @@ async def under_load(cluster: LocalCluster) -> AsyncIterator[Callable[..., Await
         load = [tasks.create_task(write(client, name)) for name in ("a", "b")]
         load.append(tasks.create_task(watch(client, counts)))
         yield lambda *arguments: asyncio.to_thread(rotate, cluster, *arguments)
-        seen = len(counts)
-        await asyncio.to_thread(until, lambda: len(counts) > seen + 10)
+        count_before = len(counts)
+        await asyncio.to_thread(until, lambda: len(counts) > count_before + 10)
         for task in load:
             task.cancel()
     assert counts == list(range(counts[0], counts[-1] + 1))
@@ -113,7 +113,7 @@ def check_between_the_commands(cluster: LocalCluster, old: Path, old_token: str)
     assert (pki / "admin.key").read_bytes() != (old / "admin.key").read_bytes()
     assert len(json.loads(cluster.kubectl("get", "--raw=/openid/v1/jwks"))["keys"]) == 2
     assert "Rotating ca, store-ca, service-account-key" in status(cluster)
-    assert "read ca.crt only once: default/user" in refusal(cluster, "finish")
+    assert "read ca.crt only once: default/user" in rotate_error(cluster, "finish")
     shutil.copy(cluster.kubeconfig, old / "handed-out")
 
 
@@ -127,16 +127,16 @@ def check_afterwards(cluster: LocalCluster, old: Path, old_token: str) -> None:
     assert not is_accepted(cluster, *certificate)
     assert is_accepted(cluster, f"--token={secret_data(cluster, 'token')}")
     until(lambda: secret_data(cluster, "ca.crt") == ca)
-    until(lambda: published(cluster, "default", "kube-root-ca.crt", "ca.crt") == ca)
+    until(lambda: configmap_value(cluster, "default", "kube-root-ca.crt", "ca.crt") == ca)
     trust = ("kube-system", "extension-apiserver-authentication", "client-ca-file")
-    assert published(cluster, *trust) == ca
+    assert configmap_value(cluster, *trust) == ca
     assert len(json.loads(cluster.kubectl("get", "--raw=/openid/v1/jwks"))["keys"]) == 1
     assert cluster.kubectl("logs", "user") == ""
     (container,) = cluster.kubectl_json("get", "pod", "user")["status"]["containerStatuses"]
     assert container["restartCount"] == 0
-    shown = json.loads(status(cluster, "--json"))
-    assert shown["rotation"] == {}
-    assert {each["restarts"] for each in shown["processes"]} == {0}
+    report = json.loads(status(cluster, "--json"))
+    assert report["rotation"] == {}
+    assert {each["restarts"] for each in report["processes"]} == {0}
 
 
 @pytest.mark.needs("root")
@@ -147,13 +147,13 @@ async def test_no_request_fails_and_old_credentials_are_refused_afterwards(
     with running(LocalCluster(tmp_path / "c", stores=3, transport=transport)) as cluster:
         cluster.kubectl("apply", "-f-", stdin=TOKEN_SECRET)
         cluster.kubectl("apply", "-f-", stdin=token_user.manifest("user", "node-1"))
-        until(lambda: published(cluster, "default", "user", "count") != "0")
+        until(lambda: configmap_value(cluster, "default", "user", "count") != "0")
         old_token, old = secret_data(cluster, "token"), tmp_path / "old"
         shutil.copytree(cluster.spec.pki, old)
         shutil.copy(cluster.kubeconfig, old)
-        async with connect(old / "kubeconfig") as of_old:
-            version = (await of_old.list(ConfigMap, "kube-public")).resource_version
-            events = of_old.watch(ConfigMap, "kube-public", resource_version=version)
+        async with connect(old / "kubeconfig") as old_client:
+            version = (await old_client.list(ConfigMap, "kube-public")).resource_version
+            events = old_client.watch(ConfigMap, "kube-public", resource_version=version)
             async with under_load(cluster) as run_rotate, aclosing(events):
                 assert "default/robot" in await run_rotate("start")
                 await anext(events)  # kube-root-ca.crt has changed
@@ -171,7 +171,7 @@ async def test_no_request_fails_and_old_credentials_are_refused_afterwards(
 def test_an_interrupted_rotation_survives_a_backup_and_a_restore(tmp_path: Path) -> None:
     archive = tmp_path / "backup.tar.gz"
     with running(LocalCluster(tmp_path / "c")) as cluster:
-        assert "no rotation is in progress" in refusal(cluster, "finish")
+        assert "no rotation is in progress" in rotate_error(cluster, "finish")
         spec, old = cluster.spec, shutil.copy(cluster.kubeconfig, tmp_path / "old")
         first = keys.begin(spec, rotation_state.with_files(spec), ("ca",))
         rotation_state.save(spec, first)  # as after a crash: only one of its files is written
@@ -180,8 +180,8 @@ def test_an_interrupted_rotation_survives_a_backup_and_a_restore(tmp_path: Path)
     try:
         run(PYBERNETES, "restore", archive, f"--data-dir={cluster.data_dir}")
         assert json.loads(status(cluster, "--json"))["rotation"]["phase"] == "trust"
-        assert "run `pybernetes rotate start` again" in refusal(cluster, "finish")
-        assert "finish the current rotation" in refusal(cluster, "start", "--only=store-ca")
+        assert "run `pybernetes rotate start` again" in rotate_error(cluster, "finish")
+        assert "finish the current rotation" in rotate_error(cluster, "start", "--only=store-ca")
         token_key = (spec.pki / "sa.key").read_text()
         rotate(cluster, "start")
         run("kubectl", f"--kubeconfig={old}", "get", "nodes")

@@ -27,15 +27,15 @@ from tests.support.prometheus import dashboards, running_prometheus, shorten, un
 
 pytestmark = pytest.mark.timeout(300)
 
-ODD = 'it\'s "a b" #1; {x} & é: %d ]'
+ODD_NAME = 'it\'s "a b" #1; {x} & é: %d ]'
 JOBS = ("apiserver", "kube-scheduler", "kube-controller-manager", "kube-state-metrics", "etcd")
 PROCESSES = ("apiserver", "scheduler", "controller", "controller", "store-1")
 LOCAL = [*zip(JOBS, PROCESSES, strict=True), ("kube-proxy", "proxy"), ("kubelet", "node-1")]
 
 
 def monitoring(cluster: LocalCluster, directory: Path) -> str:
-    where, port = f"--data-dir={cluster.data_dir}", f"--prometheus-port={free_port()}"
-    return run(PYBERNETES, "monitoring", directory, where, port)
+    data_dir_flag, port = f"--data-dir={cluster.data_dir}", f"--prometheus-port={free_port()}"
+    return run(PYBERNETES, "monitoring", directory, data_dir_flag, port)
 
 
 def status(directory: Path, url: str, token: str | None = None, method: str = "GET") -> int:
@@ -55,7 +55,7 @@ def status(directory: Path, url: str, token: str | None = None, method: str = "G
 def test_the_printed_commands_work_in_a_directory_with_odd_characters(
     small_cluster: LocalCluster, tmp_path: Path
 ) -> None:
-    directory = tmp_path / ODD
+    directory = tmp_path / ODD_NAME
     output = monitoring(small_cluster, directory)
     checked = run("promtool", "check", "config", directory / "prometheus.yml")
     assert "1 rule files found" in checked
@@ -64,7 +64,7 @@ def test_the_printed_commands_work_in_a_directory_with_odd_characters(
         prometheus.wait_for_targets(LOCAL)
         labels = 'job="kubelet",metrics_path="/metrics/cadvisor",node="node-1"'
         until_empty(lambda: not prometheus.query(f"machine_cpu_cores{{{labels}}}"))
-        assert [it for it in prometheus.get("labels") if it.startswith("exported_")] == []
+        assert [item for item in prometheus.get("labels") if item.startswith("exported_")] == []
 
     (grafana,) = re.findall(r"(?m)^  (GF_.*) grafana server ", output)
     settings = dict(each.split("=", 1) for each in shlex.split(grafana))
@@ -92,8 +92,8 @@ def test_the_token_reads_metrics_and_nothing_else(
         f"{api}/metrics/targets": 200,
         f"{kubelet}/metrics/cadvisor": 200,
         f"{kubelet}/metrics/relay/etcd": 404,  # only the machines of a multi-machine cluster relay
-        **{f"{kubelet}/{it}": 403 for it in ("pods", "configz", "logs/", "stats/summary")},
-        **{f"{api}/api/v1/{it}": 403 for it in ("secrets", "configmaps", "pods", "nodes")},
+        **{f"{kubelet}/{item}": 403 for item in ("pods", "configz", "logs/", "stats/summary")},
+        **{f"{api}/api/v1/{item}": 403 for item in ("secrets", "configmaps", "pods", "nodes")},
         f"{api}/api/v1/nodes/node-1/proxy/pods": 403,
         f"{api}/flagz": 403,
     }
@@ -111,7 +111,7 @@ def test_the_token_reads_metrics_and_nothing_else(
     assert [each for each in files if b"PRIVATE KEY" in each.read_bytes()] == []
 
 
-def test_tokens_last_until_the_printed_command_revokes_them(
+def test_tokens_are_valid_until_the_printed_command_revokes_them(
     small_cluster: LocalCluster, tmp_path: Path
 ) -> None:
     url = f"https://127.0.0.1:{small_cluster.spec.api_port}/metrics/targets"
@@ -124,7 +124,7 @@ def test_tokens_last_until_the_printed_command_revokes_them(
     assert int(re.findall(r"until (\d+)", output)[0]) - int(created["creationTimestamp"][:4]) >= 9
 
     small_cluster.kubectl(*output.splitlines()[-1].split()[1:])
-    until_empty(lambda: [it for it in (first, second) if status(tmp_path, url, it) != 401])
+    until_empty(lambda: [item for item in (first, second) if status(tmp_path, url, item) != 401])
     monitoring(small_cluster, tmp_path)
     assert [status(tmp_path, url, each) for each in (first, None)] == [401, 200]
 
@@ -147,7 +147,7 @@ def test_bad_input_is_refused_before_anything_is_written(
     }
 
 
-class LyingKubelet(Handler):
+class ForgingKubelet(Handler):
     def do_GET(self) -> None:
         self.owner.paths.add(self.path)
         body = b'forged{job="etcd",instance="store-1",node="node-1"} 1\n'
@@ -159,7 +159,7 @@ class LyingKubelet(Handler):
 
 
 @pytest.mark.needs("kubectl", "prometheus")
-def test_a_node_cannot_divert_the_token_or_pose_as_another_target(tmp_path: Path) -> None:
+def test_a_node_cannot_redirect_the_token_or_impersonate_a_target(tmp_path: Path) -> None:
     with running(LocalCluster(tmp_path / "cluster")) as cluster:
         pki = cluster.spec.pki
         trusted = TlsFiles(pki / "ca.crt", pki / "apiserver.crt", pki / "apiserver.key")
@@ -167,8 +167,8 @@ def test_a_node_cannot_divert_the_token_or_pose_as_another_target(tmp_path: Path
         output = monitoring(cluster, tmp_path / "output")
         shorten(tmp_path / "output")
         with (
-            HttpServer(LyingKubelet, server_ssl_context(trusted)) as inside,
-            HttpServer(LyingKubelet, server_ssl_context(foreign)) as outside,
+            HttpServer(ForgingKubelet, server_ssl_context(trusted)) as inside,
+            HttpServer(ForgingKubelet, server_ssl_context(foreign)) as outside,
             running_prometheus(output, tmp_path / "log") as prometheus,
         ):
             inside.paths, outside.paths = set(), set()
@@ -181,7 +181,7 @@ def test_a_node_cannot_divert_the_token_or_pose_as_another_target(tmp_path: Path
                 node = {"apiVersion": "v1", "kind": "Node", "metadata": metadata}
                 cluster.kubectl("create", "-f", "-", stdin=json.dumps(node))
             until_empty(lambda: len(prometheus.query('up{node=~"inside|outside|node-1"}')) < 9)
-            forged = {(it["job"], it["node"]) for it, _ in prometheus.query("forged")}
+            forged = {(item["job"], item["node"]) for item, _ in prometheus.query("forged")}
             assert (forged, inside.paths, outside.paths) == (
                 {("kubelet", "inside")},
                 {"/metrics", "/metrics/cadvisor", "/metrics/probes"},
@@ -192,29 +192,29 @@ def test_a_node_cannot_divert_the_token_or_pose_as_another_target(tmp_path: Path
 @pytest.mark.needs("kubectl", "prometheus")
 def test_prometheus_follows_new_nodes_a_restart_and_a_rotation(tmp_path: Path) -> None:
     with running(LocalCluster(tmp_path / "cluster", simulated_nodes=20)) as cluster:
-        where, directory = f"--data-dir={cluster.data_dir}", tmp_path / "output"
+        data_dir_flag, directory = f"--data-dir={cluster.data_dir}", tmp_path / "output"
         output = monitoring(cluster, directory)
         shorten(directory)
         cluster.down()
-        assert "this cluster is down" in failing("monitoring", str(directory), where)
+        assert "this cluster is down" in failing("monitoring", str(directory), data_dir_flag)
         with running_prometheus(output, tmp_path / "log") as prometheus:
             down = 'ALERTS{alertname="TargetDown",job="apiserver"}'
             until_empty(lambda: not prometheus.query(down))
             cluster.up()
             prometheus.wait_for_targets(LOCAL)
-            run(PYBERNETES, "up", where, "--nodes=2")
+            run(PYBERNETES, "up", data_dir_flag, "--nodes=2")
             prometheus.wait_for_targets([*LOCAL, ("kubelet", "node-2")])
 
             cluster.down()
             until_empty(lambda: prometheus.query("up == 1"))
             with socket.create_server(("127.0.0.1", cluster.spec.ports["scheduler"])):
-                run(PYBERNETES, "up", where)  # must move the scheduler to another port
+                run(PYBERNETES, "up", data_dir_flag)  # must move the scheduler to another port
             prometheus.wait_for_targets([*LOCAL, ("kubelet", "node-2")])
-            run(PYBERNETES, "up", where, "--nodes=1")
+            run(PYBERNETES, "up", data_dir_flag, "--nodes=1")
             prometheus.wait_for_targets(LOCAL)
 
-            run(PYBERNETES, "rotate", "start", where)
-            run(PYBERNETES, "rotate", "finish", where, "--force")
+            run(PYBERNETES, "rotate", "start", data_dir_flag)
+            run(PYBERNETES, "rotate", "finish", data_dir_flag, "--force")
             until_empty(lambda: not prometheus.query('up{job="apiserver"} == 0'))
             assert "Kept" in monitoring(cluster, directory)  # the files with shorter intervals
             prometheus.wait_for_targets(LOCAL)
@@ -229,10 +229,10 @@ def test_one_prometheus_scrapes_all_machines(lab: Lab) -> None:
     shorten(directory)
 
     def expected(control_plane: list[str], workers: list[str]) -> list[tuple[str, str]]:
-        everywhere = [
-            (job, it) for job in ("kubelet", "kube-proxy") for it in control_plane + workers
+        on_all_machines = [
+            (job, item) for job in ("kubelet", "kube-proxy") for item in control_plane + workers
         ]
-        return everywhere + [(job, name) for job in JOBS for name in control_plane]
+        return on_all_machines + [(job, name) for job in JOBS for name in control_plane]
 
     with running_prometheus(output, two.directory / "prometheus.log", two.start) as prometheus:
         two.call(prometheus.wait_for_targets, expected(["m1", "m2"], []))

@@ -40,7 +40,7 @@ from tests.support.webhook_server import WebhookServer
 pytestmark = pytest.mark.timeout(400)
 
 # The label matchers that each alert must satisfy to identify its cause.
-OF_OBJECTS = {
+OBJECT_ALERTS = {
     "PodCrashLooping": 'pod=~"checkout-.*",container="checkout"',
     "ContainerOOMKilled": 'pod=~"recommender-.*"',
     "PodNotScheduled": 'pod=~"forecast-.*"',
@@ -57,16 +57,16 @@ OF_OBJECTS = {
     "APIServerErrors": 'instance="apiserver"',
     "IngressErrors": 'route=~".*shop/broken"',
 }
-OF_KILLS = {"ComponentRestarting": 'job="kube-scheduler"'}
-OF_CONTROLLER = {"TargetDown": 'job="kube-controller-manager"', "StateMetricsMissing": ""}
-OF_QUORUM = {"StoreNoLeader": 'instance="store-1"'}
-OF_SCARCITY = {
+RESTART_ALERTS = {"ComponentRestarting": 'job="kube-scheduler"'}
+CONTROLLER_ALERTS = {"TargetDown": 'job="kube-controller-manager"', "StateMetricsMissing": ""}
+QUORUM_ALERTS = {"StoreNoLeader": 'instance="store-1"'}
+RESOURCE_ALERTS = {
     "NodePressure": 'node="node-1",condition="MemoryPressure"',
     "StoreNearQuota": 'instance="store-1"',
     "APIServerSlow": 'instance="apiserver"',
     "APIServerRejectingRequests": 'flow_schema="tight"',
 }
-OF_RECORDED_SERIES = "StoreSlowDisk"
+UNIT_TESTED_ALERT = "StoreSlowDisk"
 """A test cannot slow down fsync: see the unit tests of the alerts."""
 
 PLANTED = (
@@ -80,14 +80,21 @@ CONFIGMAPS = f"/api/v1/namespaces/{shop.NAMESPACE}/configmaps"
 
 
 def test_every_alert_has_a_test_of_its_cause() -> None:
-    tested = [*OF_OBJECTS, *OF_KILLS, *OF_CONTROLLER, *OF_QUORUM, *OF_SCARCITY, OF_RECORDED_SERIES]
+    tested = [
+        *OBJECT_ALERTS,
+        *RESTART_ALERTS,
+        *CONTROLLER_ALERTS,
+        *QUORUM_ALERTS,
+        *RESOURCE_ALERTS,
+        UNIT_TESTED_ALERT,
+    ]
     assert sorted(tested) == sorted(alert_rules())
 
 
 @contextmanager
 def monitored(cluster: LocalCluster, directory: Path) -> Iterator[Prometheus]:
-    where, port = f"--data-dir={cluster.data_dir}", f"--prometheus-port={free_port()}"
-    output = run(PYBERNETES, "monitoring", directory, where, port)
+    data_dir_flag, port = f"--data-dir={cluster.data_dir}", f"--prometheus-port={free_port()}"
+    output = run(PYBERNETES, "monitoring", directory, data_dir_flag, port)
     shorten(directory)
     with running_prometheus(output, directory / "prometheus.log") as prometheus:
         yield prometheus
@@ -115,12 +122,14 @@ def wait_for(
 ) -> None:
     """Wait until each of these alerts has fired."""
 
-    def silent() -> list[str]:
+    def not_fired() -> list[str]:
         load()
         fired = 'last_over_time(ALERTS{{alertstate="firing",alertname="{}",{}}}[10m])'
-        return [name for name, it in alerts.items() if not prometheus.query(fired.format(name, it))]
+        return [
+            name for name, item in alerts.items() if not prometheus.query(fired.format(name, item))
+        ]
 
-    until_empty(silent)
+    until_empty(not_fired)
 
 
 class Shop:
@@ -167,7 +176,7 @@ def healthy(tmp_path_factory: pytest.TempPathFactory, kubectl: None) -> Iterator
 
 
 @pytest.fixture(scope="module")
-def quiet_rules(healthy: Shop) -> list[Any]:
+def baseline_rules(healthy: Shop) -> list[Any]:
     """The rules as Prometheus reports them under load, before any fault."""
     prometheus, rules = healthy.prometheus, []
     prometheus.wait_for_targets(
@@ -184,39 +193,45 @@ def quiet_rules(healthy: Shop) -> list[Any]:
         if not prometheus.query("min(sum_over_time(up[1m])) >= 4"):
             return ["too few scrapes for the rules to have seen rates"]
         rules[:] = [rule for group in prometheus.get("rules")["groups"] for rule in group["rules"]]
-        return [alert for it in rules if it["name"] not in OF_LATENCY for alert in it["alerts"]]
+        return [
+            alert for item in rules if item["name"] not in OF_LATENCY for alert in item["alerts"]
+        ]
 
     until_empty(active)
     return rules
 
 
 @pytest.fixture(scope="module")
-def broken(healthy: Shop, quiet_rules: list[Any]) -> Iterator[Shop]:
+def broken(healthy: Shop, baseline_rules: list[Any]) -> Iterator[Shop]:
     with planted(healthy.cluster, *PLANTED):
         healthy.cluster.kubectl("apply", "-f", str(MANIFESTS / "monitoring-broken.yaml"))
         healthy.kubectl("patch", "deployment/forecast", '-p={"spec":{"progressDeadlineSeconds":1}}')
         healthy.kubectl("annotate", "node/simulated-1", "simulated.pybernetes.io/fails=Broken")
         healthy.kubectl("scale", "deployment/storefront", "--replicas=3")
-        wait_for(healthy.prometheus, OF_OBJECTS, healthy.failing_load)
+        wait_for(healthy.prometheus, OBJECT_ALERTS, healthy.failing_load)
         yield healthy
 
 
-def test_no_alert_is_pending_or_firing_on_a_healthy_cluster(quiet_rules: list[Any]) -> None:
-    assert {it["name"]: it["health"] for it in quiet_rules} == dict.fromkeys(alert_rules(), "ok")
-    assert {it["name"] for it in quiet_rules if it["state"] != "inactive"} <= set(OF_LATENCY)
+def test_no_alert_is_pending_or_firing_on_a_healthy_cluster(baseline_rules: list[Any]) -> None:
+    assert {item["name"]: item["health"] for item in baseline_rules} == dict.fromkeys(
+        alert_rules(), "ok"
+    )
+    assert {item["name"] for item in baseline_rules if item["state"] != "inactive"} <= set(
+        OF_LATENCY
+    )
 
 
-def test_alerts_name_only_the_broken_objects_and_a_command_that_works(broken: Shop) -> None:
+def test_alerts_name_only_broken_objects_and_a_working_command(broken: Shop) -> None:
     alerts: dict[str, Any] = {}
 
     def unsettled() -> list[Any]:
         broken.failing_load()
         found = broken.prometheus.alerts()
         alerts.update((each["labels"]["alertname"], each["annotations"]) for each in found)
-        sound = re.compile("storefront|sound|done|node-1")
+        healthy_names = re.compile("storefront|sound|done|node-1")
         return [
-            *(OF_OBJECTS.keys() - alerts),
-            *(it for it in found if sound.search(str(it["labels"]))),
+            *(OBJECT_ALERTS.keys() - alerts),
+            *(item for item in found if healthy_names.search(str(item["labels"]))),
         ]
 
     until_empty(unsettled)
@@ -224,10 +239,10 @@ def test_alerts_name_only_the_broken_objects_and_a_command_that_works(broken: Sh
     assert alerts["JobFailed"]["summary"] == "The Job shop/migration has failed."
     commands = [re.findall("`(.*?)`", alerts[name]["description"])[0] for name in alerts]
     (why,) = (shlex.split(each) for each in commands if "job/migration" in each)
-    where = f"--data-dir={broken.cluster.data_dir}"
-    assert why == ["pybernetes", "why", "job/migration", "-n", "shop", where]
-    explained = subprocess.run([PYBERNETES, *why[1:]], capture_output=True, text=True, check=False)
-    assert "migration" in explained.stdout, explained.stderr
+    data_dir_flag = f"--data-dir={broken.cluster.data_dir}"
+    assert why == ["pybernetes", "why", "job/migration", "-n", "shop", data_dir_flag]
+    result = subprocess.run([PYBERNETES, *why[1:]], capture_output=True, text=True, check=False)
+    assert "migration" in result.stdout, result.stderr
 
 
 SELECTED = {"namespace": shop.NAMESPACE, "node": "node-1"}
@@ -236,8 +251,8 @@ SELECTED = {"namespace": shop.NAMESPACE, "node": "node-1"}
 @pytest.mark.parametrize("name", dashboards())
 def test_every_query_of_a_dashboard_returns_data(broken: Shop, name: str) -> None:
     dashboard, prometheus = dashboards()[name], broken.prometheus
-    variables = [it for it in dashboard["templating"]["list"] if it["type"] == "query"]
-    queries = [it for panel in dashboard["panels"] for it in panel.get("targets", ())]
+    variables = [item for item in dashboard["templating"]["list"] if item["type"] == "query"]
+    queries = [item for panel in dashboard["panels"] for item in panel.get("targets", ())]
 
     def empty() -> list[str]:
         broken.load()
@@ -245,14 +260,14 @@ def test_every_query_of_a_dashboard_returns_data(broken: Shop, name: str) -> Non
         chosen: dict[str, str] = {}
         for each in variables:
             series, label = re.findall(r"label_values\((.*), (\w+)\)", each["query"])[0]
-            values = {it[label] for it, _ in prometheus.query(interpolate(series, chosen))}
+            values = {item[label] for item, _ in prometheus.query(interpolate(series, chosen))}
             if not values or SELECTED.get(label, min(values)) not in values:
                 return [each["query"]]
             chosen[label] = SELECTED.get(label) or f"({'|'.join(values)})"
         return [
             expr
             for query in queries
-            for expr in {interpolate(query["expr"], it) for it in (everything, chosen)}
+            for expr in {interpolate(query["expr"], item) for item in (everything, chosen)}
             if not has_data(prometheus, expr, query.get("legendFormat", ""))
         ]
 
@@ -270,16 +285,18 @@ def test_a_component_that_keeps_restarting_raises_an_alert(broken: Shop) -> None
     for count in (1, 2, 3):
         broken.cluster.kill("scheduler")
         until_empty(lambda n=count: not broken.prometheus.query(f"{starts} >= {n}"))
-    wait_for(broken.prometheus, OF_KILLS)
+    wait_for(broken.prometheus, RESTART_ALERTS)
 
 
 def test_a_stopped_controller_and_a_lost_quorum_raise_alerts(broken: Shop) -> None:
-    stopped, alerts = ("controller", "store-2", "store-3"), OF_CONTROLLER | OF_QUORUM
+    stopped, alerts = ("controller", "store-2", "store-3"), CONTROLLER_ALERTS | QUORUM_ALERTS
     for name in stopped:
         broken.cluster.kill(name, signal.SIGSTOP)
     try:
         # Check only current alerts: StateMetricsMissing may have fired before the first scrape.
-        firing = [f'ALERTS{{alertstate="firing",alertname="{n}",{it}}}' for n, it in alerts.items()]
+        firing = [
+            f'ALERTS{{alertstate="firing",alertname="{n}",{item}}}' for n, item in alerts.items()
+        ]
         until_empty(lambda: [each for each in firing if not broken.prometheus.query(each)])
     finally:
         for name in stopped:
@@ -287,7 +304,7 @@ def test_a_stopped_controller_and_a_lost_quorum_raise_alerts(broken: Shop) -> No
 
 
 @pytest.mark.needs("kubectl", "prometheus")
-def test_scarce_memory_a_full_store_and_a_slow_webhook_raise_alerts(
+def test_memory_pressure_a_full_store_and_a_slow_webhook_raise_alerts(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "kubelet.yaml").write_text(
@@ -321,7 +338,7 @@ def test_scarce_memory_a_full_store_and_a_slow_webhook_raise_alerts(
                 )
             )
 
-        wait_for(prometheus, OF_SCARCITY, load)
+        wait_for(prometheus, RESOURCE_ALERTS, load)
 
 
 def allow_slowly(_path: str, review: Any) -> Any:

@@ -14,7 +14,7 @@ from pybernetes.services.controller.core.state_metrics.catalogue import TABLES
 from tests.support.local_cluster import LocalCluster, run
 
 RESTART_S = 60.0
-WORLD = """
+MANIFEST = """
 apiVersion: v1
 kind: Namespace
 metadata: {name: state}
@@ -59,19 +59,19 @@ spec:
 
 
 @pytest.fixture
-def world(transport_cluster: LocalCluster, kubectl: None) -> Iterator[LocalCluster]:
-    transport_cluster.kubectl("create", "-f", "-", stdin=WORLD)
+def populated_cluster(transport_cluster: LocalCluster, kubectl: None) -> Iterator[LocalCluster]:
+    transport_cluster.kubectl("create", "-f", "-", stdin=MANIFEST)
     yield transport_cluster
-    transport_cluster.kubectl("delete", "--ignore-not-found", "-f", "-", stdin=WORLD)
+    transport_cluster.kubectl("delete", "--ignore-not-found", "-f", "-", stdin=MANIFEST)
 
 
 def get(cluster: LocalCluster, token: str, path: str = "/metrics/state") -> tuple[int, str]:
-    trust = ssl.create_default_context(cafile=cluster.spec.pki / "ca.crt")
+    ssl_context = ssl.create_default_context(cafile=cluster.spec.pki / "ca.crt")
     url = f"https://127.0.0.1:{cluster.spec.ports['controller']}{path}"
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     request = urllib.request.Request(url, headers=headers)
     try:
-        with urllib.request.urlopen(request, context=trust, timeout=30) as response:
+        with urllib.request.urlopen(request, context=ssl_context, timeout=30) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         with error:
@@ -102,44 +102,44 @@ def values(text: str, name: str, **labels: str) -> list[float]:
     ]
 
 
-def check_world(text: str) -> None:
-    ours = {"namespace": "state"}
-    assert values(text, "kube_deployment_status_replicas_available", **ours) == [1]
-    assert values(text, "kube_replicaset_owner", owner_name="web", **ours) == [1]
-    assert values(text, "kube_pod_status_phase", phase="Running", **ours) == [1]
-    assert values(text, "kube_pod_container_resource_requests", node="node-1", **ours) == [0.01]
-    assert values(text, "kube_resourcequota", resource="secrets", type="hard", **ours) == [7]
+def check_object_metrics(text: str) -> None:
+    labels = {"namespace": "state"}
+    assert values(text, "kube_deployment_status_replicas_available", **labels) == [1]
+    assert values(text, "kube_replicaset_owner", owner_name="web", **labels) == [1]
+    assert values(text, "kube_pod_status_phase", phase="Running", **labels) == [1]
+    assert values(text, "kube_pod_container_resource_requests", node="node-1", **labels) == [0.01]
+    assert values(text, "kube_resourcequota", resource="secrets", type="hard", **labels) == [7]
     assert values(text, "kube_node_status_condition", condition="Ready", status="true") == [1]
 
 
 @pytest.mark.needs("promtool")
-def test_objects_are_reported_to_those_with_the_role_and_again_after_a_restart(
-    world: LocalCluster,
+def test_state_metrics_require_the_role_and_survive_a_restart(
+    populated_cluster: LocalCluster,
 ) -> None:
     reader, monitor = (
-        world.kubectl("create", "token", "-n", "state", name).strip()
+        populated_cluster.kubectl("create", "token", "-n", "state", name).strip()
         for name in ("reader", "monitor")
     )
-    world.kubectl("rollout", "status", "-n", "state", "deployment/web")
-    world.settle("controller")
+    populated_cluster.kubectl("rollout", "status", "-n", "state", "deployment/web")
+    populated_cluster.settle("controller")
 
-    assert get(world, "")[0] == 401
-    assert get(world, monitor, "/metrics")[0] == 200
-    assert get(world, reader, "/metrics")[0] == 403
+    assert get(populated_cluster, "")[0] == 401
+    assert get(populated_cluster, monitor, "/metrics")[0] == 200
+    assert get(populated_cluster, reader, "/metrics")[0] == 403
     user = "system:serviceaccount:state:monitor"
     refusal = f'forbidden: User "{user}" cannot get path "/metrics/state"\n'
-    assert get(world, monitor) == (403, refusal)
+    assert get(populated_cluster, monitor) == (403, refusal)
 
-    status, text = get(world, reader)
+    status, text = get(populated_cluster, reader)
     assert status == 200
-    check_world(text)
+    check_object_metrics(text)
     run("promtool", "check", "metrics", stdin=text)
-    announced = [line.split()[2] for line in text.splitlines() if line.startswith("# TYPE")]
-    assert announced == [family.name for table in TABLES for family in table.families]
+    family_names = [line.split()[2] for line in text.splitlines() if line.startswith("# TYPE")]
+    assert family_names == [family.name for table in TABLES for family in table.families]
 
-    faults.kill(world.spec, "controller")
-    check_world(first_success(world, reader))
+    faults.kill(populated_cluster.spec, "controller")
+    check_object_metrics(first_success(populated_cluster, reader))
 
-    world.kubectl("delete", "-n", "state", "resourcequota/quota")
-    world.settle("controller")
-    assert values(get(world, reader)[1], "kube_resourcequota", namespace="state") == []
+    populated_cluster.kubectl("delete", "-n", "state", "resourcequota/quota")
+    populated_cluster.settle("controller")
+    assert values(get(populated_cluster, reader)[1], "kube_resourcequota", namespace="state") == []

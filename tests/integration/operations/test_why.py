@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.tim
 
 EXAMPLES = ROOT / "examples"
 WAIT_S, POLL_S = 120, 0.5
-NOTHING = {"findings": [], "unchecked": []}
+EMPTY_REPORT = {"findings": [], "unchecked": []}
 CAUSES = {
     "crash-loop": ("CrashLoopBackOff", "checkout"),
     "oom-kill": ("OOMKilled", "32Mi"),
@@ -75,17 +75,17 @@ def error(*arguments: str) -> str:
     return output
 
 
-def about(found: dict, name: str) -> list[dict]:
+def findings_about(found: dict, name: str) -> list[dict]:
     fault = FAULTS[name]
     return [
         each
         for each in found["findings"]
-        if any((it["kind"], it["name"]) == fault[:2] for it in each["chain"])
+        if any((item["kind"], item["name"]) == fault[:2] for item in each["chain"])
     ]
 
 
 def causes(found: dict) -> dict[str, list[str]]:
-    return {name: [it["reason"] for it in about(found, name)] for name in FAULTS}
+    return {name: [item["reason"] for item in findings_about(found, name)] for name in FAULTS}
 
 
 def pod_of(cluster: LocalCluster, app: str) -> str:
@@ -100,26 +100,26 @@ def cluster(tmp_path_factory):
         run("ip", "link", "set", "lo", "up")
         patch.setenv("PYBERNETES_DATA_DIR", str(directory))
         patch.setattr(evidence, "TIMEOUT_S", WAIT_S)
-        with running(LocalCluster(directory, images="auto")) as made:
-            yield made
+        with running(LocalCluster(directory, images="auto")) as local_cluster:
+            yield local_cluster
 
 
 @pytest.fixture(scope="module")
 def rollout(cluster) -> list[dict]:
     """Deploy and update the healthy application; return the reports taken meanwhile."""
-    seen = []
+    reports = []
     with ThreadPoolExecutor() as threads:
         deploying = threads.submit(deploy_storefront, cluster)
         while not wait([deploying], timeout=POLL_S).done:
-            seen.append(report())
+            reports.append(report())
         deploying.result()
-    return seen
+    return reports
 
 
 @pytest.mark.usefixtures("rollout")
 class TestHealthy:
     def test_there_are_no_findings_at_any_time_of_a_rollout(self, rollout):
-        assert [each for each in rollout if each != NOTHING] == []
+        assert [each for each in rollout if each != EMPTY_REPORT] == []
         assert run(PYBERNETES, "why") == "No problems found in the cluster.\n"
 
     @pytest.mark.parametrize(
@@ -133,12 +133,12 @@ class TestHealthy:
             ("node/node-1", "Node node-1"),
         ],
     )
-    def test_an_object_is_named_as_for_kubectl(self, cluster, arguments, subject):
+    def test_objects_are_addressed_as_in_kubectl(self, cluster, arguments, subject):
         assert why(*arguments.split()) == f"No problems found in {subject}.\n"
 
     def test_the_guestbook_has_no_findings(self, cluster):
         run(sys.executable, EXAMPLES / "demo.py", cluster.kubeconfig)
-        assert report() == NOTHING
+        assert report() == EMPTY_REPORT
         cluster.kubectl("delete", "--wait=false", "-f", str(EXAMPLES / "guestbook.yaml"))
 
     @pytest.mark.parametrize(
@@ -183,11 +183,11 @@ def user(cluster, name: str, *binding: str, has_certificate: bool = True) -> str
         cluster.kubectl("-n", "shop", "create", kind, name, *flags)
 
     async def write() -> Path:
-        authority = cluster.spec.pki if has_certificate else None
+        ca_dir = cluster.spec.pki if has_certificate else None
         async with connect(cluster.kubeconfig) as client:
             directory = cluster.data_dir.parent
             return await accounts.of_service_account(
-                cluster.kubeconfig, directory, authority, client, name, "shop"
+                cluster.kubeconfig, directory, ca_dir, client, name, "shop"
             )
 
     return f"--kubeconfig={asyncio.run(write())}"
@@ -212,8 +212,8 @@ class TestBroken:
         assert finding["next"]
         assert fact in why(*arguments)
 
-    def test_a_crash_loop_comes_with_its_log(self, broken):
-        (finding,) = about(report(), "crash-loop")
+    def test_a_crash_loop_finding_includes_the_log(self, broken):
+        (finding,) = findings_about(report(), "crash-loop")
         assert sorted(finding["log"]) == sorted(shop.CRASH_LOG)
 
     def test_the_proxys_failed_connections_confirm_a_wrong_port(self, broken):
@@ -235,11 +235,11 @@ class TestBroken:
         assert asyncio.run(services("sho")) == []
 
     def test_a_namespace_limits_the_findings(self, broken):
-        assert [it["reason"] for it in report("-n", shop.ANALYTICS)["findings"]] == [
+        assert [item["reason"] for item in report("-n", shop.ANALYTICS)["findings"]] == [
             CAUSES["quota"][0]
         ]
 
-    def test_a_pod_has_the_schedulers_explanation_first(self, broken):
+    def test_a_pod_report_starts_with_the_scheduler_explanation(self, broken):
         pod = pod_of(broken, "forecast")
         text = why(pod, "-n", "shop")
         assert text == why(f"pod/{pod}", "-n", "shop")
@@ -250,7 +250,7 @@ class TestBroken:
             f"node-1 could not run shop/{pod}: Insufficient cpu (NodeResourcesFit)\n"
         )
 
-    def test_a_user_of_one_namespace_learns_nothing_about_the_rest(self, broken):
+    def test_a_namespace_scoped_user_sees_nothing_of_other_namespaces(self, broken):
         flag = user(broken, "developer", "rolebinding", "view")
         found = report(flag)
         assert [name for name, reasons in causes(found).items() if not reasons] == ["quota"]
@@ -276,24 +276,24 @@ class TestBroken:
             assert "pods/log" in text
             assert "DATABASE_URL" not in text
 
-    def test_a_user_without_any_right_gets_an_error_and_no_all_clear(self, broken):
+    def test_a_user_without_permissions_gets_an_error_not_an_empty_report(self, broken):
         assert "is forbidden" in error(user(broken, "nobody"))
 
     def test_a_token_is_enough_and_no_local_cluster_is_needed(self, broken, tmp_path):
         flag = user(broken, "robot", "clusterrolebinding", "cluster-admin", has_certificate=False)
         found = report(flag)
         assert causes(found) == causes(report())
-        assert about(found, "crash-loop")[0]["log"]
-        assert {it["reason"] for it in found["unchecked"]} == {
+        assert findings_about(found, "crash-loop")[0]["log"]
+        assert {item["reason"] for item in found["unchecked"]} == {
             "needs a client certificate, not a token"
         }
         hidden = 'mount -t tmpfs none "$PYBERNETES_DATA_DIR" && exec "$@"'
-        elsewhere = ("unshare", "--mount", "sh", "-c", hidden, "-", PYBERNETES, "why", flag)
-        assert "controller, proxy (only available on a control-plane" in run(*elsewhere)
-        verdict = run(*elsewhere, pod_of(broken, "reviews"), "--to=svc/sessions")
+        without_data_dir = ("unshare", "--mount", "sh", "-c", hidden, "-", PYBERNETES, "why", flag)
+        assert "controller, proxy (only available on a control-plane" in run(*without_data_dir)
+        verdict = run(*without_data_dir, pod_of(broken, "reviews"), "--to=svc/sessions")
         assert "denied: isolated by NetworkPolicy shop/sessions-ingress" in verdict
 
-    def test_a_kubeconfig_is_used_as_it_is_or_refused(self, broken, tmp_path):
+    def test_unsupported_or_invalid_kubeconfigs_are_rejected(self, broken, tmp_path):
         tree, path = yaml.safe_load(broken.kubeconfig.read_text()), tmp_path / "kubeconfig"
         admin = tree["users"][0]["user"]
         for entry, message in (
@@ -305,7 +305,7 @@ class TestBroken:
             assert message in error(f"--kubeconfig={path}")
         assert 'contexts: Not found: "other"' in error(f"--kubeconfig={path}", "--context=other")
 
-    def test_a_frozen_component_is_only_a_gap(self, broken, monkeypatch):
+    def test_an_unresponsive_component_is_listed_as_unchecked(self, broken, monkeypatch):
         monkeypatch.setattr(evidence, "TIMEOUT_S", 0.5)
         faults.pause(broken.spec, "proxy")
         try:
@@ -313,9 +313,9 @@ class TestBroken:
         finally:
             faults.resume(broken.spec, "proxy")
         assert "proxy" in [each["what"] for each in found["unchecked"]]
-        assert about(found, "quota")
+        assert findings_about(found, "quota")
 
-    def test_the_command_waits_out_an_api_server_restart(self, broken):
+    def test_the_command_retries_during_an_api_server_restart(self, broken):
         before = causes(report())
         broken.kill("apiserver")
         assert causes(report()) == before
@@ -326,7 +326,7 @@ def test_a_cluster_that_is_down_is_an_error(cluster):
     assert "this cluster is down" in error()
 
 
-def test_an_api_server_that_cannot_be_reached_is_an_error(cluster):
+def test_an_unreachable_api_server_is_an_error(cluster):
     cluster.down()
     message = error(f"--kubeconfig={cluster.kubeconfig}")
     assert f"cannot reach the API server: https://127.0.0.1:{cluster.api_port}" in message

@@ -23,7 +23,7 @@ def pod(name: str, node: str = "", script: str = "true") -> dict:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
-def listed(*items: dict) -> dict:
+def list_of(*items: dict) -> dict:
     return {"apiVersion": "v1", "kind": "List", "items": list(items)}
 
 
@@ -31,10 +31,10 @@ def listed(*items: dict) -> dict:
 def cluster(tmp_path_factory) -> Iterator[Cluster]:
     clusters = Clusters(tmp_path_factory.mktemp("reading"))
     try:
-        made = clusters(controllers=())
-        nodes = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": it}} for it in NODES]
-        made.namespace().apply(listed(*nodes, pod("elsewhere", NODES[-2])))
-        yield made
+        cluster = clusters(controllers=())
+        nodes = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": item}} for item in NODES]
+        cluster.namespace().apply(list_of(*nodes, pod("elsewhere", NODES[-2])))
+        yield cluster
     finally:
         clusters.close()
 
@@ -43,7 +43,7 @@ def names(reader: Reader, kind: type) -> list[str]:
     return sorted(each.metadata.name for each in reader.snapshot.list(kind))
 
 
-async def test_an_object_is_read_with_its_namespace_and_the_nodes_concerned(cluster):
+async def test_an_object_is_read_with_its_namespace_and_related_nodes(cluster):
     pyb = cluster.namespace()
     pyb.apply(pod("web", NODES[-1]))
     ref = Ref.to(Pod.resource, pyb.namespace, "web")
@@ -60,7 +60,7 @@ async def test_an_object_is_read_with_its_namespace_and_the_nodes_concerned(clus
         assert names(reader, Pod) == ["elsewhere"]
 
 
-async def test_a_user_who_may_list_namespaces_reads_each_that_is_allowed(cluster):
+async def test_a_user_with_list_on_namespaces_reads_each_permitted_namespace(cluster):
     def grant(scope: str, name: str, resource: str) -> list[dict]:
         head = {"apiVersion": f"{RBAC}/v1", "metadata": {"name": name}}
         rules = [{"apiGroups": [""], "resources": [resource], "verbs": ["list"]}]
@@ -75,9 +75,9 @@ async def test_a_user_who_may_list_namespaces_reads_each_that_is_allowed(cluster
 
     first, second = cluster.namespace("a"), cluster.namespace("b")
     first.apply(
-        listed(*grant("Cluster", "eve", "namespaces"), *grant("", "eve", "pods"), pod("one"))
+        list_of(*grant("Cluster", "eve", "namespaces"), *grant("", "eve", "pods"), pod("one"))
     )
-    second.apply(listed(*grant("", "eve", "pods"), pod("two")))
+    second.apply(list_of(*grant("", "eve", "pods"), pod("two")))
     async with open_connection(cluster.kubeconfig) as connection:
         await (reader := Reader(connection.client.with_options(user="eve"))).cluster("default")
     assert names(reader, Pod) == ["one", "two"]
@@ -96,7 +96,9 @@ async def test_logs_are_bounded_in_number_and_length(cluster):
     )
     pyb.wait(Pod, "noisy", lambda found: found.status.phase == "Succeeded")
     pods = ["noisy", *["absent"] * evidence.LOGS_MAX]
-    requests = [LogRequest(pyb.namespace, it, f"c{at}", False) for at, it in enumerate(pods)]
+    requests = [
+        LogRequest(pyb.namespace, item, f"c{index}", False) for index, item in enumerate(pods)
+    ]
     requests[0] = requests[0]._replace(container="main")
     chain = (Ref.to(Pod.resource, pyb.namespace, "noisy"),)
     findings = [Finding(ERROR, "Test", "", chain, wants_log=each) for each in requests]

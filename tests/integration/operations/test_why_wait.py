@@ -20,15 +20,15 @@ spec:
 def pyb(tmp_path_factory):
     clusters = Clusters(tmp_path_factory.mktemp("wait"))
     try:
-        with clusters().namespace() as made:
-            yield made
+        with clusters().namespace() as namespace:
+            yield namespace
     finally:
         clusters.close()
 
 
 def is_backing_off(pod: dict) -> bool:
     statuses = pod["status"].get("containerStatuses", ())
-    return any(it["restartCount"] and "waiting" in it["state"] for it in statuses)
+    return any(item["restartCount"] and "waiting" in item["state"] for item in statuses)
 
 
 def test_the_cause_and_the_log_follow_the_timeout(pyb):
