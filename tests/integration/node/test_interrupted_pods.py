@@ -1,4 +1,4 @@
-"""A pod's life is cut short, wherever that can be: nothing of it stays on the machine."""
+"""Interrupting a pod's lifecycle at every possible point leaks no resources on the host."""
 
 import asyncio
 import os
@@ -72,7 +72,7 @@ async def agent(node: Config) -> AsyncIterator[PodActions]:
 
 
 async def live(actions: PodActions, pod: Pod) -> None:
-    """Take a pod through all that an agent does with one."""
+    """Run a pod through its whole lifecycle, from sandbox creation to removal."""
     await actions.create_sandbox(pod)
     ip = actions.addresses.take(pod.metadata.uid)
     await actions.start_container(pod, StartContainer("main", 0), ip)
@@ -120,7 +120,7 @@ async def test_a_command_that_is_cancelled_as_it_starts_leaves_nothing_open(tmp_
             before, number = open_files(), 0
             while await cancelled_at(number, begin()):
                 number += 1
-            for _ in range(5):  # what is closed last is closed by the loop, in a few turns
+            for _ in range(5):  # the event loop needs a few iterations to close the last files
                 await asyncio.sleep(0)
             assert open_files() == before
             assert number > 1
@@ -130,7 +130,7 @@ async def test_a_command_that_is_cancelled_as_it_starts_leaves_nothing_open(tmp_
 
 
 def open_files() -> list[str]:
-    """Return what this process has open, but for the directory that it reads just now."""
+    """Return this process's open files, except the /proc/self/fd listing itself."""
     paths = [f"/proc/self/fd/{number}" for number in os.listdir("/proc/self/fd")]
     return sorted(os.readlink(path) for path in paths if os.path.islink(path))
 
@@ -138,7 +138,10 @@ def open_files() -> list[str]:
 @pytest.mark.timeout(300)
 def test_an_agent_that_is_killed_at_any_line_leaves_what_the_next_one_finds(node: Config) -> None:
     def agent_of(number: int) -> Config:
-        """Return a node of its own: the next agent comes when this one is dead."""
+        """Return a separate node config per kill point.
+
+        The next agent starts after this one has died.
+        """
         return replace(node, node_name=f"n{number}", data_dir=node.data_dir / str(number))
 
     async def one_life(number: int) -> None:
@@ -170,7 +173,7 @@ def test_an_agent_that_is_killed_at_any_line_leaves_what_the_next_one_finds(node
 
 
 def in_turn(starts: Iterable[Callable[[], int]]) -> None:
-    """Let a few processes run at a time."""
+    """Start the processes, at most `CONCURRENCY` at a time, and wait for all of them."""
     running: set[int] = set()
     for start in starts:
         if len(running) == AT_ONCE:
@@ -181,7 +184,7 @@ def in_turn(starts: Iterable[Callable[[], int]]) -> None:
 
 
 async def clean_up(node: Config) -> None:
-    """Do what a new agent does to which no pod is known."""
+    """Remove all pods, as a restarted agent does when none is assigned to it."""
     async with agent(node) as actions:
         for uid in await actions.pods():
             await actions.remove(Pod(metadata=ObjectMeta(uid=uid)))

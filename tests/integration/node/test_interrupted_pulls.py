@@ -1,4 +1,4 @@
-"""A pull is cut short, wherever that can be: the next one finds nothing in its way."""
+"""Interrupting an image pull at every possible point does not affect the next pull."""
 
 import asyncio
 import os
@@ -41,13 +41,13 @@ def opened(path: Path) -> Store:
 
 
 def kept(path: Path) -> list[str]:
-    """Return all that is in a store but its mark of the machine's boot."""
+    """Return all paths in a store except its boot ID file."""
     found = [str(each.relative_to(path)) for each in path.glob("*/**/*")]
     return sorted(found)
 
 
 def whole(store: Store, pulled: StoredImage) -> bool:
-    """Say whether an image is as it was made."""
+    """Return whether the layers of an image have the expected content."""
     files = ("one/two/file", "one/file")
     places = [store.layer(each) / file for each, file in zip(pulled.layers, files, strict=True)]
     return [each.read_bytes() for each in places] == [b"2", b"1"]

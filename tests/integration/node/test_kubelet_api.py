@@ -1,4 +1,4 @@
-"""A node's own API, asked as monitoring and other API servers ask a kubelet."""
+"""The kubelet API of a node, called as monitoring systems and other API servers call it."""
 
 import json
 import socket
@@ -62,14 +62,16 @@ spec:
 
 @dataclass(frozen=True, slots=True)
 class Node:
-    """Where a node's API is, and who may ask."""
+    """A client for the kubelet API of one node."""
 
     cluster: LocalCluster
     host: str
     port: int
 
     def context(self, *, shows_certificate: bool) -> ssl.SSLContext:
-        """Return whom we trust, and who we are."""
+        """Return a TLS context that trusts the cluster CA, optionally with the admin client
+        certificate.
+        """
         pki = self.cluster.spec.pki
         made = ssl.create_default_context(cafile=str(pki / "ca.crt"))
         if shows_certificate:
@@ -77,7 +79,7 @@ class Node:
         return made
 
     def ask(self, path: str, method: str = "GET", token: str | None = None) -> tuple[int, str]:
-        """Ask as the administrator, or with a token; "": with nothing."""
+        """Send a request as admin, with a bearer token, or anonymously if `token` is ""."""
         context = self.context(shows_certificate=token is None)
         connection = HTTPSConnection(self.host, self.port, timeout=WITHIN_S, context=context)
         try:
@@ -88,7 +90,7 @@ class Node:
             connection.close()
 
     def token(self, account: str) -> str:
-        """Return a token of a service account."""
+        """Create a token for a ServiceAccount."""
         return self.cluster.kubectl("create", "token", account).strip()
 
 
@@ -187,7 +189,7 @@ def test_what_is_not_served_says_so(node: Node) -> None:
 
 
 def speak(node: Node, path: str, protocol: str, said: bytes) -> list[bytes]:
-    """Say something over a websocket; return the messages up to the first one with content."""
+    """Send stdin over a WebSocket and return the messages up to the first with a payload."""
     context = node.context(shows_certificate=True)
     options: dict[str, Any] = {"subprotocols": [protocol], "sslopt": {"context": context}}
     spoken = websocket.create_connection(
@@ -219,7 +221,9 @@ def test_exec_and_attach_speak_websockets(node: Node, protocol: str) -> None:
 def over_spdy(
     node: Node, path: str, protocol: str, opened: list[dict[str, str]], data: bytes = b""
 ) -> list[bytes]:
-    """Open streams; send `data` on the last, and no more; return what came on each to its end."""
+    """Open SPDY streams, send `data` on the last and half-close it, and return each stream's
+    output.
+    """
     head = f"POST {path} HTTP/1.1\r\nHost: node\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
     head += f"X-Stream-Protocol-Version: {protocol}\r\n\r\n"
     plain = socket.create_connection((node.host, node.port), timeout=WITHIN_S)

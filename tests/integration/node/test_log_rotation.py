@@ -1,4 +1,4 @@
-"""What containers of the process runtime say is kept in files that make room for one another."""
+"""Container log rotation in the process runtime."""
 
 from contextlib import aclosing
 from pathlib import Path
@@ -11,7 +11,7 @@ from tests.support import one_node
 
 FILE_BYTES, FILES = 4096, 3
 LINES = 150
-"""Said at a time: more than one file holds, and less than all do."""
+"""Lines per batch: more than one log file holds, but fewer than all files together."""
 COUNT = """
 import sys
 for begin in sys.stdin:
@@ -21,7 +21,7 @@ for begin in sys.stdin:
 
 
 async def test_who_follows_a_log_misses_nothing_when_it_moves_on(tmp_path: Path) -> None:
-    node = one_node.config(tmp_path, "127.77", "process")  # as without root
+    node = one_node.config(tmp_path, "127.77", "process")  # as in rootless mode
     settings = Settings(container_log_max_size=Bytes(FILE_BYTES), container_log_max_files=FILES)
     runtime = ProcessRuntime(node, SystemClock(), settings=settings)
     await runtime.start(lambda _uid: None)

@@ -1,4 +1,4 @@
-"""What pods become of a node whose agent is told to stop."""
+"""Graceful node shutdown: the effect on pods of stopping the node agent."""
 
 import asyncio
 from collections.abc import Iterator
@@ -46,7 +46,7 @@ def pod(name: str, node: str, **spec: Any) -> Json:
 
 
 async def phases(client: ObjectsClient, phase: str, *names: str) -> dict[str, Pod]:
-    """Return pods once they are all in a phase."""
+    """Wait until all named pods are in `phase`, and return the pods by name."""
     async with asyncio.timeout(WAIT_S):
         while True:
             found = {

@@ -1,4 +1,4 @@
-"""The node agent as a process, against an API server in memory: register, run, adopt, clean up."""
+"""The node agent process against an in-memory API server: registration, pods, adoption, cleanup."""
 
 import asyncio
 import signal
@@ -32,12 +32,12 @@ pytestmark = pytest.mark.needs("root")
 PROGRAM = Path(sys.executable).with_name("pybernetes-nodeagent")
 NODE_IP = "10.195.1.1"
 ADDRESSES = 61
-"""So many has its network for pods."""
+"""The number of pod IPs in the node's pod CIDR."""
 CALL_S = 10.0
 
 
 class Agent:
-    """One node, whose agent comes and goes."""
+    """A node agent process that can be stopped and restarted."""
 
     def __init__(self, api: FakeObjects, directory: Path) -> None:
         self.api = api
@@ -71,7 +71,7 @@ class Agent:
         return self._process
 
     async def come_back(self) -> None:
-        """Start again; return once that is seen."""
+        """Start the agent again and wait until it renews its Lease."""
         before = self.renewed()
         await self.start()
         await eventually(lambda: self.renewed() != before)

@@ -1,4 +1,4 @@
-"""Pods that run on images, in a cluster without an engine; their registry is on this machine."""
+"""Pods that run OCI images from a local registry, without a container engine."""
 
 import base64
 import json
@@ -62,7 +62,7 @@ def pyb(with_images: Cluster) -> Iterator[Pyb]:
 def pod(name: str, image: str, **container: Any) -> dict[str, Any]:
     spec = {
         "restartPolicy": "Never",
-        "terminationGracePeriodSeconds": 0,  # the first process of a container heeds no SIGTERM
+        "terminationGracePeriodSeconds": 0,  # PID 1 of a container ignores SIGTERM
         "containers": [{"name": "main", "image": image, **container}],
     }
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
@@ -76,7 +76,7 @@ def ended(pyb: Pyb, name: str) -> ContainerStatus:
 
 
 def waits(pyb: Pyb, name: str, reason: str) -> str:
-    """Return why the container of a pod waits, once it does so for this reason."""
+    """Wait until the container is waiting with `reason`, and return the message."""
 
     def does(found: Pod | None) -> bool:
         return any(

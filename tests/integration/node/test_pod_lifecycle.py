@@ -1,4 +1,4 @@
-"""How pods live, on every runtime: what they find, how they end, and what is told of them."""
+"""The pod lifecycle on every runtime: environment, restarts, hooks, termination and status."""
 
 import os
 import re
@@ -139,7 +139,7 @@ async def test_a_log_collector_finds_the_logs_of_its_node(node: PodBench) -> Non
     listed, linked, *others = (await node.ended("collector")).message.splitlines()
     assert re.fullmatch(r"containers/collector_default_main-[0-9a-f]{64}\.log", listed)
     assert linked == f"pods/default_collector_{node.pod('collector').metadata.uid}/main/0.log"
-    assert ("apt" in others) == os.path.isdir("/var/log/apt")  # of the host
+    assert ("apt" in others) == os.path.isdir("/var/log/apt")  # the host's own logs are visible too
     node.delete("collector")
     await node.gone("collector")
     assert list((node.config.data_dir / "log").glob("*/*collector_*")) == []
@@ -159,7 +159,7 @@ def seeing(script: str, name: str = "main", **more: Any) -> Any:
 
 
 def noting(name: str, **more: Any) -> Any:
-    """A container that notes when its hook runs and when it is told to end."""
+    """Return a container that logs when its preStop hook runs and when it gets SIGTERM."""
     wait = "until test $(grep -c hooked /seen/log) = 3; do sleep 0.05; done"
     script = f"trap '{wait}; echo {name} ends >> /seen/log; exit' TERM; sleep 1000 & wait"
     hook = {"exec": {"command": ["sh", "-c", f"echo {name} hooked >> /seen/log"]}}
@@ -254,7 +254,7 @@ async def test_a_static_pod_needs_only_its_file(node: PodBench) -> None:
         file.write_text(yaml.safe_dump(tree))
 
     def started() -> Any:
-        """The run of the container, once the API server knows of it."""
+        """Return the IDs of the mirror pod's ready containers."""
         found = [each for each in node.api.list(Pod) if each.metadata.name == name]
         statuses = [each for pod in found for each in pod.status.container_statuses]
         return [each.container_id for each in statuses if each.ready]
@@ -262,7 +262,7 @@ async def test_a_static_pod_needs_only_its_file(node: PodBench) -> None:
     write(SLEEP)
     await node.until(started)
     first = started()
-    node.delete(name, 0)  # only its mirror, which comes back
+    node.delete(name, 0)  # deletes only the mirror pod, which is recreated
     await node.until(started)
     assert started() == first
     write(f"true; {SLEEP}")
@@ -275,7 +275,7 @@ async def test_another_image_takes_the_place_of_one_that_runs(node: PodBench) ->
     node.run("changed", SLEEP)
 
     def image_of(count: int) -> str:
-        """The image of the container, once it has been restarted so often."""
+        """Return the image of the ready container if it has restarted `count` times."""
         statuses = node.pod("changed").status.container_statuses
         return "".join(
             each.image for each in statuses if each.ready and each.restart_count == count

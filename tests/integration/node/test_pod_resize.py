@@ -1,4 +1,4 @@
-"""Pods that get more or less while they run, as their own programs see it."""
+"""In-place pod resize, checked through the cgroup files inside the containers."""
 
 import json
 import uuid
@@ -12,7 +12,7 @@ from tests.support.python_image import IMAGE
 pytestmark = pytest.mark.needs("root")
 
 Sizes = dict[str, tuple[str, str]]
-"""Cpu and memory by container."""
+"""CPU and memory by container name."""
 SEEN = """
 from pathlib import Path
 top = Path("/sys/fs/cgroup")
@@ -24,7 +24,7 @@ print(read("cpu/cpu.cfs_quota_us", "cpu,cpuacct/cpu.cfs_quota_us", "cpu.max"))
 BEFORE: Sizes = {"c1": ("20m", "32Mi"), "c2": ("30m", "48Mi"), "c3": ("40m", "64Mi")}
 MIB = 1 << 20
 MICROS_OF_MILLI = 100
-"""Of the 100 ms in which quotas are counted."""
+"""Microseconds of CFS quota per millicore, with a period of 100 ms."""
 
 
 def resources(cpu: str, memory: str) -> dict[str, Any]:

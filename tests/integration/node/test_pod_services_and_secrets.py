@@ -1,4 +1,4 @@
-"""What a program in a pod gets of its own Service and of its Secrets, in a whole cluster."""
+"""A pod's access to its own Service and to Secret volumes, in a full cluster."""
 
 from typing import Any
 
@@ -45,10 +45,11 @@ except OSError as error:
 
 
 def run(cluster: LocalCluster, name: str, program: str, mounts: Any = (), **spec: Any) -> list[str]:
-    """Run a program to its end; return its lines."""
+    """Run a Python program in a pod to completion and return its log lines."""
     container = {"name": "main", "image": "python:3.11-slim", "volumeMounts": list(mounts)}
     container["command"] = ["python3", "-c", program]
-    pod_name = f"{name}-pod"  # a pod's own name is that of no Service: it leads to the pod
+    # differs from the Service name, because a pod's own name resolves to the pod
+    pod_name = f"{name}-pod"
     metadata = {"name": pod_name, "labels": {"app": name}}
     spec |= {"restartPolicy": "Never", "containers": [container]}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}

@@ -1,4 +1,4 @@
-"""Volumes in a whole cluster, on each runtime, as Kubernetes' conformance suite looks at them."""
+"""Pod volumes in a full cluster on each runtime, modeled on the Kubernetes conformance tests."""
 
 import json
 import select
@@ -50,7 +50,7 @@ while {path: text(path) for path in wanted} != wanted:
 
 
 def pod(name: str, program: str, volumes: dict[str, Any], **spec: Any) -> dict[str, Any]:
-    """A pod that sees volumes by their names below /v, runs a program, and is done."""
+    """Return a pod that mounts each volume at /v/<name> and runs `program` once."""
     mounts = [{"name": each, "mountPath": f"/v/{each}"} for each in volumes]
     container = {
         "name": "main",
@@ -70,7 +70,7 @@ def apply(cluster: LocalCluster, *trees: dict[str, Any]) -> None:
 
 
 def reaches(cluster: LocalCluster, name: str, state: str) -> None:
-    """Wait until a pod is in a state; if it does not come so far, show why."""
+    """Wait until a pod reaches `state`. On timeout, add `kubectl describe` output to the error."""
     try:
         cluster.kubectl("wait", f"pod/{name}", f"--for={state}", "--timeout=40s")
     except AssertionError as error:
@@ -79,7 +79,7 @@ def reaches(cluster: LocalCluster, name: str, state: str) -> None:
 
 
 def finished(cluster: LocalCluster, name: str) -> str:
-    """Wait until a pod is done; return what it said."""
+    """Wait until a pod has succeeded and return its logs."""
     reaches(cluster, name, "jsonpath={.status.phase}=Succeeded")
     return cluster.kubectl("logs", name)
 
@@ -155,7 +155,8 @@ def test_files_have_the_contents_modes_and_groups_that_their_volumes_say(
     }
     wanted = {path: [mode, 0, text] for path, (mode, text) in texts.items()}
     assert json.loads(finished(cluster, "as-root")) == wanted
-    for path, about in wanted.items():  # all can be read by the group, and by the user through it
+    # fsGroup makes every file readable by the group, and so by the user
+    for path, about in wanted.items():
         about[:2] = oct(int(about[0], 8) | 0o440), 1001
         about[2] = "as-user" if path.endswith("name") else about[2]
     assert json.loads(finished(cluster, "as-user")) == wanted
@@ -204,10 +205,10 @@ DRIVER = "folders.example.com"
 
 @pytest.fixture
 def disks(cluster: LocalCluster, tmp_path: Path) -> Iterator[Path]:
-    """The folders that a CSI driver on node-1 has as volumes."""
+    """Run a CSI driver on node-1 and yield the directory that holds its volumes."""
     node = cluster.kubectl_json("get", "node", "node-1")
     data_dir = Path(node["metadata"]["annotations"][local_volumes.ROOT]).parent
-    socket = data_dir / "plugins_registry" / "d.sock"  # sockets have short names
+    socket = data_dir / "plugins_registry" / "d.sock"  # Unix socket paths have a length limit
     words = ["-m", "pybernetes.testing.csi_driver", DRIVER, str(socket), str(tmp_path)]
     about = {"attachRequired": False, "volumeLifecycleModes": ["Persistent", "Ephemeral"]}
     apply(cluster, _storage("CSIDriver", DRIVER, about))
@@ -256,4 +257,4 @@ def test_a_drivers_volumes_are_mounted_and_taken_away(cluster: LocalCluster, dis
     assert str(disks) not in Path("/proc/self/mountinfo").read_text()
     apply(cluster, pod("ends", "", {"inline": volumes["inline"]}, nodeName="node-1"))
     finished(cluster, "ends")
-    wait_unmounted(disks)  # another pod may want the volume before this one is deleted
+    wait_unmounted(disks)  # another pod may need the volume before this one is deleted

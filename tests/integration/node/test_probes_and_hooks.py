@@ -1,4 +1,4 @@
-"""What probes, hooks and gates make of pods, on every runtime."""
+"""Probes, lifecycle hooks and readiness gates, on every runtime."""
 
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -41,7 +41,7 @@ async def node(request: Any, tmp_path_factory: pytest.TempPathFactory) -> AsyncI
 
 
 def serving(path: Path, **more: Any) -> Any:
-    """A pod's spec: a server that notes what it is asked for, and can be made ill."""
+    """Return the pod spec of an HTTP server that records requests and can be made unhealthy."""
     mount = {"name": "seen", "mountPath": "/seen"}
     ports = [{"name": "http", "containerPort": 8080}]
     main = container("main", "", volumeMounts=[mount], ports=ports, **more)
@@ -204,7 +204,7 @@ async def test_what_takes_long_is_told_meanwhile(node: PodBench, tmp_path: Path)
     mains = [container("main", SLEEP, readinessProbe=probe, **more)]
     node.run("slow", containers=mains, volumes=volumes, terminationGracePeriodSeconds=60)
     await node.until(lambda: node.pod("slow").status.container_statuses)
-    assert node.pod("slow").status.phase == "Pending"  # until its hook is done
+    assert node.pod("slow").status.phase == "Pending"  # until the postStart hook finishes
     (tmp_path / "go").touch()
     await node.until(lambda: is_ready(node.pod("slow")))
     (tmp_path / "go").unlink()

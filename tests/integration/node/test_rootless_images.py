@@ -1,4 +1,4 @@
-"""Images where nobody is root: one user is enough for most of them."""
+"""Rootless image support: a single mapped UID is enough for most images."""
 
 import json
 import os

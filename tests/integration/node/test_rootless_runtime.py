@@ -1,4 +1,4 @@
-"""What containers of the process runtime have where nobody is root: user namespaces see to it."""
+"""Rootless containers of the process runtime, isolated by user namespaces."""
 
 import json
 import os
@@ -76,7 +76,7 @@ NOBODY = 65534
 
 
 def somebody() -> tuple[str, ...]:
-    """Return what a command begins with that is to be run by who is not root."""
+    """Return the command prefix that runs a program as a non-root user."""
     if os.getuid() != 0:
         return ()
     who = (f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "--inh-caps=-all")

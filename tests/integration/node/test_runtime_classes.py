@@ -1,4 +1,4 @@
-"""RuntimeClasses: which way of running pods a node takes, and which pods it cannot run."""
+"""RuntimeClasses: the handlers that a node reports, and pods with an unknown handler."""
 
 from collections.abc import Iterator
 from time import monotonic, sleep
