@@ -17,7 +17,7 @@ from tests.support.paths import ROOT
 from tests.support.waiting import until
 
 from ..network.test_rootless_network import NO_USER_NAMESPACES
-from ..node.test_rootless_runtime import NOBODY, somebody
+from ..node.test_rootless_runtime import NOBODY, as_non_root
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -68,7 +68,7 @@ def as_user(lab, home):
 
     def as_user(script):
         script = f'cd; [ ! -e {data} ] || eval "$(pybernetes env)"; {script}'
-        return machine.attempt(*somebody(), "bash", "-ec", script)
+        return machine.attempt(*as_non_root(), "bash", "-ec", script)
 
     as_user.machine = machine
     yield as_user
@@ -80,7 +80,7 @@ def test_without_a_cluster_each_restriction_has_a_fix(home):
     limits = 'ulimit -n 256; echo 1 >/proc/sys/user/max_inotify_instances; exec "$@"'
     unshare, drop_capabilities = NO_USER_NAMESPACES[:3], NO_USER_NAMESPACES[3:]
     restricted = (*unshare, "sh", "-c", limits, "sh", *drop_capabilities)
-    found = checks(run(*somebody(), *restricted, PYBERNETES, "doctor", "--json"))
+    found = checks(run(*as_non_root(), *restricted, PYBERNETES, "doctor", "--json"))
     assert list(failed(found)) == ["namespaces"]
     assert "user.max_user_namespaces=" in found["namespaces"]["fix"]
     assert "fs.inotify.max_user_instances=" in found["inotify"]["fix"]
@@ -107,7 +107,7 @@ def test_bad_flags_are_refused(home, arguments, code, message):
 @pytest.mark.needs("setpriv")
 def test_runtime_docker_without_root_is_refused_before_it_is_saved(home, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", f"unix://{home}/docker.sock")
-    result = run(*somebody(), PYBERNETES, "up", "--runtime=docker")
+    result = run(*as_non_root(), PYBERNETES, "up", "--runtime=docker")
     assert result.returncode == 1
     assert "--in-docker" in result.stderr
     assert not (home / ".pybernetes").exists()

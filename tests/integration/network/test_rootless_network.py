@@ -24,7 +24,7 @@ from tests.support.local_cluster import PYBERNETES, run
 from tests.support.routes import ingress
 
 from ..machines.test_bootstrap_kubeconfig import CLOSED, PROBE_SCRIPT
-from ..node.test_rootless_runtime import NOBODY, somebody
+from ..node.test_rootless_runtime import NOBODY, as_non_root
 
 pytestmark = [pytest.mark.needs("setpriv"), pytest.mark.timeout(300)]
 
@@ -82,7 +82,7 @@ class Rootless:
         """Run `pybernetes` as the unprivileged user."""
         environment = {**os.environ, "HOME": str(self.home), "XDG_STATE_HOME": str(self.home)}
         where = f"--data-dir={self.home / 'data'}"
-        return run(*somebody(), *self.wrapper, PYBERNETES, *arguments, where, env=environment)
+        return run(*as_non_root(), *self.wrapper, PYBERNETES, *arguments, where, env=environment)
 
     @property
     def spec(self) -> ClusterSpec:
@@ -143,7 +143,7 @@ def get(address: str) -> str:
 @pytest.fixture(scope="module")
 def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
     for check in (("unshare", "--map-root-user", "--net", "true"), ("test", "-r", __file__)):
-        if subprocess.run([*somebody(), *check], check=False).returncode != 0:
+        if subprocess.run([*as_non_root(), *check], check=False).returncode != 0:
             pytest.skip("this user has no namespaces, or cannot read the tests")
     with tempfile.TemporaryDirectory(dir="/tmp") as home:
         if os.getuid() == 0:

@@ -69,7 +69,7 @@ def test_cgroups_of_a_dead_agent_are_removed_unless_they_have_processes() -> Non
     try:
         groups = find(MOUNTS.read_text())
         agents = {name: f"/pybernetes-{name}-0123456789" for name in ("lives", "died", "runs")}
-        held = {name: leftovers.hold(groups, root) for name, root in agents.items()}
+        lock_fds = {name: leftovers.hold(groups, root) for name, root in agents.items()}
     except (Unavailable, OSError) as error:
         pytest.skip(f"no control groups to be had: {error}")
     join = "; ".join(f"echo $$ > {procs_file}" for procs_file in groups.procs_files(agents["runs"]))
@@ -78,12 +78,12 @@ def test_cgroups_of_a_dead_agent_are_removed_unless_they_have_processes() -> Non
     ) as process:
         assert process.stdout is not None
         assert process.stdout.readline() == b"joined\n"
-        os.close(held.pop("died"))
-        os.close(held.pop("runs"))
+        os.close(lock_fds.pop("died"))
+        os.close(lock_fds.pop("runs"))
         leftovers.clear(groups)
         assert {name for name, root in agents.items() if groups.children(root)} == {"lives", "runs"}
         process.communicate(b"\n")
-    os.close(held.pop("lives"))
+    os.close(lock_fds.pop("lives"))
     leftovers.clear(groups)
     assert not [root for root in agents.values() if groups.directory(root).exists()]
 
@@ -104,7 +104,7 @@ def test_concurrent_cleanup_spares_cgroups_that_are_being_created() -> None:
             leftovers.clear(groups)
             groups.change(group, values)
 
-    held = leftovers.hold(Interrupted(), root)
+    lock_fd = leftovers.hold(Interrupted(), root)
     assert groups.children(root) == {PODS}
     groups.remove(root)
-    os.close(held)
+    os.close(lock_fd)

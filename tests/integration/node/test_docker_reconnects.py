@@ -27,10 +27,10 @@ class SocketProxy:
         self._server: asyncio.Server | None = None
         self._open: set[asyncio.StreamWriter] = set()
 
-    async def plug(self) -> None:
+    async def listen(self) -> None:
         self._server = await asyncio.start_unix_server(self._serve, self._path)
 
-    async def cut(self) -> None:
+    async def disconnect(self) -> None:
         if self._server is not None:
             self._server.close()
             self._path.unlink()
@@ -60,7 +60,7 @@ async def test_events_resume_after_reconnecting_to_docker(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     proxy = SocketProxy(tmp_path / "engine.sock")
-    await proxy.plug()
+    await proxy.listen()
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path / 'engine.sock'}")
     config = Config(
         node_name=f"node-{uuid.uuid4().hex[:6]}",
@@ -79,9 +79,9 @@ async def test_events_resume_after_reconnecting_to_docker(
                 SandboxConfig(uid=uid, name="w", namespace="n", hostname="w", ip=f"{NETWORK}.1.2")
             )
             await notified.wait()
-            await proxy.cut()
+            await proxy.disconnect()
             notified.clear()
-            await proxy.plug()
+            await proxy.listen()
             await notified.wait()  # every pod is resynced after a reconnect
             notified.clear()
             command = ["sh", "-c", "exit 1"]
@@ -98,4 +98,4 @@ async def test_events_resume_after_reconnecting_to_docker(
         await runtime.remove_sandbox(uid)
         await runtime.close()
         await docker.cleanup(config)
-        await proxy.cut()
+        await proxy.disconnect()

@@ -17,7 +17,7 @@ from pybernetes.services.nodeagent.node import private_dirs
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount
 from tests.support.runtime_bench import running
 
-from .test_rootless_runtime import somebody
+from .test_rootless_runtime import as_non_root
 
 WAIT = "echo ready; exec sleep 1000"
 ON_OVERLAY = """
@@ -79,7 +79,7 @@ def run_observer(
     kind: str, *, rootless: bool, has_volume: bool, wrapper: Sequence[str] = ()
 ) -> list[str]:
     """Check that the developer's script ran, and return the names of the readable secrets."""
-    user = somebody() if rootless else ()
+    user = as_non_root() if rootless else ()
     for check in (("unshare", "--user", "--mount", "true"), ("test", "-r", __file__)):
         if subprocess.run([*user, *check], check=False).returncode != 0:
             pytest.skip("this user has no namespaces, or cannot read the tests")

@@ -242,14 +242,14 @@ async def test_content_with_the_wrong_digest_is_rejected(
     source_image = image(BASE)
     name = registry_.add("app:1", source_image)
     blob, config = digest_of(source_image.blobs[0]), digest_of(source_image.config)
-    right = dict(registry_.content)
+    original = dict(registry_.content)
     registry_.content[blob] = image(HELLO).blobs[0].ljust(len(source_image.blobs[0]), b"\0")
     with pytest.raises(ImageError, match=f"{blob} has the wrong digest|damaged|longer than"):
         await pull(store, name)
-    registry_.content = {**right, config: b"{}"}
+    registry_.content = {**original, config: b"{}"}
     with pytest.raises(ImageError, match=f"{config} has the wrong digest"):
         await pull(store, name)
-    registry_.content = right
+    registry_.content = original
     mismatched = image(HELLO, packed=source_image.blobs)
     with pytest.raises(ImageError, match="has the wrong digest"):
         await pull(store, registry_.add("app:2", mismatched))

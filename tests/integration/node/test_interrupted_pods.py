@@ -29,10 +29,10 @@ from tests.support.requirements import require_runtime
 pytestmark = pytest.mark.needs("root")
 
 NETWORK = free_network()
-AT_ONCE = 8
-FOLDER = Path(nodeagent.__file__).parent
+CONCURRENCY = 8
+PACKAGE_DIR = Path(nodeagent.__file__).parent
 RUNTIME = ("runtime.py", "files.py", "network.py")
-OWN = {
+TRACED_FILES = {
     "process": (
         "pods/actions.py",
         "volumes/files.py",
@@ -55,10 +55,10 @@ CRI = pytest.param("cri", marks=pytest.mark.long)
 @pytest.fixture(params=["process", DOCKER, CRI])
 def node(request: Any, tmp_path: Path) -> Config:
     require_runtime(request.param)
-    made = one_node.config(tmp_path, NETWORK, request.param)
+    config = one_node.config(tmp_path, NETWORK, request.param)
     if request.param == "cri":
-        return replace(made, cri_socket=request.getfixturevalue("containerd"))
-    return made
+        return replace(config, cri_socket=request.getfixturevalue("containerd"))
+    return config
 
 
 @asynccontextmanager
@@ -71,7 +71,7 @@ async def agent(node: Config) -> AsyncIterator[PodActions]:
         await runtime.close()
 
 
-async def live(actions: PodActions, pod: Pod) -> None:
+async def run_lifecycle(actions: PodActions, pod: Pod) -> None:
     """Run a pod through its whole lifecycle, from sandbox creation to removal."""
     await actions.create_sandbox(pod)
     ip = actions.addresses.take(pod.metadata.uid)
@@ -81,29 +81,32 @@ async def live(actions: PodActions, pod: Pod) -> None:
     await actions.remove(pod)
 
 
-async def test_a_pod_that_is_cancelled_at_any_await_leaves_nothing(node: Config) -> None:
-    free = asyncio.Semaphore(AT_ONCE)
+async def test_cancelling_a_pod_at_any_await_leaks_nothing(node: Config) -> None:
+    slots = asyncio.Semaphore(CONCURRENCY)
 
-    async def end_at(number: int) -> bool:
-        async with free:
+    async def cancel_at(number: int) -> bool:
+        async with slots:
             pod = one_node.pod()
-            was_there: bool = await cancelled_at(number, live(actions, pod))
+            was_cancelled: bool = await cancelled_at(number, run_lifecycle(actions, pod))
             await actions.remove(pod)
-            return was_there
+            return was_cancelled
 
     try:
         async with agent(node) as actions:
-            for first in count(0, AT_ONCE):
+            for first in count(0, CONCURRENCY):
                 async with asyncio.TaskGroup() as tasks:
-                    ended = [tasks.create_task(end_at(first + more)) for more in range(AT_ONCE)]
-                if not all(task.result() for task in ended):
+                    cancellations = [
+                        tasks.create_task(cancel_at(first + offset))
+                        for offset in range(CONCURRENCY)
+                    ]
+                if not all(task.result() for task in cancellations):
                     break
             assert one_node.leaked_resources(node) == []
     finally:
         await cleanup(node, SystemClock())
 
 
-async def test_a_command_that_is_cancelled_as_it_starts_leaves_nothing_open(tmp_path: Path) -> None:
+async def test_cancelling_an_exec_during_startup_leaks_no_file_descriptors(tmp_path: Path) -> None:
     node = one_node.config(tmp_path, NETWORK, "process")
     try:
         async with agent(node) as actions:
@@ -112,13 +115,13 @@ async def test_a_command_that_is_cancelled_as_it_starts_leaves_nothing_open(tmp_
             await actions.create_sandbox(pod)
             await actions.start_container(pod, StartContainer("main", 0), "")
 
-            async def begin() -> None:
+            async def start_exec() -> None:
                 command = ["python3", "-c", "input()"]
                 session = await actions.runtime.exec(uid, "main", command, tty=False, stdin=True)
                 await session.close()
 
             before, number = open_files(), 0
-            while await cancelled_at(number, begin()):
+            while await cancelled_at(number, start_exec()):
                 number += 1
             for _ in range(5):  # the event loop needs a few iterations to close the last files
                 await asyncio.sleep(0)
@@ -136,7 +139,7 @@ def open_files() -> list[str]:
 
 
 @pytest.mark.timeout(300)
-def test_an_agent_that_is_killed_at_any_line_leaves_what_the_next_one_finds(node: Config) -> None:
+def test_next_agent_cleans_up_after_a_kill_at_any_line(node: Config) -> None:
     def agent_of(number: int) -> Config:
         """Return a separate node config per kill point.
 
@@ -144,39 +147,40 @@ def test_an_agent_that_is_killed_at_any_line_leaves_what_the_next_one_finds(node
         """
         return replace(node, node_name=f"n{number}", data_dir=node.data_dir / str(number))
 
-    async def one_life(number: int) -> None:
+    async def run_one_pod(number: int) -> None:
         async with agent(agent_of(number)) as actions:
             before = IPv4Network(node.cluster_cidr)[256 + number]
             actions.addresses.restore("before", str(before))
-            await live(actions, one_node.pod())
+            await run_lifecycle(actions, one_node.pod())
 
     try:
-        files = [FOLDER / name for name in OWN[node.runtime]]
+        files = [PACKAGE_DIR / name for name in TRACED_FILES[node.runtime]]
         first = agent_of(0)
-        moments = changes_of(
-            lambda: asyncio.run(one_life(0)), files, lambda: one_node.leaked_resources(first)
+        kill_points = changes_of(
+            lambda: asyncio.run(run_one_pod(0)), files, lambda: one_node.leaked_resources(first)
         )
-        assert len(moments) > 5
-        in_turn(
-            partial(killed_at, moment, lambda number=number: asyncio.run(one_life(number)))
-            for number, moment in enumerate(moments)
+        assert len(kill_points) > 5
+        run_limited(
+            partial(killed_at, kill_point, lambda number=number: asyncio.run(run_one_pod(number)))
+            for number, kill_point in enumerate(kill_points)
         )
-        for number in range(len(moments)):
+        for number in range(len(kill_points)):
             asyncio.run(clean_up(agent_of(number)))
         found = {
-            each: one_node.leaked_resources(agent_of(number)) for number, each in enumerate(moments)
+            each: one_node.leaked_resources(agent_of(number))
+            for number, each in enumerate(kill_points)
         }
-        assert {each: what for each, what in found.items() if what} == {}
+        assert {each: leaks for each, leaks in found.items() if leaks} == {}
     finally:
         for path in node.data_dir.iterdir():
             asyncio.run(cleanup(agent_of(int(path.name)), SystemClock()))
 
 
-def in_turn(starts: Iterable[Callable[[], int]]) -> None:
+def run_limited(starts: Iterable[Callable[[], int]]) -> None:
     """Start the processes, at most `CONCURRENCY` at a time, and wait for all of them."""
     running: set[int] = set()
     for start in starts:
-        if len(running) == AT_ONCE:
+        if len(running) == CONCURRENCY:
             running.remove(os.wait()[0])
         running.add(start())
     for pid in running:

@@ -17,7 +17,7 @@ from tests.support.local_cluster import LocalCluster
 
 WITHIN_S = 20.0
 POD = "default/asked"
-RIGHTS = """
+RBAC = """
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: scraper}
@@ -39,7 +39,7 @@ while True:
     peer.sendall(peer.recv(100).upper())
     peer.close()
 """
-ASKED = """
+WORKLOAD = """
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: asked}
@@ -73,19 +73,19 @@ class Node:
         certificate.
         """
         pki = self.cluster.spec.pki
-        made = ssl.create_default_context(cafile=str(pki / "ca.crt"))
+        context = ssl.create_default_context(cafile=str(pki / "ca.crt"))
         if shows_certificate:
-            made.load_cert_chain(pki / "admin.crt", pki / "admin.key")
-        return made
+            context.load_cert_chain(pki / "admin.crt", pki / "admin.key")
+        return context
 
-    def ask(self, path: str, method: str = "GET", token: str | None = None) -> tuple[int, str]:
+    def request(self, path: str, method: str = "GET", token: str | None = None) -> tuple[int, str]:
         """Send a request as admin, with a bearer token, or anonymously if `token` is ""."""
         context = self.context(shows_certificate=token is None)
         connection = HTTPSConnection(self.host, self.port, timeout=WITHIN_S, context=context)
         try:
-            connection.request(method, path, headers=bearing(token) if token else {})
-            answer = connection.getresponse()
-            return answer.status, answer.read().decode()
+            connection.request(method, path, headers=bearer_header(token) if token else {})
+            response = connection.getresponse()
+            return response.status, response.read().decode()
         finally:
             connection.close()
 
@@ -94,17 +94,17 @@ class Node:
         return self.cluster.kubectl("create", "token", account).strip()
 
 
-def bearing(token: str) -> dict[str, str]:
+def bearer_header(token: str) -> dict[str, str]:
     return {"Authorization": f"Bearer {token}"}
 
 
 @pytest.fixture(scope="module")
 def node(small_cluster: LocalCluster) -> Iterator[Node]:
     kubectl = small_cluster.kubectl
-    kubectl("create", "-f", "-", stdin=ASKED.replace('"SERVER"', json.dumps(SERVER)))
+    kubectl("create", "-f", "-", stdin=WORKLOAD.replace('"SERVER"', json.dumps(SERVER)))
     for account in ("scraper", "stranger"):
         kubectl("create", "serviceaccount", account)
-    kubectl("create", "-f", "-", stdin=RIGHTS)
+    kubectl("create", "-f", "-", stdin=RBAC)
     kubectl("wait", "pod/asked", "--for=condition=Ready", "--timeout=60s")
     status = small_cluster.kubectl_json("get", "node", "node-1")["status"]
     [host] = [each["address"] for each in status["addresses"] if each["type"] == "InternalIP"]
@@ -120,106 +120,112 @@ def node(small_cluster: LocalCluster) -> Iterator[Node]:
     kubectl("delete", "clusterrole/scraper", "clusterrolebinding/scraper")
 
 
-def test_callers_are_known_and_allowed_before_anything_is_told(node: Node) -> None:
-    assert node.ask("/healthz", token="") == (401, "Unauthorized")
-    assert node.ask("/no/such/path", token="nobody's") == (401, "Unauthorized")
+def test_requests_are_authenticated_and_authorized(node: Node) -> None:
+    assert node.request("/healthz", token="") == (401, "Unauthorized")
+    assert node.request("/no/such/path", token="nobody's") == (401, "Unauthorized")
     said = "user=system:serviceaccount:default:{}, verb={}, resource=nodes, subresource(s)=[{}]"
     stranger, scraper = node.token("stranger"), node.token("scraper")
-    refused = said.format("stranger", "get", "metrics")
-    assert node.ask("/metrics/resource", token=stranger) == (403, f"Forbidden ({refused})\n")
-    assert node.ask("/metrics/resource", token=scraper)[0] == 200
-    assert node.ask("/stats/summary", token=scraper)[0] == 200
-    refused = said.format("scraper", "get", "pods proxy")
-    assert node.ask("/pods", token=scraper) == (403, f"Forbidden ({refused})\n")
-    refused = said.format("scraper", "create", "proxy")
+    denial = said.format("stranger", "get", "metrics")
+    assert node.request("/metrics/resource", token=stranger) == (403, f"Forbidden ({denial})\n")
+    assert node.request("/metrics/resource", token=scraper)[0] == 200
+    assert node.request("/stats/summary", token=scraper)[0] == 200
+    denial = said.format("scraper", "get", "pods proxy")
+    assert node.request("/pods", token=scraper) == (403, f"Forbidden ({denial})\n")
+    denial = said.format("scraper", "create", "proxy")
     path = f"/run/{POD}/asked?cmd=id"
-    assert node.ask(path, "POST", scraper) == (403, f"Forbidden ({refused})\n")
+    assert node.request(path, "POST", scraper) == (403, f"Forbidden ({denial})\n")
 
 
-def test_health_and_configuration_are_told(node: Node) -> None:
-    assert node.ask("/healthz") == (200, "ok")
-    assert node.ask("/healthz/syncloop") == (200, "ok")
+def test_healthz_and_configz_are_served(node: Node) -> None:
+    assert node.request("/healthz") == (200, "ok")
+    assert node.request("/healthz/syncloop") == (200, "ok")
     checks = "[+]ping ok\n[+]log ok\n[+]syncloop ok\nhealthz check passed\n"
-    assert node.ask("/healthz?verbose") == (200, checks)
-    told = json.loads(node.ask("/configz")[1])["kubeletconfig"]
-    assert (told["kind"], told["port"], told["maxPods"]) == ("KubeletConfiguration", node.port, 110)
+    assert node.request("/healthz?verbose") == (200, checks)
+    body = json.loads(node.request("/configz")[1])["kubeletconfig"]
+    assert (body["kind"], body["port"], body["maxPods"]) == ("KubeletConfiguration", node.port, 110)
 
 
-def test_pods_and_what_they_use_are_told(node: Node) -> None:
+def test_pod_lists_and_resource_usage_are_served(node: Node) -> None:
     uid = node.cluster.kubectl_json("get", "pod", "asked")["metadata"]["uid"]
     for path in ("/pods", "/runningpods/"):
-        told = json.loads(node.ask(path)[1])
-        assert (told["kind"], told["apiVersion"]) == ("PodList", "v1")
-        assert uid in [pod["metadata"]["uid"] for pod in told["items"]]
-    summary = json.loads(node.ask("/stats/summary")[1])
+        body = json.loads(node.request(path)[1])
+        assert (body["kind"], body["apiVersion"]) == ("PodList", "v1")
+        assert uid in [pod["metadata"]["uid"] for pod in body["items"]]
+    summary = json.loads(node.request("/stats/summary")[1])
     [pod] = [pod for pod in summary["pods"] if pod["podRef"]["uid"] == uid]
     assert pod["podRef"] == {"name": "asked", "namespace": "default", "uid": uid}
     assert [each["name"] for each in pod["containers"]] == ["asked", "echo"]
-    for used in (summary["node"], pod, pod["containers"][0]):
-        assert used["cpu"]["usageCoreNanoSeconds"] > 0
-        assert used["memory"]["workingSetBytes"] > 0
-    metrics = node.ask("/metrics/resource")[1]
-    which = '{container="asked",namespace="default",pod="asked"}'
-    assert f"container_cpu_usage_seconds_total{which} " in metrics
-    assert f"container_start_time_seconds{which} " in metrics
+    for stats in (summary["node"], pod, pod["containers"][0]):
+        assert stats["cpu"]["usageCoreNanoSeconds"] > 0
+        assert stats["memory"]["workingSetBytes"] > 0
+    metrics = node.request("/metrics/resource")[1]
+    selector = '{container="asked",namespace="default",pod="asked"}'
+    assert f"container_cpu_usage_seconds_total{selector} " in metrics
+    assert f"container_start_time_seconds{selector} " in metrics
 
 
-def test_commands_and_logs_need_no_api_server(node: Node) -> None:
-    assert node.ask(f"/containerLogs/{POD}/asked") == (200, "started\n")
-    assert node.ask(f"/containerLogs/{POD}/asked?tailLines=0") == (200, "")
-    assert node.ask(f"/containerLogs/{POD}/b") == (404, 'container "b" not found in pod "asked"')
-    assert node.ask(f"/containerLogs/{POD}/asked?tailLines=-1")[0] == 422
-    assert node.ask(f"/run/{POD}/asked?cmd=echo+hello+you", "POST") == (200, "hello you\n")
+def test_run_and_container_logs_work_without_the_api_server(node: Node) -> None:
+    assert node.request(f"/containerLogs/{POD}/asked") == (200, "started\n")
+    assert node.request(f"/containerLogs/{POD}/asked?tailLines=0") == (200, "")
+    assert node.request(f"/containerLogs/{POD}/b") == (
+        404,
+        'container "b" not found in pod "asked"',
+    )
+    assert node.request(f"/containerLogs/{POD}/asked?tailLines=-1")[0] == 422
+    assert node.request(f"/run/{POD}/asked?cmd=echo+hello+you", "POST") == (200, "hello you\n")
     failed = "command 'cat /nowhere' exited with 1: cat"
-    status, said = node.ask(f"/run/{POD}/asked?cmd=cat+/nowhere", "POST")
+    status, said = node.request(f"/run/{POD}/asked?cmd=cat+/nowhere", "POST")
     assert (status, said[: len(failed)]) == (500, failed)
-    assert node.ask("/run/default/other/asked?cmd=id", "POST") == (404, "pod does not exist")
+    assert node.request("/run/default/other/asked?cmd=id", "POST") == (404, "pod does not exist")
 
 
-def test_what_is_not_served_says_so(node: Node) -> None:
-    why = "the container runtime of this node does not support checkpoints"
-    refused = f"checkpointing of {POD}/asked failed ({why})"
-    assert node.ask(f"/checkpoint/{POD}/asked", "POST") == (500, refused)
-    assert node.ask("/debug/pprof/heap") == (405, "profiling endpoint is disabled.\n")
-    assert node.ask("/pods", "DELETE") == (405, "405: Method Not Allowed")
-    assert node.ask("/nothing") == (404, "404: Page Not Found")
+def test_unsupported_requests_get_descriptive_errors(node: Node) -> None:
+    reason = "the container runtime of this node does not support checkpoints"
+    denial = f"checkpointing of {POD}/asked failed ({reason})"
+    assert node.request(f"/checkpoint/{POD}/asked", "POST") == (500, denial)
+    assert node.request("/debug/pprof/heap") == (405, "profiling endpoint is disabled.\n")
+    assert node.request("/pods", "DELETE") == (405, "405: Method Not Allowed")
+    assert node.request("/nothing") == (404, "404: Page Not Found")
     said = "you must specify at least 1 of stdin, stdout, stderr"
-    assert node.ask(f"/exec/{POD}/asked?command=id") == (400, said)
-    assert node.ask(f"/exec/{POD}/asked?command=id&output=1") == (400, "Upgrade request required")
+    assert node.request(f"/exec/{POD}/asked?command=id") == (400, said)
+    assert node.request(f"/exec/{POD}/asked?command=id&output=1") == (
+        400,
+        "Upgrade request required",
+    )
 
 
-def speak(node: Node, path: str, protocol: str, said: bytes) -> list[bytes]:
+def over_websocket(node: Node, path: str, protocol: str, stdin: bytes) -> list[bytes]:
     """Send stdin over a WebSocket and return the messages up to the first with a payload."""
     context = node.context(shows_certificate=True)
     options: dict[str, Any] = {"subprotocols": [protocol], "sslopt": {"context": context}}
-    spoken = websocket.create_connection(
+    connection = websocket.create_connection(
         f"wss://{node.host}:{node.port}{path}", timeout=WITHIN_S, **options
     )
     try:
-        assert spoken.getsubprotocol() == protocol
-        spoken.send_binary(bytes((channels.STDIN,)) + said)
-        heard = [spoken.recv()]
-        while len(heard[-1]) == 1:
-            heard.append(spoken.recv())
+        assert connection.getsubprotocol() == protocol
+        connection.send_binary(bytes((channels.STDIN,)) + stdin)
+        messages = [connection.recv()]
+        while len(messages[-1]) == 1:
+            messages.append(connection.recv())
         if "/exec/" in path:
-            heard.append(spoken.recv())
-        return heard
+            messages.append(connection.recv())
+        return messages
     finally:
-        spoken.close()
+        connection.close()
 
 
 @pytest.mark.parametrize("protocol", [channels.V5, channels.V4])
-def test_exec_and_attach_speak_websockets(node: Node, protocol: str) -> None:
+def test_exec_and_attach_work_over_websockets(node: Node, protocol: str) -> None:
     path = f"/exec/{POD}/asked?command=head&command=-n1&input=1&output=1"
-    *_, said, outcome = speak(node, path, protocol, b"hello\n")
+    *_, said, outcome = over_websocket(node, path, protocol, b"hello\n")
     assert said == b"\1hello\n"
     assert (outcome[0], json.loads(outcome[1:])["status"]) == (channels.OUTCOME, "Success")
     path = f"/attach/{POD}/echo?input=1&output=1"
-    assert speak(node, path, protocol, b"again\n")[-1] == b"\1again\n"
+    assert over_websocket(node, path, protocol, b"again\n")[-1] == b"\1again\n"
 
 
 def over_spdy(
-    node: Node, path: str, protocol: str, opened: list[dict[str, str]], data: bytes = b""
+    node: Node, path: str, protocol: str, stream_headers: list[dict[str, str]], data: bytes = b""
 ) -> list[bytes]:
     """Open SPDY streams, send `data` on the last and half-close it, and return each stream's
     output.
@@ -230,25 +236,25 @@ def over_spdy(
     context = node.context(shows_certificate=True)
     with context.wrap_socket(plain, server_hostname=node.host) as peer:
         peer.sendall(head.encode())
-        answer = b""
-        while not answer.endswith(b"\r\n\r\n"):
-            answer += peer.recv(1)
-        assert answer.startswith(b"HTTP/1.1 101 ")
+        response = b""
+        while not response.endswith(b"\r\n\r\n"):
+            response += peer.recv(1)
+        assert response.startswith(b"HTTP/1.1 101 ")
         client = Connection(is_server=False)
-        said = {client.open(headers): b"" for headers in opened}
+        received = {client.open(headers): b"" for headers in stream_headers}
         if data:
-            client.send(list(said)[-1], data, ends=True)
+            client.send(list(received)[-1], data, ends=True)
         peer.sendall(client.take())
-        left = set(said)
-        while left:
+        pending = set(received)
+        while pending:
             for event in client.receive(peer.recv(10_000)):
                 if isinstance(event, DataReceived):
-                    said[event.stream] += event.data
-                    left -= {event.stream} if event.ends else set()
-        return list(said.values())
+                    received[event.stream] += event.data
+                    pending -= {event.stream} if event.ends else set()
+        return list(received.values())
 
 
-def test_exec_and_port_forward_speak_spdy(node: Node) -> None:
+def test_exec_and_port_forward_work_over_spdy(node: Node) -> None:
     kinds = [{"streamtype": kind} for kind in ("error", "stdout")]
     path = f"/exec/{POD}/asked?command=echo&command=hello&output=1"
     error, said = over_spdy(node, path, "v4.channel.k8s.io", kinds)
@@ -259,7 +265,7 @@ def test_exec_and_port_forward_speak_spdy(node: Node) -> None:
     assert found == [b"", b"HELLO"]
 
 
-def test_the_api_server_leads_there(node: Node) -> None:
+def test_api_server_proxies_to_the_kubelet_api(node: Node) -> None:
     raw = ("get", "--raw", "/api/v1/nodes/node-1")
     assert node.cluster.kubectl(raw[0], raw[1], f"{raw[2]}/proxy/healthz") == "ok"
     summary = node.cluster.kubectl(raw[0], raw[1], f"{raw[2]}:{node.port}/proxy/stats/summary")
@@ -268,30 +274,30 @@ def test_the_api_server_leads_there(node: Node) -> None:
     assert 'kubelet_http_requests_total{long_running="false",method="GET",path="pods"' in metrics
 
 
-def test_metrics_are_those_that_dashboards_ask_for(node: Node) -> None:
-    counted = node.ask("/metrics/cadvisor")[1]
+def test_standard_kubelet_and_cadvisor_metrics_are_exported(node: Node) -> None:
+    cadvisor = node.request("/metrics/cadvisor")[1]
     uid = node.cluster.kubectl_json("get", "pod", "asked")["metadata"]["uid"]
     labels = f'id="/kubepods/besteffort/pod{uid}/'
     for name in ("cpu_usage_seconds_total", "memory_working_set_bytes", "start_time_seconds"):
         [line] = [
             line
-            for line in counted.splitlines()
+            for line in cadvisor.splitlines()
             if line.startswith(f'container_{name}{{container="asked"') and labels in line
         ]
         assert 'image="none"' in line
         assert float(line.split()[-1]) > 0
-    assert 'container_memory_working_set_bytes{container="",id="/"' in counted
-    assert "\nmachine_memory_bytes " in counted
+    assert 'container_memory_working_set_bytes{container="",id="/"' in cadvisor
+    assert "\nmachine_memory_bytes " in cadvisor
 
-    own = node.ask("/metrics")[1]
-    assert '\nkubelet_node_name{node="node-1"} 1.0\n' in own
-    assert 'kubelet_runtime_operations_total{operation_type="run_podsandbox"}' in own
-    assert 'kubelet_pod_worker_duration_seconds_count{operation_type="sync"}' in own
-    assert "\nkubelet_pod_start_duration_seconds_count " in own
-    assert "\nprocess_resident_memory_bytes " in own
+    kubelet_metrics = node.request("/metrics")[1]
+    assert '\nkubelet_node_name{node="node-1"} 1.0\n' in kubelet_metrics
+    assert 'kubelet_runtime_operations_total{operation_type="run_podsandbox"}' in kubelet_metrics
+    assert 'kubelet_pod_worker_duration_seconds_count{operation_type="sync"}' in kubelet_metrics
+    assert "\nkubelet_pod_start_duration_seconds_count " in kubelet_metrics
+    assert "\nprocess_resident_memory_bytes " in kubelet_metrics
     claim = '{namespace="default",persistentvolumeclaim="asked"}'
-    assert f"\nkubelet_volume_stats_available_bytes{claim} " in own
-    probes = node.ask("/metrics/probes")[1]
-    which = 'container="asked",namespace="default",pod="asked"'
-    probed = f'prober_probe_total{{{which},pod_uid="{uid}",probe_type="Readiness"'
-    assert f'{probed},result="successful"}} ' in probes
+    assert f"\nkubelet_volume_stats_available_bytes{claim} " in kubelet_metrics
+    probes = node.request("/metrics/probes")[1]
+    selector = 'container="asked",namespace="default",pod="asked"'
+    series = f'prober_probe_total{{{selector},pod_uid="{uid}",probe_type="Readiness"'
+    assert f'{series},result="successful"}} ' in probes

@@ -20,28 +20,28 @@ for begin in sys.stdin:
 """
 
 
-async def test_who_follows_a_log_misses_nothing_when_it_moves_on(tmp_path: Path) -> None:
+async def test_following_a_log_misses_no_lines_across_rotation(tmp_path: Path) -> None:
     node = one_node.config(tmp_path, "127.77", "process")  # as in rootless mode
     settings = Settings(container_log_max_size=Bytes(FILE_BYTES), container_log_max_files=FILES)
     runtime = ProcessRuntime(node, SystemClock(), settings=settings)
     await runtime.start(lambda _uid: None)
     pod = SandboxConfig(uid="u", name="web", namespace="default", hostname="web", ip=node.node_ip)
     command = ["python3", "-c", COUNT % LINES]
-    count = ContainerConfig(name="main", attempt=0, image="", command=command, stdin=True)
+    container = ContainerConfig(name="main", attempt=0, image="", command=command, stdin=True)
     try:
         await runtime.create_sandbox(pod)
-        await runtime.start_container("u", count)
-        typist = await runtime.attach("u", "main", stdin=True)
+        await runtime.start_container("u", container)
+        session = await runtime.attach("u", "main", stdin=True)
         async with aclosing(runtime.logs("u", "main", 0, follow=True)) as lines:
-            for begin in range(0, 10 * LINES, LINES):
-                await typist.write(b"%d\n" % begin)
-                said = [int((await anext(lines)).text) for _ in range(LINES)]
-                assert said == list(range(begin, begin + LINES))
-        await typist.close()
+            for start in range(0, 10 * LINES, LINES):
+                await session.write(b"%d\n" % start)
+                numbers = [int((await anext(lines)).text) for _ in range(LINES)]
+                assert numbers == list(range(start, start + LINES))
+        await session.close()
         await runtime.stop_container("u", "main", 1)
-        kept = [int(line.text) async for line in runtime.logs("u", "main", 0, follow=False)]
-        assert kept == list(range(kept[0], 10 * LINES))
-        assert len(kept) > LINES
+        retained = [int(line.text) async for line in runtime.logs("u", "main", 0, follow=False)]
+        assert retained == list(range(retained[0], 10 * LINES))
+        assert len(retained) > LINES
         files = list((node.data_dir / "pods/u/containers/main/0").glob("log*"))
         assert len(files) == FILES
     finally:

@@ -45,7 +45,7 @@ def pod(name: str, node: str, **spec: Any) -> Json:
     }
 
 
-async def phases(client: ObjectsClient, phase: str, *names: str) -> dict[str, Pod]:
+async def wait_for_phase(client: ObjectsClient, phase: str, *names: str) -> dict[str, Pod]:
     """Wait until all named pods are in `phase`, and return the pods by name."""
     async with asyncio.timeout(WAIT_S):
         while True:
@@ -58,32 +58,32 @@ async def phases(client: ObjectsClient, phase: str, *names: str) -> dict[str, Po
 
 
 @pytest.mark.parametrize("mode", ["always", "auto"])
-async def test_pods_end_with_their_machine_and_outlive_their_agent(
+async def test_pods_terminate_on_node_shutdown_but_survive_an_agent_stop(
     no_nodes: Cluster, tmp_path: Path, mode: str
 ) -> None:
     assert no_nodes.spec is not None
-    invitation, settings = tmp_path / "join.kubeconfig", tmp_path / "kubelet.yaml"
-    invitation.write_text(await no_nodes.arun(invite(no_nodes.spec)))
+    bootstrap_kubeconfig, settings = tmp_path / "join.kubeconfig", tmp_path / "kubelet.yaml"
+    bootstrap_kubeconfig.write_text(await no_nodes.arun(invite(no_nodes.spec)))
     settings.write_text(SETTINGS)
     name, web, dns = f"node-{mode}", f"web-{mode}", f"dns-{mode}"
-    given = Config(
+    flags = Config(
         node_name=name,
-        bootstrap_kubeconfig=invitation,
+        bootstrap_kubeconfig=bootstrap_kubeconfig,
         config=settings,
         data_dir=tmp_path / "data",
         runtime="fake",
         listen=f"127.0.0.1:{free_port()}",
         shutdown_on_sigterm=mode,
     )
-    config, stop = with_cluster_settings(given), asyncio.Event()
+    config, stop = with_cluster_settings(flags), asyncio.Event()
     agent = asyncio.get_running_loop().create_task(serve(start, config, stop))
     async with connect(no_nodes.kubeconfig) as client:
         await client.create(Pod, pod(web, name), "kube-system")
         await client.create(Pod, pod(dns, name, priorityClassName=CRITICAL), "kube-system")
-        await phases(client, "Running", web, dns)
+        await wait_for_phase(client, "Running", web, dns)
         stop.set()
         await agent
-        found = await phases(client, "Failed" if mode == "always" else "Running", web, dns)
+        found = await wait_for_phase(client, "Failed" if mode == "always" else "Running", web, dns)
         ready = (await client.get(Node, name)).status.conditions[-1]
     await cleanup(config, SystemClock())
     if mode == "auto":
@@ -93,5 +93,5 @@ async def test_pods_end_with_their_machine_and_outlive_their_agent(
     for each in (found[web], found[dns]):
         assert each.status.reason == "Terminated"
         assert each.status.message == "Pod was terminated in response to imminent node shutdown."
-        conditions = {one.type: one.reason for one in each.status.conditions}
+        conditions = {condition.type: condition.reason for condition in each.status.conditions}
         assert conditions["DisruptionTarget"] == "TerminationByKubelet"

@@ -70,13 +70,13 @@ class Agent:
             )
         return self._process
 
-    async def come_back(self) -> None:
+    async def restart(self) -> None:
         """Start the agent again and wait until it renews its Lease."""
-        before = self.renewed()
+        before = self.renew_time()
         await self.start()
-        await eventually(lambda: self.renewed() != before)
+        await eventually(lambda: self.renew_time() != before)
 
-    def renewed(self) -> datetime | None:
+    def renew_time(self) -> datetime | None:
         return self.api.get(Lease, "node-1", "kube-node-lease").spec.renew_time
 
     async def end(self, number: int) -> None:
@@ -88,14 +88,14 @@ class Agent:
         self, name: str, command: list[str], restart_policy: str = "Always", **container: Any
     ) -> None:
         each = {"name": "main", "image": "app", "command": command} | container
-        tree = pod_tree(
+        manifest = pod_tree(
             name,
             node="node-1",
             restartPolicy=restart_policy,
             terminationGracePeriodSeconds=1,
             containers=[each],
         )
-        self.api.put(Pod, tree)
+        self.api.put(Pod, manifest)
 
     def pod(self, name: str = "web") -> Pod:
         return self.api.get(Pod, name, "default")
@@ -127,20 +127,20 @@ class Agent:
 @pytest.fixture
 async def agent(tmp_path: Path) -> AsyncIterator[Agent]:
     async with FakeObjects(ids=SystemIds()) as api:
-        made = Agent(api, tmp_path)
-        await made.start()
+        node_agent = Agent(api, tmp_path)
+        await node_agent.start()
         try:
-            yield made
+            yield node_agent
         finally:
-            await made.end(signal.SIGTERM)
-            cleaning = await made.start("--cleanup")
-            assert await cleaning.wait() == 0, (tmp_path / "agent.log").read_text()
+            await node_agent.end(signal.SIGTERM)
+            cleanup = await node_agent.start("--cleanup")
+            assert await cleanup.wait() == 0, (tmp_path / "agent.log").read_text()
 
 
 SLEEP = ["sh", "-c", "echo hello; exec sleep 1000"]
 
 
-async def test_a_node_registers_and_keeps_its_lease(agent: Agent) -> None:
+async def test_node_registers_and_renews_its_lease(agent: Agent) -> None:
     await eventually(lambda: bool(agent.api.list(Lease, "kube-node-lease")))
     await eventually(lambda: bool(agent.api.get(Node, "node-1").status.conditions))
     node = agent.api.get(Node, "node-1")
@@ -148,27 +148,27 @@ async def test_a_node_registers_and_keeps_its_lease(agent: Agent) -> None:
         each.type: each.status for each in node.status.conditions
     }.items()
     assert f"{NODE_IP}:{node.status.daemon_endpoints.kubelet_endpoint.port}" == agent.target
-    first = agent.renewed()
-    await eventually(lambda: agent.renewed() != first)
+    first = agent.renew_time()
+    await eventually(lambda: agent.renew_time() != first)
 
 
-async def test_a_pod_runs_talks_and_is_deleted(agent: Agent) -> None:
+async def test_pod_runs_logs_and_is_deleted(agent: Agent) -> None:
     agent.run("web", SLEEP)
     await eventually(agent.ready)
     assert agent.pod().status.pod_ip.startswith("10.195.1.")
     assert await agent.log(follow=False) == b"hello\n"
     agent.api.store.delete(ObjectRef("", "pods", "default", "web"), {})
     await eventually(agent.is_gone)
-    said = {each.message for each in agent.api.list(Event)}
-    assert {"Container created", "Container started"} <= said
+    messages = {each.message for each in agent.api.list(Event)}
+    assert {"Container created", "Container started"} <= messages
 
 
-async def test_a_killed_agent_comes_back_and_disturbs_nobody(agent: Agent) -> None:
+async def test_restart_after_sigkill_adopts_running_pods(agent: Agent) -> None:
     agent.run("web", SLEEP)
     await eventually(agent.ready)
     before = agent.pod().status
     await agent.end(signal.SIGKILL)
-    await agent.come_back()
+    await agent.restart()
     agent.run("next", SLEEP)
     await eventually(lambda: agent.ready("next"))
     after = agent.pod().status
@@ -176,22 +176,22 @@ async def test_a_killed_agent_comes_back_and_disturbs_nobody(agent: Agent) -> No
     assert after.pod_ip == before.pod_ip != agent.pod("next").status.pod_ip
 
 
-async def test_pods_that_come_and_go_at_once_leave_nothing(agent: Agent) -> None:
+async def test_rapid_pod_churn_leaks_no_resources(agent: Agent) -> None:
     agent.run("steady", SLEEP)
     await eventually(lambda: agent.ready("steady"))
     steady = leaked_resources(agent.config)
-    for wave, lives_s in enumerate((0.05, 0.1, 0.05, 0.1)):
+    for wave, lifetime_s in enumerate((0.05, 0.1, 0.05, 0.1)):
         names = [f"wave-{wave}-{number}" for number in range(ADDRESSES - 1)]
         for name in names:
             agent.run(name, SLEEP)
-        await asyncio.sleep(lives_s)
+        await asyncio.sleep(lifetime_s)
         if is_killed := wave == 1:
             await agent.end(signal.SIGKILL)
         for name in names:
-            where = ObjectRef("", "pods", "default", name)
-            agent.api.store.delete(where, {"gracePeriodSeconds": wave % 2})
+            ref = ObjectRef("", "pods", "default", name)
+            agent.api.store.delete(ref, {"gracePeriodSeconds": wave % 2})
         if is_killed:
-            await agent.come_back()
+            await agent.restart()
     await eventually(lambda: len(agent.api.list(Pod)) == 1, 60)
     await eventually(lambda: leaked_resources(agent.config) == steady, 60)
     names = [f"last-{number}" for number in range(ADDRESSES - 1)]
@@ -200,7 +200,7 @@ async def test_pods_that_come_and_go_at_once_leave_nothing(agent: Agent) -> None
     await eventually(lambda: all(map(agent.ready, names)), 60)
 
 
-async def test_pods_that_are_done_take_no_address_from_others(agent: Agent) -> None:
+async def test_completed_pods_release_their_ips(agent: Agent) -> None:
     names = [f"done-{number}" for number in range(ADDRESSES)]
     for name in names:
         agent.run(name, ["sh", "-c", "echo done"], restart_policy="Never")
@@ -211,41 +211,43 @@ async def test_pods_that_are_done_take_no_address_from_others(agent: Agent) -> N
     assert await agent.log(names[0]) == b"done\n"
 
 
-async def test_a_container_that_ends_is_started_again(agent: Agent) -> None:
+async def test_exited_container_is_restarted(agent: Agent) -> None:
     agent.run("web", ["sh", "-c", "cat /proc/sys/kernel/random/uuid; exit 1"])
     await eventually(
         lambda: any(s.restart_count == 1 for s in agent.pod().status.container_statuses)
     )
 
-    def rests() -> bool:
+    def is_backing_off() -> bool:
         [each] = agent.pod().status.container_statuses
         return each.state.waiting is not None and each.state.waiting.reason == "CrashLoopBackOff"
 
-    await eventually(rests)
+    await eventually(is_backing_off)
     last_crash = await agent.log()
     assert last_crash
     assert await agent.log(previous=True) == last_crash
 
 
-async def test_a_probe_that_fails_without_output_is_an_event(agent: Agent) -> None:
+async def test_probe_failure_without_output_emits_an_event(agent: Agent) -> None:
     agent.run("web", SLEEP, readinessProbe={"exec": {"command": ["false"]}, "timeoutSeconds": 20})
 
     def messages() -> set[str]:
-        return {it.message.strip() for it in agent.api.list(Event) if it.reason == "Unhealthy"}
+        return {
+            event.message.strip() for event in agent.api.list(Event) if event.reason == "Unhealthy"
+        }
 
     await eventually(lambda: bool(messages()))
     assert messages() == {"Readiness probe failed:"}
 
 
-async def test_a_missing_configmap_is_explained_and_waited_for(agent: Agent) -> None:
+async def test_missing_configmap_is_reported_until_it_is_created(agent: Agent) -> None:
     agent.run("web", SLEEP, envFrom=[{"configMapRef": {"name": "settings"}}])
 
-    def waits() -> bool:
+    def has_config_error() -> bool:
         found = agent.pod().status.container_statuses
         waiting = found[0].state.waiting if found else None
         return waiting is not None and waiting.reason == "CreateContainerConfigError"
 
-    await eventually(waits)
+    await eventually(has_config_error)
     waiting = agent.pod().status.container_statuses[0].state.waiting
     assert waiting is not None
     assert waiting.message == 'configmap "settings" not found'
@@ -253,7 +255,7 @@ async def test_a_missing_configmap_is_explained_and_waited_for(agent: Agent) -> 
     await eventually(agent.ready)
 
 
-async def test_exec_carries_input_output_and_the_exit_code(agent: Agent) -> None:
+async def test_exec_streams_stdin_stdout_stderr_and_the_exit_code(agent: Agent) -> None:
     agent.run("web", SLEEP)
     await eventually(agent.ready)
     ref = pb.ContainerRef(namespace="default", pod="web", container="main")
@@ -266,22 +268,22 @@ async def test_exec_carries_input_output_and_the_exit_code(agent: Agent) -> None
         yield pb.ExecInput(stdin_closed=True)
 
     async with agent.stub() as stub:
-        answers = [each async for each in stub.Exec(requests(), timeout=CALL_S)]
-    assert b"".join(each.stdout for each in answers) == b"abc\n"
-    assert b"".join(each.stderr for each in answers) == b"bad\n"
-    assert answers[-1].exit.code == 7
+        responses = [each async for each in stub.Exec(requests(), timeout=CALL_S)]
+    assert b"".join(each.stdout for each in responses) == b"abc\n"
+    assert b"".join(each.stderr for each in responses) == b"bad\n"
+    assert responses[-1].exit.code == 7
 
 
-async def test_the_tail_of_a_log_that_grows_has_as_many_lines_as_asked_for(agent: Agent) -> None:
+async def test_tail_lines_is_exact_on_a_growing_log(agent: Agent) -> None:
     agent.run("web", ["python3", "-c", "while True: print('again', flush=True)"])
     await eventually(agent.ready)
     assert await agent.log(follow=True, limit_bytes=1) == b"a"
     for tail in (1, 2, 0, 1, 3, 1):
-        said = await agent.log(tail_lines=tail, timestamps=True)
-        assert [line.split()[1] for line in said.splitlines()] == [b"again"] * tail
+        output = await agent.log(tail_lines=tail, timestamps=True)
+        assert [line.split()[1] for line in output.splitlines()] == [b"again"] * tail
 
 
-async def test_logs_of_a_pod_that_is_not_here_are_refused(agent: Agent) -> None:
+async def test_logs_of_an_unknown_pod_return_not_found(agent: Agent) -> None:
     agent.run("web", SLEEP)
     await eventually(agent.ready)
     with pytest.raises(grpc.aio.AioRpcError) as caught:

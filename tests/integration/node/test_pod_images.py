@@ -42,9 +42,9 @@ def web_image() -> Image:
 
 @pytest.fixture(scope="module")
 def registry() -> Iterator[ImageRegistry]:
-    with ImageRegistry() as running:
-        running.add("team/app:1", web_image())
-        yield running
+    with ImageRegistry() as server:
+        server.add("team/app:1", web_image())
+        yield server
 
 
 @pytest.fixture(scope="module")
@@ -55,8 +55,8 @@ def with_images(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 @pytest.fixture
 def pyb(with_images: Cluster) -> Iterator[Pyb]:
-    with with_images.namespace("images") as made:
-        yield made
+    with with_images.namespace("images") as namespace:
+        yield namespace
 
 
 def pod(name: str, image: str, **container: Any) -> dict[str, Any]:
@@ -68,23 +68,23 @@ def pod(name: str, image: str, **container: Any) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
-def ended(pyb: Pyb, name: str) -> ContainerStatus:
+def wait_for_exit(pyb: Pyb, name: str) -> ContainerStatus:
     def has_ended(found: Pod | None) -> bool:
         return found is not None and found.status.phase in ("Succeeded", "Failed")
 
     return pyb.wait(Pod, name, has_ended).status.container_statuses[0]
 
 
-def waits(pyb: Pyb, name: str, reason: str) -> str:
+def waiting_message(pyb: Pyb, name: str, reason: str) -> str:
     """Wait until the container is waiting with `reason`, and return the message."""
 
-    def does(found: Pod | None) -> bool:
+    def is_waiting(found: Pod | None) -> bool:
         return any(
             each.state.waiting is not None and each.state.waiting.reason == reason
             for each in (found.status.container_statuses if found else ())
         )
 
-    waiting = pyb.wait(Pod, name, does).status.container_statuses[0].state.waiting
+    waiting = pyb.wait(Pod, name, is_waiting).status.container_statuses[0].state.waiting
     assert waiting is not None
     return waiting.message
 
@@ -95,25 +95,28 @@ def events(pyb: Pyb, name: str) -> list[tuple[str, str]]:
     return [(each.reason, each.message) for each in found if each.reason != "Scheduled"]
 
 
-def test_an_image_says_what_runs_and_its_pod_tells_which_it_was(
+def test_image_config_is_applied_and_the_image_id_is_reported(
     pyb: Pyb, registry: ImageRegistry
 ) -> None:
     name = f"{registry.host}/team/app:1"
     pyb.apply(pod("one", name), pod("two", name, args=["echo $0 $COLOUR", "two"]))
-    status = ended(pyb, "one")
+    status = wait_for_exit(pyb, "one")
     digest = registry.tags["team/app:1"]
     assert (status.image, status.image_id) == (name, f"{registry.host}/team/app@{digest}")
     assert pyb.logs("one") == "blue 7 /srv /work\n"
-    assert ended(pyb, "two").state.terminated is not None
+    assert wait_for_exit(pyb, "two").state.terminated is not None
     assert pyb.logs("two") == "two blue\n"
-    told = dict(events(pyb, "one"))
-    assert set(told) == {"Pulling", "Pulled", "Created", "Started"} or "already" in told["Pulled"]
-    assert "machine" not in told["Created"]
+    messages = dict(events(pyb, "one"))
+    assert (
+        set(messages) == {"Pulling", "Pulled", "Created", "Started"}
+        or "already" in messages["Pulled"]
+    )
+    assert "machine" not in messages["Created"]
     manifests = [each for each in registry.requests if each.path.endswith("/team/app/manifests/1")]
     assert len(manifests) == 1
 
 
-def test_an_image_that_was_loaded_goes_by_its_short_name(pyb: Pyb, tmp_path: Path) -> None:
+def test_loaded_image_is_found_by_its_short_name(pyb: Pyb, tmp_path: Path) -> None:
     assert pyb.cluster.spec is not None
     load_image(
         pyb.cluster.spec, str(docker_archive(tmp_path / "saved", web_image(), "shop:dev")), ""
@@ -126,21 +129,21 @@ def test_an_image_that_was_loaded_goes_by_its_short_name(pyb: Pyb, tmp_path: Pat
     assert status.image_id.startswith("sha256:")
 
 
-def test_a_command_that_this_machine_has_needs_no_image(pyb: Pyb) -> None:
+def test_command_found_on_the_host_runs_without_pulling_the_image(pyb: Pyb) -> None:
     pyb.apply(pod("own", "example.invalid/none:1", command=["sh", "-c", "echo here"]))
-    assert ended(pyb, "own").image == "example.invalid/none:1"
+    assert wait_for_exit(pyb, "own").image == "example.invalid/none:1"
     assert pyb.logs("own") == "here\n"
     assert dict(events(pyb, "own"))["Created"] == (
         'Container created on the host\'s file system, not on image "example.invalid/none:1"'
     )
 
 
-def test_a_pull_secret_opens_a_private_registry(pyb: Pyb) -> None:
+def test_image_pull_secret_grants_access_to_a_private_registry(pyb: Pyb) -> None:
     with ImageRegistry() as private:
         name = private.add("secret/app:1", web_image())
         private.logins, private.uses_token_auth = {"ann:secret"}, True
         pyb.apply(pod("shut", name))
-        assert "denies access to secret/app" in waits(pyb, "shut", "ErrImagePull")
+        assert "denies access to secret/app" in waiting_message(pyb, "shut", "ErrImagePull")
         pyb.delete("pod", "shut")
         auths = {"auths": {private.host: {"username": "ann", "password": "secret"}}}
         data = base64.b64encode(json.dumps(auths).encode()).decode()
@@ -151,17 +154,17 @@ def test_a_pull_secret_opens_a_private_registry(pyb: Pyb) -> None:
             "type": "kubernetes.io/dockerconfigjson",
             "data": {".dockerconfigjson": data},
         }
-        opened = pod("open", name)
-        opened["spec"]["imagePullSecrets"] = [{"name": "login"}, {"name": "missing"}]
-        pyb.apply(secret, opened)
-        assert ended(pyb, "open").state.terminated is not None
+        authorized = pod("open", name)
+        authorized["spec"]["imagePullSecrets"] = [{"name": "login"}, {"name": "missing"}]
+        pyb.apply(secret, authorized)
+        assert wait_for_exit(pyb, "open").state.terminated is not None
         assert "missing" in dict(events(pyb, "open"))["FailedToRetrieveImagePullSecret"]
         pyb.apply(pod("curious", name), pod("quiet", name, imagePullPolicy="Never"))
-        assert "denies access to secret/app" in waits(pyb, "curious", "ErrImagePull")
-        assert "not present" in waits(pyb, "quiet", "ErrImageNeverPull")
+        assert "denies access to secret/app" in waiting_message(pyb, "curious", "ErrImagePull")
+        assert "not present" in waiting_message(pyb, "quiet", "ErrImageNeverPull")
 
 
-async def test_an_image_stays_as_long_as_a_container_runs_on_it(
+async def test_image_in_use_by_a_container_is_not_removed(
     tmp_path: Path, registry: ImageRegistry
 ) -> None:
     settings = replace(one_node.config(tmp_path, "127.201", "process"), images="always")
@@ -182,7 +185,9 @@ async def test_an_image_stays_as_long_as_a_container_runs_on_it(
     await runtime.close()
 
 
-def test_what_keeps_an_image_away_is_told(pyb: Pyb, registry: ImageRegistry) -> None:
+def test_image_pull_errors_are_reported_in_status_and_events(
+    pyb: Pyb, registry: ImageRegistry
+) -> None:
     late = f"{registry.host}/team/late:1"
     pyb.apply(
         pod("late", late),
@@ -190,28 +195,28 @@ def test_what_keeps_an_image_away_is_told(pyb: Pyb, registry: ImageRegistry) -> 
         pod("wrong", "Not/A:name:at:all"),
     )
     reason = f"{late}: not found at {registry.host}: manifest unknown"
-    assert waits(pyb, "late", "ImagePullBackOff").endswith(reason)
-    assert "is not present with pull policy of Never" in waits(pyb, "never", "ErrImageNeverPull")
-    assert "invalid reference format" in waits(pyb, "wrong", "InvalidImageName")
+    assert waiting_message(pyb, "late", "ImagePullBackOff").endswith(reason)
+    assert "is not present with pull policy of Never" in waiting_message(
+        pyb, "never", "ErrImageNeverPull"
+    )
+    assert "invalid reference format" in waiting_message(pyb, "wrong", "InvalidImageName")
     for name in ("late", "never", "wrong"):
         pyb.delete("pod", name)
     assert ("Failed", f'Failed to pull image "{late}": {reason}') in events(pyb, "late")
 
 
-def test_the_files_of_an_image_are_a_volume_that_nobody_changes(
-    pyb: Pyb, registry: ImageRegistry
-) -> None:
+def test_image_volume_is_mounted_read_only(pyb: Pyb, registry: ImageRegistry) -> None:
     name = f"{registry.host}/team/app:1"
     source = {"reference": name, "pullPolicy": "IfNotPresent"}
     mounts = [
         {"name": "files", "mountPath": "/files"},
         {"name": "files", "mountPath": "/part", "subPath": "etc"},
     ]
-    look = "cat /part/passwd; ls /files/bin/busybox; touch /files/new || echo fixed"
-    it = pod("reads", name, args=[look], volumeMounts=mounts)
-    it["spec"]["volumes"] = [{"name": "files", "image": source}]
-    pyb.apply(it)
-    ended(pyb, "reads")
+    script = "cat /part/passwd; ls /files/bin/busybox; touch /files/new || echo fixed"
+    manifest = pod("reads", name, args=[script], volumeMounts=mounts)
+    manifest["spec"]["volumes"] = [{"name": "files", "image": source}]
+    pyb.apply(manifest)
+    wait_for_exit(pyb, "reads")
     lines = pyb.logs("reads").splitlines()
     assert lines[:2] == ["web:x:7:8:web:/srv:/bin/sh", "/files/bin/busybox"]
     assert "fixed" in lines

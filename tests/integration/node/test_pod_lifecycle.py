@@ -33,24 +33,24 @@ async def node(request: Any, tmp_path_factory: pytest.TempPathFactory) -> AsyncI
         yield bench
 
 
-async def test_a_container_says_why_it_ended(node: PodBench) -> None:
-    own, fall_back = "/dev/own-log", {"terminationMessagePolicy": "FallbackToLogsOnError"}
-    nobody = {"securityContext": {"runAsUser": 65534}, "terminationMessagePath": own}
-    usual = {"terminationMessagePath": MESSAGE}
+async def test_termination_message_comes_from_the_file_or_the_log(node: PodBench) -> None:
+    custom_path, fall_back = "/dev/own-log", {"terminationMessagePolicy": "FallbackToLogsOnError"}
+    as_nobody = {"securityContext": {"runAsUser": 65534}, "terminationMessagePath": custom_path}
+    default_path = {"terminationMessagePath": MESSAGE}
     cases: dict[str, tuple[str, Any, str]] = {
-        "file": (f"printf DONE > {own}", nobody, "DONE"),
-        "file-first": (f"echo no; printf OK > {MESSAGE}; exit 1", usual | fall_back, "OK"),
-        "log": ("echo one; echo two; exit 1", usual | fall_back, "one\ntwo\n"),
-        "nothing": ("echo fine", usual | fall_back, ""),
-        "long": (f"printf %05000d 7 > {MESSAGE}", usual, "0" * 4095 + "7"),
+        "file": (f"printf DONE > {custom_path}", as_nobody, "DONE"),
+        "file-first": (f"echo no; printf OK > {MESSAGE}; exit 1", default_path | fall_back, "OK"),
+        "log": ("echo one; echo two; exit 1", default_path | fall_back, "one\ntwo\n"),
+        "nothing": ("echo fine", default_path | fall_back, ""),
+        "long": (f"printf %05000d 7 > {MESSAGE}", default_path, "0" * 4095 + "7"),
     }
     for name, (script, more, _) in cases.items():
         node.run(name, containers=[container("main", script, **more)])
     found = {name: (await node.ended(name)).message for name in cases}
-    assert found == {name: said for name, (_, _, said) in cases.items()}
+    assert found == {name: message for name, (_, _, message) in cases.items()}
 
 
-async def test_a_container_finds_what_its_pod_says(node: PodBench) -> None:
+async def test_container_gets_env_host_aliases_and_fqdn_from_the_pod_spec(node: PodBench) -> None:
     node.api.put(ConfigMap, {"metadata": {"name": "numbers"}, "data": {"1st": "a", "b-c": "d"}})
     env = [{"name": "MEMORY", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory"}}}]
     sources = [{"prefix": "7", "configMapRef": {"name": "numbers"}}]
@@ -79,7 +79,12 @@ async def test_restarts_are_counted(
 ) -> None:
     script = "echo x >> /seen/runs; test $(wc -l < /seen/runs) -gt 1"
     name = f"counts-{policy.lower()}"
-    node.run(name, containers=[seeing(script)], restartPolicy=policy, volumes=[seen(tmp_path)])
+    node.run(
+        name,
+        containers=[container_with_volume(script)],
+        restartPolicy=policy,
+        volumes=[shared_volume(tmp_path)],
+    )
     await node.until(lambda: node.pod(name).status.phase == phase)
     [status] = node.pod(name).status.container_statuses
     assert status.restart_count == restarts
@@ -136,9 +141,9 @@ async def test_a_log_collector_finds_the_logs_of_its_node(node: PodBench) -> Non
     )
     main = container("main", script, volumeMounts=mounts, terminationMessagePath=MESSAGE)
     node.run("collector", containers=[main], volumes=volumes)
-    listed, linked, *others = (await node.ended("collector")).message.splitlines()
-    assert re.fullmatch(r"containers/collector_default_main-[0-9a-f]{64}\.log", listed)
-    assert linked == f"pods/default_collector_{node.pod('collector').metadata.uid}/main/0.log"
+    container_log, pod_log, *others = (await node.ended("collector")).message.splitlines()
+    assert re.fullmatch(r"containers/collector_default_main-[0-9a-f]{64}\.log", container_log)
+    assert pod_log == f"pods/default_collector_{node.pod('collector').metadata.uid}/main/0.log"
     assert ("apt" in others) == os.path.isdir("/var/log/apt")  # the host's own logs are visible too
     node.delete("collector")
     await node.gone("collector")
@@ -150,26 +155,28 @@ async def docker_root() -> Path:
         return Path((await engine.system.info())["DockerRootDir"])
 
 
-def seen(path: Path) -> Any:
+def shared_volume(path: Path) -> Any:
     return {"name": "seen", "hostPath": {"path": str(path)}}
 
 
-def seeing(script: str, name: str = "main", **more: Any) -> Any:
+def container_with_volume(script: str, name: str = "main", **more: Any) -> Any:
     return container(name, script, volumeMounts=[{"name": "seen", "mountPath": "/seen"}], **more)
 
 
-def noting(name: str, **more: Any) -> Any:
+def logging_container(name: str, **more: Any) -> Any:
     """Return a container that logs when its preStop hook runs and when it gets SIGTERM."""
     wait = "until test $(grep -c hooked /seen/log) = 3; do sleep 0.05; done"
     script = f"trap '{wait}; echo {name} ends >> /seen/log; exit' TERM; sleep 1000 & wait"
     hook = {"exec": {"command": ["sh", "-c", f"echo {name} hooked >> /seen/log"]}}
-    return seeing(script, name, lifecycle={"preStop": hook}, **more)
+    return container_with_volume(script, name, lifecycle={"preStop": hook}, **more)
 
 
-async def test_sidecars_end_last_but_hear_of_it_first(node: PodBench, tmp_path: Path) -> None:
-    sidecars = [noting(name, restartPolicy="Always") for name in ("a", "b")]
-    mains = [noting("main")]
-    node.run("order", containers=mains, initContainers=sidecars, volumes=[seen(tmp_path)])
+async def test_sidecars_run_prestop_hooks_at_once_but_terminate_last(
+    node: PodBench, tmp_path: Path
+) -> None:
+    sidecars = [logging_container(name, restartPolicy="Always") for name in ("a", "b")]
+    mains = [logging_container("main")]
+    node.run("order", containers=mains, initContainers=sidecars, volumes=[shared_volume(tmp_path)])
     await node.until(lambda: node.pod("order").status.phase == "Running")
     node.delete("order")
     await node.gone("order")
@@ -178,15 +185,15 @@ async def test_sidecars_end_last_but_hear_of_it_first(node: PodBench, tmp_path: 
     assert lines[3:] == ["main ends", "b ends", "a ends"]
 
 
-async def test_hooks_run_and_one_that_fails_ends_its_container(
+async def test_post_start_hook_runs_and_its_failure_kills_the_container(
     node: PodBench, tmp_path: Path
 ) -> None:
     def hooked(script: str, command: str) -> Any:
         hook = {"postStart": {"exec": {"command": ["sh", "-c", command]}}}
-        return [seeing(script, lifecycle=hook)]
+        return [container_with_volume(script, lifecycle=hook)]
 
     wait = "until test -f /seen/hooked; do sleep 0.05; done"
-    volumes = [seen(tmp_path)]
+    volumes = [shared_volume(tmp_path)]
     node.run("good", containers=hooked(wait, "touch /seen/hooked"), volumes=volumes)
     node.run("bad", containers=hooked(SLEEP, "false"), volumes=volumes)
     assert (await node.ended("good")).exit_code == 0
@@ -194,18 +201,20 @@ async def test_hooks_run_and_one_that_fails_ends_its_container(
     await node.until(lambda: ("FailedPostStartHook", "PostStartHook failed") in node.events("bad"))
 
 
-async def test_a_pod_may_begin_anew_with_all_its_containers(node: PodBench, tmp_path: Path) -> None:
+async def test_restart_all_containers_rule_reruns_init_containers(
+    node: PodBench, tmp_path: Path
+) -> None:
     codes = {"operator": "In", "values": [42]}
     rules = [{"action": "RestartAllContainers", "exitCodes": codes}]
     script = "test -f /seen/once || { touch /seen/once; exit 42; }"
-    main = seeing(script, restartPolicy="Never", restartPolicyRules=rules)
-    inits = [seeing("echo x >> /seen/inits", "first")]
-    node.run("anew", containers=[main], initContainers=inits, volumes=[seen(tmp_path)])
+    main = container_with_volume(script, restartPolicy="Never", restartPolicyRules=rules)
+    inits = [container_with_volume("echo x >> /seen/inits", "first")]
+    node.run("anew", containers=[main], initContainers=inits, volumes=[shared_volume(tmp_path)])
     assert (await node.ended("anew")).exit_code == 0
     assert (tmp_path / "inits").read_text() == "x\nx\n"
 
 
-async def test_a_pod_waits_for_its_init_containers_and_says_so(node: PodBench) -> None:
+async def test_containers_report_pod_initializing_during_init_containers(node: PodBench) -> None:
     inits = [container("first", SLEEP), container("second", "true")]
     node.run("waits", "true", initContainers=inits)
 
@@ -220,38 +229,38 @@ async def test_a_pod_waits_for_its_init_containers_and_says_so(node: PodBench) -
     assert (status.phase, reasons) == ("Pending", ["PodInitializing"] * 2)
 
 
-async def test_a_pod_has_only_so_much_time(node: PodBench) -> None:
+async def test_pod_fails_after_active_deadline_seconds(node: PodBench) -> None:
     node.run("late", SLEEP, activeDeadlineSeconds=1)
     await node.until(lambda: node.pod("late").status.phase == "Failed")
     assert node.pod("late").status.reason == "DeadlineExceeded"
 
 
-async def test_a_container_that_is_not_well_is_restarted(node: PodBench) -> None:
+async def test_failed_liveness_probe_restarts_the_container(node: PodBench) -> None:
     env = [{"name": "ILL", "value": "yes"}]
-    check = {
+    probe = {
         "exec": {"command": ["sh", "-c", "test $(ILL) = no"]},
         "failureThreshold": 1,
         "timeoutSeconds": 10,
     }
-    mains = [container("main", SLEEP, livenessProbe=check, env=env)]
+    mains = [container("main", SLEEP, livenessProbe=probe, env=env)]
     node.run("ill", containers=mains, restartPolicy="Always")
 
     def is_restarted() -> bool:
         return any(each.restart_count for each in node.pod("ill").status.container_statuses)
 
     await node.until(is_restarted)
-    why = "Container main failed liveness probe, will be restarted"
-    await node.until(lambda: ("Killing", why) in node.events("ill"))
+    message = "Container main failed liveness probe, will be restarted"
+    await node.until(lambda: ("Killing", message) in node.events("ill"))
 
 
-async def test_a_static_pod_needs_only_its_file(node: PodBench) -> None:
+async def test_static_pod_follows_its_manifest_file(node: PodBench) -> None:
     assert node.config.pod_manifest_path is not None
     file, name = node.config.pod_manifest_path / "web.yaml", f"web-{node.config.node_name}"
 
     def write(script: str) -> None:
         spec = {"containers": [container("main", script)], "terminationGracePeriodSeconds": 5}
-        tree = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": spec}
-        file.write_text(yaml.safe_dump(tree))
+        manifest = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": spec}
+        file.write_text(yaml.safe_dump(manifest))
 
     def started() -> Any:
         """Return the IDs of the mirror pod's ready containers."""
@@ -271,7 +280,7 @@ async def test_a_static_pod_needs_only_its_file(node: PodBench) -> None:
     await node.gone(name)
 
 
-async def test_another_image_takes_the_place_of_one_that_runs(node: PodBench) -> None:
+async def test_changing_the_image_restarts_the_container(node: PodBench) -> None:
     node.run("changed", SLEEP)
 
     def image_of(count: int) -> str:
@@ -287,20 +296,22 @@ async def test_another_image_takes_the_place_of_one_that_runs(node: PodBench) ->
     await node.until(lambda: image_of(1) == other)
 
 
-async def test_init_containers_may_write_variables_for_the_others(node: PodBench) -> None:
-    def place(script: str, name: str, **more: Any) -> Any:
+async def test_file_key_ref_reads_variables_written_by_an_init_container(node: PodBench) -> None:
+    def with_work_volume(script: str, name: str, **more: Any) -> Any:
         return container(name, script, volumeMounts=[{"name": "work", "mountPath": "/w"}], **more)
 
     ref = {"volumeName": "work", "path": "vars", "key": "TOKEN"}
     env = [{"name": "TOKEN", "valueFrom": {"fileKeyRef": ref}}]
-    main = place(f'printf "$TOKEN" > {MESSAGE}', "main", env=env, terminationMessagePath=MESSAGE)
-    inits = [place("echo \"TOKEN='42'\" > /w/vars", "first")]
+    main = with_work_volume(
+        f'printf "$TOKEN" > {MESSAGE}', "main", env=env, terminationMessagePath=MESSAGE
+    )
+    inits = [with_work_volume("echo \"TOKEN='42'\" > /w/vars", "first")]
     volumes = [{"name": "work", "emptyDir": {}}]
     node.run("variables", containers=[main], initContainers=inits, volumes=volumes)
     assert (await node.ended("variables")).message == "42"
 
 
-async def test_a_change_first_seen_in_the_response_to_a_status_update_is_acted_on(
+async def test_change_first_seen_in_a_status_update_response_is_handled(
     node: PodBench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The watch event for the change is older than that response, so the agent drops it."""

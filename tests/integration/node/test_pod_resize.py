@@ -13,7 +13,7 @@ pytestmark = pytest.mark.needs("root")
 
 Sizes = dict[str, tuple[str, str]]
 """CPU and memory by container name."""
-SEEN = """
+PRINT_LIMITS = """
 from pathlib import Path
 top = Path("/sys/fs/cgroup")
 def read(*names):
@@ -23,7 +23,7 @@ print(read("cpu/cpu.cfs_quota_us", "cpu,cpuacct/cpu.cfs_quota_us", "cpu.max"))
 """
 BEFORE: Sizes = {"c1": ("20m", "32Mi"), "c2": ("30m", "48Mi"), "c3": ("40m", "64Mi")}
 MIB = 1 << 20
-MICROS_OF_MILLI = 100
+QUOTA_US_PER_MILLICORE = 100
 """Microseconds of CFS quota per millicore, with a period of 100 ms."""
 
 
@@ -41,7 +41,7 @@ def pod(cluster: LocalCluster) -> Any:
     """A Guaranteed pod of three containers."""
     name = f"sized-{uuid.uuid4().hex[:6]}"
     program = {"image": IMAGE, "command": ["sh", "-c", "while :; do sleep 0.2; done"]}
-    tree = {
+    manifest = {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {"name": name},
@@ -50,7 +50,7 @@ def pod(cluster: LocalCluster) -> Any:
             "containers": [{**each, **program} for each in spec_of(BEFORE)],
         },
     }
-    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(tree))
+    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
     cluster.kubectl("wait", f"pod/{name}", "--for=condition=Ready", "--timeout=60s")
     yield name
     cluster.kubectl("delete", "pod", name, "--now")
@@ -64,33 +64,35 @@ def pod(cluster: LocalCluster) -> Any:
     ],
     ids=["more-in-all", "less-in-all"],
 )
-def test_containers_of_a_pod_grow_and_shrink_together(
+def test_several_containers_are_resized_in_one_patch(
     cluster: LocalCluster, pod: str, after: Sizes
 ) -> None:
     patch = {"spec": {"containers": spec_of(after)}}
     cluster.kubectl("patch", "pod", pod, "--subresource=resize", "-p", json.dumps(patch))
     for number, (cpu, _) in enumerate(after.values()):
-        at = f"{{.status.containerStatuses[{number}].resources.limits.cpu}}={cpu}"
-        cluster.kubectl("wait", f"pod/{pod}", f"--for=jsonpath={at}", "--timeout=30s")
+        jsonpath = f"{{.status.containerStatuses[{number}].resources.limits.cpu}}={cpu}"
+        cluster.kubectl("wait", f"pod/{pod}", f"--for=jsonpath={jsonpath}", "--timeout=30s")
     status = cluster.kubectl_json("get", "pod", pod)["status"]
     assert not [each for each in status["conditions"] if "Resize" in each["type"]]
     for each in status["containerStatuses"]:
-        wanted = resources(*after[each["name"]])
-        assert each["resources"] == wanted
-        assert each["allocatedResources"] == wanted["requests"]
+        expected = resources(*after[each["name"]])
+        assert each["resources"] == expected
+        assert each["allocatedResources"] == expected["requests"]
         assert each["restartCount"] == 0
     for name, (cpu, memory) in after.items():
-        seen = cluster.kubectl("exec", pod, "-c", name, "--", "python3", "-c", SEEN).split()
-        quota = int(cpu.removesuffix("m")) * MICROS_OF_MILLI
-        assert seen == [str(int(memory.removesuffix("Mi")) * MIB), str(quota)]
+        limits = cluster.kubectl(
+            "exec", pod, "-c", name, "--", "python3", "-c", PRINT_LIMITS
+        ).split()
+        quota = int(cpu.removesuffix("m")) * QUOTA_US_PER_MILLICORE
+        assert limits == [str(int(memory.removesuffix("Mi")) * MIB), str(quota)]
 
 
-def test_a_pod_may_be_limited_as_a_whole_and_that_changes_too(cluster: LocalCluster) -> None:
+def test_pod_level_resources_are_enforced_and_resized(cluster: LocalCluster) -> None:
     def limited(cpu: str, memory: str) -> dict[str, Any]:
         return {"spec": {"resources": resources(cpu, memory)}}
 
     program = ["sh", "-c", "while :; do sleep 0.2; done"]
-    tree = {
+    manifest = {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {"name": "whole"},
@@ -100,13 +102,13 @@ def test_a_pod_may_be_limited_as_a_whole_and_that_changes_too(cluster: LocalClus
             **limited("50m", "48Mi")["spec"],
         },
     }
-    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(tree))
+    cluster.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
     cluster.kubectl("wait", "pod/whole", "--for=condition=Ready", "--timeout=60s")
-    look = ("exec", "whole", "--", "python3", "-c", SEEN)
-    assert cluster.kubectl(*look).split() == [str(48 * MIB), "5000"]
+    read_limits = ("exec", "whole", "--", "python3", "-c", PRINT_LIMITS)
+    assert cluster.kubectl(*read_limits).split() == [str(48 * MIB), "5000"]
     patch = json.dumps(limited("80m", "64Mi"))
     cluster.kubectl("patch", "pod", "whole", "--subresource=resize", "-p", patch)
-    at = "{.status.resources.limits.memory}=64Mi"
-    cluster.kubectl("wait", "pod/whole", f"--for=jsonpath={at}", "--timeout=30s")
-    assert cluster.kubectl(*look).split() == [str(64 * MIB), "8000"]
+    jsonpath = "{.status.resources.limits.memory}=64Mi"
+    cluster.kubectl("wait", "pod/whole", f"--for=jsonpath={jsonpath}", "--timeout=30s")
+    assert cluster.kubectl(*read_limits).split() == [str(64 * MIB), "8000"]
     cluster.kubectl("delete", "pod", "whole", "--now")

@@ -11,7 +11,7 @@ pytestmark = [
     pytest.mark.needs("root"),
 ]
 
-ASK_ONESELF = """
+CALL_OWN_SERVICE = """
 import http.server, os, threading, time, urllib.request
 class Answer(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
@@ -30,7 +30,7 @@ for host in (os.environ["OWN_SERVICE_HOST"], "own", "own.default.svc.cluster.loc
         except OSError:
             time.sleep(0.2)
 """
-LOOK_AT_KEYS = """
+LIST_KEYS = """
 import os
 for name in sorted(os.listdir("/keys")):
     if not name.startswith(".."):
@@ -54,18 +54,21 @@ def run(cluster: LocalCluster, name: str, program: str, mounts: Any = (), **spec
     spec |= {"restartPolicy": "Never", "containers": [container]}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
     cluster.kubectl("create", "-f", "-", stdin=yaml.safe_dump(pod))
-    until = "--for=jsonpath={.status.phase}=Succeeded"
+    condition = "--for=jsonpath={.status.phase}=Succeeded"
     try:
-        cluster.kubectl("wait", f"pod/{pod_name}", until, "--timeout=30s")
+        cluster.kubectl("wait", f"pod/{pod_name}", condition, "--timeout=30s")
     except AssertionError as error:
-        about = cluster.kubectl("describe", "pod", pod_name), cluster.kubectl("logs", pod_name)
-        raise AssertionError("\n".join(map(str, (error, *about)))) from error
+        diagnostics = (
+            cluster.kubectl("describe", "pod", pod_name),
+            cluster.kubectl("logs", pod_name),
+        )
+        raise AssertionError("\n".join(map(str, (error, *diagnostics)))) from error
     return cluster.kubectl("logs", pod_name).splitlines()
 
 
 def test_a_pod_reaches_itself_through_its_service(cluster: LocalCluster) -> None:
     cluster.kubectl("create", "service", "clusterip", "own", "--tcp=80:8080")
-    assert run(cluster, "own", ASK_ONESELF) == ["myself"] * 3
+    assert run(cluster, "own", CALL_OWN_SERVICE) == ["myself"] * 3
 
 
 @pytest.mark.parametrize(
@@ -75,7 +78,7 @@ def test_a_pod_reaches_itself_through_its_service(cluster: LocalCluster) -> None
         ({"runAsUser": 1000, "fsGroup": 2000}, "0o440 0 2000", "0o444 0 2000"),
     ],
 )
-def test_a_key_can_be_read_by_those_who_should_and_written_by_nobody(
+def test_secret_volume_is_read_only_and_honors_modes_and_fs_group(
     cluster: LocalCluster, security: dict[str, int], private: str, public: str
 ) -> None:
     name = f"reader-{len(security)}"
@@ -86,5 +89,5 @@ def test_a_key_can_be_read_by_those_who_should_and_written_by_nobody(
     secret = {"secretName": name, "defaultMode": 0o400, "items": items}
     mounts = [{"name": "keys", "mountPath": "/keys"}]
     volumes = [{"name": "keys", "secret": secret}]
-    said = run(cluster, name, LOOK_AT_KEYS, mounts, volumes=volumes, securityContext=security)
-    assert said == [f"private {private} a", f"public {public} b", "Read-only file system"]
+    lines = run(cluster, name, LIST_KEYS, mounts, volumes=volumes, securityContext=security)
+    assert lines == [f"private {private} a", f"public {public} b", "Read-only file system"]

@@ -18,7 +18,7 @@ pytestmark = [
     pytest.mark.needs("root"),
 ]
 
-LOOK = """
+LIST_FILES = """
 import json, os, sys
 found = {}
 for top in sorted(os.listdir("/v")):
@@ -59,28 +59,28 @@ def pod(name: str, program: str, volumes: dict[str, Any], **spec: Any) -> dict[s
         "volumeMounts": mounts,
         "resources": {"limits": {"memory": "64Mi"}, "requests": {"cpu": "100m"}},
     }
-    listed = [{"name": each, **source} for each, source in volumes.items()]
-    spec |= {"restartPolicy": "Never", "containers": [container], "volumes": listed}
+    pod_volumes = [{"name": each, **source} for each, source in volumes.items()]
+    spec |= {"restartPolicy": "Never", "containers": [container], "volumes": pod_volumes}
     metadata = {"name": name, "annotations": {"a": "1"}, "labels": {"l": "x"}}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
 
 
-def apply(cluster: LocalCluster, *trees: dict[str, Any]) -> None:
-    cluster.kubectl("apply", "-f", "-", stdin=yaml.safe_dump_all(trees))
+def apply(cluster: LocalCluster, *manifests: dict[str, Any]) -> None:
+    cluster.kubectl("apply", "-f", "-", stdin=yaml.safe_dump_all(manifests))
 
 
-def reaches(cluster: LocalCluster, name: str, state: str) -> None:
+def wait_for_state(cluster: LocalCluster, name: str, state: str) -> None:
     """Wait until a pod reaches `state`. On timeout, add `kubectl describe` output to the error."""
     try:
         cluster.kubectl("wait", f"pod/{name}", f"--for={state}", "--timeout=40s")
     except AssertionError as error:
-        said = cluster.kubectl("describe", "pod", name)
-        raise AssertionError(f"{error}\n{said}") from error
+        description = cluster.kubectl("describe", "pod", name)
+        raise AssertionError(f"{error}\n{description}") from error
 
 
-def finished(cluster: LocalCluster, name: str) -> str:
+def wait_for_logs(cluster: LocalCluster, name: str) -> str:
     """Wait until a pod has succeeded and return its logs."""
-    reaches(cluster, name, "jsonpath={.status.phase}=Succeeded")
+    wait_for_state(cluster, name, "jsonpath={.status.phase}=Succeeded")
     return cluster.kubectl("logs", name)
 
 
@@ -128,14 +128,16 @@ VOLUMES: dict[str, Any] = {
 }
 
 
-def test_files_have_the_contents_modes_and_groups_that_their_volumes_say(
+def test_volume_files_have_the_specified_content_mode_and_group(
     cluster: LocalCluster,
 ) -> None:
     maps = config("ConfigMap", "volumes", a="1") | {"binaryData": {"b": "3q0="}}
-    ours = {"runAsUser": 1000, "fsGroup": 1001}
+    security_context = {"runAsUser": 1000, "fsGroup": 1001}
     apply(cluster, maps, config("Secret", "volumes", key="s"))
     apply(
-        cluster, pod("as-root", LOOK, VOLUMES), pod("as-user", LOOK, VOLUMES, securityContext=ours)
+        cluster,
+        pod("as-root", LIST_FILES, VOLUMES),
+        pod("as-user", LIST_FILES, VOLUMES, securityContext=security_context),
     )
     memory = str(64 << 20)
     texts = {
@@ -153,16 +155,16 @@ def test_files_have_the_contents_modes_and_groups_that_their_volumes_say(
         "all/name": ("0o644", "as-root"),
         "all/memory": ("0o644", memory),
     }
-    wanted = {path: [mode, 0, text] for path, (mode, text) in texts.items()}
-    assert json.loads(finished(cluster, "as-root")) == wanted
+    expected = {path: [mode, 0, text] for path, (mode, text) in texts.items()}
+    assert json.loads(wait_for_logs(cluster, "as-root")) == expected
     # fsGroup makes every file readable by the group, and so by the user
-    for path, about in wanted.items():
-        about[:2] = oct(int(about[0], 8) | 0o440), 1001
-        about[2] = "as-user" if path.endswith("name") else about[2]
-    assert json.loads(finished(cluster, "as-user")) == wanted
+    for path, attributes in expected.items():
+        attributes[:2] = oct(int(attributes[0], 8) | 0o440), 1001
+        attributes[2] = "as-user" if path.endswith("name") else attributes[2]
+    assert json.loads(wait_for_logs(cluster, "as-user")) == expected
 
 
-def test_volumes_follow_what_they_are_written_from(cluster: LocalCluster) -> None:
+def test_volumes_are_updated_when_their_sources_change(cluster: LocalCluster) -> None:
     apply(cluster, config("ConfigMap", "updated", key="value-1"))
     apply(cluster, config("Secret", "deleted", key="value-1"))
     notes = {"path": "notes", "fieldRef": {"fieldPath": "metadata.annotations"}}
@@ -175,18 +177,20 @@ def test_volumes_follow_what_they_are_written_from(cluster: LocalCluster) -> Non
         "about": {"downwardAPI": {"items": [notes]}},
     }
     apply(cluster, pod("follows", WATCH, volumes))
-    reaches(cluster, "follows", "condition=Ready")
+    wait_for_state(cluster, "follows", "condition=Ready")
     apply(cluster, config("ConfigMap", "created", key="new"), config("Secret", "late", key="new"))
     apply(cluster, config("ConfigMap", "updated", key="value-2"))
     cluster.kubectl("delete", "secret", "deleted")
     applied = "kubectl.kubernetes.io/last-applied-configuration-"
     cluster.kubectl("annotate", "--overwrite", "pod", "follows", "a=2", applied)
-    finished(cluster, "follows")
+    wait_for_logs(cluster, "follows")
 
 
-def test_containers_share_volumes_and_see_parts_of_them(cluster: LocalCluster) -> None:
-    it = pod("shares", "", {"work": {"emptyDir": {}}, "memory": {"emptyDir": {"medium": "Memory"}}})
-    [reader] = it["spec"]["containers"]
+def test_containers_share_empty_dirs_and_mount_sub_paths(cluster: LocalCluster) -> None:
+    manifest = pod(
+        "shares", "", {"work": {"emptyDir": {}}, "memory": {"emptyDir": {"medium": "Memory"}}}
+    )
+    [reader] = manifest["spec"]["containers"]
     reader["command"] = ["sh", "-c", "cat /part/said /v/work/shares/said; stat -f -c %T /v/memory"]
     reader["env"] = [{"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]
     reader["volumeMounts"] += [{"name": "work", "mountPath": "/part", "subPathExpr": "$(POD)"}]
@@ -194,9 +198,9 @@ def test_containers_share_volumes_and_see_parts_of_them(cluster: LocalCluster) -
     inner = [{"name": "work", "mountPath": "/v/work", "subPath": "shares"}]
     writer = reader | {"name": "writer", "command": writes, "volumeMounts": inner}
     writer["securityContext"] = {"runAsUser": 1001}
-    it["spec"]["initContainers"] = [writer]
-    apply(cluster, it)
-    assert finished(cluster, "shares").split() == ["hello", "hello", "tmpfs"]
+    manifest["spec"]["initContainers"] = [writer]
+    apply(cluster, manifest)
+    assert wait_for_logs(cluster, "shares").split() == ["hello", "hello", "tmpfs"]
     assert cluster.kubectl("logs", "shares", "-c", "writer").split() == ["666"]
 
 
@@ -209,14 +213,14 @@ def disks(cluster: LocalCluster, tmp_path: Path) -> Iterator[Path]:
     node = cluster.kubectl_json("get", "node", "node-1")
     data_dir = Path(node["metadata"]["annotations"][local_volumes.ROOT]).parent
     socket = data_dir / "plugins_registry" / "d.sock"  # Unix socket paths have a length limit
-    words = ["-m", "pybernetes.testing.csi_driver", DRIVER, str(socket), str(tmp_path)]
-    about = {"attachRequired": False, "volumeLifecycleModes": ["Persistent", "Ephemeral"]}
-    apply(cluster, _storage("CSIDriver", DRIVER, about))
-    with subprocess.Popen([sys.executable, *words]) as driver:
+    args = ["-m", "pybernetes.testing.csi_driver", DRIVER, str(socket), str(tmp_path)]
+    driver_spec = {"attachRequired": False, "volumeLifecycleModes": ["Persistent", "Ephemeral"]}
+    apply(cluster, _storage("CSIDriver", DRIVER, driver_spec))
+    with subprocess.Popen([sys.executable, *args]) as driver:
         try:
-            until = "--for=jsonpath={.spec.drivers[*].nodeID}=here"
+            condition = "--for=jsonpath={.spec.drivers[*].nodeID}=here"
             cluster.kubectl("wait", "csinode/node-1", "--for=create", "--timeout=20s")
-            cluster.kubectl("wait", "csinode/node-1", until, "--timeout=20s")
+            cluster.kubectl("wait", "csinode/node-1", condition, "--timeout=20s")
             yield tmp_path
         finally:
             driver.terminate()
@@ -227,28 +231,30 @@ def _storage(kind: str, name: str, spec: dict[str, Any]) -> dict[str, Any]:
     return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
-def test_a_drivers_volumes_are_mounted_and_taken_away(cluster: LocalCluster, disks: Path) -> None:
+def test_csi_volumes_are_mounted_expanded_and_unmounted(cluster: LocalCluster, disks: Path) -> None:
     (disks / "disk").mkdir()
     common = {"accessModes": ["ReadWriteOncePod"], "storageClassName": ""}
-    has = {"capacity": {"storage": "1Gi"}, "csi": {"driver": DRIVER, "volumeHandle": "disk"}}
-    wants = {"resources": {"requests": {"storage": "1Gi"}}, "volumeName": "folder"}
-    volume = _storage("PersistentVolume", "folder", common | has)
-    apply(cluster, volume, _storage("PersistentVolumeClaim", "folder", common | wants))
+    pv_spec = {"capacity": {"storage": "1Gi"}, "csi": {"driver": DRIVER, "volumeHandle": "disk"}}
+    pvc_spec = {"resources": {"requests": {"storage": "1Gi"}}, "volumeName": "folder"}
+    volume = _storage("PersistentVolume", "folder", common | pv_spec)
+    apply(cluster, volume, _storage("PersistentVolumeClaim", "folder", common | pvc_spec))
     volumes = {
         "claimed": {"persistentVolumeClaim": {"claimName": "folder"}},
         "inline": {"csi": {"driver": DRIVER}},
     }
     write = "open('/v/claimed/file', 'w').write('kept'); open('/v/inline/file', 'w').write('1')"
-    it = pod("mounts", write, volumes, nodeName="node-1", terminationGracePeriodSeconds=1)
-    [writer] = it["spec"]["containers"]
-    it["spec"]["initContainers"] = [writer | {"name": "writer"}]
+    manifest = pod("mounts", write, volumes, nodeName="node-1", terminationGracePeriodSeconds=1)
+    [writer] = manifest["spec"]["containers"]
+    manifest["spec"]["initContainers"] = [writer | {"name": "writer"}]
     writer["command"] = ["python3", "-c", "import signal; signal.pause()"]
-    apply(cluster, it)
-    reaches(cluster, "mounts", "condition=Ready")
-    grown = '{"spec":{"capacity":{"storage":"2Gi"}}}'
-    waits = '{"status":{"conditions":[{"type":"FileSystemResizePending","status":"True"}]}}'
-    cluster.kubectl("patch", "pv/folder", f"-p={grown}")
-    cluster.kubectl("patch", "pvc/folder", "--subresource=status", f"-p={waits}")
+    apply(cluster, manifest)
+    wait_for_state(cluster, "mounts", "condition=Ready")
+    capacity_patch = '{"spec":{"capacity":{"storage":"2Gi"}}}'
+    resize_pending = (
+        '{"status":{"conditions":[{"type":"FileSystemResizePending","status":"True"}]}}'
+    )
+    cluster.kubectl("patch", "pv/folder", f"-p={capacity_patch}")
+    cluster.kubectl("patch", "pvc/folder", "--subresource=status", f"-p={resize_pending}")
     cluster.kubectl("annotate", "pod/mounts", "look=again")
     size = "--for=jsonpath={.status.capacity.storage}=2Gi"
     cluster.kubectl("wait", "pvc/folder", size, "--timeout=30s")
@@ -256,5 +262,5 @@ def test_a_drivers_volumes_are_mounted_and_taken_away(cluster: LocalCluster, dis
     assert (disks / "disk" / "file").read_text() == "kept"
     assert str(disks) not in Path("/proc/self/mountinfo").read_text()
     apply(cluster, pod("ends", "", {"inline": volumes["inline"]}, nodeName="node-1"))
-    finished(cluster, "ends")
+    wait_for_logs(cluster, "ends")
     wait_unmounted(disks)  # another pod may need the volume before this one is deleted

@@ -40,7 +40,7 @@ async def node(request: Any, tmp_path_factory: pytest.TempPathFactory) -> AsyncI
         yield bench
 
 
-def serving(path: Path, **more: Any) -> Any:
+def server_spec(path: Path, **more: Any) -> Any:
     """Return the pod spec of an HTTP server that records requests and can be made unhealthy."""
     mount = {"name": "seen", "mountPath": "/seen"}
     ports = [{"name": "http", "containerPort": 8080}]
@@ -62,17 +62,15 @@ def is_ready(pod: Pod) -> bool:
     return conditions(pod).get("Ready") == ("True", "")
 
 
-async def test_a_server_is_ready_when_it_answers_and_restarted_when_it_is_ill(
-    node: PodBench, tmp_path: Path
-) -> None:
-    ask = {"httpGet": {"path": "/healthz", "port": "http"}, "periodSeconds": 1}
+async def test_http_probes_control_readiness_and_restarts(node: PodBench, tmp_path: Path) -> None:
+    probe = {"httpGet": {"path": "/healthz", "port": "http"}, "periodSeconds": 1}
     probes = {
-        "startupProbe": ask | {"failureThreshold": 30},
-        "readinessProbe": ask,
-        "livenessProbe": ask | {"failureThreshold": 2},
+        "startupProbe": probe | {"failureThreshold": 30},
+        "readinessProbe": probe,
+        "livenessProbe": probe | {"failureThreshold": 2},
     }
     settings = {"restartPolicy": "Always", "terminationGracePeriodSeconds": 0}
-    node.run("server", **settings, **serving(tmp_path, **probes))
+    node.run("server", **settings, **server_spec(tmp_path, **probes))
     await node.until(lambda: is_ready(node.pod("server")))
     assert restarts(node.pod("server")) == 0
     (tmp_path / "ill").touch()
@@ -80,19 +78,19 @@ async def test_a_server_is_ready_when_it_answers_and_restarted_when_it_is_ill(
     await node.until(lambda: restarts(node.pod("server")) == 1)
     (tmp_path / "ill").unlink()
     await node.until(lambda: is_ready(node.pod("server")))
-    said = "Liveness probe failed: HTTP probe failed with statuscode: 500"
-    assert ("Unhealthy", said) in node.events("server")
+    message = "Liveness probe failed: HTTP probe failed with statuscode: 500"
+    assert ("Unhealthy", message) in node.events("server")
 
 
-async def test_hooks_ask_servers_and_take_any_answer(node: PodBench, tmp_path: Path) -> None:
-    node.run("asked", **serving(tmp_path))
+async def test_http_hooks_succeed_on_any_status_code(node: PodBench, tmp_path: Path) -> None:
+    node.run("asked", **server_spec(tmp_path))
     await node.until(lambda: is_ready(node.pod("asked")))
-    at = {"host": node.pod("asked").status.pod_ip, "port": 8080}
-    ready = {"exec": {"command": ["python3", "-c", CONNECT.format(**at)]}}
+    address = {"host": node.pod("asked").status.pod_ip, "port": 8080}
+    ready = {"exec": {"command": ["python3", "-c", CONNECT.format(**address)]}}
     (tmp_path / "ill").touch()
     hooks = {
-        "postStart": {"httpGet": at | {"path": "/started"}},
-        "preStop": {"httpGet": at | {"path": "/stopped"}},
+        "postStart": {"httpGet": address | {"path": "/started"}},
+        "preStop": {"httpGet": address | {"path": "/stopped"}},
     }
     first = container("first", "true")
     first["command"] = ready["exec"]["command"]
@@ -116,7 +114,7 @@ while True:
 """
 
 
-async def test_a_pod_is_ready_once_its_gates_are_open(node: PodBench) -> None:
+async def test_pod_is_ready_once_its_readiness_gates_are_true(node: PodBench) -> None:
     node.run("gated", SLEEP, readinessGates=[{"conditionType": "example.com/open"}])
     await node.until(lambda: conditions(node.pod("gated")).get("ContainersReady") == ("True", ""))
     assert conditions(node.pod("gated"))["Ready"] == ("False", "ReadinessGatesNotReady")
@@ -126,7 +124,7 @@ async def test_a_pod_is_ready_once_its_gates_are_open(node: PodBench) -> None:
     await node.until(lambda: is_ready(node.pod("gated")))
 
 
-async def test_a_container_that_has_to_wait_or_never_answers_is_not_ready(node: PodBench) -> None:
+async def test_container_is_unready_during_initial_delay_or_failing_probes(node: PodBench) -> None:
     good = {
         "exec": {"command": ["sh", "-c", "true"]},
         "initialDelaySeconds": 2,
@@ -146,7 +144,7 @@ async def test_a_container_that_has_to_wait_or_never_answers_is_not_ready(node: 
     assert restarts(node.pod("never")) == 0
 
 
-async def test_ephemeral_containers_join_a_pod_that_runs(node: PodBench) -> None:
+async def test_ephemeral_containers_are_added_to_a_running_pod(node: PodBench) -> None:
     node.run("debugged", SLEEP)
     await node.until(lambda: is_ready(node.pod("debugged")))
     added: list[Any] = []
@@ -162,29 +160,29 @@ async def test_ephemeral_containers_join_a_pod_that_runs(node: PodBench) -> None
     assert is_ready(node.pod("debugged"))
 
 
-async def test_a_pod_says_which_of_its_specs_it_follows(node: PodBench) -> None:
+async def test_observed_generation_tracks_the_pod_generation(node: PodBench) -> None:
     node.run("followed", SLEEP)
     await node.until(lambda: is_ready(node.pod("followed")))
     for seconds in range(1000, 1100):
         node.change("followed", {"spec": {"activeDeadlineSeconds": seconds}})
-    wanted = node.pod("followed").metadata.generation
-    await node.until(lambda: node.pod("followed").status.observed_generation == wanted)
-    seen = {each.observed_generation for each in node.pod("followed").status.conditions}
-    assert seen == {wanted}
+    generation = node.pod("followed").metadata.generation
+    await node.until(lambda: node.pod("followed").status.observed_generation == generation)
+    observed = {each.observed_generation for each in node.pod("followed").status.conditions}
+    assert observed == {generation}
 
 
-async def test_an_init_container_that_fails_keeps_the_others_from_starting(node: PodBench) -> None:
+async def test_failed_init_container_blocks_later_containers(node: PodBench) -> None:
     inits = [container("first", "exit 1"), container("second", "true")]
     for policy in ("Never", "Always"):
         node.run(f"init-{policy.lower()}", "true", initContainers=inits, restartPolicy=policy)
     await node.until(lambda: node.pod("init-never").status.phase == "Failed")
 
-    def is_held() -> bool:
+    def is_backing_off() -> bool:
         [first, _] = node.pod("init-always").status.init_container_statuses or (None, None)
         waiting = first.state.waiting if first else None
         return waiting is not None and waiting.reason == "CrashLoopBackOff"
 
-    await node.until(is_held)
+    await node.until(is_backing_off)
     status = node.pod("init-always").status
     assert (status.phase, conditions(node.pod("init-always"))["Initialized"]) == (
         "Pending",
@@ -194,7 +192,7 @@ async def test_an_init_container_that_fails_keeps_the_others_from_starting(node:
         assert [each.container_id for each in pod.status.container_statuses] == [""]
 
 
-async def test_what_takes_long_is_told_meanwhile(node: PodBench, tmp_path: Path) -> None:
+async def test_status_is_updated_while_slow_hooks_run(node: PodBench, tmp_path: Path) -> None:
     hook = {"exec": {"command": ["sh", "-c", "until test -f /seen/go; do sleep 0.1; done"]}}
     check = {"exec": {"command": ["sh", "-c", "! test -f /seen/ill"]}, "timeoutSeconds": 10}
     probe = check | {"periodSeconds": 1, "failureThreshold": 1}

@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from .test_rootless_runtime import somebody
+from .test_rootless_runtime import as_non_root
 
-STORY = """
+SCRIPT = """
 import asyncio, json, pathlib, tempfile
 from dataclasses import replace
 from pybernetes.component.clock import SystemClock
@@ -47,13 +47,13 @@ with tempfile.TemporaryDirectory() as name, ImageRegistry() as registry:
 
 
 @pytest.mark.needs("busybox", "setpriv")
-def test_an_image_is_pulled_and_runs_without_root() -> None:
-    if subprocess.run([*somebody(), "unshare", "--user", "true"], check=False).returncode != 0:
+def test_image_is_pulled_and_run_rootless() -> None:
+    if subprocess.run([*as_non_root(), "unshare", "--user", "true"], check=False).returncode != 0:
         pytest.skip("unprivileged user namespaces are not available")
-    if subprocess.run([*somebody(), "test", "-r", __file__], check=False).returncode != 0:
+    if subprocess.run([*as_non_root(), "test", "-r", __file__], check=False).returncode != 0:
         pytest.skip("who is not root cannot read these files")
     run = subprocess.run(
-        [*somebody(), sys.executable, "-c", STORY],
+        [*as_non_root(), sys.executable, "-c", SCRIPT],
         capture_output=True,
         text=True,
         check=False,
@@ -61,5 +61,5 @@ def test_an_image_is_pulled_and_runs_without_root() -> None:
         timeout=60,
     )
     assert run.returncode == 0, run.stderr
-    said, left = json.loads(run.stdout)
-    assert (said, left) == (["1000\n", "new\n", "x\n"], 0)
+    lines, layer_count = json.loads(run.stdout)
+    assert (lines, layer_count) == (["1000\n", "new\n", "x\n"], 0)

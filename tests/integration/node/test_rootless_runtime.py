@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-STORY = """
+SCRIPT = """
 import asyncio, json, pathlib, sys, tempfile
 from pybernetes.services.nodeagent.core.pods.security import RUNTIME_DEFAULT, Security
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, StartError
@@ -42,7 +42,7 @@ async def story(directory):
 with tempfile.TemporaryDirectory() as name:
     asyncio.run(story(pathlib.Path(name)))
 """
-SWITCH = """
+SWITCH_USER_SCRIPT = """
 import asyncio, json, pathlib, shutil, sys, tempfile
 from pybernetes.component.pids import gone
 from pybernetes.services.nodeagent.runtime.process.shims import ShimServer
@@ -75,24 +75,26 @@ with tempfile.TemporaryDirectory() as name:
 NOBODY = 65534
 
 
-def somebody() -> tuple[str, ...]:
+def as_non_root() -> tuple[str, ...]:
     """Return the command prefix that runs a program as a non-root user."""
     if os.getuid() != 0:
         return ()
-    who = (f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "--inh-caps=-all")
-    return ("setpriv", *who)
+    options = (f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "--inh-caps=-all")
+    return ("setpriv", *options)
 
 
 @pytest.mark.needs("setpriv")
-def test_who_is_not_root_has_volumes_and_users_of_containers() -> None:
-    can = subprocess.run([*somebody(), "unshare", "--user", "true"], check=False).returncode
-    if can != 0:
+def test_rootless_containers_support_volumes_and_run_as_user() -> None:
+    returncode = subprocess.run(
+        [*as_non_root(), "unshare", "--user", "true"], check=False
+    ).returncode
+    if returncode != 0:
         pytest.skip("unprivileged user namespaces are not available")
-    if subprocess.run([*somebody(), "test", "-r", __file__], check=False).returncode != 0:
+    if subprocess.run([*as_non_root(), "test", "-r", __file__], check=False).returncode != 0:
         pytest.skip("who is not root cannot read these files")
     environment = {**os.environ, "HOME": "/", "TMPDIR": "/tmp"}
     run = subprocess.run(
-        [*somebody(), sys.executable, "-c", STORY],
+        [*as_non_root(), sys.executable, "-c", SCRIPT],
         capture_output=True,
         text=True,
         check=False,
@@ -100,24 +102,24 @@ def test_who_is_not_root_has_volumes_and_users_of_containers() -> None:
         timeout=60,
     )
     assert run.returncode == 0, run.stderr
-    plain, as_root, command, refused = json.loads(run.stdout)
-    assert refused == "container main is privileged, which a rootless node does not support"
+    plain, as_root, command, error = json.loads(run.stdout)
+    assert error == "container main is privileged, which a rootless node does not support"
     assert plain == [str(os.getuid() or NOBODY)]
     assert as_root == ["0", "0", "hello", "/proc/1"]
-    refused = command.pop(3)
-    assert "Read-only file system" in refused
+    error = command.pop(3)
+    assert "Read-only file system" in error
     assert command == ["1000", "7", "hello", "/proc/1"]
 
 
 @pytest.mark.needs("root", "newuidmap")
-def test_programs_of_images_switch_to_users_that_are_set_apart(tmp_path: Path) -> None:
-    apart = tmp_path / "apart"
-    apart.write_text(f"{NOBODY}:200000:65536\n")
-    bind = "".join(f"mount --bind {apart} /etc/{each} && " for each in ("subuid", "subgid"))
-    command = ["unshare", "--mount", "sh", "-c", f'{bind} exec "$@"', "sh", *somebody()]
+def test_image_processes_can_switch_to_subordinate_uids(tmp_path: Path) -> None:
+    subid_file = tmp_path / "apart"
+    subid_file.write_text(f"{NOBODY}:200000:65536\n")
+    bind = "".join(f"mount --bind {subid_file} /etc/{each} && " for each in ("subuid", "subgid"))
+    command = ["unshare", "--mount", "sh", "-c", f'{bind} exec "$@"', "sh", *as_non_root()]
     environment = {**os.environ, "HOME": "/", "TMPDIR": "/tmp"}
     run = subprocess.run(
-        [*command, sys.executable, "-c", SWITCH],
+        [*command, sys.executable, "-c", SWITCH_USER_SCRIPT],
         capture_output=True,
         text=True,
         check=False,
@@ -125,14 +127,14 @@ def test_programs_of_images_switch_to_users_that_are_set_apart(tmp_path: Path) -
         timeout=60,
     )
     assert run.returncode == 0, run.stderr
-    said = [line.split(" ", 3)[3] for line in run.stdout.splitlines() if line]
-    assert said == ["0", "101:101", "101"]
+    lines = [line.split(" ", 3)[3] for line in run.stdout.splitlines() if line]
+    assert lines == ["0", "101:101", "101"]
 
 
 @pytest.mark.needs("root", "setpriv")
 def test_memory_of_a_process_that_cannot_be_traced_is_measured() -> None:
-    if subprocess.run([*somebody(), "test", "-r", __file__], check=False).returncode != 0:
+    if subprocess.run([*as_non_root(), "test", "-r", __file__], check=False).returncode != 0:
         pytest.skip("who is not root cannot read these files")
     meter = "from pybernetes.services.nodeagent.node import meter"
     program = f"{meter}; print(meter._memory_bytes({os.getpid()}))"
-    assert int(subprocess.check_output([*somebody(), sys.executable, "-c", program])) > 1 << 20
+    assert int(subprocess.check_output([*as_non_root(), sys.executable, "-c", program])) > 1 << 20

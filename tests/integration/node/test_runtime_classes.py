@@ -14,8 +14,8 @@ WAIT_S = 20.0
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(runtime="fake") as up:
-        yield up
+    with pyb_factory(runtime="fake") as started:
+        yield started
 
 
 @pytest.fixture
@@ -38,17 +38,17 @@ def pod(name: str) -> Json:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
-def test_a_pod_runs_as_its_class_says_and_not_where_nobody_can(pyb: Pyb) -> None:
+def test_pod_runs_only_if_the_node_has_its_runtime_handler(pyb: Pyb) -> None:
     [node] = pyb.list(Node)
     assert [each.name for each in node.status.runtime_handlers] == ["", "fake"]
     for name, handler in (("known", "fake"), ("unknown", "gvisor")):
         pyb.apply(runtime_class(name, handler))
         pyb.apply(pod(name))
     pyb.wait(Pod, "known", "Ready")
-    until_s = monotonic() + WAIT_S
-    while not (told := messages(pyb, "unknown")) and monotonic() < until_s:
+    deadline_s = monotonic() + WAIT_S
+    while not (errors := messages(pyb, "unknown")) and monotonic() < deadline_s:
         sleep(0.02)
-    assert told == {
+    assert errors == {
         "Failed to create pod sandbox: failed to get sandbox runtime: no runtime for"
         ' "gvisor" is configured'
     }
