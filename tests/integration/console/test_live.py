@@ -176,7 +176,7 @@ async def test_views_share_one_model_which_stops_after_the_last(cluster: Cluster
             await first.settled()
             assert second is first
             assert len(first.model.nodes.rows()) == NODES
-    # The task group has ended, so the informers have.
+    # The task group has exited, so the informers have stopped.
     assert not first.users
 
 

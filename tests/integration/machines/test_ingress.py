@@ -66,13 +66,13 @@ def test_each_control_plane_machine_serves_and_any_one_may_fail(lab):
             assert_served()
             return one.kubectl(*WRITTEN, VERSIONS) == before
 
-        until(is_stable)  # proxies that disagree would write for ever
+        until(is_stable)  # proxies that disagree would write forever
         chosen = worker.run("ip", "route", "get", addresses[80]).split()[2]
         (failed,) = (each for each in servers if each.address == chosen)
         failed.power_off()
         servers.remove(failed)
         assert_served()
         servers[0].kubectl("delete", "gateway/a")
-        for each in servers:  # now it is the port of b, which has no route
+        for each in servers:  # the port now belongs to Gateway b, which has no route
             until(lambda a=each.address: outside.get(a, 8000), "404")
         until(lambda: addresses[8000] in worker.run("ip", "route", "show", "table", "local"), False)

@@ -1,4 +1,4 @@
-"""Joining and leaving: who is refused, what a worker gets, and what survives an interruption."""
+"""Join and leave: token validation, a worker's credentials, and recovery from interruptions."""
 
 import asyncio
 import json
@@ -43,7 +43,7 @@ def machines_of(machine):
 
 
 def call(machine, server, method, request):
-    """Return the reply of the Machines service, or the reason of its error."""
+    """Return the response of the Machines service, or the reason of its error."""
 
     async def ask():
         async with calls.connect(local.own_server(server.spec), server.spec.pki / "ca.crt") as it:
@@ -175,7 +175,7 @@ def test_mistakes_change_neither_cluster(lab):
     assert VARIABLE not in other.spec.environment
 
     other.pybernetes("down", "--purge")
-    other.pybernetes(*command)  # with --runtime=auto, `images` asks the API for the runtime
+    other.pybernetes(*command)  # with --runtime=auto, `images` queries the API
     assert other.pybernetes("images").split() == ["NAME", "ID", "SIZE"]
     assert [each["api"] for each in json.loads(other.pybernetes("list", "--json"))] == [""]
 
@@ -209,7 +209,7 @@ def duration_s(machine, *arguments):
 
 
 def interrupt(machine, after_s, *arguments):
-    """Cut the power some time into a command; say whether it had ended by then."""
+    """Power off `after_s` seconds into a command; return whether it had succeeded by then."""
     process = machine.start("pybernetes", *arguments)
     try:
         return process.wait(after_s) == 0

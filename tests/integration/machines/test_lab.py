@@ -1,4 +1,4 @@
-"""The lab that tests of several machines run in: its faults are real, and it leaves nothing."""
+"""The lab for multi-machine tests: its faults take effect, and it cleans up."""
 
 import os
 import select
@@ -28,7 +28,7 @@ sys.stdin.read()
 
 
 def directions(machines: list[Machine], expected: int) -> set[str]:
-    """Return between which machines a datagram arrives, as "ab" for one from a to b."""
+    """Return the machine pairs between which a datagram arrives: "ab" means from a to b."""
     with ExitStack() as held:
         sockets = {each: held.enter_context(each.socket(socket.SOCK_DGRAM)) for each in machines}
         for each, sock in sockets.items():

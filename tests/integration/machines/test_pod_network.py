@@ -81,7 +81,7 @@ def balancer_address(control, name):
 
 
 def paths(machine):
-    """Return how it reaches each machine that it has a route to."""
+    """Return the network device for each machine that this machine has a route to."""
     routes = json.loads(machine.run("ip", "-j", "route", "show", "proto", "112"))
     return {each["gateway"]: each["dev"] for each in routes}
 
@@ -184,7 +184,7 @@ def assert_only_machines_may_use_the_tunnel(machine, pod, allowed, source, other
 
 
 def assert_repairs(control, far, pods):
-    """What is deleted comes back, and a Node with a wrong pod CIDR changes nothing."""
+    """Check that deleted network state is restored, and a Node with a wrong pod CIDR is ignored."""
     before = paths(far.machine)
     spec = {"podCIDR": pods[0].address + "/32"}
     status = {"addresses": [{"type": "ExternalIP", "address": "192.0.2.99"}]}

@@ -1,4 +1,6 @@
-"""A store that grows from loopback to three machines, which are then cut off, frozen and killed."""
+"""A store that grows from loopback to three machines, which are then partitioned, frozen and
+killed.
+"""
 
 import json
 import sys

@@ -1,4 +1,4 @@
-"""`pybernetes install` and `uninstall`, on lab machines that a real systemd runs."""
+"""`pybernetes install` and `uninstall`, on lab machines that run a real systemd."""
 
 import json
 import shutil

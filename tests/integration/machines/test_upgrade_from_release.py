@@ -98,7 +98,7 @@ def deploy(machine, name, image, script, *, claim=""):
 
 
 def contents(machine, kinds):
-    """Return what users wrote, and the UIDs."""
+    """Return each object's UID and the fields that an upgrade must preserve."""
     items = machine.kubectl_json("get", kinds)["items"]
     return {
         (each["kind"], each["metadata"]["name"]): (
