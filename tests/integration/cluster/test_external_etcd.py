@@ -6,7 +6,7 @@ from tests.support.machines.clusters import RUNTIME
 from tests.support.machines.etcd import Etcd
 from tests.support.waiting import until
 
-from ..machines.test_join_and_leave import refusal
+from ..machines.test_join_and_leave import error_of
 
 pytestmark = [pytest.mark.needs("etcd", "etcdctl"), pytest.mark.timeout(240)]
 
@@ -22,7 +22,7 @@ def test_objects_are_stored_in_etcd_and_bad_flags_change_nothing(lab):
         ((*etcd.up_flags, "--stores=3"), "--stores cannot be used"),
         ((servers, ca, cert, ca.replace("cafile", "keyfile")), "check --etcd-cafile"),
     ):
-        assert message in refusal(machine, "up", *flags)
+        assert message in error_of(machine, "up", *flags)
     assert not machine.data_dir.exists()
     env = etcd.etcdctl_env(machine)
     until(lambda: machine.attempt("etcdctl", "endpoint", "health", env=env).returncode, 0)
@@ -31,11 +31,11 @@ def test_objects_are_stored_in_etcd_and_bad_flags_change_nothing(lab):
     machine.kubectl("create", "configmap", "kept")
     path = "/registry/configmaps/default/kept"
     assert machine.run("etcdctl", "get", "--keys-only", path, env=env).split() == [path]
-    assert "holds another cluster" in refusal(machine, "up", "--name=second", *etcd.up_flags)
+    assert "holds another cluster" in error_of(machine, "up", "--name=second", *etcd.up_flags)
     machine.pybernetes("down")
-    assert "would stay behind" in refusal(machine, "up", "--etcd-servers=")
+    assert "would stay behind" in error_of(machine, "up", "--etcd-servers=")
     machine.pybernetes("up")
     assert machine.kubectl("get", "configmap/kept", "-o=name") == "configmap/kept\n"
     machine.pybernetes("down")
     machine.run("etcdctl", "del", "--prefix", "/registry/", env=env)
-    assert "it is empty" in refusal(machine, "up", f"{servers},{servers.partition('=')[2]}")
+    assert "it is empty" in error_of(machine, "up", f"{servers},{servers.partition('=')[2]}")

@@ -54,15 +54,17 @@ def rolled_out(cluster: LocalCluster, ref: dict[str, str]) -> dict:
     return cluster.kubectl_json("get", ref["resource"], ref["name"])
 
 
-async def test_a_deployment_is_scaled_measured_and_deleted(cluster, page) -> None:
+async def test_a_deployment_is_scaled_reports_usage_and_is_deleted(cluster, page) -> None:
     ref = workload(cluster, "Deployment", "scaled")
     view = await page.open("object", **ref)
     assert (await view.until())["actions"] == ["scale", "restart", "rollback", "edit", "delete"]
     await page.call("scale", **ref, replicas=2)
-    await view.until(lambda it: it["replicas"] == 2 and ["Ready", "2/2"] in it["facts"])
-    assert (await page.view("usage", lambda it: it["samples"], **ref))["samples"][0][2] > 0
+    await view.until(lambda value: value["replicas"] == 2 and ["Ready", "2/2"] in value["facts"])
+    assert (await page.view("usage", lambda value: value["samples"], **ref))["samples"][0][2] > 0
     await page.call("delete", **ref)
-    await page.view("list", lambda it: not it["matched"], resource="pods", search="app=scaled")
+    await page.view(
+        "list", lambda value: not value["matched"], resource="pods", search="app=scaled"
+    )
     with pytest.raises(errors.NotFound):
         await page.call("scale", **ref, replicas=1)
 
@@ -78,7 +80,7 @@ async def test_a_custom_resource_is_scaled_and_edited(cluster, page) -> None:
     assert "scale" in (await view.until())["actions"]
     original = (await page.call("source", **ref))["yaml"]
     await page.call("scale", **ref, replicas=4)
-    await view.until(lambda it: it["replicas"] == 4)
+    await view.until(lambda value: value["replicas"] == 4)
     edited = original.replace("flag: 1", "flag: true") + "status: {phase: Full}\n"
     await page.call("save", **ref, original=original, yaml=edited, dryRun=False)
     pool = cluster.kubectl_json("get", "pool", "p")
@@ -192,34 +194,38 @@ async def test_the_largest_config_map_is_edited_line_by_line(cluster, page) -> N
     assert cluster.kubectl_json("get", "configmap/big")["data"]["f"] == text.replace("end", "END")
 
 
-async def test_a_drain_respects_pdbs_and_names_what_would_be_lost(cluster, page) -> None:
-    await page.view("list", lambda it: not it["matched"], resource="pods", search="1/1")
+async def test_a_drain_respects_pdbs_and_lists_pods_that_need_force(cluster, page) -> None:
+    await page.view("list", lambda value: not value["matched"], resource="pods", search="1/1")
     volumes = [{"name": "cache", "emptyDir": {}}]
     rolled_out(cluster, workload(cluster, "DaemonSet", "agent"))
     rolled_out(cluster, workload(cluster, "StatefulSet", "db", volumes=volumes))
-    quick = json.dumps({"spec": {"terminationGracePeriodSeconds": 1}})
+    overrides = json.dumps({"spec": {"terminationGracePeriodSeconds": 1}})
     cluster.kubectl(
-        "run", "bare", "--image=none", f"--overrides={quick}", "--command", "--", "sleep", "900"
+        "run", "bare", "--image=none", f"--overrides={overrides}", "--command", "--", "sleep", "900"
     )
     cluster.kubectl("create", "pdb", "keep-db", "--selector=app=db", "--min-available=1")
     cluster.kubectl("wait", "pod/bare", "--for=condition=Ready")
     node = await page.open("object", **NODE)
     assert (await node.until())["actions"] == ["cordon", "drain", "edit", "delete"]
 
-    lost = r"force: default/bare \(no controller\), default/db-0 \(emptyDir\)$"
-    with pytest.raises(errors.Conflict, match=lost):
+    needs_force = r"force: default/bare \(no controller\), default/db-0 \(emptyDir\)$"
+    with pytest.raises(errors.Conflict, match=needs_force):
         await page.call("drain", **NODE, force=False)
     assert "unschedulable" not in cluster.kubectl_json("get", "node/node-1")["spec"]
 
     drain = await page.open("drain", **NODE, force=True)
-    (blocked,) = (await drain.until(lambda it: it["remaining"] == 1 and it["blocked"]))["blocked"]
+    (blocked,) = (await drain.until(lambda value: value["remaining"] == 1 and value["blocked"]))[
+        "blocked"
+    ]
     assert blocked.startswith("default/db-0: Cannot evict pod")
     assert "keep-db" in blocked
-    await node.until(lambda it: "uncordon" in it["actions"])
+    await node.until(lambda value: "uncordon" in value["actions"])
     cluster.kubectl("delete", "pdb/keep-db")
     last = (await drain.rest())[-1]
     assert (last["remaining"], last["blocked"]) == (0, [])
-    left = cluster.kubectl_json("get", "pods", "--field-selector=spec.nodeName=node-1")["items"]
-    assert [pod["metadata"]["labels"]["app"] for pod in left] == ["agent"]
+    remaining = cluster.kubectl_json("get", "pods", "--field-selector=spec.nodeName=node-1")[
+        "items"
+    ]
+    assert [pod["metadata"]["labels"]["app"] for pod in remaining] == ["agent"]
     await page.call("cordon", **NODE, unschedulable=False)
-    await node.until(lambda it: "cordon" in it["actions"])
+    await node.until(lambda value: "cordon" in value["actions"])

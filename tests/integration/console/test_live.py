@@ -38,7 +38,7 @@ def pyb(cluster: Cluster) -> Iterator[AsyncPyb]:
         yield found.aio
 
 
-def made(api_version: str, kind: str, name: str = "web", **fields: Any) -> Json:
+def manifest(api_version: str, kind: str, name: str = "web", **fields: Any) -> Json:
     return {"apiVersion": api_version, "kind": kind, "metadata": {"name": name}} | fields
 
 
@@ -50,11 +50,11 @@ def web(image: str = "web:1", **simulated: str) -> Json:
         "spec": {"containers": [container]},
     }
     spec = {"replicas": 2, "selector": {"matchLabels": {"app": "web"}}, "template": template}
-    return made("apps/v1", "Deployment", spec=spec)
+    return manifest("apps/v1", "Deployment", spec=spec)
 
 
 def service() -> Json:
-    return made("v1", "Service", spec={"selector": {"app": "web"}, "ports": [{"port": 80}]})
+    return manifest("v1", "Service", spec={"selector": {"app": "web"}, "ports": [{"port": 80}]})
 
 
 def crd(group: str, kind: str) -> Json:
@@ -66,22 +66,22 @@ def crd(group: str, kind: str) -> Json:
         "names": {"kind": kind, "plural": plural},
         "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
     }
-    found = made("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{plural}.{group}")
+    found = manifest("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{plural}.{group}")
     found["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved, for a test"}
     return found | {"spec": spec}
 
 
 def role(*rules: tuple[str, str]) -> Json:
-    listed = [
+    policy_rules = [
         {"apiGroups": ["*"], "resources": resources.split(), "verbs": verbs.split()}
         for resources, verbs in rules
     ]
-    return made(f"{RBAC}/v1", "Role", rules=listed)
+    return manifest(f"{RBAC}/v1", "Role", rules=policy_rules)
 
 
 def pods(value: Json) -> list[tuple[str, bool]]:
     return sorted(
-        (it["state"], it["outdated"]) for each in value["workloads"] for it in each["pods"]
+        (pod["state"], pod["outdated"]) for each in value["workloads"] for pod in each["pods"]
     )
 
 
@@ -99,21 +99,21 @@ async def test_the_map_follows_a_rollout(console: Console, pyb: AsyncPyb) -> Non
         view = await page.open("map", namespace=pyb.namespace, search="")
         assert (await view.until())["workloads"] == []
         await pyb.apply(web(), service())
-        value = await view.until(lambda it: is_rolled_out(it) and it["services"])
+        value = await view.until(lambda data: is_rolled_out(data) and data["services"])
         assert [(each["state"], each["to"]) for each in value["services"]] == [("ok", [0])]
 
         await pyb.apply(web("web:2", ready="1h"))
         await view.until(
-            lambda it: (
-                pods(it) == [("busy", False), ("ok", True), ("ok", True)]
-                and states(it["workloads"]) == [("Deployment", "busy")]
+            lambda data: (
+                pods(data) == [("busy", False), ("ok", True), ("ok", True)]
+                and states(data["workloads"]) == [("Deployment", "busy")]
             )
         )
 
         await pyb.apply(web("web:3"))
         await view.until(is_rolled_out)
         await pyb.delete("deployment", "web")
-        await view.until(lambda it: not it["workloads"])
+        await view.until(lambda data: not data["workloads"])
 
 
 async def test_a_failed_node_shows_on_the_map_and_in_the_counts(
@@ -125,14 +125,14 @@ async def test_a_failed_node_shows_on_the_map_and_in_the_counts(
         node = (await view.until(is_rolled_out))["workloads"][0]["pods"][0]["node"]
         await pyb.kubectl("annotate", "node", node, f"{SIMULATED}/fails=NotReady")
         try:
-            await view.until(lambda it: [node, "error"] in [row[:2] for row in it["nodes"]])
+            await view.until(lambda data: [node, "error"] in [row[:2] for row in data["nodes"]])
             health = await page.view("health", bool, namespace="")
             assert health["counts"]["nodes"] == {"total": NODES, "healthy": NODES - 1}
-            value = await view.until(lambda it: [node, "error", 0, 0, 0, 0] in it["nodes"])
+            value = await view.until(lambda data: [node, "error", 0, 0, 0, 0] in data["nodes"])
             assert node not in [each["node"] for each in value["workloads"][0]["pods"]]
         finally:
             await pyb.kubectl("annotate", "node", node, f"{SIMULATED}/fails-")
-        await view.until(lambda it: {row[1] for row in it["nodes"]} == {"ok"})
+        await view.until(lambda data: {row[1] for row in data["nodes"]} == {"ok"})
 
 
 async def test_a_crash_loop_is_reported_with_its_log_until_it_is_fixed(
@@ -143,35 +143,47 @@ async def test_a_crash_loop_is_reported_with_its_log_until_it_is_fixed(
     async with console.page() as page:
         view = await page.open("health", namespace=pyb.namespace)
         for each in (view, await page.open("relations", **ref)):
-            value = await each.until(lambda it: it["findings"] and it["findings"][0]["log"])
+            value = await each.until(lambda data: data["findings"] and data["findings"][0]["log"])
             assert value["findings"][0]["log"] == ["no database"]
             assert value["findings"][0]["chain"][0] == ref | {"kind": "Deployment"}
         await pyb.apply(web())
         healthy = {"total": 2, "healthy": 2}
-        await view.until(lambda it: not it["findings"] and it["counts"]["pods"] == healthy)
+        await view.until(lambda data: not data["findings"] and data["counts"]["pods"] == healthy)
 
 
-async def test_the_log_of_an_ended_container_is_read_once(console: Console, pyb: AsyncPyb) -> None:
+async def test_the_log_of_a_terminated_container_is_read_once(
+    console: Console, pyb: AsyncPyb
+) -> None:
     template = web(lasts="0s", exits="1", logs="first")["spec"]["template"]
     template["metadata"]["name"] = "web"
     template["spec"]["restartPolicy"] = "Never"
-    await pyb.apply(made("v1", "Pod") | template)
+    await pyb.apply(manifest("v1", "Pod") | template)
     async with console.page() as page:
         view = await page.open("relations", resource="pods", namespace=pyb.namespace, name="web")
-        await view.until(lambda it: [each["log"] for each in it["findings"]] == [["first"]])
+        await view.until(lambda data: [each["log"] for each in data["findings"]] == [["first"]])
         await pyb.kubectl("annotate", "--overwrite", "pod", "web", f"{SIMULATED}/logs=second")
         assert (await pyb.logs("web")).strip() == "second"
         await pyb.apply(service())
-        await view.until(lambda it: "Service" in dict(states(it["related"])))
+        await view.until(lambda data: "Service" in dict(states(data["related"])))
         await pyb.delete("service", "web")
-        value = await view.until(lambda it: "Service" not in dict(states(it["related"])))
+        value = await view.until(lambda data: "Service" not in dict(states(data["related"])))
         assert value["findings"][0]["log"] == ["first"]
 
 
-async def test_views_share_one_model_which_stops_after_the_last(cluster: Cluster) -> None:
+async def test_views_share_one_model_that_stops_when_the_last_closes(cluster: Cluster) -> None:
     async with open_connection(cluster.kubeconfig) as clients, asyncio.TaskGroup() as tasks:
-        of = ConsoleCluster(clients, "admin", {}, tasks)
-        live = Live(Sources(clients, {}, of.connection, of.kinds, of.clock), tasks, linger_s=0)
+        console_cluster = ConsoleCluster(clients, "admin", {}, tasks)
+        live = Live(
+            Sources(
+                clients,
+                {},
+                console_cluster.connection,
+                console_cluster.kinds,
+                console_cluster.clock,
+            ),
+            tasks,
+            linger_s=0,
+        )
         async with live.watch("") as first, live.watch("kube-system") as second:
             await first.settled()
             assert second is first
@@ -180,31 +192,35 @@ async def test_views_share_one_model_which_stops_after_the_last(cluster: Cluster
     assert not first.users
 
 
-async def test_custom_resources_appear_when_their_crds_do(console: Console, pyb: AsyncPyb) -> None:
+async def test_custom_resources_appear_once_their_crds_exist(
+    console: Console, pyb: AsyncPyb
+) -> None:
     gateway = "gateway.networking.k8s.io"
     await pyb.apply(crd("example.com", "Shop"), crd(gateway, "HTTPRoute"), service())
     rules = [{"backendRefs": [{"name": "web", "port": 80}]}]
-    route = made(f"{gateway}/v1", "HTTPRoute", spec={"hostnames": ["shop.test"], "rules": rules})
-    shop, _ = await pyb.apply(made("example.com/v1", "Shop"), route)
+    route = manifest(
+        f"{gateway}/v1", "HTTPRoute", spec={"hostnames": ["shop.test"], "rules": rules}
+    )
+    shop, _ = await pyb.apply(manifest("example.com/v1", "Shop"), route)
     owned = web()
     owner = {"apiVersion": "example.com/v1", "kind": "Shop", "uid": shop["metadata"]["uid"]}
     owned["metadata"]["ownerReferences"] = [owner | {"name": "web"}]
     await pyb.apply(owned)
-    where = {"namespace": pyb.namespace, "name": "web"}
+    ref = {"namespace": pyb.namespace, "name": "web"}
     async with console.page() as page:
         view = await page.open("map", namespace=pyb.namespace, search="")
-        value = await view.until(lambda it: it["routes"] and is_rolled_out(it))
+        value = await view.until(lambda data: data["routes"] and is_rolled_out(data))
         assert [(each["detail"], each["to"]) for each in value["routes"]] == [("shop.test", [0])]
-        of_shop = await page.view("relations", bool, resource="shops.example.com", **where)
-        assert states(of_shop["related"]) == [("Deployment", "ok")]
-        of_web = await page.view("relations", bool, resource="deployments.apps", **where)
-        assert of_web["related"][0]["resource"] == "shops.example.com"
+        shop_relations = await page.view("relations", bool, resource="shops.example.com", **ref)
+        assert states(shop_relations["related"]) == [("Deployment", "ok")]
+        web_relations = await page.view("relations", bool, resource="deployments.apps", **ref)
+        assert web_relations["related"][0]["resource"] == "shops.example.com"
         with pytest.raises(NotFound, match='resource type "stores"'):
-            await page.view("relations", bool, resource="stores", **where)
+            await page.view("relations", bool, resource="stores", **ref)
 
         await pyb.delete("crd", f"httproutes.{gateway}")
         await page.view("health", bool, namespace="")  # a new view checks the CRDs again
-        await view.until(lambda it: not it["routes"] and not it["unreadable"])
+        await view.until(lambda data: not data["routes"] and not data["unreadable"])
 
 
 async def test_a_limited_user_sees_one_namespace_while_rbac_allows_it(pyb: AsyncPyb) -> None:
@@ -212,8 +228,10 @@ async def test_a_limited_user_sees_one_namespace_while_rbac_allows_it(pyb: Async
         "roleRef": {"apiGroup": RBAC, "kind": "Role", "name": "web"},
         "subjects": [{"kind": "ServiceAccount", "name": "default"}],
     }
-    reading = ("pods deployments replicasets", "list watch"), ("services", "list")
-    await pyb.apply(web(), service(), role(*reading), made(f"{RBAC}/v1", "RoleBinding", **binding))
+    read_rules = ("pods deployments replicasets", "list watch"), ("services", "list")
+    await pyb.apply(
+        web(), service(), role(*read_rules), manifest(f"{RBAC}/v1", "RoleBinding", **binding)
+    )
     await pyb.wait(Deployment, "web", lambda found: found.status.ready_replicas == 2)
     with running_console("--kubeconfig", await pyb.kubeconfig_of("default")) as console:
         async with console.page() as page:
@@ -224,18 +242,21 @@ async def test_a_limited_user_sees_one_namespace_while_rbac_allows_it(pyb: Async
             assert sorted(health["counts"]) == ["pods", "services", "workloads"]
             assert "nodes" in health["unreadable"]
             assert "pods" not in health["unreadable"]
-            elsewhere = await page.view("health", bool, namespace="kube-system")
-            assert (elsewhere["counts"], "pods" in elsewhere["unreadable"]) == ({}, True)
+            other_namespace = await page.view("health", bool, namespace="kube-system")
+            assert (other_namespace["counts"], "pods" in other_namespace["unreadable"]) == (
+                {},
+                True,
+            )
             with pytest.raises(Forbidden):
                 await page.view("relations", resource="secrets", namespace=pyb.namespace, name="a")
 
             await pyb.apply(role(("deployments replicasets", "list watch")))
             await pyb.settle()
             await page.view("health", bool, namespace="")  # a new view checks RBAC again
-            value = await view.until(lambda it: {"pods", "services"} <= set(it["unreadable"]))
+            value = await view.until(lambda data: {"pods", "services"} <= set(data["unreadable"]))
             assert (pods(value), value["services"], len(value["workloads"])) == ([], [], 1)
 
-            await pyb.apply(role(*reading))
+            await pyb.apply(role(*read_rules))
             await pyb.settle()
             await page.view("health", bool, namespace="")
             await view.until(is_rolled_out)
@@ -248,9 +269,11 @@ async def test_open_views_continue_after_an_api_server_restart(
     async with console.page() as page:
         view = await page.open("map", namespace=pyb.namespace, search="")
         await view.until(is_rolled_out)
-        seen = len(view.values)
+        count_before = len(view.values)
         pyb.cluster.kill("apiserver")
         await pyb.list(Deployment)  # reads wait for the restart
         await pyb.apply(service())
-        await view.until(lambda it: it["services"])
-        assert all(is_rolled_out(each) and not each["unreadable"] for each in view.values[seen:])
+        await view.until(lambda data: data["services"])
+        assert all(
+            is_rolled_out(each) and not each["unreadable"] for each in view.values[count_before:]
+        )

@@ -49,12 +49,14 @@ def test_the_compose_file_names_valid_commands_and_the_build_has_its_files() -> 
     address = services["server-1"]["networks"]["default"]["ipv4_address"]
     token = Path(services["server-1"]["environment"]["TOKEN_OUTPUT"])
     assert first.multi_machine
-    assert [(it.server[0], it.token_file, it.control_plane) for it in others] == [
+    assert [(item.server[0], item.token_file, item.control_plane) for item in others] == [
         (address, token, True)
     ] * 2
-    assert all(port.startswith("127.0.0.1:") for it in services.values() for port in it["ports"])
+    assert all(
+        port.startswith("127.0.0.1:") for item in services.values() for port in item["ports"]
+    )
     lines = (ROOT / ".dockerignore").read_text().splitlines()
-    assert [it for it in lines if it.startswith("!") and not (ROOT / it[1:]).exists()] == []
+    assert [item for item in lines if item.startswith("!") and not (ROOT / item[1:]).exists()] == []
     subprocess.run(["sh", "-n", ROOT / "deploy/entrypoint.sh"], check=True)
 
 
@@ -83,16 +85,16 @@ class Host:
         """Check that a pod on one server reaches those of all servers, and their Service."""
         kubectl = self.machine.kubectl
 
-        def reached() -> int:
+        def count_reachable() -> int:
             pods = json.loads(kubectl("get", "pods", "-o=json"))["items"]
             hosts = [each["status"].get("podIP", "none") for each in pods]
             script = "; ".join(f"timeout 2 wget -qO- {host}" for host in (*hosts, "web"))
-            done = self.machine.attempt(
+            result = self.machine.attempt(
                 "kubectl", "exec", "daemonset/web", "--", "sh", "-ec", script
             )
-            return len(set(done.stdout.split())) if done.returncode == 0 else 0
+            return len(set(result.stdout.split())) if result.returncode == 0 else 0
 
-        until(reached, len(SERVERS))
+        until(count_reachable, len(SERVERS))
 
 
 def container(server: str) -> str:
@@ -101,7 +103,7 @@ def container(server: str) -> str:
 
 @pytest.mark.timeout(1800)
 @pytest.mark.needs("dockerd", "docker-compose", "iptables", "systemd")
-def test_compose_up_gives_three_servers_that_run_pods_and_restart_with_their_data(lab: Lab) -> None:
+def test_compose_up_starts_three_servers_that_run_pods_and_keep_their_data(lab: Lab) -> None:
     host = Host(machine := lab.add_with_systemd("host"))
     try:
         host.compose("up", "--wait")
@@ -149,8 +151,8 @@ def check_restarts(host: Host) -> None:
     assert host.inspect("server-1", "{{.State.ExitCode}}") == "0"
     machine.kubectl("--server=https://127.0.0.1:7443", "create", "configmap", "kept")
 
-    for stopping in ("down", "kill"):
-        host.compose(stopping)
+    for stop_command in ("down", "kill"):
+        host.compose(stop_command)
         host.compose("up", "--wait")
         machine.kubectl("get", "configmap", "kept")
         host.check_pods()

@@ -52,9 +52,11 @@ def start_docker(machine: Machine) -> None:
     )
 
 
-def runtimes(through: Machine) -> list[str]:
-    nodes = through.kubectl_json("get", "nodes")["items"]
-    return [it["status"]["nodeInfo"]["containerRuntimeVersion"].partition(":")[0] for it in nodes]
+def runtimes(control_plane: Machine) -> list[str]:
+    nodes = control_plane.kubectl_json("get", "nodes")["items"]
+    return [
+        node["status"]["nodeInfo"]["containerRuntimeVersion"].partition(":")[0] for node in nodes
+    ]
 
 
 def agent_pid(machine: Machine) -> int:
@@ -110,9 +112,9 @@ def test_pods_run_on_docker_across_a_router_and_leave_removes_them(lab: Lab) -> 
     check_traffic(one, "one", "two")
 
     for command in ("leave", "down"):  # without sudo
-        elsewhere = {"PYBERNETES_DATA_DIR": "/run/user-data"}
-        done = two.attempt(sys.executable, "-c", AS_USER, command, env=elsewhere)
-        assert f"Another user's cluster runs in {two.data_dir}." in done.stdout + done.stderr
+        user_env = {"PYBERNETES_DATA_DIR": "/run/user-data"}
+        result = two.attempt(sys.executable, "-c", AS_USER, command, env=user_env)
+        assert f"Another user's cluster runs in {two.data_dir}." in result.stdout + result.stderr
 
     two.pybernetes("leave")
     assert runtimes(one) == ["docker"]

@@ -9,11 +9,11 @@ from tests.support.machines.endpoints import Endpoint
 from tests.support.routes import gateway_crd, gateway_object, ingress
 from tests.support.waiting import until
 
-from .test_pod_network import DEVICE, balancer_address, create, paths, service, start_pod
+from .test_pod_network import DEVICE, balancer_address, create, route_devices, service, start_pod
 
 pytestmark = pytest.mark.timeout(600)
 
-WRITTEN = ("get", "ingresses,gateways,gatewayclasses,httproutes,services", "-A")
+GET_MANAGED_OBJECTS = ("get", "ingresses,gateways,gatewayclasses,httproutes,services", "-A")
 VERSIONS = "-o=jsonpath={.items[*].metadata.resourceVersion}"
 
 
@@ -22,18 +22,18 @@ def gateway(name, port):
     return gateway_object("Gateway", name, gatewayClassName="pybernetes", listeners=listeners)
 
 
-def test_each_control_plane_machine_serves_and_any_one_may_fail(lab):
+def test_every_control_plane_machine_serves_ingress_and_any_one_may_fail(lab):
     servers = [lab.add("one"), lab.add("two"), lab.add("three", subnet=1)]
     one, worker, outside = servers[0], lab.add("worker"), Endpoint.of_machine(lab.add("outside"))
     form_cluster(servers, [worker], "--images=never", "--vxlan=always")
-    until(lambda: paths(worker), {each.address: DEVICE for each in servers})
-    with ExitStack() as held:
+    until(lambda: route_devices(worker), {each.address: DEVICE for each in servers})
+    with ExitStack() as stack:
         # The machines differ in which ports are free.
         for machine, port in ((one, 80), (servers[1], 64_080)):
-            taken = held.enter_context(machine.socket())
-            taken.bind(("127.0.0.1", port))
-            taken.listen()
-        pod = start_pod(held, one, worker, "worker", worker.data_dir / "nodes" / "node-1")
+            listener = stack.enter_context(machine.socket())
+            listener.bind(("127.0.0.1", port))
+            listener.listen()
+        pod = start_pod(stack, one, worker, "worker", worker.data_dir / "nodes" / "node-1")
         create(one, service("web", "worker"), ingress("web", "web.test"))
         addresses = {80: balancer_address(one, "ingress/web")}
         create(one, *map(gateway_crd, ("Gateway", "GatewayClass", "HTTPRoute")))
@@ -62,13 +62,13 @@ def test_each_control_plane_machine_serves_and_any_one_may_fail(lab):
         until(lambda: all(f"{each.address}:8000" in one.kubectl(*events) for each in servers))
 
         def is_stable():
-            before = one.kubectl(*WRITTEN, VERSIONS)
+            before = one.kubectl(*GET_MANAGED_OBJECTS, VERSIONS)
             assert_served()
-            return one.kubectl(*WRITTEN, VERSIONS) == before
+            return one.kubectl(*GET_MANAGED_OBJECTS, VERSIONS) == before
 
         until(is_stable)  # proxies that disagree would write forever
-        chosen = worker.run("ip", "route", "get", addresses[80]).split()[2]
-        (failed,) = (each for each in servers if each.address == chosen)
+        next_hop = worker.run("ip", "route", "get", addresses[80]).split()[2]
+        (failed,) = (each for each in servers if each.address == next_hop)
         failed.power_off()
         servers.remove(failed)
         assert_served()

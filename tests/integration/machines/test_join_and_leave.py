@@ -31,13 +31,15 @@ ENCRYPTION = {
 }
 
 
-def refusal(machine, *arguments):
-    done = machine.attempt("pybernetes", *arguments)
-    assert (done.returncode, "Traceback" in done.stderr) == (1, False), done.stdout + done.stderr
-    return done.stderr
+def error_of(machine, *arguments):
+    result = machine.attempt("pybernetes", *arguments)
+    assert (result.returncode, "Traceback" in result.stderr) == (1, False), (
+        result.stdout + result.stderr
+    )
+    return result.stderr
 
 
-def machines_of(machine):
+def machine_states(machine):
     listed = json.loads(machine.pybernetes("status", "--json"))["machines"]
     return {each["name"]: each["state"] for each in listed}
 
@@ -45,29 +47,31 @@ def machines_of(machine):
 def call(machine, server, method, request):
     """Return the response of the Machines service, or the reason of its error."""
 
-    async def ask():
-        async with calls.connect(local.own_server(server.spec), server.spec.pki / "ca.crt") as it:
+    async def send():
+        async with calls.connect(
+            local.own_server(server.spec), server.spec.pki / "ca.crt"
+        ) as client:
             try:
-                return await it.call(getattr(it.stub, method), request, 30)
+                return await client.call(getattr(client.stub, method), request, 30)
             except ApiError as error:
                 return error.reason
 
-    return machine.call(asyncio.run, ask())
+    return machine.call(asyncio.run, send())
 
 
 def assert_bad_tokens_are_refused(server, machine):
     expiring = server.pybernetes("token", "create", "--ttl=1s").strip()
     expired_s = time.monotonic() + 1
     command = ("join", server.address, RUNTIME)
-    assert "--token: Required value" in refusal(machine, *command)
-    assert "malformed" in refusal(machine, *command, f"--token={expiring[:-1]}")
-    assert "fingerprint" in refusal(machine, *command, f"--token={expiring[:24]}{'a' * 26}")
+    assert "--token: Required value" in error_of(machine, *command)
+    assert "malformed" in error_of(machine, *command, f"--token={expiring[:-1]}")
+    assert "fingerprint" in error_of(machine, *command, f"--token={expiring[:24]}{'a' * 26}")
     assert "must be a host name" in machine.attempt("pybernetes", "join", "a..b").stderr
-    assert "join port" in refusal(machine, "join", f"{server.address}:6443", f"--token={expiring}")
+    assert "join port" in error_of(machine, "join", f"{server.address}:6443", f"--token={expiring}")
     time.sleep(max(0.0, expired_s - time.monotonic()))
-    assert "the token expired at" in refusal(machine, *command, f"--token={expiring}")
+    assert "the token expired at" in error_of(machine, *command, f"--token={expiring}")
     token = server.pybernetes("token", "create").strip()
-    assert "only workers" in refusal(machine, *command, f"--token={token}", "--control-plane")
+    assert "only workers" in error_of(machine, *command, f"--token={token}", "--control-plane")
     assert not machine.data_dir.exists()
     assert server.pybernetes("token", "list").split()[3:5] == [token[:6], "worker"]
     stored = server.kubectl_json("get", "secret", f"join-token-{token[:6]}", "-n=kube-system")
@@ -92,19 +96,19 @@ def assert_a_worker_gets_no_keys(server, worker):
         "proxy.crt",
         "proxy.key",
     ]
-    assert "is a worker" in refusal(worker, "token", "create")
-    assert "is a worker" in refusal(worker, "chaos")
-    assert "omit --control-plane" in refusal(worker, "join", server.address, "--control-plane")
-    assert "no effect on a worker" in refusal(worker, "up", "--certificate-lifetime=1h")
+    assert "is a worker" in error_of(worker, "token", "create")
+    assert "is a worker" in error_of(worker, "chaos")
+    assert "omit --control-plane" in error_of(worker, "join", server.address, "--control-plane")
+    assert "no effect on a worker" in error_of(worker, "up", "--certificate-lifetime=1h")
     secret, report = (
         local.secret(worker.spec),
         pb.Report(address=worker.address, api_port=1, port=2),
     )
-    again = pb.JoinRequest(secret=secret, name=worker.name, report=report)
-    reply = call(worker, server, "Join", again)
-    assert (dict(reply.files), dict(reply.environment)) == ({}, {})
-    again.control_plane = True
-    assert call(worker, server, "Join", again) == "Conflict"
+    rejoin = pb.JoinRequest(secret=secret, name=worker.name, report=report)
+    response = call(worker, server, "Join", rejoin)
+    assert (dict(response.files), dict(response.environment)) == ({}, {})
+    rejoin.control_plane = True
+    assert call(worker, server, "Join", rejoin) == "Conflict"
     assert call(worker, server, "List", pb.ListMachinesRequest(secret="guess")) == "Unauthorized"
     sync = pb.SyncRequest(
         secret=secret, report=report, certificates={"ca.key": b"", "proxy.crt": b""}
@@ -115,13 +119,15 @@ def assert_a_worker_gets_no_keys(server, worker):
             f"--client-certificate={worker.spec.pki / name}.crt",
             f"--client-key={worker.spec.pki / name}.key",
         )
-        where = (
+        server_flags = (
             f"--server=https://{server.address}:6443",
             f"--certificate-authority={worker.spec.pki}/ca.crt",
         )
-        ask = ("auth", "can-i", "get", "secrets/pybernetes-machines", "-n=kube-system")
-        done = worker.attempt("kubectl", "--kubeconfig=/dev/null", *where, *identity, *ask)
-        assert done.stdout.split()[:1] == ["no"], done.stderr
+        can_i = ("auth", "can-i", "get", "secrets/pybernetes-machines", "-n=kube-system")
+        result = worker.attempt(
+            "kubectl", "--kubeconfig=/dev/null", *server_flags, *identity, *can_i
+        )
+        assert result.stdout.split()[:1] == ["no"], result.stderr
 
 
 @pytest.mark.parametrize("transport", ["h2", pytest.param("grpcio", marks=pytest.mark.long)])
@@ -132,13 +138,13 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
     assert_bad_tokens_are_refused(server, worker)
     join(worker, server)
     first = (worker.spec.pki / "node-1.crt").read_bytes()
-    assert (worker.spec.images, machines_of(worker)) == (
+    assert (worker.spec.images, machine_states(worker)) == (
         "always",
         {"server": "Ready", "worker": "Ready"},
     )
     assert_a_worker_gets_no_keys(server, worker)
-    assert "only control-plane machine" in refusal(server, "leave")
-    assert "still running" in refusal(server, "remove", "worker")
+    assert "only control-plane machine" in error_of(server, "leave")
+    assert "still running" in error_of(server, "remove", "worker")
 
     while (worker.spec.pki / "node-1.crt").read_bytes() == first:  # at half of its lifetime
         time.sleep(0.1)
@@ -146,12 +152,12 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
     worker.power_off()
     server.pybernetes("remove", "worker")
     worker.boot()
-    assert "no longer in its cluster" in refusal(worker, "up")
+    assert "no longer in its cluster" in error_of(worker, "up")
     assert server.kubectl("get", "nodes", "-o=name").split() == ["node/server"]
     assert server.kubectl("get", "clusterrolebindings", "-l=pybernetes.io/proxy", "-o=name") == ""
 
 
-def test_mistakes_change_neither_cluster(lab):
+def test_invalid_join_and_leave_commands_change_neither_cluster(lab):
     one, two, three, other = (lab.add(name) for name in ("one", "two", "three", "other"))
     form_cluster([one, two, three])
     other.env[VARIABLE] = "50"
@@ -162,13 +168,13 @@ def test_mistakes_change_neither_cluster(lab):
         one.pybernetes("token", "create", "--control-plane"),
     )
     command = ("join", one.address, f"--token={token.strip()}")
-    assert "add --control-plane" in refusal(other, *command)
-    assert "belongs to another cluster" in refusal(other, *command, "--control-plane")
-    assert ((other.spec.pki / "ca.key").read_bytes(), machines_of(other)) == (
+    assert "add --control-plane" in error_of(other, *command)
+    assert "belongs to another cluster" in error_of(other, *command, "--control-plane")
+    assert ((other.spec.pki / "ca.key").read_bytes(), machine_states(other)) == (
         key,
         {"other": "Ready"},
     )
-    assert list(machines_of(one)) == ["one", "three", "two"]
+    assert list(machine_states(one)) == ["one", "three", "two"]
     other.pybernetes("down")
     other.pybernetes("up", env={VARIABLE: ""})
     other.pybernetes("up", env={VARIABLE: ""})
@@ -180,8 +186,8 @@ def test_mistakes_change_neither_cluster(lab):
     assert [each["api"] for each in json.loads(other.pybernetes("list", "--json"))] == [""]
 
     three.pybernetes("down")
-    assert "run `pybernetes leave`" in refusal(three, "up", "--api-address=192.0.2.99")
-    assert "remove the dead machine first" in refusal(two, "leave")
+    assert "run `pybernetes leave`" in error_of(three, "up", "--api-address=192.0.2.99")
+    assert "remove the dead machine first" in error_of(two, "leave")
     listed = json.loads(one.attempt("pybernetes", "status", "--json").stdout)["machines"]
     assert [each["state"] for each in listed if each["name"] == "two"] == ["Ready"]
     assert not one.kubectl_json("get", "node/two")["spec"].get("unschedulable")
@@ -192,7 +198,7 @@ def test_mistakes_change_neither_cluster(lab):
     assert not (two.data_dir / "backup-credentials.json").exists()
 
 
-def test_a_worker_whose_certificates_expired_while_it_was_off_comes_back(lab):
+def test_a_worker_recovers_from_certificates_that_expired_while_off(lab):
     server, worker = lab.add("server"), lab.add("worker")
     form_cluster([server], [worker], "--certificate-lifetime=10s")
     worker.power_off()
@@ -222,7 +228,7 @@ def interrupt(machine, after_s, *arguments):
 
 
 @pytest.mark.timeout(900)
-def test_join_and_leave_can_be_repeated_after_a_power_failure_at_any_moment(lab):
+def test_join_and_leave_can_be_retried_after_a_power_failure(lab):
     one, two, three = (lab.add(name) for name in ("one", "two", "three"))
     (one.directory / "encryption.yaml").write_text(yaml.safe_dump(ENCRYPTION))
     one.env["PYBERNETES_APISERVER_ENCRYPTION_PROVIDER_CONFIG"] = f"{one.directory}/encryption.yaml"
@@ -239,7 +245,7 @@ def test_join_and_leave_can_be_repeated_after_a_power_failure_at_any_moment(lab)
     three.power_off()
     three.boot()
     three.pybernetes("leave")
-    assert machines_of(two) == {"one": "Ready", "two": "Ready"}
+    assert machine_states(two) == {"one": "Ready", "two": "Ready"}
 
     for step in range(1, 11):
         interrupt(three, join_s * step / 11, *command)
@@ -249,5 +255,5 @@ def test_join_and_leave_can_be_repeated_after_a_power_failure_at_any_moment(lab)
         assert secret["data"] == {"key": "dmFsdWU="}
         interrupt(three, leave_s * step / 11, "leave")
         three.pybernetes("leave")
-        assert machines_of(two) == {"one": "Ready", "two": "Ready"}
+        assert machine_states(two) == {"one": "Ready", "two": "Ready"}
         assert not three.spec.pki.exists()

@@ -14,10 +14,12 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.timeout(600), pytest.mark.needs("kubectl")]
 
 
-def refusal(machine: Machine, *arguments: str) -> str:
-    done = machine.attempt(machine.bin / "pybernetes", *arguments)
-    assert (done.returncode, "Traceback" in done.stderr) == (1, False), done.stdout + done.stderr
-    return done.stderr
+def error_of(machine: Machine, *arguments: str) -> str:
+    result = machine.attempt(machine.bin / "pybernetes", *arguments)
+    assert (result.returncode, "Traceback" in result.stderr) == (1, False), (
+        result.stdout + result.stderr
+    )
+    return result.stderr
 
 
 def pki(machine: Machine, name: str) -> str:
@@ -34,8 +36,8 @@ def count(machine: Machine, pod: str) -> int:
 
 @pytest.mark.parametrize("transport", ["h2", "grpcio"])
 def test_no_request_fails_while_every_machine_gets_new_keys(lab: Lab, transport: str) -> None:
-    a, b, c, worker, late = everyone = [lab.add(name) for name in ("a", "b", "c", "w", "late")]
-    for machine in everyone:
+    a, b, c, worker, late = machines = [lab.add(name) for name in ("a", "b", "c", "w", "late")]
+    for machine in machines:
         machine.env["PYBERNETES_TRANSPORT"] = transport
     form_cluster([a, b, c], [worker], "--images=never")
     for machine in (b, worker):
@@ -46,7 +48,7 @@ def test_no_request_fails_while_every_machine_gets_new_keys(lab: Lab, transport:
     old_token = a.kubectl("create", "token", "default").strip()
     old_ca, old_key = pki(a, "ca.crt"), pki(worker, "node-1.key")
     join_token = a.pybernetes("token", "create").strip()
-    assert "is a worker" in refusal(worker, "rotate", "start")
+    assert "is a worker" in error_of(worker, "rotate", "start")
 
     b.pybernetes("rotate", "start")
     a.run("kubectl", f"--kubeconfig={old}", "get", "nodes")
@@ -56,10 +58,10 @@ def test_no_request_fails_while_every_machine_gets_new_keys(lab: Lab, transport:
     assert b"PRIVATE" not in b"".join(map(base64.b64decode, secret["data"].values()))
     late.pybernetes("join", c.address, f"--token={join_token}", "--runtime=process")
     wait_until_ready(a, late)
-    assert "default/b, default/w" in refusal(c, "rotate", "finish")
+    assert "default/b, default/w" in error_of(c, "rotate", "finish")
     c.pybernetes("rotate", "finish", "--force")
 
-    assert len({pki(machine, "ca.crt") for machine in everyone}) == 1
+    assert len({pki(machine, "ca.crt") for machine in machines}) == 1
     assert old_ca not in pki(a, "ca.crt")
     for machine in (a, b, c):
         assert pki(machine, "sa.key").count("BEGIN") == 1
@@ -69,18 +71,18 @@ def test_no_request_fails_while_every_machine_gets_new_keys(lab: Lab, transport:
     for name in ("b", "w"):
         until(lambda name=name, before=count(a, name): count(a, name) > before + 10)  # noqa: B008
         assert a.kubectl("logs", name) == ""
-    for machine in everyone:
+    for machine in machines:
         assert {each["restarts"] for each in status(machine)["processes"]} == {0}
 
 
-def test_a_machine_that_is_down_blocks_until_it_returns_or_is_removed(lab: Lab) -> None:
+def test_an_offline_machine_blocks_rotation_until_it_returns_or_is_removed(lab: Lab) -> None:
     a, b, c, worker = (lab.add(name) for name in ("a", "b", "c", "w"))
     form_cluster([a, b, c], [worker], "--images=never")
     forged = ("pybernetes-rotation", "--from-literal=serial=9", "--from-literal=sealed=forged")
     a.kubectl("create", "secret", "generic", "-n", "kube-system", *forged)
     c.power_off()
     worker.power_off()
-    assert "to install the keys: c, w (if" in refusal(a, "rotate", "start", "--timeout=15")
+    assert "to install the keys: c, w (if" in error_of(a, "rotate", "start", "--timeout=15")
     assert status(b)["rotation"]["phase"] == "trust"
     c.boot()
     c.pybernetes("up")
@@ -96,7 +98,7 @@ def test_a_machine_that_is_down_blocks_until_it_returns_or_is_removed(lab: Lab) 
 
 
 @pytest.mark.needs("etcd")
-def test_a_restore_undoes_a_rotation_and_the_ca_of_an_external_etcd_is_not_ours(lab: Lab) -> None:
+def test_a_restore_undoes_a_rotation_and_external_etcd_ca_is_not_rotated(lab: Lab) -> None:
     a, b, worker, host = (lab.add(name) for name in ("a", "b", "w", "host"))
     url = f"http://{host.address}:2379"
     host.start("etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}")
@@ -110,7 +112,7 @@ def test_a_restore_undoes_a_rotation_and_the_ca_of_an_external_etcd_is_not_ours(
     join(b, a, control_plane=True)
     until(lambda: [pki(each, "ca.crt") for each in (b, worker)], [old_ca] * 2)
 
-    assert "external etcd" in refusal(b, "rotate", "start", "--only=store-ca")
+    assert "external etcd" in error_of(b, "rotate", "start", "--only=store-ca")
     assert "in use: ca, service-account-key." in b.pybernetes("rotate", "start")
     a.pybernetes("rotate", "finish")
     assert old_ca != pki(worker, "ca.crt") == pki(a, "ca.crt")

@@ -16,7 +16,7 @@ from tests.support.machines.lab import Lab, Machine
 
 PORT = 9000
 QUIET_S = 0.2
-KILLED = """
+LAB_SCRIPT = """
 import sys, pathlib
 from tests.support.machines.lab import Lab
 machine = Lab(pathlib.Path(sys.argv[1])).add("one")
@@ -29,8 +29,8 @@ sys.stdin.read()
 
 def directions(machines: list[Machine], expected: int) -> set[str]:
     """Return the machine pairs between which a datagram arrives: "ab" means from a to b."""
-    with ExitStack() as held:
-        sockets = {each: held.enter_context(each.socket(socket.SOCK_DGRAM)) for each in machines}
+    with ExitStack() as stack:
+        sockets = {each: stack.enter_context(each.socket(socket.SOCK_DGRAM)) for each in machines}
         for each, sock in sockets.items():
             sock.bind((each.address, PORT))
         for a, b in permutations(machines, 2):
@@ -85,8 +85,8 @@ def test_power_off_is_silent_and_keeps_only_the_disk(lab: Lab) -> None:
 
 
 @pytest.mark.usefixtures("lab")
-def test_machines_end_when_the_test_process_is_killed(tmp_path: Path) -> None:
-    command = (sys.executable, "-c", KILLED, tmp_path / "killed")
+def test_machines_stop_when_the_test_process_is_killed(tmp_path: Path) -> None:
+    command = (sys.executable, "-c", LAB_SCRIPT, tmp_path / "killed")
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as test:
         sleeper = pidfd_open(int(test.stdout.readline()))
         test.kill()

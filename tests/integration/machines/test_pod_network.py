@@ -41,7 +41,7 @@ table bridge cloud {{
 """
 
 
-def kube(kind, name, spec, api_version="v1", **metadata):
+def manifest(kind, name, spec, api_version="v1", **metadata):
     metadata["name"] = name
     return {"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec}
 
@@ -51,13 +51,13 @@ def idle_pod(node):
     main = {"name": "main", "image": "idle", "ports": ports}
     main["command"] = ["sh", "-c", "echo started; exec sleep infinity"]
     spec = {"nodeName": node, "terminationGracePeriodSeconds": 0, "containers": [main]}
-    return kube("Pod", node, spec, labels={"node": node})
+    return manifest("Pod", node, spec, labels={"node": node})
 
 
 def service(name, node, node_port=0):
     port = {"port": 80, "targetPort": PORT, "nodePort": node_port}
     ports = [port | {"name": each.lower(), "protocol": each} for each in ("TCP", "UDP")]
-    return kube(
+    return manifest(
         "Service", name, {"type": "LoadBalancer", "selector": {"node": node}, "ports": ports}
     )
 
@@ -66,11 +66,11 @@ def create(machine, *objects):
     machine.kubectl("create", "-f", "-", stdin=yaml.safe_dump_all(objects))
 
 
-def start_pod(held, control, machine, node, agent_directory):
+def start_pod(stack, control, machine, node, agent_directory):
     create(control, idle_pod(node))
     pod = control.kubectl_json("wait", f"pod/{node}", "--for=condition=Ready", "--timeout=90s")
     endpoint = Endpoint.of_pod(machine, agent_directory, pod)
-    held.enter_context(endpoint.serving())
+    stack.enter_context(endpoint.serving())
     return endpoint
 
 
@@ -80,7 +80,7 @@ def balancer_address(control, name):
     return found["status"]["loadBalancer"]["ingress"][0]["ip"]
 
 
-def paths(machine):
+def route_devices(machine):
     """Return the network device for each machine that this machine has a route to."""
     routes = json.loads(machine.run("ip", "-j", "route", "show", "proto", "112"))
     return {each["gateway"]: each["dev"] for each in routes}
@@ -114,8 +114,8 @@ def assert_pods_reach_each_other(pods):
     sizes = [(UDP, each) for each in (1472, 1420, 1350, 1300, 20_000)] + [(TCP, 1_000_000)]
     for client, server in permutations(pods, 2):
         for kind, size in sizes:
-            seen = client.ask(server.address, PORT, kind, size)
-            assert seen == (server.name, client.address), (client.name, kind, size)
+            response = client.ask(server.address, PORT, kind, size)
+            assert response == (server.name, client.address), (client.name, kind, size)
 
 
 def assert_services_work(control, pods, hosts, outside):
@@ -128,8 +128,8 @@ def assert_services_work(control, pods, hosts, outside):
         for address, name in ((web, "far"), (first, "one")):
             until(lambda c=client, a=address: c.reaches(a, 80))
             for kind, size in ((UDP, 1472), (UDP, 20_000), (TCP, 100_000)):
-                server, seen = client.ask(address, 80, kind, size)
-                assert (server, seen == client.address) == (name, client.name != name)
+                server, source_address = client.ask(address, 80, kind, size)
+                assert (server, source_address == client.address) == (name, client.name != name)
         assert socket.inet_aton(web) in client.exchange(spec.dns_address, 53, query, UDP)
     for host, pod in zip(hosts, pods, strict=True):
         gateway = pod.address.rpartition(".")[0] + ".1"
@@ -154,7 +154,7 @@ def assert_ingress_and_policies_work(control, pods, web):
         until(lambda c=client: c.get(address), f"far {client.address}")
     rule = {"from": [{"podSelector": {"matchLabels": {"node": "near"}}}]}
     spec = {"podSelector": {}, "ingress": [rule]}
-    create(control, kube("NetworkPolicy", "from-near", spec, "networking.k8s.io/v1"))
+    create(control, manifest("NetworkPolicy", "from-near", spec, "networking.k8s.io/v1"))
     for client, server in ((one, near), (one, far), (far, one)):
         until(lambda c=client, s=server: c.reaches(s.address), False)
     until(lambda: one.reaches(web, 80), False)
@@ -185,16 +185,16 @@ def assert_only_machines_may_use_the_tunnel(machine, pod, allowed, source, other
 
 def assert_repairs(control, far, pods):
     """Check that deleted network state is restored, and a Node with a wrong pod CIDR is ignored."""
-    before = paths(far.machine)
+    before = route_devices(far.machine)
     spec = {"podCIDR": pods[0].address + "/32"}
     status = {"addresses": [{"type": "ExternalIP", "address": "192.0.2.99"}]}
-    create(control, kube("Node", "wrong", spec) | {"status": status})
+    create(control, manifest("Node", "wrong", spec) | {"status": status})
     events = ("get", "events", "--field-selector=reason=NotRouted", "-o=custom-columns=:message")
     until(lambda: "overlaps that of the older node node-1" in control.kubectl(*events))
     far.machine.run("nft", "delete", "table", "ip", tunnel_table(PODS))
     until(lambda: tunnel_table(PODS) in far.machine.run("nft", "list", "tables"))
     far.machine.run("ip", "link", "delete", DEVICE)
-    until(lambda: paths(far.machine), before)
+    until(lambda: route_devices(far.machine), before)
     index = far.machine.call(socket.if_nametoindex, DEVICE)
     far.stop("proxy", signal.SIGKILL)
     until(lambda: pods[2].reaches(pods[0].address))  # the tunnel outlives the proxy
@@ -215,19 +215,19 @@ def test_pods_services_and_policies_work_over_direct_routes_and_vxlan(lab):
         each.run("sh", "-c", "echo 1 > /proc/sys/net/ipv4/conf/all/rp_filter")
     before = network_state(far)
     up(one)
-    with ExitStack() as held:
-        pods = [start_pod(held, one, one, "node-1", one.data_dir / "nodes" / "node-1")]
+    with ExitStack() as stack:
+        pods = [start_pod(stack, one, one, "node-1", one.data_dir / "nodes" / "node-1")]
         neighbor = Worker(near, one)
-        until(lambda: paths(one), {near.address: "lan"})
+        until(lambda: route_devices(one), {near.address: "lan"})
         assert DEVICE not in network_state(one)
         remote = Worker(far, one, "--cloud-provider=external", "--provider-id=test://far")
         addresses = initialize_as_cloud_controller(one, far)
         one.kubectl("certificate", "approve", *one.kubectl("get", "csr", "-o=name").split())
         for each in (neighbor, remote):
-            pods.append(start_pod(held, one, each.machine, each.machine.name, each.directory))
+            pods.append(start_pod(stack, one, each.machine, each.machine.name, each.directory))
         assert_pods_reach_each_other(pods)
-        assert paths(one) == {near.address: "lan", far.address: DEVICE}
-        assert paths(far) == {one.address: DEVICE, near.address: DEVICE}
+        assert route_devices(one) == {near.address: "lan", far.address: DEVICE}
+        assert route_devices(far) == {one.address: DEVICE, near.address: DEVICE}
         assert far.path(f"/sys/class/net/{DEVICE}/mtu").read_text() == f"{SMALL_MTU - 50}\n"
         hosts = [Endpoint.of_machine(each) for each in machines]
         web = assert_services_work(one, pods, hosts, outside)
@@ -245,7 +245,7 @@ def test_pods_services_and_policies_work_over_direct_routes_and_vxlan(lab):
         near.run("ip", "address", "add", "192.0.2.50/24", "dev", "lan")
         neighbor.stop("nodeagent")
         neighbor.start("nodeagent", "--external-ip=192.0.2.50", "--vxlan=always")
-        until(lambda: paths(one), {"192.0.2.50": DEVICE, far.address: DEVICE})
+        until(lambda: route_devices(one), {"192.0.2.50": DEVICE, far.address: DEVICE})
         assert_pods_reach_each_other(pods)
         assert near.address not in one.run("ip", "neighbour", "show", "dev", DEVICE)
         assert one.kubectl_json("get", "node/far")["status"]["addresses"] == addresses
@@ -255,4 +255,4 @@ def test_pods_services_and_policies_work_over_direct_routes_and_vxlan(lab):
     assert network_state(far) == before
     one.kubectl("delete", "node/near", "node/far")
     until(lambda: "vx" in network_state(one), False)
-    assert paths(one) == {}
+    assert route_devices(one) == {}

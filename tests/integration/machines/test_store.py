@@ -14,7 +14,7 @@ from tests.support.machines.lab import Lab, Machine
 pytestmark = [pytest.mark.needs("etcdctl"), pytest.mark.timeout(300)]
 
 STORE = Path(sys.executable).with_name("pybernetes-store")
-WITHIN_S = 30
+TIMEOUT_S = 30
 PARTITION_S = 8
 
 
@@ -27,19 +27,19 @@ def start(machine: Machine, *flags: str) -> None:
 
 def etcdctl(machine: Machine, *arguments: str) -> dict:
     """Run a command against the machine's own member, until it succeeds."""
-    deadline = time.monotonic() + WITHIN_S
-    while (done := machine.attempt("etcdctl", "-w=json", *arguments)).returncode:
-        assert time.monotonic() < deadline, done.stderr
+    deadline = time.monotonic() + TIMEOUT_S
+    while (result := machine.attempt("etcdctl", "-w=json", *arguments)).returncode:
+        assert time.monotonic() < deadline, result.stderr
         time.sleep(0.05)
-    return json.loads(done.stdout) if done.stdout.startswith(("{", "[")) else {}
+    return json.loads(result.stdout) if result.stdout.startswith(("{", "[")) else {}
 
 
 def leader_first(machines: list[Machine]) -> list[Machine]:
-    def follows(machine: Machine) -> bool:
+    def is_follower(machine: Machine) -> bool:
         status = etcdctl(machine, "endpoint", "status")[0]["Status"]
         return status["leader"] != status["header"]["member_id"]
 
-    return sorted(machines, key=follows)
+    return sorted(machines, key=is_follower)
 
 
 def test_writes_resume_after_each_fault_and_members_catch_up(lab: Lab) -> None:
@@ -53,8 +53,8 @@ def test_writes_resume_after_each_fault_and_members_catch_up(lab: Lab) -> None:
     for count, machine in enumerate(machines[1:], 2):
         url = f"--peer-urls=http://{machine.address}:2380"
         added = etcdctl(first, "member", "add", machine.name, "--learner", url)["member"]
-        known = ",".join(f"{each.name}={each.address}:2380" for each in machines[:count])
-        start(machine, f"--initial-cluster={known}", "--initial-cluster-state=existing")
+        members = ",".join(f"{each.name}={each.address}:2380" for each in machines[:count])
+        start(machine, f"--initial-cluster={members}", "--initial-cluster-state=existing")
         etcdctl(first, "-w=simple", "member", "promote", f"{added['ID']:x}")
         etcdctl(machine, "put", "joined", machine.name)
 
@@ -69,14 +69,14 @@ def test_writes_resume_after_each_fault_and_members_catch_up(lab: Lab) -> None:
     for name, fault in faults.items():
         leader, _, other = ordered = leader_first(machines)
         fault(*ordered)
-        began = time.monotonic()
+        started_s = time.monotonic()
         etcdctl(other, "put", "fault", name)
-        print(f"{name}: a write took {time.monotonic() - began:.2f} s")
+        print(f"{name}: a write took {time.monotonic() - started_s:.2f} s")
         if leader.is_on:
             time.sleep(PARTITION_S)  # long enough for TCP to back off
             lab.heal()
             leader.thaw()
-            began = time.monotonic()
-            seen = [etcdctl(each, "get", "fault")["kvs"] for each in ordered]
-            print(f"{name}: all caught up in {time.monotonic() - began:.2f} s")
-            assert seen == [seen[-1]] * 3
+            started_s = time.monotonic()
+            values = [etcdctl(each, "get", "fault")["kvs"] for each in ordered]
+            print(f"{name}: all caught up in {time.monotonic() - started_s:.2f} s")
+            assert values == [values[-1]] * 3

@@ -38,21 +38,21 @@ def units(machine: SystemdMachine) -> list[str]:
     return sorted(each.name for each in (machine.directory / "systemd").rglob("pybernetes*"))
 
 
-def supervisor(machine: Machine) -> int:
+def supervisor_pid(machine: Machine) -> int:
     """Return the supervisor's pid if the machine is healthy, else 0."""
-    done = machine.attempt("pybernetes", "status", "--json")
-    return json.loads(done.stdout)["supervisor"]["pid"] if done.returncode == 0 else 0
+    result = machine.attempt("pybernetes", "status", "--json")
+    return json.loads(result.stdout)["supervisor"]["pid"] if result.returncode == 0 else 0
 
 
 def wait_for_service(machine: SystemdMachine, other_than: int = 0) -> int:
     """Wait until the machine is healthy and systemd runs its supervisor; return that pid."""
-    until(lambda: supervisor(machine) not in (0, other_than))
-    pid = supervisor(machine)
+    until(lambda: supervisor_pid(machine) not in (0, other_than))
+    pid = supervisor_pid(machine)
     assert show(machine, "MainPID") == str(pid)
     return pid
 
 
-def sleepers(machine: Machine) -> dict[int, list[str]]:
+def pod_processes(machine: Machine) -> dict[int, list[str]]:
     """Return the pods' processes, each with the cgroups that limit it."""
     found = {}
     for pid in machine.pids():
@@ -63,16 +63,18 @@ def sleepers(machine: Machine) -> dict[int, list[str]]:
     return found
 
 
-def start_pod(through: Machine, machine: Machine, node: str) -> dict[int, list[str]]:
+def start_pod(control_plane: Machine, machine: Machine, node: str) -> dict[int, list[str]]:
     load_busybox(machine)
     overrides = json.dumps({"spec": {"nodeName": node, "terminationGracePeriodSeconds": 1}})
-    through.kubectl("run", "sleeper", f"--image={IMAGE}", f"--overrides={overrides}", "--", *SLEEP)
-    until(lambda: len(sleepers(machine)), 1)
-    assert all(sleepers(machine).values())
-    return sleepers(machine)
+    control_plane.kubectl(
+        "run", "sleeper", f"--image={IMAGE}", f"--overrides={overrides}", "--", *SLEEP
+    )
+    until(lambda: len(pod_processes(machine)), 1)
+    assert all(pod_processes(machine).values())
+    return pod_processes(machine)
 
 
-def test_an_installed_cluster_returns_after_a_reboot_until_it_is_taken_down(lab: Lab) -> None:
+def test_an_installed_cluster_restarts_after_a_reboot_until_down(lab: Lab) -> None:
     machine = lab.add_with_systemd("one")
     machine.data_dir = machine.directory / "a b%h${HOME}$$\"'\\;[é]"
     machine.kubeconfig = machine.data_dir / "kubeconfig"
@@ -91,18 +93,18 @@ def test_an_installed_cluster_returns_after_a_reboot_until_it_is_taken_down(lab:
     assert UNIT not in (machine.directory / "systemd.log").read_text().replace(f"{UNIT}: ", "")
     machine.kill(first)
     wait_for_service(machine, other_than=first)
-    assert sleepers(machine) == pods
+    assert pod_processes(machine) == pods
 
     machine.reboot()
     wait_for_service(machine)
-    until(lambda: len(sleepers(machine)), 1)
-    assert "ada" in machine.kubectl("auth", "whoami", *as_token(machine, "s3cret"))
+    until(lambda: len(pod_processes(machine)), 1)
+    assert "ada" in machine.kubectl("auth", "whoami", *token_flags(machine, "s3cret"))
     saved = machine.data_dir / "systemd-environment.json"
     assert json.loads(saved.read_text())["HTTPS_PROXY"] == PROXY
     assert saved.stat().st_mode & 0o777 == 0o600
 
     machine.pybernetes("down")
-    assert sleepers(machine) == {}
+    assert pod_processes(machine) == {}
     assert (show(machine, "ActiveState"), show(machine, "UnitFileState")) == (
         "inactive",
         "disabled",
@@ -111,7 +113,7 @@ def test_an_installed_cluster_returns_after_a_reboot_until_it_is_taken_down(lab:
     assert (units(machine), show(machine, "LoadState")) == ([], "not-found")
 
 
-def as_token(machine: Machine, token: str) -> list[str]:
+def token_flags(machine: Machine, token: str) -> list[str]:
     """Return the flags with which kubectl authenticates by a token, not as the administrator."""
     machine.kubectl("config", "set-credentials", "token", f"--token={token}")
     return ["--user=token"]
@@ -125,45 +127,45 @@ def test_restarts_upgrades_and_uninstall_keep_the_pods(lab: Lab) -> None:
     pods, pid = start_pod(machine, machine, "node-1"), wait_for_service(machine)
     assert machine.run("systemd-analyze", "verify", UNIT) == ""
 
-    def is_replaced() -> None:
+    def assert_replaced() -> None:
         nonlocal pid
         pid = wait_for_service(machine, other_than=pid)
-        assert sleepers(machine) == pods
+        assert pod_processes(machine) == pods
 
     machine.systemctl("daemon-reload")
     machine.systemctl("restart", UNIT)
-    is_replaced()
+    assert_replaced()
     machine.pybernetes("install")
-    is_replaced()
+    assert_replaced()
     machine.kill(pid)
     machine.pybernetes("up")
-    is_replaced()
+    assert_replaced()
     machine.pybernetes("up", "--nodes=2")
-    assert (supervisor(machine), show(machine, "NRestarts")) == (pid, "0")
+    assert (supervisor_pid(machine), show(machine, "NRestarts")) == (pid, "0")
     assert "--owner" in machine.attempt("pybernetes", "up", "--owner=1").stderr
 
     # An upgrade into another virtualenv.
     upgraded = machine.directory / "new env %n ${A}"
     copy_installation(upgraded)
-    said = machine.run(upgraded / "bin/python", "-m", "pybernetes", "up")
-    assert "The package has changed" in said
-    assert str(upgraded) in machine.path(f"/proc/{supervisor(machine)}/maps").read_text()
-    is_replaced()
+    output = machine.run(upgraded / "bin/python", "-m", "pybernetes", "up")
+    assert "The package has changed" in output
+    assert str(upgraded) in machine.path(f"/proc/{supervisor_pid(machine)}/maps").read_text()
+    assert_replaced()
     machine.pybernetes("up")
-    is_replaced()
+    assert_replaced()
 
     machine.pybernetes("uninstall")
-    assert (units(machine), sleepers(machine).keys()) == ([], pods.keys())
-    assert supervisor(machine) != 0
+    assert (units(machine), pod_processes(machine).keys()) == ([], pods.keys())
+    assert supervisor_pid(machine) != 0
     assert "nothing to remove" in machine.pybernetes("uninstall")
 
     machine.pybernetes("install")
     machine.systemctl("stop", UNIT)
-    assert sleepers(machine) == {}
-    by_hand = machine.start("pybernetes", "supervise")
-    until(lambda: supervisor(machine) != 0)
+    assert pod_processes(machine) == {}
+    manual_supervisor = machine.start("pybernetes", "supervise")
+    until(lambda: supervisor_pid(machine) != 0)
     machine.pybernetes("up")
-    assert by_hand.wait() == -signal.SIGKILL
+    assert manual_supervisor.wait() == -signal.SIGKILL
     pid = wait_for_service(machine)
     machine.kill(pid, signal.SIGTERM)
     wait_for_service(machine, other_than=pid)
@@ -207,12 +209,12 @@ def test_installed_machines_reboot_leave_rejoin_and_recover(lab: Lab) -> None:
     start_pod(one, two, "two")
     two.reboot()
     wait_for_service(two)
-    until(lambda: len(sleepers(two)), 1)
+    until(lambda: len(pod_processes(two)), 1)
 
-    pods, pid = sleepers(two), supervisor(two)
+    pods, pid = pod_processes(two), supervisor_pid(two)
     two.pybernetes("join", one.address, "--images=auto")
     wait_for_service(two, other_than=pid)
-    assert sleepers(two) == pods
+    assert pod_processes(two) == pods
 
     two.pybernetes("leave")
     assert (show(two, "ActiveState"), show(two, "UnitFileState")) == ("inactive", "disabled")
@@ -228,12 +230,12 @@ def test_installed_machines_reboot_leave_rejoin_and_recover(lab: Lab) -> None:
     pods = start_pod(one, one, "one")
     two.power_off()
     one.pybernetes("recover", "--yes")
-    assert sleepers(one) == pods
+    assert pod_processes(one) == pods
     one.kubectl("create", "configmap", "after-recovery")
     assert show(one, "ActiveState") == "active"
 
 
-def test_install_and_uninstall_change_nothing_if_the_quorum_is_at_stake(lab: Lab) -> None:
+def test_install_and_uninstall_are_refused_if_quorum_would_be_lost(lab: Lab) -> None:
     one, two, three = lab.add_with_systemd("one"), lab.add("two"), lab.add("three")
     form_cluster([one, two, three], [])
     three.power_off()
@@ -247,8 +249,8 @@ def test_install_and_uninstall_change_nothing_if_the_quorum_is_at_stake(lab: Lab
 
 def test_install_needs_root_and_systemd(lab: Lab) -> None:
     machine = lab.add("one")
-    done = machine.attempt("unshare", "--user", "pybernetes", "install")  # as the user nobody
-    assert (done.returncode, "needs root" in done.stderr) == (1, True)
-    done = machine.attempt("pybernetes", "install")
-    assert done.returncode == 1
-    assert "systemd is not running on this machine" in done.stderr
+    result = machine.attempt("unshare", "--user", "pybernetes", "install")  # as the user nobody
+    assert (result.returncode, "needs root" in result.stderr) == (1, True)
+    result = machine.attempt("pybernetes", "install")
+    assert result.returncode == 1
+    assert "systemd is not running on this machine" in result.stderr

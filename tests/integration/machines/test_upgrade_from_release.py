@@ -83,12 +83,12 @@ def create(machine, text):
     machine.kubectl("create", "--validate=false", "-f", "-", stdin=text)
 
 
-def deploy(machine, name, image, script, *, claim=""):
+def deploy(machine, name, image, script, *, pvc=""):
     main = {"name": "main", "image": image, "command": ["sh", "-c", script]}
     spec = {"terminationGracePeriodSeconds": 0, "containers": [main]}
-    if claim:
-        main["volumeMounts"] = [{"name": claim, "mountPath": "/data"}]
-        spec["volumes"] = [{"name": claim, "persistentVolumeClaim": {"claimName": claim}}]
+    if pvc:
+        main["volumeMounts"] = [{"name": pvc, "mountPath": "/data"}]
+        spec["volumes"] = [{"name": pvc, "persistentVolumeClaim": {"claimName": pvc}}]
     labels = {"app": name}
     template = {"metadata": {"labels": labels}, "spec": spec}
     deployment = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}}
@@ -120,12 +120,12 @@ def files_of(machine):
     return {each: (each.stat().st_size, each.stat().st_mtime_ns) for each in paths}
 
 
-def test_a_cluster_of_a_release_grows_into_three_machines_and_survives_the_first(lab, release):
-    name, old = release
+def test_an_old_cluster_grows_to_three_machines_and_survives_losing_one(lab, release):
+    name, old_bin = release
     first, second, third = lab.add("one"), lab.add("two"), lab.add("three", subnet=1)
-    where, today = f"--data-dir={first.data_dir}", first.bin
-    first.bin = old
-    first.pybernetes("up", where, RUNTIME, "--nodes=2")
+    data_dir_flag, current_bin = f"--data-dir={first.data_dir}", first.bin
+    first.bin = old_bin
+    first.pybernetes("up", data_dir_flag, RUNTIME, "--nodes=2")
     kinds = "deployments,services,secrets,configmaps"
     create(first, OBJECTS)
     deploy(first, "on-host", "not-loaded", "exec sleep 3600")
@@ -135,18 +135,18 @@ def test_a_cluster_of_a_release_grows_into_three_machines_and_survives_the_first
         first.kubectl("wait", "crd/widgets.example.com", "--for=condition=Established")
         create(first, WIDGET)
         deploy(first, "web", IMAGE, SERVE)
-        deploy(first, "db", IMAGE, "exec sleep 3600", claim="data")
+        deploy(first, "db", IMAGE, "exec sleep 3600", pvc="data")
         first.kubectl("exec", "deployment/db", "--", "sh", "-c", "echo kept > /data/file")
         kinds += ",pvc,pv,crd,widgets"
     before = contents(first, kinds)
 
-    first.bin = today
+    first.bin = current_bin
     assert "pybernetes down" in first.attempt("pybernetes", "up", "--multi-machine").stderr
     first.pybernetes("down")
-    grown = first.attempt("pybernetes", "up", "--multi-machine")
-    assert grown.returncode == 0, grown.stderr
-    named = [line for line in grown.stderr.splitlines() if line.startswith("  ")]
-    assert [(each.split("-")[:2], each.split()[-1]) for each in named] == [
+    result = first.attempt("pybernetes", "up", "--multi-machine")
+    assert result.returncode == 0, result.stderr
+    warnings = [line for line in result.stderr.splitlines() if line.startswith("  ")]
+    assert [(each.split("-")[:2], each.split()[-1]) for each in warnings] == [
         (["  default/on", "host"], "'not-loaded'")
     ]
     assert contents(first, kinds) == before
@@ -165,7 +165,7 @@ def test_a_cluster_of_a_release_grows_into_three_machines_and_survives_the_first
 
     first.power_off()
     for machine in (second, third):
-        until(lambda it=machine: it.attempt("kubectl", "get", "--raw=/readyz").stdout, "ok")
+        until(lambda target=machine: target.attempt("kubectl", "get", "--raw=/readyz").stdout, "ok")
     until(lambda: second.attempt("kubectl", "get", "service/web").returncode, 0)
     assert contents(second, kinds) == contents(third, kinds) == before
     second.kubectl("cordon", "node-1", "node-2")
@@ -174,7 +174,7 @@ def test_a_cluster_of_a_release_grows_into_three_machines_and_survives_the_first
     first.boot()
     files = files_of(first)
     for command in (["up"], ["down"], ["down", "--purge"], ["status"]):
-        refused = first.attempt(old / "pybernetes", *command, where)
+        refused = first.attempt(old_bin / "pybernetes", *command, data_dir_flag)
         assert (refused.returncode, "has format 2" in refused.stderr) == (1, True), refused
     assert files_of(first) == files
     first.pybernetes("up")
@@ -184,10 +184,10 @@ def test_a_cluster_of_a_release_grows_into_three_machines_and_survives_the_first
     assert sorted(each["name"] for each in machines) == ["node-1", "three", "two"]
 
 
-def test_a_cluster_with_three_local_members_is_converted_as_the_error_says(lab, release):
-    _, old = release
+def test_the_suggested_commands_convert_a_three_member_local_cluster(lab, release):
+    _, old_bin = release
     first, second = lab.add("one"), lab.add("two")
-    first.pybernetes("up", f"--data-dir={first.data_dir}", RUNTIME, "--stores=3", bin=old)
+    first.pybernetes("up", f"--data-dir={first.data_dir}", RUNTIME, "--stores=3", bin=old_bin)
     create(first, OBJECTS)
     before = contents(first, "services,secrets")
     assert (
