@@ -1,4 +1,4 @@
-"""A client that speaks Kubernetes' protobuf, as those in Go do; google.protobuf reads along."""
+"""The Kubernetes protobuf encoding, as Go clients use it, decoded with google.protobuf."""
 
 import gzip
 import json
@@ -425,7 +425,7 @@ def test_what_kubectl_reads_of_our_protobuf_is_what_we_serve_as_json(api: ApiSer
 
 
 def _documents(text: str) -> Iterator[Json]:
-    """Yield the JSON documents of a text that holds other lines, too."""
+    """Yield the JSON documents in a text that also contains other lines."""
     decoder = json.JSONDecoder()
     at = text.find("{")
     while at >= 0:

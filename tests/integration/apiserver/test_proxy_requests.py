@@ -1,4 +1,4 @@
-"""Every way to ask a program through the proxy subresource; this test plays the node's agent."""
+"""HTTP requests through the proxy subresource, with a fake node agent."""
 
 import asyncio
 import gzip
@@ -21,11 +21,11 @@ METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 PAGE = b'<html><a href="/rewriteme">test</a></html>'
 SIZE = 300_000
 BREAKING = 1
-"""A port whose connections break at once."""
+"""A port whose connections fail immediately."""
 
 
 class Program(BaseHTTPRequestHandler):
-    """Tells what it was asked; some paths are special."""
+    """A backend that echoes the request, except on a few special paths."""
 
     protocol_version = "HTTP/1.1"
 
@@ -61,11 +61,11 @@ class Program(BaseHTTPRequestHandler):
     do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = answer
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Say nothing: the tests' output is for what fails."""
+        """Suppress request logging, to keep the test output clean."""
 
 
 class Forwarding(pb_grpc.NodeAgentServicer):
-    """Connects to whatever port of this machine is wanted."""
+    """A node agent that forwards to the requested port on localhost."""
 
     async def Forward(
         self,
@@ -101,7 +101,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
 
 @pytest.fixture(scope="module")
 def port() -> Iterator[int]:
-    """Where a program listens."""
+    """The port of the backend server."""
     with ThreadingHTTPServer(("127.0.0.1", 0), Program) as server:
         thread = Thread(target=server.serve_forever)
         thread.start()
@@ -158,7 +158,7 @@ async def test_every_method_goes_through_with_path_query_and_body(
 async def test_a_node_without_a_port_is_its_own_api(api: ApiServerProcess, ours: str) -> None:
     answer, _ = await ask(api, "GET", f"{NODE}/proxy")
     assert (answer.status, answer.getheader("Location")) == (301, f"{NODE}/proxy/")
-    answer, said = await ask(api, "GET", f"{NODE}/proxy/healthz")  # our agent speaks only gRPC
+    answer, said = await ask(api, "GET", f"{NODE}/proxy/healthz")  # the fake agent serves only gRPC
     assert (answer.status, b"error trying to reach service" in said) == (503, True)
 
 

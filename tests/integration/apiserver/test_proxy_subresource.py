@@ -1,4 +1,4 @@
-"""The proxy subresource beyond plain requests: upgrades, TLS behind it, programs that misbehave."""
+"""The proxy subresource with upgrades, TLS backends and misbehaving backends."""
 
 import json
 import socket
@@ -85,7 +85,7 @@ def self_signed() -> str:
 
 @pytest.fixture(scope="module")
 def port(small_cluster: LocalCluster) -> Iterator[int]:
-    """The port of a `kubectl proxy` before a cluster with one pod."""
+    """The port of a `kubectl proxy` for a cluster with one pod."""
     container = {
         "name": "main",
         "image": "none",

@@ -1,4 +1,4 @@
-"""The limits of docs/limits.md: what is allowed works in any amount, the rest is refused."""
+"""The limits in docs/limits.md: any number of objects within them works, others are rejected."""
 
 import base64
 import time
@@ -59,10 +59,10 @@ async def test_more_large_objects_than_fit_into_a_message(server: ApiServerProce
             )
             revision = KVStub(store).Put(put, timeout=60).header.revision
         server.kill("apiserver")
-        server.start_apiserver()  # from the history
+        server.start_apiserver()  # loads its cache from the watch history
         KVStub(store).Compact(etcd.CompactionRequest(revision=revision), timeout=60)
         server.kill("apiserver")
-        server.start_apiserver()  # from pages
+        server.start_apiserver()  # loads its cache with paginated reads
         like_kube_apiserver = etcd.RangeRequest(
             key=b"/registry/secrets/", range_end=b"/registry/secrets0", limit=10_000
         )
@@ -104,7 +104,8 @@ async def test_objects_at_and_beyond_each_limit(server: ApiServerProcess) -> Non
     ref = pb.ResourceRef(version="v1", resource="secrets", namespace="edges")
     async with dial(f"127.0.0.1:{server.grpc_port}", server.certificates[ADMIN]) as channel:
         for number, (make, code, text) in enumerate(cases):
-            if text != str(3 * MIB):  # the server closes the connection while we still send
+            # the server closes the connection while the client is still sending
+            if text != str(3 * MIB):
                 path = "/api/v1/namespaces/edges/secrets"
                 status, answer = server.request("POST", path, make(f"rest-{number}"))
                 assert (status, text in answer.get("message", "")) == (code, True)

@@ -1,4 +1,4 @@
-"""What no cluster works without comes again, whoever deletes it."""
+"""Required system objects are recreated after deletion."""
 
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.pytest.namespace import Namespace

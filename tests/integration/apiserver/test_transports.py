@@ -1,4 +1,4 @@
-"""A cluster does the same on either gRPC transport, and on grpcio it needs no ngh2."""
+"""A cluster behaves the same on both gRPC transports, and needs no ngh2 on grpcio."""
 
 import json
 import os

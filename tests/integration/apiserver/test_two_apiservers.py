@@ -1,4 +1,4 @@
-"""Two API servers over one store, ours and etcd: nobody can tell which of them they speak to."""
+"""Two API servers on one store (ours or etcd) are indistinguishable to clients."""
 
 import contextlib
 import threading
@@ -20,7 +20,7 @@ WRITERS = 6
 ROUNDS = 15
 SERVICES_EACH = 10
 
-# Python's ssl forgets to close a socket that is reset before its handshake: we kill a server.
+# Python's ssl leaks a socket that is reset before its handshake, as when a server is killed.
 pytestmark = pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning")
 
 Pair = tuple[ApiServerProcess, ApiServerProcess]
@@ -53,7 +53,7 @@ def node_port_service(name: str) -> dict[str, Any]:
 
 
 def at_once(work: Callable[[int], None]) -> None:
-    """Let all writers work; raise what one of them raises."""
+    """Run all writers concurrently, and re-raise the first exception."""
     with ThreadPoolExecutor(WRITERS) as pool:
         for done in [pool.submit(work, number) for number in range(WRITERS)]:
             done.result()
@@ -148,7 +148,7 @@ def test_both_tell_the_same_story_in_the_same_order(pair: Pair) -> None:
 
 
 def replayed(story: list[tuple[str, str, str]]) -> set[str]:
-    """Return which objects a story leaves behind; fail if it contradicts itself."""
+    """Return the objects that exist after these events; fail if they are inconsistent."""
     there: set[str] = set()
     for type_, name, _ in story:
         if not name.startswith("story-"):

@@ -1,4 +1,4 @@
-"""The typed gRPC services do what REST does, for every built-in resource and for custom ones."""
+"""The typed gRPC services match REST, for every built-in resource and for custom resources."""
 
 import json
 import time
@@ -362,7 +362,7 @@ def bind(world: World, role: str, subject: dict[str, str]) -> None:
 
 @contextmanager
 def only_seat_taken(world: World, token: str) -> Iterator[None]:
-    """Hold all seats of FLOODER's priority level with requests whose bodies never come."""
+    """Occupy all seats of FLOODER's priority level with requests that never send their bodies."""
     held = []
     probe = ApiSession(world.server, None, {"Authorization": f"Bearer {token}"})
     try:
@@ -426,7 +426,7 @@ def test_a_network_policy_that_no_node_enforces_gets_a_warning(world: World) -> 
 
 
 def audited(world: World, ids: list[str]) -> list[Any]:
-    """Wait for the audit events of requests; return what must not depend on the protocol."""
+    """Wait for the requests' audit events; return the fields that both protocols must share."""
     deadline = time.monotonic() + 60
     while True:
         lines = (world.server.directory / "log").read_text().split("\n")[:-1]
@@ -478,7 +478,7 @@ def test_rest_and_grpc_agree(world: World) -> None:
             rest = over_rest(world, *request, {**headers, "audit-id": ids[0]})
             assert over_grpc(world, *request, {**headers, "audit-id": ids[1]}) == rest, number
             assert rest[0] == code, (number, rest)
-            if code != 401:  # over gRPC that is decided before the request names a namespace
+            if code != 401:  # gRPC authenticates before it reads the request's namespace
                 first, second = audited(world, ids)
                 assert second == first, number
             warnings += rest[1]
