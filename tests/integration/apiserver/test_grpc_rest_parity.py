@@ -205,9 +205,14 @@ def configure(world: Harness) -> None:
         response = world.admin.request("POST", path, {"metadata": {"name": name}, **fields})
         assert response.status == 201, response.body
 
-    def bind(place: str, user: str, role: str) -> None:
+    def bind(collection: str, user: str, role: str) -> None:
         role_ref = {"kind": "ClusterRole", "name": role}
-        create(f"{RBAC}/{place}", user, roleRef=role_ref, subjects=[{"kind": "User", "name": user}])
+        create(
+            f"{RBAC}/{collection}",
+            user,
+            roleRef=role_ref,
+            subjects=[{"kind": "User", "name": user}],
+        )
 
     rule = {"apiGroups": ["*"], "resources": [f"*/{each}" for each in STREAMS], "verbs": ["*"]}
     create(f"{RBAC}/clusterroles", STREAMER, rules=[rule])

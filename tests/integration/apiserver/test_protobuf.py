@@ -37,10 +37,10 @@ def send(
 ) -> tuple[HTTPResponse, bytes]:
     connection = api.connect()
     try:
-        named = {name.replace("_", "-"): value for name, value in headers.items()}
+        extra_headers = {name.replace("_", "-"): value for name, value in headers.items()}
         raw = encode_body(body) if isinstance(body, dict) else body
         connection.request(
-            method, path, raw, {"Accept": PROTOBUF, "Content-Type": PROTOBUF, **named}
+            method, path, raw, {"Accept": PROTOBUF, "Content-Type": PROTOBUF, **extra_headers}
         )
         response = connection.getresponse()
         return response, response.read()
@@ -48,7 +48,9 @@ def send(
         connection.close()
 
 
-def spoken(api: ApiServerProcess, method: str, path: str, body: Any = None, **headers: str) -> Json:
+def protobuf_request(
+    api: ApiServerProcess, method: str, path: str, body: Any = None, **headers: str
+) -> Json:
     response, raw = send(api, method, path, body, **headers)
     assert response.getheader("content-type") == PROTOBUF, raw
     return {"code": response.status, **decode_body(raw)}
@@ -73,63 +75,65 @@ def deployment(name: str) -> Json:
     }
 
 
-def test_every_verb_speaks_protobuf(api: ApiServerProcess) -> None:
-    made = spoken(api, "POST", DEPLOYMENTS, deployment("web"))
-    assert (made["code"], made["spec"]["replicas"]) == (201, 0)
-    assert made["spec"]["template"]["spec"]["containers"][0]["terminationMessagePolicy"] == "File"
+def test_every_verb_supports_protobuf(api: ApiServerProcess) -> None:
+    created = protobuf_request(api, "POST", DEPLOYMENTS, deployment("web"))
+    assert (created["code"], created["spec"]["replicas"]) == (201, 0)
+    assert (
+        created["spec"]["template"]["spec"]["containers"][0]["terminationMessagePolicy"] == "File"
+    )
 
-    found = spoken(api, "GET", f"{DEPLOYMENTS}/web")
+    found = protobuf_request(api, "GET", f"{DEPLOYMENTS}/web")
     _, as_json = api.request("GET", f"{DEPLOYMENTS}/web")
     assert found["metadata"]["uid"] == as_json["metadata"]["uid"]
     assert decode_body(encode_body(as_json)) == {key: found[key] for key in found if key != "code"}
 
     as_json["spec"]["replicas"] = 2
-    updated = spoken(api, "PUT", f"{DEPLOYMENTS}/web", as_json)
+    updated = protobuf_request(api, "PUT", f"{DEPLOYMENTS}/web", as_json)
     assert (updated["code"], updated["spec"]["replicas"]) == (200, 2)
 
     patch = orjson.dumps({"spec": {"replicas": 3}})
     merge = "application/merge-patch+json"
-    patched = spoken(api, "PATCH", f"{DEPLOYMENTS}/web", patch, Content_Type=merge)
+    patched = protobuf_request(api, "PATCH", f"{DEPLOYMENTS}/web", patch, Content_Type=merge)
     assert patched["spec"]["replicas"] == 3
 
-    scale = spoken(api, "GET", f"{DEPLOYMENTS}/web/scale")
+    scale = protobuf_request(api, "GET", f"{DEPLOYMENTS}/web/scale")
     assert (scale["kind"], scale["spec"]["replicas"]) == ("Scale", 3)
     scale["spec"]["replicas"] = 1
-    scaled = spoken(api, "PUT", f"{DEPLOYMENTS}/web/scale", scale)
+    scaled = protobuf_request(api, "PUT", f"{DEPLOYMENTS}/web/scale", scale)
     assert scaled["spec"]["replicas"] == 1
 
-    listed = spoken(api, "GET", DEPLOYMENTS)
+    listed = protobuf_request(api, "GET", DEPLOYMENTS)
     assert (listed["apiVersion"], listed["kind"]) == ("apps/v1", "DeploymentList")
     assert [item["metadata"]["name"] for item in listed["items"]] == ["web"]
-    assert listed["items"][0]["spec"] == spoken(api, "GET", f"{DEPLOYMENTS}/web")["spec"]
+    assert listed["items"][0]["spec"] == protobuf_request(api, "GET", f"{DEPLOYMENTS}/web")["spec"]
 
     options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}
-    gone = spoken(api, "DELETE", f"{DEPLOYMENTS}/web", options)
-    assert (gone["kind"], gone["status"]) == ("Status", "Success")
-    assert gone["details"]["name"] == "web"
+    deleted = protobuf_request(api, "DELETE", f"{DEPLOYMENTS}/web", options)
+    assert (deleted["kind"], deleted["status"]) == ("Status", "Success")
+    assert deleted["details"]["name"] == "web"
 
 
-def test_a_collection_is_deleted_and_returned(api: ApiServerProcess) -> None:
+def test_delete_collection_returns_the_deleted_objects(api: ApiServerProcess) -> None:
     for name in ("c-1", "c-2"):
         body = config_map(name)
         body["metadata"]["labels"] = {"doomed": "yes"}
-        assert spoken(api, "POST", MAPS, body)["code"] == 201
-    gone = spoken(api, "DELETE", f"{MAPS}?labelSelector=doomed")
-    assert [item["metadata"]["name"] for item in gone["items"]] == ["c-1", "c-2"]
-    assert spoken(api, "GET", f"{MAPS}?labelSelector=doomed").get("items") is None
+        assert protobuf_request(api, "POST", MAPS, body)["code"] == 201
+    deleted = protobuf_request(api, "DELETE", f"{MAPS}?labelSelector=doomed")
+    assert [item["metadata"]["name"] for item in deleted["items"]] == ["c-1", "c-2"]
+    assert protobuf_request(api, "GET", f"{MAPS}?labelSelector=doomed").get("items") is None
 
 
 def test_errors_are_statuses_in_protobuf(api: ApiServerProcess) -> None:
-    missing = spoken(api, "GET", f"{MAPS}/nobody")
+    missing = protobuf_request(api, "GET", f"{MAPS}/nobody")
     assert (missing["code"], missing["reason"]) == (404, "NotFound")
     assert missing["details"] == {"name": "nobody", "kind": "configmaps"}
     wrong = deployment("Wrong_Name")
-    invalid = spoken(api, "POST", DEPLOYMENTS, wrong)
+    invalid = protobuf_request(api, "POST", DEPLOYMENTS, wrong)
     assert invalid["code"] == 422
     assert invalid["details"]["causes"][0]["field"] == "metadata.name"
 
 
-def test_an_error_is_json_to_those_who_accept_nothing_of_ours(api: ApiServerProcess) -> None:
+def test_unsupported_accept_header_returns_406_as_json(api: ApiServerProcess) -> None:
     response, raw = send(api, "GET", MAPS, Accept="text/html")
     assert response.status == 406
     assert orjson.loads(raw)["message"] == (
@@ -154,8 +158,8 @@ def test_an_error_is_json_to_those_who_accept_nothing_of_ours(api: ApiServerProc
     ],
 )
 def test_malformed_bodies_are_bad_requests(api: ApiServerProcess, body: bytes) -> None:
-    refused = spoken(api, "POST", MAPS, body)
-    assert (refused["code"], refused["reason"]) == (400, "BadRequest")
+    error = protobuf_request(api, "POST", MAPS, body)
+    assert (error["code"], error["reason"]) == (400, "BadRequest")
 
 
 def frames(response: HTTPResponse) -> Iterator[tuple[str, Json]]:
@@ -165,7 +169,7 @@ def frames(response: HTTPResponse) -> Iterator[tuple[str, Json]]:
         yield event.type, decode_body(event.object.raw)
 
 
-def watched(api: ApiServerProcess, path: str, accept: str) -> list[tuple[str, Json]]:
+def watch_events(api: ApiServerProcess, path: str, accept: str) -> list[tuple[str, Json]]:
     connection = api.connect()
     try:
         connection.request("GET", path, headers={"Accept": accept})
@@ -177,88 +181,90 @@ def watched(api: ApiServerProcess, path: str, accept: str) -> list[tuple[str, Js
         connection.close()
 
 
-def test_watches_are_frames_of_protobuf(api: ApiServerProcess) -> None:
-    start = spoken(api, "GET", MAPS)["metadata"]["resourceVersion"]
+def test_watch_events_are_length_prefixed_protobuf_frames(api: ApiServerProcess) -> None:
+    start = protobuf_request(api, "GET", MAPS)["metadata"]["resourceVersion"]
     for body in (config_map("seen", a="1"), config_map("seen", a="2")):
         method, path = ("POST", MAPS) if body["data"]["a"] == "1" else ("PUT", f"{MAPS}/seen")
-        spoken(api, method, path, body)
-    spoken(api, "DELETE", f"{MAPS}/seen")
+        protobuf_request(api, method, path, body)
+    protobuf_request(api, "DELETE", f"{MAPS}/seen")
     path = f"{MAPS}?watch=1&resourceVersion={start}&timeoutSeconds=1&allowWatchBookmarks=1"
-    events = watched(api, path, STREAM)
+    events = watch_events(api, path, STREAM)
     assert [type_ for type_, _ in events[:3]] == ["ADDED", "MODIFIED", "DELETED"]
     assert [obj["data"] for _, obj in events[:3]] == [{"a": "1"}, {"a": "2"}, {"a": "2"}]
     assert {obj["kind"] for _, obj in events} == {"ConfigMap"}
     assert all(type_ == "BOOKMARK" for type_, _ in events[3:])
 
-    partial = watched(api, path, f"{PARTIAL},{PROTOBUF}")
+    partial = watch_events(api, path, f"{PARTIAL},{PROTOBUF}")
     assert partial[0][1]["kind"] == "PartialObjectMetadata"
     assert partial[0][1]["metadata"]["name"] == "seen"
 
 
-def test_the_initial_state_ends_with_its_bookmark(api: ApiServerProcess) -> None:
-    spoken(api, "POST", MAPS, config_map("initial"))
+def test_watch_list_ends_initial_events_with_a_bookmark(api: ApiServerProcess) -> None:
+    protobuf_request(api, "POST", MAPS, config_map("initial"))
     path = (
         f"{MAPS}?watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan"
         "&allowWatchBookmarks=true&timeoutSeconds=1"
     )
-    events = watched(api, path, STREAM)
+    events = watch_events(api, path, STREAM)
     assert ("ADDED", "initial") in [(type_, obj["metadata"].get("name")) for type_, obj in events]
-    ended = [obj["metadata"].get("annotations") for type_, obj in events if type_ == "BOOKMARK"]
-    assert {"k8s.io/initial-events-end": "true"} in ended
+    bookmark_annotations = [
+        obj["metadata"].get("annotations") for type_, obj in events if type_ == "BOOKMARK"
+    ]
+    assert {"k8s.io/initial-events-end": "true"} in bookmark_annotations
 
 
-def test_watches_do_not_come_as_yaml(api: ApiServerProcess) -> None:
+def test_watch_as_yaml_is_not_acceptable(api: ApiServerProcess) -> None:
     response, raw = send(api, "GET", f"{MAPS}?watch=1", Accept="application/yaml")
     assert response.status == 406
     assert b"application/json, application/vnd.kubernetes.protobuf" in raw
 
 
-def test_metadata_alone_comes_in_protobuf(api: ApiServerProcess) -> None:
-    spoken(api, "POST", MAPS, config_map("partial", a="1"))
-    one = spoken(api, "GET", f"{MAPS}/partial", Accept=PARTIAL)
+def test_partial_object_metadata_is_served_as_protobuf(api: ApiServerProcess) -> None:
+    protobuf_request(api, "POST", MAPS, config_map("partial", a="1"))
+    one = protobuf_request(api, "GET", f"{MAPS}/partial", Accept=PARTIAL)
     assert (one["apiVersion"], one["kind"]) == ("meta.k8s.io/v1", "PartialObjectMetadata")
     assert one["metadata"]["name"] == "partial"
     assert "data" not in one
-    many = spoken(api, "GET", MAPS, Accept=PARTIAL_LIST)
+    many = protobuf_request(api, "GET", MAPS, Accept=PARTIAL_LIST)
     assert many["kind"] == "PartialObjectMetadataList"
     assert "partial" in [item["metadata"]["name"] for item in many["items"]]
 
 
-def test_metadata_of_one_and_of_many_are_not_confused(api: ApiServerProcess) -> None:
+def test_partial_metadata_kind_must_match_get_or_list(api: ApiServerProcess) -> None:
     for path, accept in ((MAPS, PARTIAL), (f"{MAPS}/x", PARTIAL_LIST)):
         response, raw = send(api, "GET", path, Accept=accept)
         assert response.status == 406
         assert b"you requested PartialObjectMetadata" in raw
 
 
-def test_tables_are_not_made_in_protobuf(api: ApiServerProcess) -> None:
+def test_tables_are_not_served_as_protobuf(api: ApiServerProcess) -> None:
     table = f"{PROTOBUF};as=Table;g=meta.k8s.io;v=v1"
     assert send(api, "GET", MAPS, Accept=table)[0].status == 406
     response, raw = send(api, "GET", MAPS, Accept=f"{table},application/json")
     assert (response.status, orjson.loads(raw)["kind"]) == (200, "ConfigMapList")
 
 
-def test_a_list_of_many_segments_comes_whole_plain_and_compressed(api: ApiServerProcess) -> None:
+def test_large_list_is_complete_with_and_without_gzip(api: ApiServerProcess) -> None:
     names = [f"many-{number:03}" for number in range(300)]
     for name in names:
         body = config_map(name, text="x" * 1000)
         body["metadata"]["labels"] = {"many": "yes"}
         assert api.request("POST", MAPS, body)[0] == 201
-    plain = spoken(api, "GET", MAPS)
+    plain = protobuf_request(api, "GET", MAPS)
     found = {item["metadata"]["name"] for item in plain["items"]}
     assert found >= set(names)
-    selected = spoken(api, "GET", f"{MAPS}?labelSelector=many")
+    selected = protobuf_request(api, "GET", f"{MAPS}?labelSelector=many")
     assert [item["metadata"]["name"] for item in selected["items"]] == names
     response, raw = send(api, "GET", MAPS, Accept_Encoding="gzip")
     assert response.getheader("content-encoding") == "gzip"
     unpacked = decode_body(gzip.decompress(raw))
     assert unpacked["items"] == plain["items"]
-    page = spoken(api, "GET", f"{MAPS}?labelSelector=many&limit=2")
+    page = protobuf_request(api, "GET", f"{MAPS}?labelSelector=many&limit=2")
     assert len(page["items"]) == 2
     assert page["metadata"]["continue"]
 
 
-def test_kinds_in_another_version_than_the_stored_one_come_in_theirs(api: ApiServerProcess) -> None:
+def test_objects_are_converted_from_the_storage_version(api: ApiServerProcess) -> None:
     path = "/apis/autoscaling/{}/namespaces/default/horizontalpodautoscalers"
     reference = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
     body = {
@@ -271,19 +277,21 @@ def test_kinds_in_another_version_than_the_stored_one_come_in_theirs(api: ApiSer
             "targetCPUUtilizationPercentage": 50,
         },
     }
-    assert spoken(api, "POST", path.format("v1"), body)["code"] == 201
-    old = spoken(api, "GET", path.format("v1") + "/web")
+    assert protobuf_request(api, "POST", path.format("v1"), body)["code"] == 201
+    old = protobuf_request(api, "GET", path.format("v1") + "/web")
     assert old["spec"]["targetCPUUtilizationPercentage"] == 50
-    new = spoken(api, "GET", path.format("v2"))["items"][0]
+    new = protobuf_request(api, "GET", path.format("v2"))["items"][0]
     assert new["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"] == 50
 
 
-def test_discovery_and_reviews_come_in_protobuf(api: ApiServerProcess) -> None:
-    resources = spoken(api, "GET", "/api/v1")
+def test_discovery_and_reviews_are_served_as_protobuf(api: ApiServerProcess) -> None:
+    resources = protobuf_request(api, "GET", "/api/v1")
     assert "pods" in [resource["name"] for resource in resources["resources"]]
-    assert spoken(api, "GET", "/apis")["kind"] == "APIGroupList"
+    assert protobuf_request(api, "GET", "/apis")["kind"] == "APIGroupList"
     review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
-    answer = spoken(api, "POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", review)
+    answer = protobuf_request(
+        api, "POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", review
+    )
     assert answer["status"]["userInfo"]["username"] == "kubernetes-admin"
     response, raw = send(api, "GET", "/version")
     assert (response.getheader("content-type"), orjson.loads(raw)["major"]) == (
@@ -292,7 +300,7 @@ def test_discovery_and_reviews_come_in_protobuf(api: ApiServerProcess) -> None:
     )
 
 
-def test_answers_are_indented_for_people(api: ApiServerProcess) -> None:
+def test_json_is_pretty_printed_on_request_and_for_curl(api: ApiServerProcess) -> None:
     _, raw = send(api, "GET", "/api/v1/namespaces/default?pretty=true", Accept="application/json")
     assert raw.startswith(b'{\n  "kind"') or raw.startswith(b'{\n  "apiVersion"')
     _, raw = send(
@@ -393,7 +401,7 @@ RICH_POD: Json = {
 
 
 @pytest.mark.usefixtures("kubectl")
-def test_what_kubectl_reads_of_our_protobuf_is_what_we_serve_as_json(api: ApiServerProcess) -> None:
+def test_protobuf_decoded_by_kubectl_equals_the_json_response(api: ApiServerProcess) -> None:
     """Kubernetes' own code is the oracle: `cluster-info dump` lists in protobuf, prints JSON."""
     assert api.request("POST", PODS, RICH_POD)[0] == 201
     assert api.request("POST", DEPLOYMENTS, deployment("dumped"))[0] == 201
@@ -410,28 +418,28 @@ def test_what_kubectl_reads_of_our_protobuf_is_what_we_serve_as_json(api: ApiSer
     dumped = api.kubectl("cluster-info", "dump", "--namespaces=default", "-o", "json")
     lists = list(_documents(dumped))
     assert {"PodList", "DeploymentList", "ServiceList"} <= {found["kind"] for found in lists}
-    seen = 0
+    compared = 0
     for found in lists:
         for item in found.get("items") or ():
             plural = found["kind"].removesuffix("List").lower() + "s"
             group = "api/v1" if found["apiVersion"] == "v1" else f"apis/{found['apiVersion']}"
             scope = f"namespaces/{item['metadata']['namespace']}/" if plural != "nodes" else ""
-            _, ours = api.request("GET", f"/{group}/{scope}{plural}/{item['metadata']['name']}")
-            ours["metadata"].pop("managedFields", None)  # kubectl hides them
-            typed = {**item, "kind": ours["kind"], "apiVersion": ours["apiVersion"]}
-            assert _without_nulls(typed) == ours
-            seen += 1
-    assert seen >= 3
+            _, as_json = api.request("GET", f"/{group}/{scope}{plural}/{item['metadata']['name']}")
+            as_json["metadata"].pop("managedFields", None)  # kubectl hides them
+            typed = {**item, "kind": as_json["kind"], "apiVersion": as_json["apiVersion"]}
+            assert _without_nulls(typed) == as_json
+            compared += 1
+    assert compared >= 3
 
 
 def _documents(text: str) -> Iterator[Json]:
     """Yield the JSON documents in a text that also contains other lines."""
     decoder = json.JSONDecoder()
-    at = text.find("{")
-    while at >= 0:
-        found, at = decoder.raw_decode(text, at)
+    offset = text.find("{")
+    while offset >= 0:
+        found, offset = decoder.raw_decode(text, offset)
         yield found
-        at = text.find("{", at)
+        offset = text.find("{", offset)
 
 
 def _without_nulls(value: Any) -> Any:
@@ -442,13 +450,13 @@ def _without_nulls(value: Any) -> Any:
     return value
 
 
-def test_a_body_that_is_too_big_is_refused_in_protobuf(api: ApiServerProcess) -> None:
-    refused = spoken(api, "POST", MAPS, config_map("big", a="x" * (4 << 20)))
-    assert (refused["code"], refused["reason"]) == (413, "RequestEntityTooLarge")
-    assert refused["message"] == "Request entity too large: limit is 3145728"
+def test_oversized_protobuf_body_is_rejected(api: ApiServerProcess) -> None:
+    error = protobuf_request(api, "POST", MAPS, config_map("big", a="x" * (4 << 20)))
+    assert (error["code"], error["reason"]) == (413, "RequestEntityTooLarge")
+    assert error["message"] == "Request entity too large: limit is 3145728"
 
 
-def test_no_body_of_any_kind_is_an_error_of_ours(api: ApiServerProcess) -> None:
+def test_fuzzed_protobuf_bodies_cause_no_server_errors(api: ApiServerProcess) -> None:
     connection = api.connect()
     codes, random = set[int](), Random(3)
     headers = {"Content-Type": PROTOBUF, "Accept": PROTOBUF}
@@ -456,9 +464,9 @@ def test_no_body_of_any_kind_is_an_error_of_ours(api: ApiServerProcess) -> None:
     try:
         for served in created:
             resource = served.resource
-            place = "namespaces/default/" if resource.namespaced else ""
+            scope = "namespaces/default/" if resource.namespaced else ""
             group = f"apis/{resource.group}" if resource.group else "api"
-            path = f"/{group}/{resource.version}/{place}{resource.plural}?dryRun=All"
+            path = f"/{group}/{resource.version}/{scope}{resource.plural}?dryRun=All"
             for _ in range(6):
                 tree = tree_of(served.type, random, density=random.random())
                 tree["metadata"] = {**tree.get("metadata", {}), "name": "a", "namespace": "default"}
@@ -468,8 +476,8 @@ def test_no_body_of_any_kind_is_an_error_of_ours(api: ApiServerProcess) -> None:
                 body = wire.wrap(resource.api_version, resource.kind, bytes(raw))
                 connection.request("POST", path, body, headers)
                 response = connection.getresponse()
-                answer = decode_body(response.read())
-                assert response.status < 500, (resource, body, answer)
+                decoded = decode_body(response.read())
+                assert response.status < 500, (resource, body, decoded)
                 codes.add(response.status)
     finally:
         connection.close()

@@ -20,51 +20,53 @@ from tests.support.fake_node import NODE, PODS, fake_node
 METHODS = ("GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")
 PAGE = b'<html><a href="/rewriteme">test</a></html>'
 SIZE = 300_000
-BREAKING = 1
+BROKEN_PORT = 1
 """A port whose connections fail immediately."""
 
 
-class Program(BaseHTTPRequestHandler):
+class BackendHandler(BaseHTTPRequestHandler):
     """A backend that echoes the request, except on a few special paths."""
 
     protocol_version = "HTTP/1.1"
 
-    def answer(self) -> None:
+    def handle_request(self) -> None:
         size = int(self.headers.get("Content-Length") or 0)
-        asked = self.rfile.read(size).decode()
+        request_body = self.rfile.read(size).decode()
         match self.path:
             case "/page":
-                self.say(200, "text/html; charset=utf-8", PAGE)
+                self.respond(200, "text/html; charset=utf-8", PAGE)
             case "/page.gz":
-                self.say(200, "text/html", gzip.compress(PAGE), ("Content-Encoding", "gzip"))
+                self.respond(200, "text/html", gzip.compress(PAGE), ("Content-Encoding", "gzip"))
             case "/moved":
-                self.say(302, "text/html", PAGE, ("Location", "/page"))
+                self.respond(302, "text/html", PAGE, ("Location", "/page"))
             case "/size":
-                self.say(200, "text/plain", str(size).encode())
+                self.respond(200, "text/plain", str(size).encode())
             case "/large":
-                self.say(200, "text/plain; charset=utf-8", bytes(SIZE), ("X-Name", "\u00e4"))
+                self.respond(200, "text/plain; charset=utf-8", bytes(SIZE), ("X-Name", "\u00e4"))
             case _:
-                said = {"method": self.command, "target": self.path, "body": asked}
-                said["uri"] = self.headers["X-Forwarded-Uri"]
-                self.say(200, "application/json", orjson.dumps(said))
+                echo = {"method": self.command, "target": self.path, "body": request_body}
+                echo["uri"] = self.headers["X-Forwarded-Uri"]
+                self.respond(200, "application/json", orjson.dumps(echo))
 
-    def say(self, status: int, kind: str, body: bytes, *more: tuple[str, str]) -> None:
+    def respond(
+        self, status: int, content_type: str, body: bytes, *headers: tuple[str, str]
+    ) -> None:
         self.send_response(status)
-        self.send_header("Content-Type", kind)
-        for name, value in more:
+        self.send_header("Content-Type", content_type)
+        for name, value in headers:
             self.send_header(name, value.encode().decode("latin-1"))
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         if self.command != "HEAD":
             self.wfile.write(body)
 
-    do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = answer
+    do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = handle_request
 
     def log_message(self, format: str, *args: Any) -> None:
         """Suppress request logging, to keep the test output clean."""
 
 
-class Forwarding(pb_grpc.NodeAgentServicer):
+class ForwardingAgent(pb_grpc.NodeAgentServicer):
     """A node agent that forwards to the requested port on localhost."""
 
     async def Forward(
@@ -73,7 +75,7 @@ class Forwarding(pb_grpc.NodeAgentServicer):
         context: "grpc.aio.ServicerContext[Any, Any]",
     ) -> AsyncIterator[pb.ForwardOutput]:
         start = (await anext(requests)).start
-        if start.port == BREAKING:
+        if start.port == BROKEN_PORT:
             yield pb.ForwardOutput(connected=True)
             await context.abort(grpc.StatusCode.UNAVAILABLE, "the pod has gone")
         reader, writer = await asyncio.open_connection("127.0.0.1", start.port)
@@ -102,7 +104,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
 @pytest.fixture(scope="module")
 def port() -> Iterator[int]:
     """The port of the backend server."""
-    with ThreadingHTTPServer(("127.0.0.1", 0), Program) as server:
+    with ThreadingHTTPServer(("127.0.0.1", 0), BackendHandler) as server:
         thread = Thread(target=server.serve_forever)
         thread.start()
         yield server.server_port
@@ -111,29 +113,29 @@ def port() -> Iterator[int]:
 
 
 @pytest.fixture
-async def ours(api: ApiServerProcess, port: int) -> AsyncIterator[str]:
+async def proxy_path(api: ApiServerProcess, port: int) -> AsyncIterator[str]:
     """The path of the pod's proxy subresource."""
-    async with fake_node(api, Forwarding(), pod_ip="127.0.0.1") as pod:
+    async with fake_node(api, ForwardingAgent(), pod_ip="127.0.0.1") as pod:
         yield f"{PODS}/{pod}:{port}/proxy"
 
 
-async def ask(
+async def send_request(
     api: ApiServerProcess, method: str, path: str, body: bytes | None = None, **headers: str
 ) -> tuple[HTTPResponse, bytes]:
-    def ask_now() -> tuple[HTTPResponse, bytes]:
+    def send_blocking() -> tuple[HTTPResponse, bytes]:
         connection = api.connect()
         try:
             connection.request(method, path, body, headers)
-            answer = connection.getresponse()
-            return answer, answer.read()
+            response = connection.getresponse()
+            return response, response.read()
         finally:
             connection.close()
 
-    return await asyncio.to_thread(ask_now)
+    return await asyncio.to_thread(send_blocking)
 
 
-async def test_every_method_goes_through_with_path_query_and_body(
-    api: ApiServerProcess, ours: str
+async def test_every_method_is_proxied_with_path_query_and_body(
+    api: ApiServerProcess, proxy_path: str
 ) -> None:
     for method in METHODS:
         for path, target in (
@@ -142,63 +144,78 @@ async def test_every_method_goes_through_with_path_query_and_body(
             ("/", "/"),
             ("/a%2Fb/%C3%A4?c=%26&d", "/a%2Fb/%C3%A4?c=%26&d"),
         ):
-            answer, said = await ask(api, method, ours + path, b"hello")
+            response, content = await send_request(api, method, proxy_path + path, b"hello")
             if method == "GET" and path[:1] != "/":
-                assert (answer.status, answer.getheader("Location")) == (301, f"{ours}/{path}")
+                assert (response.status, response.getheader("Location")) == (
+                    301,
+                    f"{proxy_path}/{path}",
+                )
                 continue
-            assert answer.status == 200
-            assert orjson.loads(said) == {
+            assert response.status == 200
+            assert orjson.loads(content) == {
                 "method": method,
                 "target": target,
                 "body": "hello",
-                "uri": ours + target.partition("?")[0],
+                "uri": proxy_path + target.partition("?")[0],
             }
 
 
-async def test_a_node_without_a_port_is_its_own_api(api: ApiServerProcess, ours: str) -> None:
-    answer, _ = await ask(api, "GET", f"{NODE}/proxy")
-    assert (answer.status, answer.getheader("Location")) == (301, f"{NODE}/proxy/")
-    answer, said = await ask(api, "GET", f"{NODE}/proxy/healthz")  # the fake agent serves only gRPC
-    assert (answer.status, b"error trying to reach service" in said) == (503, True)
-
-
-async def test_other_methods_are_refused(api: ApiServerProcess, ours: str) -> None:
-    assert (await ask(api, "TRACE", f"{ours}/"))[0].status == 405
-    assert (await ask(api, "OPTIONS", PODS))[0].status == 405
-    config_map = "/api/v1/namespaces/default/configmaps/x/proxy"
-    assert (await ask(api, "OPTIONS", config_map))[0].status == 404
-
-
-async def test_links_and_redirections_lead_through_us_again(
-    api: ApiServerProcess, ours: str
+async def test_node_proxy_without_a_port_targets_the_kubelet_api(
+    api: ApiServerProcess, proxy_path: str
 ) -> None:
-    expected = PAGE.replace(b"/rewriteme", f"{ours}/rewriteme".encode())
-    assert (await ask(api, "GET", f"{ours}/page"))[1] == expected
-    answer, page = await ask(api, "GET", f"{ours}/page.gz")
-    assert answer.getheader("Content-Encoding") == "gzip"
+    response, _ = await send_request(api, "GET", f"{NODE}/proxy")
+    assert (response.status, response.getheader("Location")) == (301, f"{NODE}/proxy/")
+    response, content = await send_request(
+        api, "GET", f"{NODE}/proxy/healthz"
+    )  # the fake agent serves only gRPC
+    assert (response.status, b"error trying to reach service" in content) == (503, True)
+
+
+async def test_unsupported_methods_and_resources_are_rejected(
+    api: ApiServerProcess, proxy_path: str
+) -> None:
+    assert (await send_request(api, "TRACE", f"{proxy_path}/"))[0].status == 405
+    assert (await send_request(api, "OPTIONS", PODS))[0].status == 405
+    config_map = "/api/v1/namespaces/default/configmaps/x/proxy"
+    assert (await send_request(api, "OPTIONS", config_map))[0].status == 404
+
+
+async def test_links_and_redirects_are_rewritten_to_the_proxy_path(
+    api: ApiServerProcess, proxy_path: str
+) -> None:
+    expected = PAGE.replace(b"/rewriteme", f"{proxy_path}/rewriteme".encode())
+    assert (await send_request(api, "GET", f"{proxy_path}/page"))[1] == expected
+    response, page = await send_request(api, "GET", f"{proxy_path}/page.gz")
+    assert response.getheader("Content-Encoding") == "gzip"
     assert gzip.decompress(page) == expected
-    answer, page = await ask(api, "GET", f"{ours}/moved")
-    assert (answer.status, answer.getheader("Location"), page) == (302, f"{ours}/page", PAGE)
+    response, page = await send_request(api, "GET", f"{proxy_path}/moved")
+    assert (response.status, response.getheader("Location"), page) == (
+        302,
+        f"{proxy_path}/page",
+        PAGE,
+    )
 
 
-async def test_a_large_body_goes_through(api: ApiServerProcess, ours: str) -> None:
-    answer, said = await ask(api, "POST", f"{ours}/size", bytes(20 << 20))
-    assert (answer.status, int(said)) == (200, 20 << 20)
+async def test_large_request_body_is_proxied(api: ApiServerProcess, proxy_path: str) -> None:
+    response, content = await send_request(api, "POST", f"{proxy_path}/size", bytes(20 << 20))
+    assert (response.status, int(content)) == (200, 20 << 20)
 
 
-async def test_a_connection_that_breaks_is_explained(api: ApiServerProcess, ours: str) -> None:
-    answer, said = await ask(api, "GET", f"{PODS}/talker:{BREAKING}/proxy/")
-    assert answer.status == 503
-    assert orjson.loads(said)["message"] == "error trying to reach service: the pod has gone"
+async def test_broken_backend_connection_returns_503_with_the_cause(
+    api: ApiServerProcess, proxy_path: str
+) -> None:
+    response, content = await send_request(api, "GET", f"{PODS}/talker:{BROKEN_PORT}/proxy/")
+    assert response.status == 503
+    assert orjson.loads(content)["message"] == "error trying to reach service: the pod has gone"
 
 
-async def test_the_size_of_an_answer_is_known_before_it_comes(
-    api: ApiServerProcess, ours: str
+async def test_content_length_is_preserved_unless_the_body_is_rewritten(
+    api: ApiServerProcess, proxy_path: str
 ) -> None:
     for method, size in (("GET", SIZE), ("HEAD", 0)):
-        answer, body = await ask(api, method, f"{ours}/large")
-        assert answer.status == 200, body
-        assert (answer.getheader("Content-Length"), len(body)) == (str(SIZE), size)
-        assert (answer.getheader("X-Name") or "").encode("latin-1").decode() == "\u00e4"
-    answer, _ = await ask(api, "GET", f"{ours}/page")
-    assert answer.getheader("Transfer-Encoding") == "chunked"
+        response, body = await send_request(api, method, f"{proxy_path}/large")
+        assert response.status == 200, body
+        assert (response.getheader("Content-Length"), len(body)) == (str(SIZE), size)
+        assert (response.getheader("X-Name") or "").encode("latin-1").decode() == "\u00e4"
+    response, _ = await send_request(api, "GET", f"{proxy_path}/page")
+    assert response.getheader("Transfer-Encoding") == "chunked"

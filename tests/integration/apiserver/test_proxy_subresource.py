@@ -19,7 +19,7 @@ pytestmark = [
     pytest.mark.needs("root"),
 ]
 
-WITHIN_S = 20.0
+TIMEOUT_S = 20.0
 PATH = "/api/v1/namespaces/default/pods"
 PROGRAM = """
 import os, socket, ssl, threading
@@ -65,7 +65,7 @@ def self_signed() -> str:
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "nobody")])
     now = datetime.now(UTC)
-    made = (
+    certificate = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
@@ -80,7 +80,7 @@ def self_signed() -> str:
         serialization.PrivateFormat.PKCS8,
         serialization.NoEncryption(),
     )
-    return (private + made.public_bytes(serialization.Encoding.PEM)).decode()
+    return (private + certificate.public_bytes(serialization.Encoding.PEM)).decode()
 
 
 @pytest.fixture(scope="module")
@@ -103,8 +103,8 @@ def port(small_cluster: LocalCluster) -> Iterator[int]:
     small_cluster.kubectl("apply", "-f", "-", stdin=json.dumps(tree))
     small_cluster.kubectl("wait", "pod/web", "--for=condition=Ready", "--timeout=60s")
     with small_cluster.watch("proxy", "--port=0") as proxy:
-        (said,) = proxy.until(lambda line: "Starting to serve" in line)
-        yield int(said.rpartition(":")[2])
+        (banner,) = proxy.until(lambda line: "Starting to serve" in line)
+        yield int(banner.rpartition(":")[2])
     small_cluster.kubectl("delete", "pod", "web", "--grace-period=1")
 
 
@@ -113,30 +113,30 @@ def get(port: int, path: str) -> tuple[int, bytes]:
 
 
 def fetch(port: int, path: str) -> tuple[int, bytes]:
-    connection = HTTPConnection("127.0.0.1", port, timeout=WITHIN_S)
+    connection = HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)
     try:
         connection.request("GET", path)
-        answer = connection.getresponse()
-        return answer.status, answer.read()
+        response = connection.getresponse()
+        return response.status, response.read()
     finally:
         connection.close()
 
 
-def test_an_upgrade_goes_through(port: int) -> None:
-    with socket.create_connection(("127.0.0.1", port), timeout=WITHIN_S) as peer:
+def test_connection_upgrade_is_proxied(port: int) -> None:
+    with socket.create_connection(("127.0.0.1", port), timeout=TIMEOUT_S) as peer:
         head = f"GET {PATH}/web/proxy/shout HTTP/1.1\r\nHost: 127.0.0.1\r\n"
         peer.sendall(f"{head}Connection: Upgrade\r\nUpgrade: shout\r\n\r\n".encode())
-        said = b""
-        while not said.endswith(b"WELCOME"):
-            said += peer.recv(1000)
-        assert said.startswith(b"HTTP/1.1 101 ")
-        assert b"X-Mine: 1\r\n" in said
+        received = b""
+        while not received.endswith(b"WELCOME"):
+            received += peer.recv(1000)
+        assert received.startswith(b"HTTP/1.1 101 ")
+        assert b"X-Mine: 1\r\n" in received
         for word in (b"hello", b"again"):
             peer.sendall(word)
             assert peer.recv(100) == word.upper()
 
 
-def test_programs_behind_tls_are_asked_with_its_scheme(port: int) -> None:
+def test_https_scheme_prefix_proxies_to_a_tls_backend(port: int) -> None:
     assert get(port, "https:web:8443/proxy/") == (200, b"secure")
     assert get(port, "web/proxy/") == (200, b"plain")
     status, body = get(port, "https:web:8000/proxy/")
@@ -144,44 +144,44 @@ def test_programs_behind_tls_are_asked_with_its_scheme(port: int) -> None:
     assert b"error trying to reach service" in body
 
 
-def test_other_programs_of_a_node_are_asked_with_a_port(port: int) -> None:
+def test_node_proxy_with_a_port_reaches_other_node_services(port: int) -> None:
     with socket.create_server(("", 0)) as server:
         local = server.getsockname()[1]
 
-        def answer() -> None:
+        def respond() -> None:
             connection, _ = server.accept()
             with connection:
                 connection.recv(10_000)
                 connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nnode")
 
-        thread = threading.Thread(target=answer)
+        thread = threading.Thread(target=respond)
         thread.start()
         assert fetch(port, f"/api/v1/nodes/node-1:{local}/proxy/") == (200, b"node")
         thread.join()
 
 
-def test_nodes_answer_as_kubelets_without_a_port(port: int) -> None:
+def test_node_proxy_without_a_port_serves_the_kubelet_api(port: int) -> None:
     node = "/api/v1/nodes/node-1/proxy"
     assert fetch(port, f"{node}/healthz") == (200, b"ok")
     status, body = fetch(port, f"{node}/stats/summary")
     assert status == 200
-    said = json.loads(body)
-    assert said["node"]["memory"]["workingSetBytes"] > 0
+    summary = json.loads(body)
+    assert summary["node"]["memory"]["workingSetBytes"] > 0
     # Other test files share this cluster, and their pods may still be terminating.
     assert ("default", "web") in {
-        (p["podRef"]["namespace"], p["podRef"]["name"]) for p in said["pods"]
+        (p["podRef"]["namespace"], p["podRef"]["name"]) for p in summary["pods"]
     }
 
 
-@pytest.mark.parametrize(("path", "said"), [("noise", b"malformed"), ("silence", b"EOF")])
-def test_a_program_that_answers_nothing_sensible_is_unavailable(
-    port: int, path: str, said: bytes
+@pytest.mark.parametrize(("path", "message"), [("noise", b"malformed"), ("silence", b"EOF")])
+def test_malformed_or_empty_backend_response_returns_503(
+    port: int, path: str, message: bytes
 ) -> None:
     status, body = get(port, f"web/proxy/{path}")
     assert status == 503
-    assert said in body
+    assert message in body
 
 
-def test_an_answer_that_is_cut_short_breaks_off(port: int) -> None:
+def test_truncated_backend_response_aborts_the_client_response(port: int) -> None:
     with pytest.raises((IncompleteRead, OSError)):
         get(port, "web/proxy/cut")

@@ -25,25 +25,27 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[ApiServerPr
             other.stop_all()
 
 
-def test_nobody_gets_more_from_whichever_server(pair: tuple[ApiServerProcess, ...]) -> None:
+def test_quota_is_not_exceeded_by_concurrent_writes_to_two_servers(
+    pair: tuple[ApiServerProcess, ...],
+) -> None:
     hard = {"configmaps": str(LIMIT)}
     quota = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "small"}}
-    _, made = pair[0].request("POST", QUOTAS, {**quota, "spec": {"hard": hard}})
-    counted = {**made, "status": {"hard": hard, "used": {"configmaps": "0"}}}
-    assert pair[1].request("PUT", f"{QUOTAS}/small/status", counted)[0] == 200
+    _, created = pair[0].request("POST", QUOTAS, {**quota, "spec": {"hard": hard}})
+    with_status = {**created, "status": {"hard": hard, "used": {"configmaps": "0"}}}
+    assert pair[1].request("PUT", f"{QUOTAS}/small/status", with_status)[0] == 200
 
     def fill(number: int) -> Counter[int]:
         tree = {"apiVersion": "v1", "kind": "ConfigMap"}
         return Counter(
-            pair[(number + turn) % 2].request(
-                "POST", MAPS, {**tree, "metadata": {"name": f"m{number}-{turn}"}}
+            pair[(number + attempt) % 2].request(
+                "POST", MAPS, {**tree, "metadata": {"name": f"m{number}-{attempt}"}}
             )[0]
-            for turn in range(LIMIT // 3)
+            for attempt in range(LIMIT // 3)
         )
 
     with ThreadPoolExecutor(WRITERS) as pool:
-        answers = sum(pool.map(fill, range(WRITERS)), Counter())
-    assert answers == {201: LIMIT, 403: WRITERS * (LIMIT // 3) - LIMIT}
+        statuses = sum(pool.map(fill, range(WRITERS)), Counter())
+    assert statuses == {201: LIMIT, 403: WRITERS * (LIMIT // 3) - LIMIT}
     for server in pair:
         assert len(server.request("GET", MAPS)[1]["items"]) == LIMIT
         found = server.request("GET", f"{QUOTAS}/small")[1]

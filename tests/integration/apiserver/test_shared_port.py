@@ -35,7 +35,7 @@ def api(
         server.stop_all()
 
 
-async def test_what_rest_writes_grpc_reads(api: ApiServerProcess) -> None:
+async def test_object_written_over_rest_is_readable_over_grpc(api: ApiServerProcess) -> None:
     body = {"metadata": {"name": "shared"}, "data": {"a": "b"}}
     status, _ = await asyncio.to_thread(api.request, "POST", MAPS, body)
     assert status == 201
@@ -51,12 +51,12 @@ async def test_what_rest_writes_grpc_reads(api: ApiServerProcess) -> None:
     await asyncio.to_thread(api.request, "DELETE", f"{MAPS}/shared")
 
 
-async def test_grpc_without_a_certificate_is_refused_where_rest_takes_tokens(
+async def test_grpc_without_credentials_is_rejected_on_the_rest_port(
     api: ApiServerProcess,
 ) -> None:
-    authority = api.certificates[ADMIN].ca.read_bytes()
-    credentials = grpc.ssl_channel_credentials(root_certificates=authority)
+    ca_pem = api.certificates[ADMIN].ca.read_bytes()
+    credentials = grpc.ssl_channel_credentials(root_certificates=ca_pem)
     async with grpc.aio.secure_channel(f"127.0.0.1:{api.port}", credentials) as channel:
-        with pytest.raises(grpc.aio.AioRpcError) as refused:
+        with pytest.raises(grpc.aio.AioRpcError) as raised:
             await pb_grpc.ObjectsStub(channel).Discover(pb.DiscoverRequest(), timeout=10)
-    assert refused.value.code() is grpc.StatusCode.UNAUTHENTICATED
+    assert raised.value.code() is grpc.StatusCode.UNAUTHENTICATED

@@ -47,7 +47,7 @@ def server(
             yield found
 
 
-async def test_more_large_objects_than_fit_into_a_message(server: ApiServerProcess) -> None:
+async def test_list_larger_than_one_grpc_message_is_paginated(server: ApiServerProcess) -> None:
     with grpc.insecure_channel(
         f"127.0.0.1:{server.store_port}", [("grpc.max_receive_message_length", 2**31 - 1)]
     ) as store:
@@ -107,15 +107,15 @@ async def test_objects_at_and_beyond_each_limit(server: ApiServerProcess) -> Non
             # the server closes the connection while the client is still sending
             if text != str(3 * MIB):
                 path = "/api/v1/namespaces/edges/secrets"
-                status, answer = server.request("POST", path, make(f"rest-{number}"))
-                assert (status, text in answer.get("message", "")) == (code, True)
+                status, response = server.request("POST", path, make(f"rest-{number}"))
+                assert (status, text in response.get("message", "")) == (code, True)
             request = pb.CreateRequest(ref=ref, object=orjson.dumps(make(f"grpc-{number}")))
-            refusal: errors.ApiError | None = None
+            failure: errors.ApiError | None = None
             try:
                 await ObjectsStub(channel).Create(request)
             except grpc.aio.AioRpcError as error:
-                refusal = api_error(error)
-            assert (refusal.http_code if refusal else 201, text in str(refusal)) == (code, True)
+                failure = api_error(error)
+            assert (failure.http_code if failure else 201, text in str(failure)) == (code, True)
 
 
 def test_nesting_and_patch_operations_at_and_beyond_their_limits(kube: ApiServerProcess) -> None:
@@ -150,12 +150,12 @@ def test_writes_resume_after_the_history_exceeded_the_quota(tmp_path: Path, flag
         server.start_store()
         server.start_apiserver()
         server.request("POST", PATH, secret("grows", 1))
-        answers = [
+        responses = [
             server.request("PUT", f"{PATH}/grows", secret("grows", MIB // 2 + number))
             for number in range(8)
         ]
-        assert (answers[0][0], answers[-1][0]) == (200, 503)
-        assert "database space exceeded" in answers[-1][1]["message"]
+        assert (responses[0][0], responses[-1][0]) == (200, 503)
+        assert "database space exceeded" in responses[-1][1]["message"]
         server.kill("apiserver")
         server.flags = (flag,)
         server.start_apiserver()

@@ -30,7 +30,9 @@ async def test_connect_reaches_the_cluster_from_either_transport(
 ) -> None:
     monkeypatch.setenv(VARIABLE, client_transport)
     async with connect(transport_cluster.kubeconfig) as client:
-        assert "kube-system" in [it.metadata.name for it in (await client.list(Namespace)).items]
+        assert "kube-system" in [
+            item.metadata.name for item in (await client.list(Namespace)).items
+        ]
 
 
 @pytest.mark.parametrize("name", ["apiserver", "scheduler", "controller", "proxy", "node-1"])
@@ -46,9 +48,9 @@ def test_one_port_serves_health_metrics_and_grpc(
     opener = urllib.request.build_opener(
         urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls)
     )
-    for path, wanted in (("healthz", b"ok"), ("metrics", b"# TYPE ")):
+    for path, expected in (("healthz", b"ok"), ("metrics", b"# TYPE ")):
         with opener.open(f"https://{address}/{path}", timeout=60) as response:
-            assert wanted in response.read()
+            assert expected in response.read()
     files = (Path(access[each]).read_bytes() for each in ("ca", "key", "cert"))
     options = [("grpc.enable_http_proxy", 0)]
     with grpc.secure_channel(address, grpc.ssl_channel_credentials(*files), options) as channel:
@@ -81,18 +83,20 @@ def test_the_pytest_plugin_uses_the_cluster(
 def test_the_cluster_keeps_its_transport(
     transport_cluster: LocalCluster, without_ngh2: dict[str, str]
 ) -> None:
-    where = f"--data-dir={transport_cluster.data_dir}"
-    assert "this cluster is running with grpcio" in failing("up", where, "--transport=h2")
-    run(PYBERNETES, "down", where, env=without_ngh2)
-    run(PYBERNETES, "up", where, env=without_ngh2)
-    status = json.loads(run(PYBERNETES, "status", where, "--json", env=without_ngh2))
+    data_dir_flag = f"--data-dir={transport_cluster.data_dir}"
+    assert "this cluster is running with grpcio" in failing("up", data_dir_flag, "--transport=h2")
+    run(PYBERNETES, "down", data_dir_flag, env=without_ngh2)
+    run(PYBERNETES, "up", data_dir_flag, env=without_ngh2)
+    status = json.loads(run(PYBERNETES, "status", data_dir_flag, "--json", env=without_ngh2))
     assert status["transport"] == "grpcio"
-    assert "kind: Config" in run(PYBERNETES, "token", where, env=without_ngh2)
+    assert "kind: Config" in run(PYBERNETES, "token", data_dir_flag, env=without_ngh2)
 
 
-def test_an_unknown_transport_is_refused(tmp_path: Path) -> None:
-    where = f"--data-dir={tmp_path / 'c'}"
-    assert 'supported values: "h2", "grpcio"' in failing("up", where, "--transport=smoke")
+def test_unknown_transport_is_rejected(tmp_path: Path) -> None:
+    data_dir_flag = f"--data-dir={tmp_path / 'c'}"
+    assert 'supported values: "h2", "grpcio"' in failing("up", data_dir_flag, "--transport=smoke")
     env = {**os.environ, VARIABLE: "smoke"}
-    assert f"{VARIABLE}=smoke: supported values: h2, grpcio" in failing("up", where, env=env)
+    assert f"{VARIABLE}=smoke: supported values: h2, grpcio" in failing(
+        "up", data_dir_flag, env=env
+    )
     assert not (tmp_path / "c").exists()

@@ -52,14 +52,14 @@ def node_port_service(name: str) -> dict[str, Any]:
     }
 
 
-def at_once(work: Callable[[int], None]) -> None:
+def run_writers(work: Callable[[int], None]) -> None:
     """Run all writers concurrently, and re-raise the first exception."""
     with ThreadPoolExecutor(WRITERS) as pool:
-        for done in [pool.submit(work, number) for number in range(WRITERS)]:
-            done.result()
+        for future in [pool.submit(work, number) for number in range(WRITERS)]:
+            future.result()
 
 
-def listed(api: ApiServerProcess, path: str) -> dict[str, dict[str, Any]]:
+def list_by_name(api: ApiServerProcess, path: str) -> dict[str, dict[str, Any]]:
     status, found = api.request("GET", path)
     assert status == 200, found
     return {item["metadata"]["name"]: item for item in found["items"]}
@@ -70,54 +70,54 @@ def test_no_update_is_lost(pair: Pair) -> None:
     assert status == 201
 
     def count(number: int) -> None:
-        for turn in range(ROUNDS):
+        for iteration in range(ROUNDS):
             while True:
-                api = pair[(number + turn) % 2]
+                api = pair[(number + iteration) % 2]
                 _, found = api.request("GET", f"{MAPS}/counter")
                 found["data"]["count"] = str(int(found["data"]["count"]) + 1)
-                status, answer = pair[turn % 2].request("PUT", f"{MAPS}/counter", found)
+                status, response = pair[iteration % 2].request("PUT", f"{MAPS}/counter", found)
                 if status == 200:
                     break
-                assert (status, answer["reason"]) == (409, "Conflict")
+                assert (status, response["reason"]) == (409, "Conflict")
 
-    at_once(count)
+    run_writers(count)
     for api in pair:
         _, found = api.request("GET", f"{MAPS}/counter")
         assert found["data"]["count"] == str(WRITERS * ROUNDS)
 
 
-def test_patches_through_either_are_all_kept(pair: Pair) -> None:
+def test_concurrent_patches_through_both_servers_are_all_applied(pair: Pair) -> None:
     status, _ = pair[0].request("POST", MAPS, config_map("patched"))
     assert status == 201
 
     def patch(number: int) -> None:
-        for turn in range(ROUNDS):
-            status, answer = pair[(number + turn) % 2].request(
+        for iteration in range(ROUNDS):
+            status, response = pair[(number + iteration) % 2].request(
                 "PATCH",
                 f"{MAPS}/patched",
-                {"data": {f"{number}-{turn}": "x"}},
+                {"data": {f"{number}-{iteration}": "x"}},
                 headers={"Content-Type": "application/merge-patch+json"},
             )
-            assert status == 200, answer
+            assert status == 200, response
 
-    at_once(patch)
-    wanted = {f"{number}-{turn}" for number in range(WRITERS) for turn in range(ROUNDS)}
+    run_writers(patch)
+    expected = {f"{number}-{iteration}" for number in range(WRITERS) for iteration in range(ROUNDS)}
     for api in pair:
         _, found = api.request("GET", f"{MAPS}/patched")
-        assert set(found["data"]) == wanted
+        assert set(found["data"]) == expected
 
 
-def test_both_tell_the_same_story_in_the_same_order(pair: Pair) -> None:
+def test_watches_on_both_servers_see_the_same_event_order(pair: Pair) -> None:
     _, before = pair[0].request("GET", MAPS)
     since = before["metadata"]["resourceVersion"]
-    stories: list[list[tuple[str, str, str]]] = [[], []]
+    histories: list[list[tuple[str, str, str]]] = [[], []]
 
     def listen(number: int) -> None:
         path = f"{MAPS}?watch=1&resourceVersion={since}"
         with pair[number].watch(path, timeout_s=30) as events:
             for type_, obj in events:
                 metadata = obj["metadata"]
-                stories[number].append((type_, metadata["name"], metadata["resourceVersion"]))
+                histories[number].append((type_, metadata["name"], metadata["resourceVersion"]))
                 if metadata["name"] == "the-end":
                     return
 
@@ -126,69 +126,69 @@ def test_both_tell_the_same_story_in_the_same_order(pair: Pair) -> None:
         listener.start()
 
     def write(number: int) -> None:
-        for turn in range(ROUNDS):
-            api, name = pair[turn % 2], f"story-{number}-{turn % 4}"
+        for iteration in range(ROUNDS):
+            api, name = pair[iteration % 2], f"story-{number}-{iteration % 4}"
             status, _ = api.request("POST", MAPS, config_map(name))
             assert status in (201, 409)
-            if turn % 3 == 2:
+            if iteration % 3 == 2:
                 status, _ = api.request("DELETE", f"{MAPS}/{name}")
                 assert status in (200, 404)
 
-    at_once(write)
+    run_writers(write)
     status, _ = pair[1].request("POST", MAPS, config_map("the-end"))
     assert status == 201
     for listener in listeners:
         listener.join(30)
-    assert stories[0] == stories[1]
-    revisions = [int(revision) for _, _, revision in stories[0]]
+    assert histories[0] == histories[1]
+    revisions = [int(revision) for _, _, revision in histories[0]]
     assert revisions == sorted(set(revisions))
-    assert replayed(stories[0]) == {
-        name for name in listed(pair[0], MAPS) if name.startswith("story-")
+    assert replay_events(histories[0]) == {
+        name for name in list_by_name(pair[0], MAPS) if name.startswith("story-")
     }
 
 
-def replayed(story: list[tuple[str, str, str]]) -> set[str]:
+def replay_events(history: list[tuple[str, str, str]]) -> set[str]:
     """Return the objects that exist after these events; fail if they are inconsistent."""
-    there: set[str] = set()
-    for type_, name, _ in story:
+    existing: set[str] = set()
+    for type_, name, _ in history:
         if not name.startswith("story-"):
             continue
-        assert (name in there) == (type_ != "ADDED"), (type_, name)
-        (there.discard if type_ == "DELETED" else there.add)(name)
-    return there
+        assert (name in existing) == (type_ != "ADDED"), (type_, name)
+        (existing.discard if type_ == "DELETED" else existing.add)(name)
+    return existing
 
 
-def test_what_one_serves_now_the_other_serves_at_once(pair: Pair) -> None:
+def test_crd_created_on_one_server_is_served_by_the_other_at_once(pair: Pair) -> None:
     for number in range(5):
         one, other = pair[number % 2], pair[1 - number % 2]
         path = define(one, f"things{number}s")
-        made = resource(f"Things{number}", "one")
-        assert other.request("POST", path, made)[0] == 201
-        assert list(listed(one, path)) == ["one"]
+        obj = resource(f"Things{number}", "one")
+        assert other.request("POST", path, obj)[0] == 201
+        assert list(list_by_name(one, path)) == ["one"]
         assert other.request("DELETE", f"{DEFINITIONS}/things{number}s.{GROUP}")[0] == 200
 
 
-def test_no_address_or_port_is_given_twice_though_one_of_them_dies(pair: Pair) -> None:
+def test_cluster_ips_and_node_ports_stay_unique_when_a_server_dies(pair: Pair) -> None:
     one, other = pair
     half_done = threading.Event()
 
-    def make(number: int) -> None:
-        for turn in range(SERVICES_EACH):
-            if turn == SERVICES_EACH // 2:
+    def create_services(number: int) -> None:
+        for iteration in range(SERVICES_EACH):
+            if iteration == SERVICES_EACH // 2:
                 half_done.set()
-            name = f"svc-{number}-{turn}"
+            name = f"svc-{number}-{iteration}"
             with contextlib.suppress(OSError, HTTPException):
-                pair[(number + turn) % 2].request("POST", SERVICES, node_port_service(name))
+                pair[(number + iteration) % 2].request("POST", SERVICES, node_port_service(name))
 
     with ThreadPoolExecutor(WRITERS) as pool:
-        working = [pool.submit(make, number) for number in range(WRITERS)]
+        futures = [pool.submit(create_services, number) for number in range(WRITERS)]
         assert half_done.wait(30)
         other.kill("apiserver")
-        for done in working:
-            done.result()
+        for future in futures:
+            future.result()
     other.start_apiserver()
     for api in pair:
-        services = listed(api, SERVICES)
+        services = list_by_name(api, SERVICES)
         addresses = [found["spec"]["clusterIP"] for found in services.values()]
         ports = [
             port["nodePort"]
@@ -201,18 +201,18 @@ def test_no_address_or_port_is_given_twice_though_one_of_them_dies(pair: Pair) -
         assert len(set(ports)) == len(ports)
         holders = {
             name: found["spec"]["parentRef"]["name"]
-            for name, found in listed(api, ADDRESSES).items()
+            for name, found in list_by_name(api, ADDRESSES).items()
         }
         assert holders == {found["spec"]["clusterIP"]: name for name, found in services.items()}
-    for name in listed(one, SERVICES):
+    for name in list_by_name(one, SERVICES):
         if name != "kubernetes":
             assert one.request("DELETE", f"{SERVICES}/{name}")[0] == 200
-    assert set(listed(other, ADDRESSES)) == {
-        listed(one, SERVICES)["kubernetes"]["spec"]["clusterIP"]
+    assert set(list_by_name(other, ADDRESSES)) == {
+        list_by_name(one, SERVICES)["kubernetes"]["spec"]["clusterIP"]
     }
 
 
-def test_a_watch_goes_on_at_a_server_that_has_just_started(pair: Pair) -> None:
+def test_watch_resumes_on_a_freshly_started_server(pair: Pair) -> None:
     one, other = pair
     version = one.request("GET", MAPS)[1]["metadata"]["resourceVersion"]
     assert one.request("POST", MAPS, config_map("here"))[0] == 201
@@ -221,6 +221,6 @@ def test_a_watch_goes_on_at_a_server_that_has_just_started(pair: Pair) -> None:
     other.kill("apiserver")
     other.start_apiserver()
     with other.watch(f"{MAPS}?watch=1&resourceVersion={version}") as events:
-        told = [(kind, found["metadata"]["name"]) for kind, found in islice(events, 3)]
-    assert told == [("ADDED", "here"), ("ADDED", "gone"), ("DELETED", "gone")]
+        received = [(kind, found["metadata"]["name"]) for kind, found in islice(events, 3)]
+    assert received == [("ADDED", "here"), ("ADDED", "gone"), ("DELETED", "gone")]
     assert one.request("DELETE", f"{MAPS}/here")[0] == 200

@@ -34,7 +34,7 @@ from .test_flow_control import FLOODER, RESTRICTIVE_CONFIG
 KINDS = sample_kinds(ROOT / "tests" / "conformance" / "kinds.yaml")
 MAPS, DEPLOYMENTS = "core.v1.ConfigMaps", "apps.v1.Deployments"
 CUSTOM = "rpc.v1.CustomResources"
-HERE = {"namespace": "default"}
+SCOPE = {"namespace": "default"}
 ANY_MAPS = {"version": "v1", "resource": "configmaps"}
 POLICY = {
     "kind": "Policy",
@@ -44,15 +44,15 @@ POLICY = {
 }
 
 
-class World:
+class Harness:
     """An API server with OIDC, an audit log and API Priority and Fairness."""
 
     def __init__(self, server: ApiServerProcess, provider: IdentityProvider) -> None:
         self.server, self.provider = server, provider
         self.rest = ApiSession(server)
-        where = (f"127.0.0.1:{server.port}", server.certificates[ADMIN])
-        self.admin = TypedClient(secure_channel(*where))
-        self.plain = TypedClient(secure_channel(*where, with_certificate=False), self.admin.pool)
+        target = (f"127.0.0.1:{server.port}", server.certificates[ADMIN])
+        self.admin = TypedClient(secure_channel(*target))
+        self.plain = TypedClient(secure_channel(*target, with_certificate=False), self.admin.pool)
 
     def close(self) -> None:
         for each in (self.rest, self.admin.channel, self.plain.channel):
@@ -60,12 +60,12 @@ class World:
 
 
 @pytest.fixture(scope="module")
-def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
+def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
     directory = tmp_path_factory.mktemp("typed")
     server = ApiServerProcess(directory, "pybernetes")
     (directory / "policy.json").write_text(json.dumps(POLICY))
     files = server.certificates["kube-apiserver"]
-    with identity_provider(files) as provider, closing(World(server, provider)) as made:
+    with identity_provider(files) as provider, closing(Harness(server, provider)) as harness:
         server.flags = (
             *(f"--audit-policy-file={directory}/policy.json", f"--audit-log-path={directory}/log"),
             *(f"--oidc-issuer-url={provider.url}", f"--oidc-ca-file={files.ca}"),
@@ -75,7 +75,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         try:
             server.start_store()
             server.start_apiserver()
-            yield made
+            yield harness
         finally:
             server.stop_all()
 
@@ -83,13 +83,13 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
 def deployment(name: str, **spec: Any) -> dict[str, Any]:
     pod = {"containers": [{"name": "c", "image": "i"}]}
     template = {"metadata": {"labels": {"a": "b"}}, "spec": pod}
-    whole = {"selector": {"matchLabels": {"a": "b"}}, "template": template, **spec}
-    return {"metadata": {**HERE, "name": name}, "spec": whole}
+    merged = {"selector": {"matchLabels": {"a": "b"}}, "template": template, **spec}
+    return {"metadata": {**SCOPE, "name": name}, "spec": merged}
 
 
-def test_reflection_describes_every_service_in_both_versions(world: World) -> None:
+def test_reflection_describes_every_service_in_both_versions(world: Harness) -> None:
     built_in = scheme.load()
-    wanted = {service_name(served): served for served in built_in.resources()}
+    expected = {service_name(served): served for served in built_in.resources()}
     for version in ("v1", "v1alpha"):
         call = world.admin.channel.stream_stream(
             f"/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo",
@@ -98,64 +98,64 @@ def test_reflection_describes_every_service_in_both_versions(world: World) -> No
         )
         (listed,) = call(iter([reflection_pb2.ServerReflectionRequest(list_services="")]), 60)
         names = {each.name for each in listed.list_services_response.service}
-        assert names > {*wanted, f"kube.{CUSTOM}", "pybernetes.objects.v1.Objects"}
+        assert names > {*expected, f"kube.{CUSTOM}", "pybernetes.objects.v1.Objects"}
     for name in (*names, "google.rpc.BadRequest"):
         assert world.admin.pool.FindFileContainingSymbol(name)
-    for name, served in wanted.items():
+    for name, served in expected.items():
         described = world.admin.pool.FindServiceByName(name).methods_by_name
         assert list(described) == [each.name for each in methods_of(served, built_in)]
     assert {"kube.networking.v1.NetworkPolicies", "kube.core.v1.EndpointsService"} < names
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)
-def test_the_life_of_an_object_of_every_kind(world: World, kind: SampleKind) -> None:
+def test_object_lifecycle_for_every_kind(world: Harness, kind: SampleKind) -> None:
     group, _, version = kind.group_version.rpartition("/")
     served = scheme.load().by_plural(group, version, kind.plural)
     service = service_name(served).removeprefix("kube.")
-    home = HERE if kind.namespaced else {}
+    scope = SCOPE if kind.namespaced else {}
     tree = kind.make(1, "default", typed=kind.plural)
-    tree["metadata"] |= home
+    tree["metadata"] |= scope
     if tree["metadata"]["name"] == "default-1":  # some kinds share their storage
         tree["metadata"]["name"] += f"-{KINDS.index(kind)}"
     normalise(served.type, tree)
-    sent, named = message_of(served.type, tree), {**home, "name": tree["metadata"]["name"]}
+    sent, ref = message_of(served.type, tree), {**scope, "name": tree["metadata"]["name"]}
 
     def call(method: str, request: Any, **metadata: str) -> Any:
         return world.admin(f"{service}/{method}", request, **metadata)
 
     created = call("Create", sent)
-    over_rest = world.rest.get_settled(f"{kind.collection('default')}/{named['name']}")
-    found = call("Get", named)
+    over_rest = world.rest.get_settled(f"{kind.collection('default')}/{ref['name']}")
+    found = call("Get", ref)
     assert found.metadata.uid == created.metadata.uid == over_rest["metadata"]["uid"]
     decoded = wire.decode(served.type, found.SerializeToString())
     normalise(served.type, decoded)
     for key in over_rest.keys() - {"kind", "apiVersion", "metadata", "status"}:
         assert decoded[key] == over_rest[key]
-    selected = {**home, "labelSelector": f"typed={kind.plural}"}
+    selected = {**scope, "labelSelector": f"typed={kind.plural}"}
     assert found.metadata.uid in [each.metadata.uid for each in call("List", selected).items]
-    events = call("Watch", named)
+    events = call("Watch", ref)
     assert (next(events).type, events.cancel()) == ("ADDED", True)
-    patched = call("Patch", {**named, "patch": '{"metadata": {"labels": {"b": "c"}}}'})
+    patched = call("Patch", {**ref, "patch": '{"metadata": {"labels": {"b": "c"}}}'})
     assert patched.metadata.labels["b"] == "c"
-    only_labels = {"metadata": {**named, "labels": {"d": "e"}}}
+    only_labels = {"metadata": {**ref, "labels": {"d": "e"}}}
     assert {"b", "d"} < set(call("Apply", only_labels, field_manager="me").metadata.labels)
-    assert call("Delete", named).WhichOneof("result") in ("object", "status")
+    assert call("Delete", ref).WhichOneof("result") in ("object", "status")
 
 
-def test_zero_replicas_differ_from_unset(world: World) -> None:
+def test_zero_replicas_differ_from_unset(world: Harness) -> None:
     for method, metadata in (("Create", {}), ("Apply", {"field_manager": "me"})):
-        for name, spec, wanted in (("zero", {"replicas": 0}, 0), ("unset", {}, 1)):
-            given = deployment(f"{name}-{method.lower()}", **spec)
-            made = world.admin(f"{DEPLOYMENTS}/{method}", given, **metadata)
-            assert (made.spec.HasField("replicas"), made.spec.replicas) == (True, wanted)
+        for name, spec, expected in (("zero", {"replicas": 0}, 0), ("unset", {}, 1)):
+            body = deployment(f"{name}-{method.lower()}", **spec)
+            created = world.admin(f"{DEPLOYMENTS}/{method}", body, **metadata)
+            assert (created.spec.HasField("replicas"), created.spec.replicas) == (True, expected)
 
 
-def test_update_status_scale_and_conflicts(world: World) -> None:
+def test_update_status_scale_and_conflicts(world: Harness) -> None:
     def call(method: str, request: Any, **metadata: str) -> Any:
         return world.admin(f"{DEPLOYMENTS}/{method}", request, **metadata)
 
     strategy = {"rollingUpdate": {"maxSurge": {"strVal": "50%"}, "maxUnavailable": {"intVal": 2}}}
-    named = {**HERE, "name": "web"}
+    ref = {**SCOPE, "name": "web"}
     first = call("Apply", deployment("web", replicas=3, strategy=strategy), field_manager="one")
     stored = world.rest.get("/apis/apps/v1/namespaces/default/deployments/web")
     assert stored["spec"]["strategy"]["rollingUpdate"] == {"maxSurge": "50%", "maxUnavailable": 2}
@@ -165,35 +165,35 @@ def test_update_status_scale_and_conflicts(world: World) -> None:
     assert refusal(call, "Update", first)[0] == "ABORTED"
     second.spec.paused = True
     assert call("Update", second).spec.paused
-    scale = call("GetScale", named)
+    scale = call("GetScale", ref)
     scale.spec.replicas = 0
-    assert call("UpdateScale", scale).spec.replicas == call("Get", named).spec.replicas == 0
-    assert call("PatchScale", {**named, "patch": '{"spec": {"replicas": 4}}'}).spec.replicas == 4
+    assert call("UpdateScale", scale).spec.replicas == call("Get", ref).spec.replicas == 0
+    assert call("PatchScale", {**ref, "patch": '{"spec": {"replicas": 4}}'}).spec.replicas == 4
     other = deployment("web", replicas=5)
     code, message = refusal(call, "Apply", other, field_manager="two")
     assert (code, ".spec.replicas" in message) == ("ABORTED", True)
     assert call("Apply", other, field_manager="two", force="true").spec.replicas == 5
-    assert call("Delete", named, dry_run="All").status.status == "Success"
-    kept = call("Delete", {**named, "options": {"propagationPolicy": "Foreground"}}).object
-    assert list(kept.metadata.finalizers) == ["foregroundDeletion"]
+    assert call("Delete", ref, dry_run="All").status.status == "Success"
+    terminating = call("Delete", {**ref, "options": {"propagationPolicy": "Foreground"}}).object
+    assert list(terminating.metadata.finalizers) == ["foregroundDeletion"]
 
 
-def test_subresources_with_their_own_kinds(world: World) -> None:
-    named = {**HERE, "name": "bound"}
+def test_subresources_with_their_own_kinds(world: Harness) -> None:
+    ref = {**SCOPE, "name": "bound"}
     spec = {"containers": [{"name": "c", "image": "i"}], "terminationGracePeriodSeconds": 0}
-    world.admin("core.v1.Pods/Create", {"metadata": named, "spec": spec})
-    binding = {"metadata": named, "target": {"name": "node-1"}}
+    world.admin("core.v1.Pods/Create", {"metadata": ref, "spec": spec})
+    binding = {"metadata": ref, "target": {"name": "node-1"}}
     assert world.admin("core.v1.Pods/CreateBinding", binding).code == 201
-    assert world.admin("core.v1.Pods/Get", named).spec.nodeName == "node-1"
-    assert world.admin("core.v1.Pods/CreateEviction", {"metadata": named}).status == "Success"
-    assert refusal(world.admin, "core.v1.Pods/Get", named)[0] == "NOT_FOUND"
+    assert world.admin("core.v1.Pods/Get", ref).spec.nodeName == "node-1"
+    assert world.admin("core.v1.Pods/CreateEviction", {"metadata": ref}).status == "Success"
+    assert refusal(world.admin, "core.v1.Pods/Get", ref)[0] == "NOT_FOUND"
 
 
-def test_pages_and_watches_continue_after_a_restart(world: World) -> None:
+def test_pages_and_watches_continue_after_a_restart(world: Harness) -> None:
     for number in range(3):
-        metadata = {**HERE, "name": f"page-{number}", "labels": {"paged": "yes"}}
+        metadata = {**SCOPE, "name": f"page-{number}", "labels": {"paged": "yes"}}
         world.admin(f"{MAPS}/Create", {"metadata": metadata})
-    selected = {**HERE, "labelSelector": "paged"}
+    selected = {**SCOPE, "labelSelector": "paged"}
     first = world.admin(f"{MAPS}/List", {**selected, "limit": 2})
     world.server.kill("apiserver")
     world.server.start_apiserver()
@@ -212,48 +212,48 @@ def test_pages_and_watches_continue_after_a_restart(world: World) -> None:
     }
 
 
-def test_custom_resources_are_json_with_exact_integers(world: World) -> None:
+def test_custom_resources_are_json_with_exact_integers(world: Harness) -> None:
     version = custom_resources.version(subresources={"status": {}})
     custom_resources.define(world.server, "widgets", version)
     resource = {"group": custom_resources.GROUP, "version": "v1", "resource": "widgets"}
-    where, large = {"resource": resource, **HERE}, 2**63 - 1
-    named = {**where, "name": "a"}
+    target, large = {"resource": resource, **SCOPE}, 2**63 - 1
+    ref = {**target, "name": "a"}
     tree = {"apiVersion": f"{custom_resources.GROUP}/v1", "kind": "Widget"}
     tree |= {"metadata": {"name": "a"}, "spec": {"size": large, "text": "größe"}}
 
     def call(method: str, request: Any, **metadata: str) -> Any:
         return json.loads(world.admin(f"{CUSTOM}/{method}", request, **metadata).json)
 
-    events = world.admin(f"{CUSTOM}/Watch", where)
-    made = call("Create", {**where, "json": json.dumps(tree)})
-    assert made["spec"] == call("Get", named)["spec"] == tree["spec"]
-    assert (json.loads(next(events).json), events.cancel()) == (made, True)
-    assert [json.loads(each) for each in world.admin(f"{CUSTOM}/List", where).items] == [made]
-    status = {**named, "resource": resource | {"subresource": "status"}}
-    updated = call("Update", {**status, "json": json.dumps(made | {"status": {"n": -large}})})
+    events = world.admin(f"{CUSTOM}/Watch", target)
+    created = call("Create", {**target, "json": json.dumps(tree)})
+    assert created["spec"] == call("Get", ref)["spec"] == tree["spec"]
+    assert (json.loads(next(events).json), events.cancel()) == (created, True)
+    assert [json.loads(each) for each in world.admin(f"{CUSTOM}/List", target).items] == [created]
+    status = {**ref, "resource": resource | {"subresource": "status"}}
+    updated = call("Update", {**status, "json": json.dumps(created | {"status": {"n": -large}})})
     assert updated["status"] == {"n": -large}
-    assert call("Patch", {**named, "patch": '{"spec": {"b": 1}}'})["spec"]["b"] == 1
-    applied = call("Apply", {**named, "json": json.dumps(tree | {"x": 1})}, field_manager="me")
+    assert call("Patch", {**ref, "patch": '{"spec": {"b": 1}}'})["spec"]["b"] == 1
+    applied = call("Apply", {**ref, "json": json.dumps(tree | {"x": 1})}, field_manager="me")
     assert applied["x"] == 1
-    assert call("DeleteCollection", where, dry_run="All")["status"] == "Success"
-    wrong = {**named, "options": {"preconditions": {"uid": "other"}}}
+    assert call("DeleteCollection", target, dry_run="All")["status"] == "Success"
+    wrong = {**ref, "options": {"preconditions": {"uid": "other"}}}
     assert refusal(call, "Delete", wrong)[0] == "ABORTED"
-    assert call("Delete", named)["status"] == "Success"
-    assert refusal(call, "Get", named) == ("NOT_FOUND", 'widgets.stable.example.com "a" not found')
+    assert call("Delete", ref)["status"] == "Success"
+    assert refusal(call, "Get", ref) == ("NOT_FOUND", 'widgets.stable.example.com "a" not found')
 
 
 @pytest.mark.parametrize(
     ("method", "sent", "metadata", "message"),
     [
-        (f"{MAPS}/Get", HERE, {}, "name is required"),
+        (f"{MAPS}/Get", SCOPE, {}, "name is required"),
         (f"{MAPS}/Create", {"metadata": {"name": "a"}}, {}, "namespace is required"),
         (f"{MAPS}/DeleteCollection", {}, {}, "namespace is required"),
-        ("core.v1.Nodes/List", HERE, {}, "nodes are cluster-scoped"),
+        ("core.v1.Nodes/List", SCOPE, {}, "nodes are cluster-scoped"),
         (f"{MAPS}/Create", b"\xff", {}, "not a valid kube.core.v1.ConfigMap"),
-        (f"{MAPS}/Create", {"metadata": HERE}, {"dryrun": "All"}, 'use "dry-run"'),
-        (f"{MAPS}/Create", {"metadata": HERE}, {"dry_run": "true"}, 'supported values: "All"'),
-        (f"{MAPS}/Create", {"metadata": HERE}, {"force": "true"}, "non-apply patch"),
-        (f"{MAPS}/Apply", {"metadata": {**HERE, "name": "a"}}, {}, '"field-manager"'),
+        (f"{MAPS}/Create", {"metadata": SCOPE}, {"dryrun": "All"}, 'use "dry-run"'),
+        (f"{MAPS}/Create", {"metadata": SCOPE}, {"dry_run": "true"}, 'supported values: "All"'),
+        (f"{MAPS}/Create", {"metadata": SCOPE}, {"force": "true"}, "non-apply patch"),
+        (f"{MAPS}/Apply", {"metadata": {**SCOPE, "name": "a"}}, {}, '"field-manager"'),
         (f"{CUSTOM}/DeleteCollection", {"resource": ANY_MAPS}, {}, "namespace is required"),
         (f"{CUSTOM}/Create", {"resource": ANY_MAPS, "json": "{}"}, {}, "namespace is required"),
         (f"{MAPS}/List", {"labelSelector": "a" * 70_000}, {}, "may have 65536 bytes"),
@@ -263,20 +263,20 @@ def test_custom_resources_are_json_with_exact_integers(world: World) -> None:
     ],
 )
 def test_bad_requests_name_their_cause(
-    world: World, method: str, sent: Any, metadata: dict[str, str], message: str
+    world: Harness, method: str, sent: Any, metadata: dict[str, str], message: str
 ) -> None:
     code, text = refusal(world.admin, method, sent, **metadata)
     assert (code, message in text) == ("INVALID_ARGUMENT", True), text
 
 
-def test_many_values_are_refused_before_they_take_memory(world: World) -> None:
+def test_too_many_values_are_rejected_before_allocating_memory(world: Harness) -> None:
     def peak_mib() -> int:
         status = Path(f"/proc/{world.server.pid('apiserver')}/status").read_text()
         return int(status.partition("VmHWM:")[2].split()[0]) // 1024
 
     metadata = b"\x0a\x01x\x1a\x06parity"  # a namespace whose request bodies are audited
     pod = b"\x0a" + delimited(metadata) + b"\x12" + delimited(b"\x12\0" * 1_400_000)
-    world.admin("core.v1.Pods/List", HERE)
+    world.admin("core.v1.Pods/List", SCOPE)
     before_mib = peak_mib()
     code, _ = refusal(world.plain, "core.v1.Pods/Create", pod, authorization=f"Bearer {BOB_TOKEN}")
     assert code == "PERMISSION_DENIED"
@@ -284,17 +284,17 @@ def test_many_values_are_refused_before_they_take_memory(world: World) -> None:
     assert peak_mib() - before_mib < 60
 
 
-def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(world: World) -> None:
+def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(world: Harness) -> None:
     sctp, text = {"protocol": "SCTP"}, "SCTP is not supported; this port will receive no traffic"
     ports = [{"containerPort": 80, **sctp}, {"containerPort": 81, "hostPort": 81, **sctp}]
     pod = {"containers": [{"name": "c", "image": "i", "ports": ports}]}
-    metadata = {**HERE, "name": "sctp"}
+    metadata = {**SCOPE, "name": "sctp"}
     for plural, spec, path in (
         ("Services", {"ports": [{"port": 80, **sctp}]}, "spec.ports[0].protocol"),
         ("Pods", pod, "spec.containers[0].ports[1].hostPort"),
     ):
         body = {"metadata": metadata, "spec": spec}
-        url = f"/api/v1/namespaces/{HERE['namespace']}/{plural.lower()}?dryRun=All"
+        url = f"/api/v1/namespaces/{SCOPE['namespace']}/{plural.lower()}?dryRun=All"
         assert world.rest.request("POST", url, body).warnings == (f"{path}: {text}",)
         world.admin(f"core.v1.{plural}/Create", body, **{"dry-run": "All"})
         assert ("warning", f"{path}: {text}") in world.admin.headers
@@ -306,80 +306,80 @@ def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(world: World
     assert "this cluster is not configured for dual-stack services" in message
 
 
-def test_size_limits(world: World) -> None:
+def test_size_limits(world: Harness) -> None:
     def sized(size: int) -> Any:
-        return {"metadata": {**HERE, "generateName": "large-"}, "data": {"a": "x" * size}}
+        return {"metadata": {**SCOPE, "generateName": "large-"}, "data": {"a": "x" * size}}
 
     with_token = {"authorization": f"Bearer {token_of(world, 'kube-system', 'cluster-admin')}"}
-    made = world.plain(f"{MAPS}/Create", sized((1 << 20) - 1), **with_token)
-    assert len(made.data["a"]) == (1 << 20) - 1
+    created = world.plain(f"{MAPS}/Create", sized((1 << 20) - 1), **with_token)
+    assert len(created.data["a"]) == (1 << 20) - 1
     assert refusal(world.admin, f"{MAPS}/Create", sized(2 << 20))[0] == "INVALID_ARGUMENT"
     assert refusal(world.admin, f"{MAPS}/Create", sized(3 << 20))[0] == "RESOURCE_EXHAUSTED"
     unknown = json.dumps({f"{number}": 1 for number in range(1_000)})
-    world.admin(f"{MAPS}/Patch", {**HERE, "name": made.metadata.name, "patch": unknown})
+    world.admin(f"{MAPS}/Patch", {**SCOPE, "name": created.metadata.name, "patch": unknown})
     assert 20 < len(world.admin.headers) < 100  # all warnings would not fit into headers
     labels = {f"ü {number}": "ü" for number in range(500)}
-    with pytest.raises(grpc.RpcError) as refused:  # all 1,500 causes would not fit into trailers
-        world.admin(f"{MAPS}/Create", {"metadata": {**HERE, "name": "a", "labels": labels}})
-    found = details(refused.value)
-    assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+    with pytest.raises(grpc.RpcError) as raised:  # all 1,500 causes would not fit into trailers
+        world.admin(f"{MAPS}/Create", {"metadata": {**SCOPE, "name": "a", "labels": labels}})
+    found = details(raised.value)
+    assert raised.value.code() is grpc.StatusCode.INVALID_ARGUMENT
     assert (
         1 < len(found["BadRequest"].field_violations) < int(found["ErrorInfo"].metadata["causes"])
     )
 
 
-def test_nothing_is_served_without_credentials(world: World) -> None:
+def test_nothing_is_served_without_credentials(world: Harness) -> None:
     for path in ("grpc.health.v1.Health/Check", "pybernetes.objects.v1.Objects/Discover"):
         call = world.plain.channel.unary_unary(f"/{path}")
         assert refusal(call, b"", 60)[0] == "UNAUTHENTICATED"
         assert isinstance(call(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")]), bytes)
 
 
-def test_a_token_that_cannot_be_checked_does_not_stop_the_server(tmp_path: Path) -> None:
+def test_token_lookup_without_the_store_does_not_stop_the_server(tmp_path: Path) -> None:
     with running_apiserver(tmp_path, "pybernetes") as server:
-        where = (f"127.0.0.1:{server.port}", server.certificates[ADMIN])
+        target = (f"127.0.0.1:{server.port}", server.certificates[ADMIN])
         server.kill("store")
-        with secure_channel(*where, with_certificate=False) as channel:
+        with secure_channel(*target, with_certificate=False) as channel:
             check = channel.unary_unary("/grpc.health.v1.Health/Check")
             bootstrap = [("authorization", "Bearer abcdef.0123456789abcdef")]
             assert refusal(check, b"", 60, bootstrap)[0] == "UNAVAILABLE"
             assert check(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")])
 
 
-def token_of(world: World, namespace: str, role: str) -> str:
+def token_of(world: Harness, namespace: str, role: str) -> str:
     """Create a ServiceAccount with a ClusterRole; return its token."""
-    named = {"namespace": namespace, "name": "robot"}
-    world.admin("core.v1.ServiceAccounts/Create", {"metadata": named})
-    bind(world, role, {"kind": "ServiceAccount", **named})
-    return world.admin("core.v1.ServiceAccounts/CreateToken", {"metadata": named}).status.token
+    ref = {"namespace": namespace, "name": "robot"}
+    world.admin("core.v1.ServiceAccounts/Create", {"metadata": ref})
+    bind(world, role, {"kind": "ServiceAccount", **ref})
+    return world.admin("core.v1.ServiceAccounts/CreateToken", {"metadata": ref}).status.token
 
 
-def bind(world: World, role: str, subject: dict[str, str]) -> None:
+def bind(world: Harness, role: str, subject: dict[str, str]) -> None:
     binding = {"metadata": {"generateName": "typed-"}, "subjects": [subject]}
     binding["roleRef"] = {"kind": "ClusterRole", "name": role}
     world.admin("rbac.v1.ClusterRoleBindings/Create", binding)
 
 
 @contextmanager
-def only_seat_taken(world: World, token: str) -> Iterator[None]:
+def only_seat_taken(world: Harness, token: str) -> Iterator[None]:
     """Occupy all seats of FLOODER's priority level with requests that never send their bodies."""
-    held = []
+    connections = []
     probe = ApiSession(world.server, None, {"Authorization": f"Bearer {token}"})
     try:
         while probe.request("GET", "/api/v1/namespaces/default/configmaps/none").status != 429:
-            assert len(held) < 100
-            held.append(connection := world.server.connect(None))
+            assert len(connections) < 100
+            connections.append(connection := world.server.connect(None))
             connection.putrequest("POST", "/api/v1/namespaces/default/configmaps")
             for pair in (*probe.headers.items(), ("Content-Length", "9")):
                 connection.putheader(*pair)
             connection.endheaders()
         yield
     finally:
-        for each in (probe, *held):
+        for each in (probe, *connections):
             each.close()
 
 
-def over_rest(world: World, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
+def over_rest(world: Harness, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
     query = "?dryRun=All" if headers.pop("dry-run", "") else ""
     path = f"/api/v1/namespaces/parity/{plural}{'' if verb == 'Create' else '/a'}{query}"
     method = {"Get": "GET", "Create": "POST", "Patch": "PATCH"}[verb]
@@ -387,21 +387,21 @@ def over_rest(world: World, verb: str, plural: str, body: Any, headers: dict[str
     if verb == "Create":
         body = {"metadata": {"namespace": "parity", **body}}
     with closing(ApiSession(world.server, None, headers)) as session:
-        answer = session.request(method, path, body, **media)
-    if answer.status < 300:
-        return 200, list(answer.warnings), []
-    retry = answer.body.get("details", {}).get("retryAfterSeconds")
-    found = [answer.body["message"], *answer.causes, *filter(None, [retry])]
-    return answer.status, list(answer.warnings), found
+        response = session.request(method, path, body, **media)
+    if response.status < 300:
+        return 200, list(response.warnings), []
+    retry = response.body.get("details", {}).get("retryAfterSeconds")
+    found = [response.body["message"], *response.causes, *filter(None, [retry])]
+    return response.status, list(response.warnings), found
 
 
-def over_grpc(world: World, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
+def over_grpc(world: Harness, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
     service = {"configmaps": MAPS, "endpoints": "core.v1.EndpointsService"}[plural]
-    named = {"namespace": "parity", "name": "a"}
+    ref = {"namespace": "parity", "name": "a"}
     request = {
-        "Get": lambda: named,
+        "Get": lambda: ref,
         "Create": lambda: {"metadata": {"namespace": "parity", **body}},
-        "Patch": lambda: {**named, "patch": json.dumps(body)},
+        "Patch": lambda: {**ref, "patch": json.dumps(body)},
     }[verb]()
     try:
         world.plain(f"{service}/{verb}", request, **headers)
@@ -416,16 +416,16 @@ def over_grpc(world: World, verb: str, plural: str, body: Any, headers: dict[str
     return 200, [value for key, value in world.plain.headers if key == "warning"], []
 
 
-def test_a_network_policy_that_no_node_enforces_gets_a_warning(world: World) -> None:
+def test_unenforced_network_policy_gets_a_warning(world: Harness) -> None:
     warning = "NetworkPolicies are not enforced: the cluster has no node that runs containers"
-    policy = {"metadata": {**HERE, "generateName": "closed-"}}
+    policy = {"metadata": {**SCOPE, "generateName": "closed-"}}
     world.admin("networking.v1.NetworkPolicies/Create", policy)
     assert [value for key, value in world.admin.headers if key == "warning"] == [warning]
-    path = f"/apis/networking.k8s.io/v1/namespaces/{HERE['namespace']}/networkpolicies"
+    path = f"/apis/networking.k8s.io/v1/namespaces/{SCOPE['namespace']}/networkpolicies"
     assert world.rest.request("POST", path, policy).warnings == (warning,)
 
 
-def audited(world: World, ids: list[str]) -> list[Any]:
+def audit_records(world: Harness, ids: list[str]) -> list[Any]:
     """Wait for the requests' audit events; return the fields that both protocols must share."""
     deadline = time.monotonic() + 60
     while True:
@@ -440,7 +440,7 @@ def audited(world: World, ids: list[str]) -> list[Any]:
     return [(events[each]["responseStatus"]["code"], *map(events[each].get, keys)) for each in ids]
 
 
-def test_rest_and_grpc_agree(world: World) -> None:
+def test_rest_and_grpc_agree(world: Harness) -> None:
     world.server.add_namespace("parity")
     robot = token_of(world, "parity", "cluster-admin")
     bind(world, "view", {"kind": "User", "name": "ada"})
@@ -479,7 +479,7 @@ def test_rest_and_grpc_agree(world: World) -> None:
             assert over_grpc(world, *request, {**headers, "audit-id": ids[1]}) == rest, number
             assert rest[0] == code, (number, rest)
             if code != 401:  # gRPC authenticates before it reads the request's namespace
-                first, second = audited(world, ids)
+                first, second = audit_records(world, ids)
                 assert second == first, number
             warnings += rest[1]
     assert [each.split()[1] for each in warnings] == ["field", "Endpoints"]

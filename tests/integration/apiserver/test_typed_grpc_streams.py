@@ -58,7 +58,7 @@ def output(responses: Any) -> tuple[bytes, bytes, int]:
     return b"".join(e.stdout for e in data), b"".join(e.stderr for e in data), last.exitCode
 
 
-def test_streams_carry_data_both_ways(admin: TypedClient) -> None:
+def test_streams_carry_data_in_both_directions(admin: TypedClient) -> None:
     assert "".join(each.text for each in admin("core.v1.Pods/Logs", POD)) == "grün \ufffd\n"
     exact = admin("core.v1.Pods/Logs", {**POD, "binary": True})
     assert b"".join(each.data for each in exact) == b"gr\xc3\xbcn \xff\n"
@@ -80,9 +80,9 @@ def test_streams_carry_data_both_ways(admin: TypedClient) -> None:
     attached = admin("core.v1.Pods/Attach", iter(inputs.get, None))
     attached.initial_metadata()
     inputs.put({"stdin": b"hello\n"})
-    heard = b""
-    while b"got hello\n" not in heard:
-        heard += next(attached).stderr
+    stderr = b""
+    while b"got hello\n" not in stderr:
+        stderr += next(attached).stderr
     attached.cancel()
     inputs.put(None)
 
@@ -112,18 +112,18 @@ def test_bad_requests_name_their_cause(admin: TypedClient) -> None:
 def test_each_stream_needs_its_own_permission(
     admin: TypedClient, transport_cluster: LocalCluster
 ) -> None:
-    named = {"namespace": "default", "name": "log-reader"}
-    admin("core.v1.ServiceAccounts/Create", {"metadata": named})
+    ref = {"namespace": "default", "name": "log-reader"}
+    admin("core.v1.ServiceAccounts/Create", {"metadata": ref})
     rules = [
         {"apiGroups": [""], "resources": ["pods/log"], "verbs": ["get"]},
         {"apiGroups": [""], "resources": ["pods/exec", "pods/portforward"], "verbs": ["get"]},
     ]
-    admin("rbac.v1.Roles/Create", {"metadata": named, "rules": rules})
-    binding = {"roleRef": {"kind": "Role", "name": "log-reader"}, "metadata": named}
+    admin("rbac.v1.Roles/Create", {"metadata": ref, "rules": rules})
+    binding = {"roleRef": {"kind": "Role", "name": "log-reader"}, "metadata": ref}
     admin(
-        "rbac.v1.RoleBindings/Create", binding | {"subjects": [{"kind": "ServiceAccount", **named}]}
+        "rbac.v1.RoleBindings/Create", binding | {"subjects": [{"kind": "ServiceAccount", **ref}]}
     )
-    token = admin("core.v1.ServiceAccounts/CreateToken", {"metadata": named}).status.token
+    token = admin("core.v1.ServiceAccounts/CreateToken", {"metadata": ref}).status.token
     access = plan.grpc_access(transport_cluster.spec)
     files = TlsFiles(*(Path(access[each]) for each in ("ca", "cert", "key")))
     with secure_channel(access["address"], files, with_certificate=False) as channel:
@@ -137,5 +137,5 @@ def test_each_stream_needs_its_own_permission(
         ):
             assert refusal(reader, f"core.v1.Pods/{method}", request)[0] == "PERMISSION_DENIED"
         for metadata in ({}, {"authorization": "Bearer wrong"}):
-            stranger = TypedClient(channel, admin.pool, **metadata)
-            assert refusal(stranger, "core.v1.Pods/Logs", POD)[0] == "UNAUTHENTICATED"
+            unauthenticated = TypedClient(channel, admin.pool, **metadata)
+            assert refusal(unauthenticated, "core.v1.Pods/Logs", POD)[0] == "UNAUTHENTICATED"
