@@ -78,7 +78,7 @@ def run(*command: object) -> None:
 
 
 def system() -> Path:
-    """Return the directory with `root`, the same as `system.img`, and `vmlinuz`."""
+    """Return the cache directory with `root`, its disk image `system.img`, and `vmlinuz`."""
     requirements = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     inputs = [Path(__file__).read_text(), (ROOT / "constraints.txt").read_text(), *requirements]
     directory = CACHE / hashlib.sha256("\n".join(inputs).encode()).hexdigest()[:12]

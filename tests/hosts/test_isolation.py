@@ -25,7 +25,7 @@ profile ubuntu flags=(attach_disconnected) {
   /{,**} rwlkm, /** pix, /usr/bin/sudo Ux,
 }
 """
-"""As Ubuntu 24.04's profile `unprivileged_userns`, which applies once a namespace is created."""
+"""Imitates Ubuntu 24.04's profile `unprivileged_userns`, which applies in a new namespace."""
 
 
 def start(name, script, until="condition=Ready", **limits):

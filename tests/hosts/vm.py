@@ -12,7 +12,7 @@ from pathlib import Path
 from .image import CACHE
 
 TIMEOUT_S = 1200
-"""For one command. The CPU is emulated, and about twenty times slower than the host's."""
+"""The timeout of one command. The emulated CPU is about twenty times slower than the host's."""
 KERNEL_ARGUMENTS = "root=/dev/nvme0n1 rootwait rw console=ttyS0 quiet mitigations=off"
 PRELUDE = """
 set -eo pipefail
@@ -43,7 +43,7 @@ class Vm:
         return self._run("bash", "-c", PRELUDE + script)
 
     def user(self, script: str) -> str:
-        """Run a bash script in a new login session of `dev`, who may not use sudo."""
+        """Run a bash script in a new login session of the user `dev`, without sudo rights."""
         return self._run("ssh", "dev@localhost", shlex.join(["bash", "-c", PRELUDE + script]))
 
     def reboot(self) -> None:

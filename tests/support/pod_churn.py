@@ -1,9 +1,9 @@
-"""Pods that come and go at every stage of their start, while their node's agent is killed.
+"""Pod churn: pods are deleted at every stage of startup, while the node agent is killed.
 
     python -m tests.support.pod_churn --pods 3000
 
-Afterwards nothing of them may be left on the machine, and pods that stayed must have reached their
-Service all the time.
+Afterwards no pod resources may be left on the machine, and the long-running pods must have reached
+their Service throughout.
 """
 
 import argparse
@@ -38,7 +38,7 @@ from .python_image import IMAGE, ensure_python_image
 
 NODE = "node-1"
 START_S = 1.5
-"""Pods are deleted at any moment of so long a time; they run after a fraction of it."""
+"""Pods are deleted at a random time within this window; startup takes a fraction of it."""
 LEFT_S, LOOK_S = 60.0, 0.5
 SERVER = """
 import socketserver
@@ -70,7 +70,7 @@ while True:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Churn:
-    """How many pods come and go, and how often the agent dies."""
+    """The number of short-lived pods, and the interval between agent kills."""
 
     pods: int
     at_once: int
@@ -81,21 +81,21 @@ class Churn:
 
 @dataclass(slots=True)
 class Outcome:
-    """What came of it."""
+    """The results of a churn run."""
 
     kills: int = 0
     reached: int = 0
-    """How often the pods that stayed reached their Service."""
+    """Successful requests of the long-running client to its Service."""
     lost: list[str] = field(default_factory=list)
-    """How they did not."""
+    """Log lines of its failed requests."""
     restarts: int = 0
-    """Of containers of pods that stayed."""
+    """Container restarts of the long-running pods."""
     left: list[str] = field(default_factory=list)
-    """What there is of pods on the machine, although all are deleted."""
+    """Pod resources leaked on the machine after all pods were deleted."""
 
 
 async def run(cluster: LocalCluster, churn: Churn) -> Outcome:
-    """Let pods come and go in a cluster of one node that is up; delete all in the end."""
+    """Churn pods on a running single-node cluster, then delete all pods."""
     outcome, over = Outcome(), asyncio.Event()
     if cluster.runtime == "docker":
         await asyncio.to_thread(ensure_python_image)
@@ -128,7 +128,7 @@ def node_of(cluster: LocalCluster) -> Config:
 
 
 def _left_in_the_end(node: Config) -> list[str]:
-    """Return what the agent does not find and remove, however long it looks."""
+    """Return the resources that are still leaked after waiting for the agent's cleanup."""
     over_at_s = time.monotonic() + LEFT_S
     while (left := one_node.leaked_resources(node)) and time.monotonic() < over_at_s:
         time.sleep(LOOK_S)
@@ -136,14 +136,14 @@ def _left_in_the_end(node: Config) -> list[str]:
 
 
 def _moments(churn: Churn) -> Iterator[float]:
-    """Yield how long each pod is let live."""
+    """Yield each pod's lifetime in seconds."""
     chance = random.Random(churn.seed)
     for _ in range(churn.pods):
         yield chance.random() * START_S
 
 
 async def _stay(pods: Pods) -> None:
-    """Start pods that stay, one of which calls the other by its Service."""
+    """Start the long-running server and client pods, which connect through a Service."""
     spec = {"selector": {"app": "steady"}, "ports": [{"port": 8000}]}
     await pods.client.create(Service, {"metadata": {"name": "steady"}, "spec": spec}, NAMESPACE)
     for name, program in (("steady", SERVER), ("caller", CALLER)):
@@ -173,10 +173,10 @@ async def _come_and_go(pods: Pods, after_s: float) -> None:
 
 
 async def _kill(cluster: LocalCluster, pods: Pods, churn: Churn, over: asyncio.Event) -> int:
-    """Kill the agent repeatedly; return how often, once it is `over` and an agent runs.
+    """Kill the agent repeatedly until `finished` is set and an agent runs; return the count.
 
     Each agent gets to send a heartbeat. Otherwise a busy machine would make the node NotReady,
-    which rightly takes its pods out of their Services.
+    which correctly removes its pods from their Services.
     """
     kills = 0
     while True:
@@ -206,7 +206,6 @@ def _pod(command: list[str]) -> Json:
 
 
 def main() -> int:
-    """Run from the command line."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--runtime", default="process")
     parser.add_argument("--pods", type=int, default=3000)

@@ -34,14 +34,14 @@ class Requirement:
     package: str = ""
     """The Debian package that provides it."""
     advice: str = ""
-    """What to do besides installing a package."""
+    """Instructions other than installing a package."""
     check: Callable[[], bool] | None = None
     implies: tuple[str, ...] = ()
     required_in_ci: bool = True
 
 
 def _output(*command: str) -> str | None:
-    """Return what a command prints, or None if it is missing or fails."""
+    """Return a command's stdout, or None if the command is missing or fails."""
     if shutil.which(command[0]) is None:
         return None
     done = subprocess.run(command, capture_output=True, text=True, timeout=PROBE_S, check=False)
@@ -138,7 +138,7 @@ REQUIREMENTS = {
     ),
 }
 RUNTIMES = {"process": ("root",), "docker": ("docker",), "cri": ("containerd",)}
-"""What a container runtime needs to give pods their own networks and mounts."""
+"""The requirements of each container runtime for pod network and mount isolation."""
 
 
 @functools.cache
@@ -167,13 +167,13 @@ def require(*names: str) -> None:
 
 
 def require_runtime(kind: str) -> None:
-    """Require what a container runtime needs; "fake" and "plain" need nothing."""
+    """Check the requirements of a container runtime; "fake" and "plain" have none."""
     __tracebackhide__ = True
     require(*RUNTIMES.get(kind, ()))
 
 
 def remedy(names: Iterable[str]) -> str:
-    """Return one line that says how to meet the requirements."""
+    """Return a one-line instruction for meeting the requirements."""
     wanted = [REQUIREMENTS[name] for name in names]
     packages = sorted({each.package for each in wanted if each.package})
     install = [f"apt-get install {' '.join(packages)}"] if packages else []
