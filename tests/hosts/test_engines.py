@@ -15,10 +15,8 @@ kubectl create deployment web --image=busybox:latest --dry-run=client -o yaml --
             "containers":[{"name":"busybox","imagePullPolicy":"Never"}]}}}}' |
     kubectl create -f-
 """
-HELD_BYTES = 30_000_000
-FILLED = (
-    f"eventually kubectl exec deploy/web -- sh -c 'test $(wc -c </dev/shm/held) = {HELD_BYTES}'"
-)
+ALLOCATED_BYTES = 30_000_000
+WAIT_FOR_ALLOCATION = f"eventually kubectl exec deploy/web -- sh -c 'test $(wc -c </dev/shm/held) = {ALLOCATED_BYTES}'"
 CONTAINERD = """
 cat >/etc/containerd/config.toml <<END
 version = 2
@@ -44,30 +42,30 @@ def test_a_cluster_keeps_its_runtime_and_images_when_docker_is_enabled(vm):
     vm.root(f"{UP}; pybernetes load /opt/images/busybox.tar; {DEPLOY}")
     vm.root("systemctl enable docker")
     vm.reboot()
-    vm.root(f"docker version; {UP}; {FILLED}")
+    vm.root(f"docker version; {UP}; {WAIT_FOR_ALLOCATION}")
     assert vm.root(RUNTIME).startswith("process://")
 
 
-def test_a_member_of_the_docker_group_gets_the_process_runtime_and_dockers_images(vm):
+def test_a_docker_group_member_gets_the_process_runtime_and_docker_images(vm):
     vm.root("systemctl start docker; usermod -aG docker dev")
     output = vm.user(f"docker load -i /opt/images/busybox.tar; {UP}")
     assert "Runtime: process (" in output
     assert vm.user(RUNTIME).startswith("process://")
-    vm.user(f"pybernetes load busybox:latest; {DEPLOY} {FILLED}; pybernetes down")
+    vm.user(f"pybernetes load busybox:latest; {DEPLOY} {WAIT_FOR_ALLOCATION}; pybernetes down")
     output = vm.user(f"! {UP} --runtime docker")
     assert "the Docker runtime needs root" in output
     assert "--in-docker" in output
     vm.user("pybernetes down --purge")
 
 
-def test_podmans_socket_is_not_taken_for_docker(vm):
+def test_the_podman_socket_is_not_mistaken_for_docker(vm):
     podman = "export DOCKER_HOST=unix:///run/podman/podman.sock"
     vm.root(f"systemctl start podman.socket; {podman}; {UP}")
     assert vm.root(RUNTIME).startswith("process://")
     assert "is Podman, not Docker" in vm.root("grep chosen ~/.pybernetes/logs/node-1.log")
 
 
-def test_pod_totals_on_docker(vm):
+def test_pod_memory_totals_are_reported_on_docker(vm):
     assert vm.root("systemctl start docker; docker info -f '{{.CgroupDriver}}'") == "systemd"
     vm.root(f"{UP} --nodes 2")
     assert vm.root(RUNTIME).startswith("docker://")
@@ -75,14 +73,14 @@ def test_pod_totals_on_docker(vm):
     assert vm.root("docker images --quiet --filter dangling=true") == ""
 
 
-def test_pod_totals_on_containerd(vm):
+def test_pod_memory_totals_are_reported_on_containerd(vm):
     vm.root(f"{CONTAINERD} {UP} --runtime cri")
     check_totals(vm)
 
 
 def check_totals(vm):
     assert "busybox:latest" in vm.root("pybernetes load /opt/images/busybox.tar")
-    vm.root(DEPLOY + FILLED)
+    vm.root(DEPLOY + WAIT_FOR_ALLOCATION)
     get = "kubectl get --raw /api/v1/nodes/node-1/proxy"
     summary = json.loads(vm.root(f"{get}/stats/summary"))
     totals = [
@@ -96,4 +94,4 @@ def check_totals(vm):
         totals.append(float(vm.root(f"{get}/metrics/{path} | grep '{series}'").split()[1]))
     top = vm.root("eventually kubectl top pod --no-headers")
     totals.append((int(re.search(r"(\d+)Mi", top)[1]) + 1) << 20)
-    assert all(HELD_BYTES <= each < 2 * HELD_BYTES for each in totals), totals
+    assert all(ALLOCATED_BYTES <= each < 2 * ALLOCATED_BYTES for each in totals), totals

@@ -97,7 +97,7 @@ def test_systemd_networkd(run):
     """)
 
 
-def test_firewalld_and_what_down_leaves(run):
+def test_firewalld_reloads_are_survived_and_down_leaves_no_rules(run):
     run("""
         systemctl start firewalld
         firewall-cmd --state

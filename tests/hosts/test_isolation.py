@@ -50,7 +50,7 @@ def configure_logind(vm, setting):
     vm.root(f"echo {setting} >>/etc/systemd/logind.conf; systemctl restart systemd-logind")
 
 
-def test_rootless_memory_is_limited_and_an_event_says_how_to_delegate_cpu(vm):
+def test_rootless_memory_is_limited_and_an_event_explains_cpu_delegation(vm):
     configure_logind(vm, "UserStopDelaySec=0")
     vm.root("""
         mkdir /etc/systemd/system/user@.service.d; cd /etc/systemd/system/user@.service.d
@@ -65,7 +65,7 @@ def test_rootless_memory_is_limited_and_an_event_says_how_to_delegate_cpu(vm):
     assert output.splitlines()[-1] == f"cpu limits are not enforced: {NOT_DELEGATED}"
 
 
-def test_without_lingering_the_cluster_outlives_the_login_as_other_processes_do(vm):
+def test_without_lingering_the_cluster_survives_logout_by_default(vm):
     vm.root("eventually sh -c 'loginctl show-user dev -p State | grep closing'")
     vm.root(f"systemctl is-active user@1000; grep pybernetes- /proc/{SUPERVISOR}/cgroup")
     assert restriction(vm, "linger") == "None"
@@ -86,7 +86,7 @@ def test_a_new_supervisor_finds_the_cgroups_and_down_removes_them(vm):
     vm.root("eventually sh -c '! loginctl show-user dev'")
 
 
-def test_cpu_is_limited_after_the_fix_and_lingering_beats_kill_user_processes(vm):
+def test_the_suggested_fixes_enable_cpu_limits_and_survival_of_logout(vm):
     vm.root(NOT_DELEGATED.fix)  # the user's systemd is not running, as after a reboot
     configure_logind(vm, "KillUserProcesses=yes")
     vm.root("USER=dev; " + restriction(vm, "linger").partition("Fix: ")[2])

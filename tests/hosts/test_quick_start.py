@@ -65,10 +65,12 @@ def test_a_memory_limit_is_enforced_in_docker(vm):
     """)
 
 
-def test_data_in_docker_survives_down_and_purge_removes_everything(vm):
+def test_in_docker_data_survives_down_but_not_purge(vm):
     assert "refused" in vm.user(f"{DOWN}; ! kubectl get nodes")
     vm.user("pybernetes up")
     assert vm.user(FETCH_INGRESS) == "hello"
     vm.user("pybernetes down --purge; test ! -e ~/.pybernetes")
-    left = "docker ps -aq; docker volume ls -q; docker images -a --format '{{.Repository}}'"
-    assert sorted(vm.user(left).split()) == ["python", "traefik/whoami"]
+    list_leftovers = (
+        "docker ps -aq; docker volume ls -q; docker images -a --format '{{.Repository}}'"
+    )
+    assert sorted(vm.user(list_leftovers).split()) == ["python", "traefik/whoami"]

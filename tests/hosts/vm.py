@@ -66,8 +66,8 @@ class Vm:
 @contextmanager
 def booted(system: Path, checkout: Path, console: Path) -> Iterator[Vm]:
     """Boot a VM whose writes are discarded. One runs at a time: it needs two cores."""
-    ours, theirs = socket.socketpair()
-    ours.settimeout(TIMEOUT_S)
+    host_end, guest_end = socket.socketpair()
+    host_end.settimeout(TIMEOUT_S)
     command = [
         *("qemu-system-x86_64", "-accel", "tcg,thread=multi", "-cpu", "Nehalem", "-smp", "2"),
         *("-m", "4G", "-nic", "none", "-display", "none", "-serial", f"file:{console}"),
@@ -75,15 +75,15 @@ def booted(system: Path, checkout: Path, console: Path) -> Iterator[Vm]:
         *("-drive", f"file={system / 'system.img'},format=raw,if=none,id=system"),
         *("-device", "nvme,drive=system,serial=system"),
         *("-drive", f"file={checkout},format=raw,if=virtio"),
-        *("-chardev", f"socket,id=commands,fd={theirs.fileno()}", "-device", "virtio-serial"),
+        *("-chardev", f"socket,id=commands,fd={guest_end.fileno()}", "-device", "virtio-serial"),
         *("-device", "virtserialport,chardev=commands,name=commands"),
     ]
-    with ours, theirs, open(CACHE / "vm.lock", "w") as lock:
+    with host_end, guest_end, open(CACHE / "vm.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        with subprocess.Popen(command, pass_fds=[theirs.fileno(), lock.fileno()]) as qemu:
-            theirs.close()
+        with subprocess.Popen(command, pass_fds=[guest_end.fileno(), lock.fileno()]) as qemu:
+            guest_end.close()
             try:
-                yield (vm := Vm(ours))
+                yield (vm := Vm(host_end))
                 vm.close()
             finally:
                 qemu.kill()

@@ -15,7 +15,7 @@ from tests.support.pod_churn import Churn
 def test_pod_churn_with_agent_crashes_leaks_nothing(
     runtime: str, kubectl: None, tmp_path: Path
 ) -> None:
-    churn = Churn(pods=24, at_once=12, kill_every_s=1.0)
+    churn = Churn(pods=24, concurrency=12, kill_every_s=1.0)
     with running(LocalCluster(tmp_path / "cluster", runtime=runtime)) as cluster:
         outcome = asyncio.run(pod_churn.run(cluster, churn))
     assert (outcome.left, outcome.lost, outcome.restarts) == ([], [], 0)

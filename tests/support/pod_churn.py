@@ -39,7 +39,7 @@ from .python_image import IMAGE, ensure_python_image
 NODE = "node-1"
 START_S = 1.5
 """Pods are deleted at a random time within this window; startup takes a fraction of it."""
-LEFT_S, LOOK_S = 60.0, 0.5
+CLEANUP_TIMEOUT_S, POLL_S = 60.0, 0.5
 SERVER = """
 import socketserver
 class Answer(socketserver.BaseRequestHandler):
@@ -48,7 +48,7 @@ class Server(socketserver.ThreadingTCPServer):
     allow_reuse_address, daemon_threads, request_queue_size = True, True, 128
 Server(("", 8000), Answer).serve_forever()
 """
-CALLER = """
+CLIENT = """
 import os, socket, time
 where = os.environ["STEADY_SERVICE_HOST"], 8000
 reached = 0
@@ -73,7 +73,7 @@ class Churn:
     """The number of short-lived pods, and the interval between agent kills."""
 
     pods: int
-    at_once: int
+    concurrency: int
     kill_every_s: float
     """Counted from the agent's first heartbeat."""
     seed: int = 1
@@ -96,28 +96,28 @@ class Outcome:
 
 async def run(cluster: LocalCluster, churn: Churn) -> Outcome:
     """Churn pods on a running single-node cluster, then delete all pods."""
-    outcome, over = Outcome(), asyncio.Event()
+    outcome, finished = Outcome(), asyncio.Event()
     if cluster.runtime == "docker":
         await asyncio.to_thread(ensure_python_image)
-    async with pods_of(cluster) as pods, asyncio.TaskGroup() as watching:
-        await _stay(pods)
+    async with pods_of(cluster) as pods, asyncio.TaskGroup() as background:
+        await _start_steady_pods(pods)
         await asyncio.to_thread(_wait_until_reached, cluster)
-        killing = watching.create_task(_kill(cluster, pods, churn, over), name="killing")
-        free = asyncio.Semaphore(churn.at_once)
-        async with asyncio.TaskGroup() as lives:
-            for after_s in _moments(churn):
-                await free.acquire()
-                life = lives.create_task(_come_and_go(pods, after_s))
-                life.add_done_callback(lambda _: free.release())
-        over.set()
-        outcome.kills = await killing
-        said = await asyncio.to_thread(cluster.kubectl, "logs", "caller")
-        outcome.lost = [line for line in said.splitlines() if line.startswith("lost")]
-        outcome.reached = int(said[said.rindex("reached") :].split()[1])
+        killer = background.create_task(_kill(cluster, pods, churn, finished), name="killing")
+        slots = asyncio.Semaphore(churn.concurrency)
+        async with asyncio.TaskGroup() as churn_tasks:
+            for after_s in _lifetimes(churn):
+                await slots.acquire()
+                task = churn_tasks.create_task(_create_and_delete(pods, after_s))
+                task.add_done_callback(lambda _: slots.release())
+        finished.set()
+        outcome.kills = await killer
+        log = await asyncio.to_thread(cluster.kubectl, "logs", "caller")
+        outcome.lost = [line for line in log.splitlines() if line.startswith("lost")]
+        outcome.reached = int(log[log.rindex("reached") :].split()[1])
         for pod in pods.informer.list():
             outcome.restarts += sum(each.restart_count for each in pod.status.container_statuses)
             await pods.delete(pod.metadata.name)
-    outcome.left = await asyncio.to_thread(_left_in_the_end, node_of(cluster))
+    outcome.left = await asyncio.to_thread(_wait_for_cleanup, node_of(cluster))
     return outcome
 
 
@@ -127,29 +127,29 @@ def node_of(cluster: LocalCluster) -> Config:
     return configuration.parse(Config, "pybernetes-nodeagent", flags, {})
 
 
-def _left_in_the_end(node: Config) -> list[str]:
+def _wait_for_cleanup(node: Config) -> list[str]:
     """Return the resources that are still leaked after waiting for the agent's cleanup."""
-    over_at_s = time.monotonic() + LEFT_S
-    while (left := one_node.leaked_resources(node)) and time.monotonic() < over_at_s:
-        time.sleep(LOOK_S)
-    return left
+    deadline_s = time.monotonic() + CLEANUP_TIMEOUT_S
+    while (leaked := one_node.leaked_resources(node)) and time.monotonic() < deadline_s:
+        time.sleep(POLL_S)
+    return leaked
 
 
-def _moments(churn: Churn) -> Iterator[float]:
+def _lifetimes(churn: Churn) -> Iterator[float]:
     """Yield each pod's lifetime in seconds."""
-    chance = random.Random(churn.seed)
+    rng = random.Random(churn.seed)
     for _ in range(churn.pods):
-        yield chance.random() * START_S
+        yield rng.random() * START_S
 
 
-async def _stay(pods: Pods) -> None:
+async def _start_steady_pods(pods: Pods) -> None:
     """Start the long-running server and client pods, which connect through a Service."""
     spec = {"selector": {"app": "steady"}, "ports": [{"port": 8000}]}
     await pods.client.create(Service, {"metadata": {"name": "steady"}, "spec": spec}, NAMESPACE)
-    for name, program in (("steady", SERVER), ("caller", CALLER)):
-        tree = _pod(["python3", "-c", program])
-        tree["metadata"] = {"name": name, "labels": {"app": name}}
-        await pods.until(await pods.create(tree), is_ready)
+    for name, program in (("steady", SERVER), ("caller", CLIENT)):
+        manifest = _pod(["python3", "-c", program])
+        manifest["metadata"] = {"name": name, "labels": {"app": name}}
+        await pods.until(await pods.create(manifest), is_ready)
 
 
 def _wait_until_reached(cluster: LocalCluster) -> None:
@@ -157,22 +157,22 @@ def _wait_until_reached(cluster: LocalCluster) -> None:
         lines.until(lambda line: line.startswith("reached"))
 
 
-async def _come_and_go(pods: Pods, after_s: float) -> None:
-    tree = _pod(["sh", "-c", "trap exit TERM; sleep 1000 & wait"])
-    spec = tree["spec"]
+async def _create_and_delete(pods: Pods, after_s: float) -> None:
+    manifest = _pod(["sh", "-c", "trap exit TERM; sleep 1000 & wait"])
+    spec = manifest["spec"]
     spec["volumes"] = [*one_node.VOLUMES]
     spec["initContainers"] = [{"name": "first", "image": IMAGE, "command": ["true"]}]
     spec["containers"][0]["volumeMounts"] = [
         {"name": each["name"], "mountPath": f"/{each['name']}"} for each in one_node.VOLUMES
     ]
-    part = {"name": one_node.VOLUMES[0]["name"], "mountPath": "/part", "subPath": "a/b"}
-    spec["containers"][0]["volumeMounts"].append(part)
-    name = await pods.create(tree)
+    sub_path_mount = {"name": one_node.VOLUMES[0]["name"], "mountPath": "/part", "subPath": "a/b"}
+    spec["containers"][0]["volumeMounts"].append(sub_path_mount)
+    name = await pods.create(manifest)
     await asyncio.sleep(after_s)
     await pods.delete(name)
 
 
-async def _kill(cluster: LocalCluster, pods: Pods, churn: Churn, over: asyncio.Event) -> int:
+async def _kill(cluster: LocalCluster, pods: Pods, churn: Churn, finished: asyncio.Event) -> int:
     """Kill the agent repeatedly until `finished` is set and an agent runs; return the count.
 
     Each agent gets to send a heartbeat. Otherwise a busy machine would make the node NotReady,
@@ -181,7 +181,7 @@ async def _kill(cluster: LocalCluster, pods: Pods, churn: Churn, over: asyncio.E
     kills = 0
     while True:
         with suppress(TimeoutError):
-            await asyncio.wait_for(over.wait(), churn.kill_every_s)
+            await asyncio.wait_for(finished.wait(), churn.kill_every_s)
             return kills
         await asyncio.to_thread(faults.kill, cluster.spec, NODE)
         kills += 1
@@ -212,18 +212,21 @@ def main() -> int:
     parser.add_argument("--at-once", type=int, default=50)
     parser.add_argument("--kill-every", type=float, default=20)
     parser.add_argument("--seed", type=int, default=1)
-    given = parser.parse_args()
+    arguments = parser.parse_args()
     churn = Churn(
-        pods=given.pods, at_once=given.at_once, kill_every_s=given.kill_every, seed=given.seed
+        pods=arguments.pods,
+        concurrency=arguments.at_once,
+        kill_every_s=arguments.kill_every,
+        seed=arguments.seed,
     )
     with tempfile.TemporaryDirectory() as scratch:
-        cluster = LocalCluster(Path(scratch) / "cluster", runtime=given.runtime)
+        cluster = LocalCluster(Path(scratch) / "cluster", runtime=arguments.runtime)
         with running(cluster):
-            began_s = time.monotonic()
+            started_s = time.monotonic()
             outcome = asyncio.run(run(cluster, churn))
-            took_s = time.monotonic() - began_s
+            duration_s = time.monotonic() - started_s
     sys.stdout.write(
-        f"{churn.pods} pods came and went in {took_s:.0f} s, {outcome.kills} agents were killed;"
+        f"{churn.pods} pods came and went in {duration_s:.0f} s, {outcome.kills} agents were killed;"
         f" the Service was reached {outcome.reached} times, and not {len(outcome.lost)} times;"
         f" {outcome.restarts} restarts{os.linesep}"
     )

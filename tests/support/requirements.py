@@ -44,8 +44,8 @@ def _output(*command: str) -> str | None:
     """Return a command's stdout, or None if the command is missing or fails."""
     if shutil.which(command[0]) is None:
         return None
-    done = subprocess.run(command, capture_output=True, text=True, timeout=PROBE_S, check=False)
-    return done.stdout if done.returncode == 0 else None
+    result = subprocess.run(command, capture_output=True, text=True, timeout=PROBE_S, check=False)
+    return result.stdout if result.returncode == 0 else None
 
 
 def _at_least(version: tuple[int, int], *command: str) -> bool:
@@ -174,7 +174,7 @@ def require_runtime(kind: str) -> None:
 
 def remedy(names: Iterable[str]) -> str:
     """Return a one-line instruction for meeting the requirements."""
-    wanted = [REQUIREMENTS[name] for name in names]
-    packages = sorted({each.package for each in wanted if each.package})
+    requirements = [REQUIREMENTS[name] for name in names]
+    packages = sorted({each.package for each in requirements if each.package})
     install = [f"apt-get install {' '.join(packages)}"] if packages else []
-    return "; ".join(install + sorted({each.advice for each in wanted if each.advice}))
+    return "; ".join(install + sorted({each.advice for each in requirements if each.advice}))

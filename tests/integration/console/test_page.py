@@ -88,20 +88,20 @@ def screenshot(page: Page, name: str) -> None:
         page.screenshot(path=f"{directory}/{name}.png")
 
 
-def test_a_used_link_signs_no_other_browser_in(
+def test_a_used_login_link_does_not_sign_in_another_browser(
     browser: Browser, console: Console, page: Page
 ) -> None:
-    with browser.new_page() as stranger:
-        stranger.goto(console.link)
-        expect(stranger.get_by_role("heading", name="Sign in with a login link")).to_be_visible()
-        screenshot(stranger, "sign-in")
+    with browser.new_page() as other_page:
+        other_page.goto(console.link)
+        expect(other_page.get_by_role("heading", name="Sign in with a login link")).to_be_visible()
+        screenshot(other_page, "sign-in")
     page.goto(console.link)
     expect(page.get_by_text("No problems found in the cluster.")).to_be_visible()
     assert page.url == f"{console.origin}/#/health"
     screenshot(page, "healthy")
 
 
-def test_a_page_of_the_api_servers_proxy_has_no_part_in_the_session(
+def test_a_page_from_kubectl_proxy_cannot_use_the_session(
     simulated: LocalCluster, console: Console, profile: BrowserContext
 ) -> None:
     assert profile.cookies() == []
@@ -109,9 +109,12 @@ def test_a_page_of_the_api_servers_proxy_has_no_part_in_the_session(
         address = proxy.until(lambda line: "serve on" in line)[-1].split()[-1]
         other.goto(f"http://{address}/healthz")
         assert other.evaluate("localStorage.length") == 0
-        opens = """url => new Promise(resolve => Object.assign(new WebSocket(url), {
+        can_connect_script = """url => new Promise(resolve => Object.assign(new WebSocket(url), {
             onopen: () => resolve(true), onerror: () => resolve(false)}))"""
-        assert other.evaluate(opens, f"{console.origin.replace('http', 'ws')}/ws") is False
+        assert (
+            other.evaluate(can_connect_script, f"{console.origin.replace('http', 'ws')}/ws")
+            is False
+        )
     path = "/api/v1/namespaces/default/pods/marked-up/proxy/"
     assert profile.request.get(path).status == 404
 
@@ -156,7 +159,7 @@ def test_a_url_restores_the_search_and_the_order(page: Page, profile: BrowserCon
         expect(other.locator("tbody a")).to_have_text(expected)
 
 
-def test_markup_in_custom_resources_annotations_and_logs_stays_text(
+def test_markup_in_custom_resources_annotations_and_logs_is_escaped(
     page: Page, simulated: LocalCluster
 ) -> None:
     widget = {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}}
@@ -254,7 +257,9 @@ def test_a_refused_edit_keeps_the_text_and_changes_nothing(
     assert simulated.kubectl_json("get", "deployment", "web")["spec"]["replicas"] > 0
 
 
-def test_it_shows_a_frozen_api_server_and_recovers(page: Page, simulated: LocalCluster) -> None:
+def test_the_page_reports_a_frozen_api_server_and_recovers(
+    page: Page, simulated: LocalCluster
+) -> None:
     page.goto("#/list/configmaps?namespace=default")
     expect(page.get_by_role("link", name="kube-root-ca.crt")).to_be_visible()
     pid = simulated.kill("apiserver", signal.SIGSTOP)
@@ -271,10 +276,10 @@ def test_it_shows_a_frozen_api_server_and_recovers(page: Page, simulated: LocalC
 def test_a_tab_of_a_restarted_console_recovers_when_another_signs_in(
     browser: Browser, simulated: LocalCluster
 ) -> None:
-    where = f"--data-dir={simulated.data_dir}"
+    data_dir_flag = f"--data-dir={simulated.data_dir}"
     with browser.new_context() as profile:
         page = profile.new_page()
-        with running_console(where) as first:
+        with running_console(data_dir_flag) as first:
             page.goto(first.link)
             expect(page.get_by_role("heading", name="Health")).to_be_visible()
         expect(page.get_by_role("banner")).to_contain_text(
@@ -282,13 +287,13 @@ def test_a_tab_of_a_restarted_console_recovers_when_another_signs_in(
         )
         page.get_by_role("link", name="Map").click()
         expect(page.get_by_role("heading", name="This page could not be loaded")).to_be_visible()
-        with running_console(where, f"--port={first.origin.rpartition(':')[2]}") as second:
+        with running_console(data_dir_flag, f"--port={first.origin.rpartition(':')[2]}") as second:
             expect(page.get_by_role("heading", name="Sign in")).to_be_visible()
             profile.new_page().goto(second.link)
             expect(page.get_by_role("heading", name=f"{NODES} nodes")).to_be_visible()
 
 
-def test_a_reader_of_one_namespace_sees_only_that_and_gets_no_actions(
+def test_a_namespace_viewer_sees_only_that_namespace_and_no_actions(
     browser: Browser, simulated: LocalCluster, tmp_path: Path
 ) -> None:
     account = "--serviceaccount=default:default"

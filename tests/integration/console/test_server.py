@@ -121,9 +121,9 @@ async def test_a_page_that_breaks_the_protocol_is_disconnected(console, http) ->
 
 async def test_parameters_are_validated_and_names_address_only_their_object(api, console) -> None:
     roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
-    odd = "view?dryRun=All#a,b=c\\"
-    assert api.request("POST", roles, {"metadata": {"name": odd}})[0] == 201
-    ref = {"resource": "clusterroles.rbac.authorization.k8s.io", "namespace": "", "name": odd}
+    odd_name = "view?dryRun=All#a,b=c\\"
+    assert api.request("POST", roles, {"metadata": {"name": odd_name}})[0] == 201
+    ref = {"resource": "clusterroles.rbac.authorization.k8s.io", "namespace": "", "name": odd_name}
     async with console.page() as page:
         for wrong, message in [
             *(({"name": name}, "name") for name in ("", "..", ".", "view/status", "%2e%2e", 7)),
@@ -143,34 +143,34 @@ async def test_parameters_are_validated_and_names_address_only_their_object(api,
     assert api.request("GET", f"{roles}/view")[0] == 200
 
 
-async def test_channels_pages_and_silent_connections_are_limited(console, http) -> None:
-    async with AsyncExitStack() as held:
-        page = await held.enter_async_context(console.page())
+async def test_channels_pages_and_unauthenticated_connections_are_limited(console, http) -> None:
+    async with AsyncExitStack() as stack:
+        page = await stack.enter_async_context(console.page())
         views = [await page.open("namespaces") for _ in range(pages.CHANNELS_MAX)]
         with pytest.raises(errors.TooManyRequests):
             await page.call("kinds")
         await views[0].close()
         address = ("127.0.0.1", URL(console.origin).port)
-        silent = [
-            held.enter_context(socket.create_connection(address))
+        idle_sockets = [
+            stack.enter_context(socket.create_connection(address))
             for _ in range(server.ANONYMOUS_CONNECTIONS_MAX + 1)
         ]
-        assert silent[0].recv(1) == b""
+        assert idle_sockets[0].recv(1) == b""
         for _ in range(server.PAGES_MAX - 2):
-            await held.enter_async_context(console.page())
+            await stack.enter_async_context(console.page())
         code = await close_code(http, console.origin, console.hello)
         assert code == aiohttp.WSCloseCode.TRY_AGAIN_LATER
         assert await page.call("kinds")
 
 
-async def test_a_list_is_read_again_when_its_watch_is_too_old(api, console) -> None:
+async def test_a_list_is_reloaded_after_410_gone(api, console) -> None:
     path = "/api/v1/namespaces/default/configmaps"
     version = api.request("POST", path, {"metadata": {"name": "old"}})[1]["metadata"][
         "resourceVersion"
     ]
     async with console.page() as page:
         view = await page.open("list", resource="configmaps", namespace="default", search="old")
-        await view.until(lambda it: it["matched"] == 1)
+        await view.until(lambda value: value["matched"] == 1)
         console.process.send_signal(signal.SIGSTOP)
         try:
             api.kill("apiserver")
@@ -186,10 +186,10 @@ async def test_a_list_is_read_again_when_its_watch_is_too_old(api, console) -> N
                 assert next(events)[1]["code"] == 410
         finally:
             console.process.send_signal(signal.SIGCONT)
-        await view.until(lambda it: it["matched"] == 0)
+        await view.until(lambda value: value["matched"] == 0)
 
 
-async def test_an_action_fails_in_an_outage_instead_of_running_after_it(
+async def test_an_action_fails_during_an_outage_and_is_not_deferred(
     api, kubeconfig, monkeypatch
 ) -> None:
     monkeypatch.setattr("pybernetes.console.cluster.DISCOVERY_LIFETIME_S", 0.0)
@@ -205,7 +205,7 @@ async def test_an_action_fails_in_an_outage_instead_of_running_after_it(
             api.start_apiserver()
 
 
-async def test_a_bug_ends_only_its_channel(kubeconfig, monkeypatch, capsys) -> None:
+async def test_an_internal_error_closes_only_its_channel(kubeconfig, monkeypatch, capsys) -> None:
     async def broken(cluster: Cluster, params: Nothing) -> dict:
         raise KeyError("private")
 
@@ -222,7 +222,7 @@ async def test_a_bug_ends_only_its_channel(kubeconfig, monkeypatch, capsys) -> N
     assert "KeyError: 'private'" in capsys.readouterr().err
 
 
-def test_on_a_terminal_it_opens_a_browser_and_enter_prints_a_new_link(kubeconfig, tmp_path):
+def test_on_a_terminal_a_browser_opens_and_enter_prints_a_new_link(kubeconfig, tmp_path):
     os.mkfifo(opened := tmp_path / "opened")
     (browser := tmp_path / "browser").write_text(f'#!/bin/sh\necho "$1" > {opened}\n')
     browser.chmod(0o755)
@@ -230,13 +230,13 @@ def test_on_a_terminal_it_opens_a_browser_and_enter_prints_a_new_link(kubeconfig
     # If the tests run in the background, SIGINT is ignored, and the console would respect that.
     program = ["env", "--default-signal=INT", PYBERNETES]
     command = [*program, "console", f"--kubeconfig={kubeconfig}", "--port=0"]
-    with ExitStack() as held:
-        keyboard, terminal = (held.enter_context(open(fd, "wb", 0)) for fd in pty.openpty())
+    with ExitStack() as stack:
+        keyboard, terminal = (stack.enter_context(open(fd, "wb", 0)) for fd in pty.openpty())
         pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
-        process = held.enter_context(
+        process = stack.enter_context(
             subprocess.Popen(command, stdin=terminal, env=environment, **pipes)
         )
-        held.callback(process.kill)
+        stack.callback(process.kill)
         links = (line.strip() for line in process.stdout if "#login=" in line)
         first = next(links)
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+/#login=[\w-]{32}", first)
@@ -253,30 +253,32 @@ def test_on_a_terminal_it_opens_a_browser_and_enter_prints_a_new_link(kubeconfig
         asyncio.run(interrupt())
 
 
-def test_what_prevents_the_start_is_named(console, kubeconfig, tmp_path) -> None:
-    def fails(*arguments: object) -> str:
+def test_startup_errors_name_their_cause(console, kubeconfig, tmp_path) -> None:
+    def error_of(*arguments: object) -> str:
         return failing("console", "--no-browser", *map(str, arguments))
 
     port = URL(console.origin).port
-    assert f"{port}: Address already in use" in fails("--kubeconfig", kubeconfig, "--port", port)
-    assert "there is no cluster" in fails("--data-dir", tmp_path)
-    assert "--context needs --kubeconfig" in fails("--context", "a")
-    assert "cannot be combined" in fails("--kubeconfig", kubeconfig, "--name", "a")
-    assert 'Not found: "a"' in fails("--kubeconfig", kubeconfig, "--context", "a", "--port=0")
-    elsewhere = re.sub(r"(https://[\w.]+):\d+", rf"\1:{free_port()}", kubeconfig.read_text())
-    (down := kubeconfig.with_name("down")).write_text(elsewhere)
-    assert "cannot reach the API server" in fails("--kubeconfig", down, "--port=0")
+    assert f"{port}: Address already in use" in error_of("--kubeconfig", kubeconfig, "--port", port)
+    assert "there is no cluster" in error_of("--data-dir", tmp_path)
+    assert "--context needs --kubeconfig" in error_of("--context", "a")
+    assert "cannot be combined" in error_of("--kubeconfig", kubeconfig, "--name", "a")
+    assert 'Not found: "a"' in error_of("--kubeconfig", kubeconfig, "--context", "a", "--port=0")
+    unreachable = re.sub(r"(https://[\w.]+):\d+", rf"\1:{free_port()}", kubeconfig.read_text())
+    (down := kubeconfig.with_name("down")).write_text(unreachable)
+    assert "cannot reach the API server" in error_of("--kubeconfig", down, "--port=0")
 
 
 @pytest.mark.needs("kubectl")
-async def test_it_outlasts_the_admin_certificate_or_says_that_it_expired(tmp_path, kubectl) -> None:
+async def test_the_console_reloads_the_admin_certificate_or_reports_its_expiry(
+    tmp_path, kubectl
+) -> None:
     cluster = LocalCluster(tmp_path / "c")
-    with ExitStack() as held:
-        held.callback(cluster.down)
+    with ExitStack() as stack:
+        stack.callback(cluster.down)
         run(*cluster.up_command, "--certificate-lifetime=20s")
-        following = held.enter_context(running_console("--data-dir", cluster.data_dir))
-        copied = held.enter_context(running_console("--kubeconfig", cluster.kubeconfig))
-        async with following.page() as page, copied.page() as expiring:
+        reloading = stack.enter_context(running_console("--data-dir", cluster.data_dir))
+        copied = stack.enter_context(running_console("--kubeconfig", cluster.kubeconfig))
+        async with reloading.page() as page, copied.page() as expiring:
             view = await page.open("namespaces")
             await view.until()
             assert "restart the console" in await expiring.until_connected(False)
@@ -284,5 +286,5 @@ async def test_it_outlasts_the_admin_certificate_or_says_that_it_expired(tmp_pat
             cluster.kill("apiserver")
             cluster.up()
             cluster.kubectl("create", "namespace", "later")
-            await view.until(lambda it: "later" in it["names"])
+            await view.until(lambda value: "later" in value["names"])
             assert (await page.view("health", namespace=""))["counts"]["nodes"]["total"] == 1

@@ -30,7 +30,10 @@ VIEWS = {
     "yaml": ("#/object/services/shop/catalog?tab=yaml", ".finding"),
 }
 """Each view's URL, and an element that it has once it is loaded."""
-LOOKS = ["light", *(pytest.param(each, marks=pytest.mark.long) for each in ("dark", "narrow"))]
+APPEARANCES = [
+    "light",
+    *(pytest.param(each, marks=pytest.mark.long) for each in ("dark", "narrow")),
+]
 
 pytestmark = [pytest.mark.needs("root", "ip", "kubectl", "chromium"), pytest.mark.timeout(300)]
 
@@ -48,10 +51,17 @@ def broken(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
 
 @pytest.fixture(scope="module")
 def console(broken: LocalCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Console]:
-    made = tmp_path_factory.mktemp("wheel")
-    run(*PIP, "wheel", "--no-deps", "--no-build-isolation", f"--wheel-dir={made}", ROOT)
-    run(*PIP, "install", "--no-compile", "--no-deps", f"--target={made}/site", *made.glob("*.whl"))
-    installed = ("env", f"PYTHONPATH={made}/site", made / "site/bin/pybernetes")
+    wheel_dir = tmp_path_factory.mktemp("wheel")
+    run(*PIP, "wheel", "--no-deps", "--no-build-isolation", f"--wheel-dir={wheel_dir}", ROOT)
+    run(
+        *PIP,
+        "install",
+        "--no-compile",
+        "--no-deps",
+        f"--target={wheel_dir}/site",
+        *wheel_dir.glob("*.whl"),
+    )
+    installed = ("env", f"PYTHONPATH={wheel_dir}/site", wheel_dir / "site/bin/pybernetes")
     with running_console(f"--kubeconfig={broken.kubeconfig}", program=installed) as console:
         yield console
 
@@ -109,7 +119,7 @@ def test_the_health_view_has_one_finding_for_each_fault(page: Page) -> None:
 
 @pytest.mark.needs("axe")
 @pytest.mark.parametrize("view", VIEWS)
-@pytest.mark.parametrize("look", LOOKS)
+@pytest.mark.parametrize("look", APPEARANCES)
 def test_a_view_is_accessible_and_fits_the_screen(page: Page, view: str, look: str) -> None:
     url, loaded = VIEWS[view]
     width = 375 if look == "narrow" else 1280
@@ -142,8 +152,8 @@ def test_raise_the_memory_limit_of_an_oom_killed_container(page: Page) -> None:
 
 
 def test_roll_back_a_release_whose_image_cannot_be_pulled(page: Page, broken: LocalCluster) -> None:
-    of_search = broken.kubectl_json("-n", "shop", "get", "deployment", "search")
-    image = of_search["spec"]["template"]["spec"]["containers"][0]["image"]
+    search_deployment = broken.kubectl_json("-n", "shop", "get", "deployment", "search")
+    image = search_deployment["spec"]["template"]["spec"]["containers"][0]["image"]
     container = {"name": "storefront", "image": image, "imagePullPolicy": "Always", "command": None}
     patch = json.dumps({"spec": {"template": {"spec": {"containers": [container]}}}})
     broken.kubectl("-n", "shop", "patch", "deployment", "storefront", f"--patch={patch}")
@@ -215,9 +225,7 @@ def test_correct_a_selector_and_a_target_port(page: Page) -> None:
     expect_fixed(page, "target-port")
 
 
-def test_delete_the_network_policy_that_cuts_off_a_service(
-    page: Page, broken: LocalCluster
-) -> None:
+def test_delete_the_network_policy_that_blocks_a_service(page: Page, broken: LocalCluster) -> None:
     link(finding(page, "network-policy"), "NetworkPolicy sessions-ingress").click()
     press(page, "Delete")
     page.keyboard.press("Enter")  # the focus is on Cancel

@@ -64,15 +64,15 @@ def names(table: dict) -> list[str]:
     return [row["name"] for row in table["rows"]]
 
 
-def wake(cluster: LocalCluster, pod: str, pid: str) -> None:
+def send_sigusr1(cluster: LocalCluster, pod: str, pid: str) -> None:
     """Send SIGUSR1 inside a pod. The container then exits, which may also end `kubectl exec`."""
     command = ["kubectl", "exec", pod, "--", "sh", "-c", f"kill -USR1 {pid}"]
     subprocess.run(command, env=cluster.environment, check=False)
 
 
-def shown(values: list[dict]) -> list[str]:
+def visible_lines(values: list[dict]) -> list[str]:
     """Return the lines that a page would show."""
-    start = max(at for at, value in enumerate(values) if value["reset"])
+    start = max(index for index, value in enumerate(values) if value["reset"])
     return [line for value in values[start:] for line in value["lines"]]
 
 
@@ -90,10 +90,10 @@ async def test_every_kind_can_be_listed(page: Page) -> None:
         await page.view("list", resource="nothings")
 
 
-async def test_a_list_of_several_chunks_is_searched_sorted_paged_and_followed(cluster, page):
+async def test_a_chunked_list_is_searched_sorted_paged_and_watched(cluster, page):
     namespaces = await page.open("namespaces")
     cluster.kubectl("create", "namespace", "many")
-    assert (await namespaces.until(lambda it: "many" in it["names"]))["all"]
+    assert (await namespaces.until(lambda value: "many" in value["names"]))["all"]
     maps = [
         core("ConfigMap", f"m-{n}", "many", data=dict.fromkeys(map(str, range(n % 12)), ""))
         for n in range(520)
@@ -103,7 +103,9 @@ async def test_a_list_of_several_chunks_is_searched_sorted_paged_and_followed(cl
 
     async def listed(**params: object) -> dict:
         params = {"resource": "configmaps", "namespace": "many", "search": "m-", **params}
-        return await page.view("list", lambda it: it["total"] == 521 and it["complete"], **params)
+        return await page.view(
+            "list", lambda value: value["total"] == 521 and value["complete"], **params
+        )
 
     first = await listed()
     assert (first["matched"], names(first)) == (520, [f"m-{n}" for n in range(100)])
@@ -114,10 +116,10 @@ async def test_a_list_of_several_chunks_is_searched_sorted_paged_and_followed(cl
         await listed(sort="Colour")
 
     view = await page.open("list", resource="configmaps", namespace="many", search="m-519")
-    await view.until(lambda it: names(it) == ["m-519"])
+    await view.until(lambda value: names(value) == ["m-519"])
     cluster.kubectl("annotate", "-n", "many", "configmap/m-519", "not=shown")
     cluster.kubectl("delete", "-n", "many", "configmap/m-519")
-    await view.until(lambda it: it["total"] == 520)
+    await view.until(lambda value: value["total"] == 520)
     assert [each["matched"] for each in view.values] == [1, 0]
 
 
@@ -140,33 +142,39 @@ async def test_custom_resources_have_their_columns_and_any_status(cluster, page)
     assert names(await view.until()) == ["b", "a", "c"]
     details = await page.view("object", **ref(resource, "a"))
     assert details["facts"] == [["Size", "2Gi"]]
-    assert [(it["type"], it["status"]) for it in details["conditions"]] == [("Ready", "true")]
+    assert [(value["type"], value["status"]) for value in details["conditions"]] == [
+        ("Ready", "true")
+    ]
     cluster.kubectl("delete", "crd", resource)
     with pytest.raises(errors.NotFound):
         await view.rest()
 
 
-async def test_a_pod_has_details_events_and_usage_from_before_it_exists(cluster, page) -> None:
+async def test_a_view_opened_before_its_pod_exists_gets_details_events_and_usage(
+    cluster, page
+) -> None:
     view = await page.open("object", **ref("pods", "busy"))
     assert not (await view.until())["exists"]
     limits = {"limits": {"cpu": "500m", "memory": "256Mi"}}
     apply(cluster, python_pod("busy", "time.sleep(900)", resources=limits))
-    details = await view.until(lambda it: ["Status", "Running"] in it["facts"])
+    details = await view.until(lambda value: ["Status", "Running"] in value["facts"])
     assert dict(details["facts"])["Node"] == "node-1"
-    await page.view("list", lambda it: "busy" in names(it), resource="pods", search="node-1")
+    await page.view("list", lambda value: "busy" in names(value), resource="pods", search="node-1")
     assert (details["containers"], details["actions"]) == (["main"], ["edit", "delete"])
     assert (details["hasUsage"], details["replicas"]) == (True, None)
     assert "managedFields" not in yaml.safe_load(details["yaml"])["metadata"]
     events = await page.open("events", **ref("pods", "busy"))
-    await events.until(lambda it: {"Scheduled", "Started"} <= {e["reason"] for e in it["events"]})
+    await events.until(
+        lambda value: {"Scheduled", "Started"} <= {e["reason"] for e in value["events"]}
+    )
 
-    usage = await page.view("usage", lambda it: it["samples"], **ref("pods", "busy"))
+    usage = await page.view("usage", lambda value: value["samples"], **ref("pods", "busy"))
     assert (usage["cpuLimit"], usage["memoryLimit"], usage["message"]) == (0.5, 256 << 20, "")
     assert 1 << 20 < usage["samples"][0][2] < 256 << 20
-    node = await page.view("usage", lambda it: it["samples"], **ref("nodes", "node-1", ""))
+    node = await page.view("usage", lambda value: value["samples"], **ref("nodes", "node-1", ""))
     assert 0 < node["samples"][0][2] < node["memoryLimit"]
     await page.call("delete", **ref("pods", "busy"))
-    await view.until(lambda it: not it["exists"])
+    await view.until(lambda value: not value["exists"])
 
 
 async def test_a_secret_is_revealed_only_on_request(cluster, page) -> None:
@@ -194,20 +202,20 @@ time.sleep(900)
     view = await page.open("logs", namespace="default", name="talker")
     assert await view.until() == {"lines": [], "reset": True, "message": "The pod does not exist."}
     apply(cluster, python_pod("talker", program))
-    await view.until(lambda it: "run " in str(it["lines"]))
-    pid, invalid, long, first = shown(view.values)
+    await view.until(lambda value: "run " in str(value["lines"]))
+    pid, invalid, long, first = visible_lines(view.values)
     assert (invalid, long) == ("caf\ufffd", "x" * LINE_BYTES_MAX + CUT)
     previous = await page.open("logs", namespace="default", name="talker", previous=True)
     assert "previous terminated container" in (await previous.until())["message"]
-    wake(cluster, "talker", pid)
-    await view.until(lambda it: "run " in str(it["lines"]) and first not in it["lines"])
-    assert len(shown(view.values)) == 4
-    await previous.until(lambda it: first in it["lines"])
+    send_sigusr1(cluster, "talker", pid)
+    await view.until(lambda value: "run " in str(value["lines"]) and first not in value["lines"])
+    assert len(visible_lines(view.values)) == 4
+    await previous.until(lambda value: first in value["lines"])
     with pytest.raises(errors.BadRequest, match='no container "other"'):
         await page.view("logs", namespace="default", name="talker", container="other")
 
 
-async def test_a_flood_of_lines_is_skipped_to_its_end(cluster, page) -> None:
+async def test_a_log_flood_skips_to_the_latest_lines(cluster, page) -> None:
     program = """
 import signal
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
@@ -218,9 +226,9 @@ sys.exit(2)
 """
     apply(cluster, python_pod("flood", program, "Never"))
     view = await page.open("logs", namespace="default", name="flood")
-    wake(cluster, "flood", (await view.until(lambda it: it["lines"]))["lines"][0])
-    await view.until(lambda it: it["message"] == "The container exited with code 2 (Error).")
-    assert shown(view.values)[-2:] == ["49998", "49999"]
+    send_sigusr1(cluster, "flood", (await view.until(lambda value: value["lines"]))["lines"][0])
+    await view.until(lambda value: value["message"] == "The container exited with code 2 (Error).")
+    assert visible_lines(view.values)[-2:] == ["49998", "49999"]
     assert max(len(each["lines"]) for each in view.values) <= 2000
 
 
@@ -243,19 +251,22 @@ async def test_a_limited_user_sees_and_does_only_what_rbac_allows(cluster, tmp_p
             view = await page.open("object", **ref("configmaps", "mine", "team"))
             assert (await view.until())["actions"] == []
             cluster.kubectl("label", "-n", "team", "configmap/mine", "seen=yes")
-            await view.until(lambda it: it["labels"] == {"seen": "yes"})
+            await view.until(lambda value: value["labels"] == {"seen": "yes"})
             for channel, params in [
                 ("list", {"resource": "pods"}),
                 ("events", ref("configmaps", "mine", "team")),
                 ("delete", ref("configmaps", "mine", "team")),
-                *((it, ref("secrets", "key", "team")) for it in ("object", "secret", "source")),
+                *(
+                    (value, ref("secrets", "key", "team"))
+                    for value in ("object", "secret", "source")
+                ),
                 ("drain", ref("nodes", "node-1", "")),
             ]:
                 with pytest.raises(errors.Forbidden, match="team:limited"):
                     await page.call(channel, **params)
 
 
-async def test_views_outlast_a_restart_of_the_api_server(cluster, page) -> None:
+async def test_views_survive_an_api_server_restart(cluster, page) -> None:
     apply(
         cluster,
         core("ConfigMap", "before"),
@@ -264,21 +275,21 @@ async def test_views_outlast_a_restart_of_the_api_server(cluster, page) -> None:
     table = await page.open("list", resource="configmaps", namespace="default")
     details = await page.open("object", **ref("configmaps", "before"))
     logs = await page.open("logs", namespace="default", name="clock")
-    await table.until(lambda it: "before" in names(it))
-    await logs.until(lambda it: it["lines"])
+    await table.until(lambda value: "before" in names(value))
+    await logs.until(lambda value: value["lines"])
 
     pid = cluster.kill("apiserver", signal.SIGSTOP)
     try:
         assert "did not respond in time" in await page.until_connected(False)
-        opened_meanwhile = await page.open("list", resource="nodes", search="node")
+        opened_during_outage = await page.open("list", resource="nodes", search="node")
     finally:
         os.kill(pid, signal.SIGKILL)
     await page.until_connected(True)
     apply(cluster, core("ConfigMap", "after"))
     cluster.kubectl("delete", "configmap/before")
-    await table.until(lambda it: "after" in names(it) and "before" not in names(it))
-    await details.until(lambda it: not it["exists"])
-    assert names(await opened_meanwhile.until()) == ["node-1"]
+    await table.until(lambda value: "after" in names(value) and "before" not in names(value))
+    await details.until(lambda value: not value["exists"])
+    assert names(await opened_during_outage.until()) == ["node-1"]
     now_s = time.time()
-    await logs.until(lambda it: it["lines"] and float(it["lines"][-1]) > now_s)
-    assert sorted(set(shown(logs.values)), key=float) == shown(logs.values)
+    await logs.until(lambda value: value["lines"] and float(value["lines"][-1]) > now_s)
+    assert sorted(set(visible_lines(logs.values)), key=float) == visible_lines(logs.values)
