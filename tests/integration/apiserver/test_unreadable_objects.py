@@ -114,7 +114,7 @@ def test_an_unreadable_object_is_named_and_never_looks_deleted(
     assert f"{gauge} 0.0" in ok(kube, "GET", "/metrics")
     with kube.watch(f"{path}?watch=1&resourceVersion={version}") as events:
         kind, status = next(events)
-        assert (kind, status["code"]) == ("ERROR", 410)  # the client lists again
+        assert (kind, status["code"]) == ("ERROR", 410)  # the client relists
 
 
 async def test_unsafe_deletion_needs_its_own_verb(kube: ApiServerProcess) -> None:

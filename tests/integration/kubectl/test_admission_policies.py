@@ -1,4 +1,4 @@
-"""Rules of the cluster, built in and written by platform teams, as users of kubectl notice them."""
+"""Built-in admission plugins and admission policies, through kubectl."""
 
 import pytest
 

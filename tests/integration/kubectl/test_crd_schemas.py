@@ -1,4 +1,4 @@
-"""What users of kubectl notice of a custom resource's schema."""
+"""CRD schemas through kubectl: validation, pruning, defaulting, field ownership, conversion."""
 
 import base64
 import json
@@ -53,7 +53,7 @@ spec:
 
 
 def game(name: str, **spec: object) -> str:
-    """Return a game as YAML, which JSON is."""
+    """Return a Game manifest as JSON, which is valid YAML."""
     metadata = {"name": name}
     kind = {"apiVersion": "play.example.com/v1", "kind": "Game"}
     return json.dumps({**kind, "metadata": metadata, "spec": spec})
@@ -190,7 +190,7 @@ spec:
 
 
 def converted(path: str, review: dict[str, Any]) -> object:
-    """Know how long a foot is; refuse to say it of rafts."""
+    """Convert between feet and metres; fail for the boat named "raft"."""
     request = review["request"]
     wanted, made = request["desiredAPIVersion"], []
     for boat in request["objects"]:

@@ -1,4 +1,4 @@
-"""Certificates are asked for, approved and denied with stock kubectl."""
+"""CSRs are created, approved and denied with stock kubectl."""
 
 import base64
 from typing import Any

@@ -1,4 +1,4 @@
-"""kubectl's ways to delete, and to wait."""
+"""kubectl delete and kubectl wait."""
 
 import subprocess
 

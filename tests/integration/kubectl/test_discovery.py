@@ -1,5 +1,4 @@
-"""What kubectl knows of the cluster as a whole: kinds, versions, documents, nodes, rights."""
-
+"""Cluster-wide kubectl commands: api-resources, version, explain, drain, auth, certificate."""
 
 import yaml
 

@@ -1,4 +1,4 @@
-"""Stock kubectl does the same things with one object of every kind."""
+"""The common kubectl verbs on one object of every kind."""
 
 import json
 import re
@@ -17,7 +17,7 @@ UNKNOWN_TO_DESCRIBE = {"ipaddresses", "servicecidrs", "volumeattributesclasses"}
 """kubectl 1.32 describes these in their beta versions only, which 1.36 no longer serves."""
 
 LEFT_ALONE = {"replace": {"Pod", "Job"}}
-"""Kinds of which a manifest without what defaulting and admission added is refused."""
+"""Kinds whose manifest is rejected without the fields that defaulting and admission added."""
 
 
 def manifests() -> list[dict[str, Any]]:
@@ -33,7 +33,7 @@ def manifests() -> list[dict[str, Any]]:
 def served(kube: ApiServerProcess) -> dict[tuple[str, str], str]:
     """Return the full name of each listable resource, by API version and kind.
 
-    Figures are left out: they need nodes that run.
+    metrics.k8s.io is omitted, because it needs running nodes.
     """
     lines = kube.kubectl("api-resources", "--verbs=list", "--no-headers").splitlines()
     found = {}
@@ -50,21 +50,21 @@ def served(kube: ApiServerProcess) -> dict[tuple[str, str], str]:
 def everything(
     kube: ApiServerProcess, served: dict[tuple[str, str], str]
 ) -> Iterator[list[dict[str, Any]]]:
-    """Create one object of every kind served; delete them all again in the end."""
+    """Create one object of every served kind, and delete them all on teardown."""
     kube.add_namespace(NAMESPACE)
     trees = [tree for tree in manifests() if (tree["apiVersion"], tree["kind"]) in served]
     created = on(kube, "create", trees)
     assert created.count(" created") == len(trees)
     for judged in ("Available=false apiservice/v1.things.example.org", "Established crd --all"):
         kube.kubectl("wait", *f"--for=condition={judged}".split())
-    kube.kubectl("wait", "--for=create", "apiservice/v1.example.com")  # it is that of the latter
+    kube.kubectl("wait", "--for=create", "apiservice/v1.example.com")  # registered for the CRD
     yield trees
     deleted = on(kube, "delete", trees, "--wait=false")
     assert deleted.count('" deleted') == len(trees)
 
 
 def on(kube: ApiServerProcess, verb: str, trees: list[dict[str, Any]], *more: str) -> str:
-    """Run a verb of kubectl over manifests."""
+    """Run a kubectl verb on manifests."""
     stdin = yaml.safe_dump_all(trees)
     return kube.kubectl(verb, "-n", NAMESPACE, "-f", "-", *more, stdin=stdin)
 
@@ -91,7 +91,7 @@ def test_tables_have_the_columns_that_kubernetes_prints(
     tables = kube.kubectl("get", "-n", NAMESPACE, names(served), "-o", "wide").split("\n\n")
     for ((version, kind), resource), table in zip(served.items(), tables, strict=True):
         group = f".{version.partition('/')[0]}" if "/" in version else ""
-        shown = table.replace(f"{kind.lower()}{group}/", "")  # tells one table from another
+        shown = table.replace(f"{kind.lower()}{group}/", "")  # the prefix distinguishes the tables
         actual = f"{resource}\n{without_ages(shown)}".strip()
         if actual != blocks.get(resource, "").strip():
             wrong[resource] = actual
@@ -99,7 +99,7 @@ def test_tables_have_the_columns_that_kubernetes_prints(
 
 
 def without_ages(table: str) -> str:
-    """Return a table without what depends on the clock, on random names and on widths."""
+    """Normalize a table's ages, timestamps, random names and column widths."""
     rows = [row for row in table.splitlines() if not row.startswith(("default ", "kube-"))]
     text = "\n".join(row.rstrip() for row in rows if not row.startswith("system"))
     text = re.sub(r"[0-9a-f]{8}-[0-9a-f-]{27}", "UID", text)

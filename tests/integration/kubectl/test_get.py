@@ -1,4 +1,4 @@
-"""Every form in which kubectl shows objects, and every way to choose them."""
+"""Output formats and selectors of kubectl get."""
 
 import json
 import subprocess

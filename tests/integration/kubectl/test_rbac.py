@@ -1,4 +1,4 @@
-"""Roles as their users see them: what they let do, what they do not, and who may give them."""
+"""RBAC through kubectl: grants, denials and escalation prevention."""
 
 import pytest
 
