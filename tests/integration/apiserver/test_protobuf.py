@@ -289,10 +289,10 @@ def test_discovery_and_reviews_are_served_as_protobuf(api: ApiServerProcess) -> 
     assert "pods" in [resource["name"] for resource in resources["resources"]]
     assert protobuf_request(api, "GET", "/apis")["kind"] == "APIGroupList"
     review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
-    answer = protobuf_request(
+    result = protobuf_request(
         api, "POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", review
     )
-    assert answer["status"]["userInfo"]["username"] == "kubernetes-admin"
+    assert result["status"]["userInfo"]["username"] == "kubernetes-admin"
     response, raw = send(api, "GET", "/version")
     assert (response.getheader("content-type"), orjson.loads(raw)["major"]) == (
         "application/json",

@@ -42,22 +42,24 @@ def put(server: ApiServerProcess, values: dict[bytes, bytes]) -> None:
             KVStub(channel).Put(etcd.PutRequest(key=key, value=value), timeout=30)
 
 
-def stored(server: ApiServerProcess, prefix: bytes) -> dict[bytes, bytes]:
+def stored_values(server: ApiServerProcess, prefix: bytes) -> dict[bytes, bytes]:
     with grpc.insecure_channel(f"127.0.0.1:{server.store_port}") as channel:
         request = etcd.RangeRequest(key=prefix, range_end=prefix + b"\xff")
         return {kv.key: kv.value for kv in KVStub(channel).Range(request, timeout=30).kvs}
 
 
-def ok(server: ApiServerProcess, method: str, path: str, body: Any = None) -> Any:
-    status, answer = server.request(method, path, body, headers=MERGE if method == "PATCH" else {})
-    assert status < 300, answer
-    return answer
+def request_ok(server: ApiServerProcess, method: str, path: str, body: Any = None) -> Any:
+    status, response = server.request(
+        method, path, body, headers=MERGE if method == "PATCH" else {}
+    )
+    assert status < 300, response
+    return response
 
 
 def read_error(server: ApiServerProcess, method: str, path: str, body: Any = None) -> str:
-    status, answer = server.request(method, path, body)
-    assert (status, answer.get("reason")) == (500, "StorageReadError"), answer
-    return answer["message"]
+    status, response = server.request(method, path, body)
+    assert (status, response.get("reason")) == (500, "StorageReadError"), response
+    return response["message"]
 
 
 def restart(server: ApiServerProcess) -> None:
@@ -69,7 +71,7 @@ def config_maps(server: ApiServerProcess, namespace: str, *names: str) -> str:
     server.add_namespace(namespace)
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     for name in names:
-        ok(server, "POST", path, {"metadata": {"name": name}})
+        request_ok(server, "POST", path, {"metadata": {"name": name}})
     return path
 
 
@@ -90,10 +92,10 @@ def test_an_unreadable_object_is_named_and_never_looks_deleted(
     kube: ApiServerProcess, name: str, value: bytes
 ) -> None:
     path, key = config_maps(kube, name, "bad", "good"), f"/registry/configmaps/{name}/bad"
-    version = ok(kube, "GET", path)["metadata"]["resourceVersion"]
+    version = request_ok(kube, "GET", path)["metadata"]["resourceVersion"]
     with kube.watch(f"{path}?watch=1&resourceVersion={version}") as events:
         put(kube, {key.encode(): value})
-        ok(kube, "PATCH", f"{path}/good", {"data": {"a": "b"}})
+        request_ok(kube, "PATCH", f"{path}/good", {"data": {"a": "b"}})
         kind, changed = next(events)
         assert (kind, changed["metadata"]["name"]) == ("MODIFIED", "good")
     body = {"metadata": {"name": "bad"}}
@@ -103,15 +105,15 @@ def test_an_unreadable_object_is_named_and_never_looks_deleted(
         ("GET", f"{path}?watch=1"),
     ):
         assert key in read_error(kube, *request)
-    assert len(ok(kube, "GET", f"{path}?fieldSelector=metadata.name=good")["items"]) == 1
-    ok(kube, "GET", "/api/v1/namespaces/kube-system/configmaps")
+    assert len(request_ok(kube, "GET", f"{path}?fieldSelector=metadata.name=good")["items"]) == 1
+    request_ok(kube, "GET", "/api/v1/namespaces/kube-system/configmaps")
     gauge = 'apiserver_storage_unreadable_objects{group="",resource="configmaps"}'
-    assert f"{gauge} 1.0" in ok(kube, "GET", "/metrics")
+    assert f"{gauge} 1.0" in request_ok(kube, "GET", "/metrics")
     assert key in kube.log("apiserver")
 
-    ok(kube, "DELETE", f"{path}/bad?{OPTION}=true")
-    assert [each["metadata"]["name"] for each in ok(kube, "GET", path)["items"]] == ["good"]
-    assert f"{gauge} 0.0" in ok(kube, "GET", "/metrics")
+    request_ok(kube, "DELETE", f"{path}/bad?{OPTION}=true")
+    assert [each["metadata"]["name"] for each in request_ok(kube, "GET", path)["items"]] == ["good"]
+    assert f"{gauge} 0.0" in request_ok(kube, "GET", "/metrics")
     with kube.watch(f"{path}?watch=1&resourceVersion={version}") as events:
         kind, status = next(events)
         assert (kind, status["code"]) == ("ERROR", 410)  # the client relists
@@ -124,13 +126,13 @@ async def test_unsafe_deletion_needs_its_own_verb(kube: ApiServerProcess) -> Non
 
     def grant(name: str, verb: str) -> None:
         rule = {"apiGroups": [""], "resources": ["configmaps"], "verbs": [verb]}
-        ok(kube, "POST", f"{rbac}/roles", {"metadata": {"name": name}, "rules": [rule]})
+        request_ok(kube, "POST", f"{rbac}/roles", {"metadata": {"name": name}, "rules": [rule]})
         binding = {
             "metadata": {"name": name},
             "roleRef": {"kind": "Role", "name": name},
             "subjects": [{"kind": "User", "name": BOB}],
         }
-        ok(kube, "POST", f"{rbac}/rolebindings", binding)
+        request_ok(kube, "POST", f"{rbac}/rolebindings", binding)
 
     ref = pb.ResourceRef(version="v1", resource="configmaps", namespace="rights", name="grpc")
     request = pb.DeleteRequest(ref=ref, options=orjson.dumps(UNSAFE))
@@ -141,54 +143,61 @@ async def test_unsafe_deletion_needs_its_own_verb(kube: ApiServerProcess) -> Non
         assert isinstance(api_error(raised.value), errors.StorageReadError)
     async with dial(address, kube.certificates[BOB]) as channel:
         grant("delete", "delete")
-        status, answer = kube.request("DELETE", f"{path}/rest", UNSAFE, user=BOB)
+        status, response = kube.request("DELETE", f"{path}/rest", UNSAFE, user=BOB)
         assert status == 403
-        assert "cannot unsafe-delete-ignore-read-errors" in answer["message"]
+        assert "cannot unsafe-delete-ignore-read-errors" in response["message"]
         with pytest.raises(grpc.aio.AioRpcError) as raised:
             await ObjectsStub(channel).Delete(request)
         assert isinstance(api_error(raised.value), errors.Forbidden)
-        for place, options in (
+        for url, options in (
             (f"{path}/readable", UNSAFE),
             (f"{path}/rest", {**UNSAFE, "dryRun": ["All"]}),
             (f"{path}/rest?dryRun=All", UNSAFE),
             (f"{path}/rest", {**UNSAFE, "gracePeriodSeconds": 0}),
             (path, UNSAFE),
         ):
-            assert kube.request("DELETE", place, options)[0] == 422
+            assert kube.request("DELETE", url, options)[0] == 422
 
         grant("unsafe", "unsafe-delete-ignore-read-errors")
         assert kube.request("DELETE", f"{path}/rest", UNSAFE, user=BOB)[0] == 200
         await ObjectsStub(channel).Delete(request)
-    assert list(stored(kube, b"/registry/configmaps/rights/")) == [
+    assert list(stored_values(kube, b"/registry/configmaps/rights/")) == [
         b"/registry/configmaps/rights/readable"
     ]
 
 
 @pytest.mark.parametrize("damage", ["garbage", "wrong types"])
-def test_the_server_starts_with_every_object_damaged(server: ApiServerProcess, damage: str) -> None:
+def test_server_starts_with_every_object_corrupt(server: ApiServerProcess, damage: str) -> None:
     server.flags = ("--enable-priority-and-fairness=true",)
     restart(server)
     schemas = b"/registry/flowcontrol.apiserver.k8s.io/flowschemas/"
-    until(lambda: bool(stored(server, schemas)), what="there are FlowSchemas")
-    ok(server, "POST", CRDS, crd("all", "v1"))
+    until(lambda: bool(stored_values(server, schemas)), what="there are FlowSchemas")
+    request_ok(server, "POST", CRDS, crd("all", "v1"))
     config_maps(server, "other", "a")
 
     def damaged(value: bytes) -> bytes:
         if damage == "garbage" or not value.startswith(b"{"):
             return b"\xff"
         tree = orjson.loads(value)
-        kept = ("kind", "apiVersion", "metadata")
-        return orjson.dumps({name: part if name in kept else 5 for name, part in tree.items()})
+        intact_keys = ("kind", "apiVersion", "metadata")
+        return orjson.dumps(
+            {name: part if name in intact_keys else 5 for name, part in tree.items()}
+        )
 
-    values = {key: damaged(value) for key, value in stored(server, b"/registry/").items()}
-    odd_keys = (b"/registry/apps", b"/registry/pods", b"/registry/pods/x", b"/registry/pods/a/\xff")
-    put(server, {**values, **dict.fromkeys(odd_keys, b"?")})
-    assert ok(server, "GET", "/readyz") == "ok"
+    values = {key: damaged(value) for key, value in stored_values(server, b"/registry/").items()}
+    malformed_keys = (
+        b"/registry/apps",
+        b"/registry/pods",
+        b"/registry/pods/x",
+        b"/registry/pods/a/\xff",
+    )
+    put(server, {**values, **dict.fromkeys(malformed_keys, b"?")})
+    assert request_ok(server, "GET", "/readyz") == "ok"
     restart(server)
-    assert ok(server, "GET", "/readyz") == "ok"
+    assert request_ok(server, "GET", "/readyz") == "ok"
     path = config_maps(server, "new", "a")
-    assert len(ok(server, "GET", path)["items"]) == 1
-    ok(server, "GET", "/metrics")
+    assert len(request_ok(server, "GET", path)["items"]) == 1
+    request_ok(server, "GET", "/metrics")
 
 
 def test_dependents_of_an_unreadable_owner_stay_until_it_is_deleted(pyb_factory: Clusters) -> None:
@@ -197,8 +206,8 @@ def test_dependents_of_an_unreadable_owner_stay_until_it_is_deleted(pyb_factory:
 
         def create(kind: str, name: str, **metadata: Any) -> dict[str, str]:
             tree = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, **metadata}}
-            made = cluster.kubectl("create", "-f", "-", "-o", "json", stdin=yaml.safe_dump(tree))
-            return {**tree, "name": name, "uid": orjson.loads(made)["metadata"]["uid"]}
+            created = cluster.kubectl("create", "-f", "-", "-o", "json", stdin=yaml.safe_dump(tree))
+            return {**tree, "name": name, "uid": orjson.loads(created)["metadata"]["uid"]}
 
         def owned_by(owner: dict[str, str]) -> list[dict[str, str]]:
             return [{key: owner[key] for key in ("apiVersion", "kind", "name", "uid")}]
@@ -246,15 +255,15 @@ def test_key_rotation_and_a_key_that_was_removed_too_early(server: ApiServerProc
     encrypt_with(server, "k1")
     restart(server)
     rotated, _ = (
-        ok(server, "POST", path, {"metadata": {"name": name}, "data": {"a": "Yg=="}})
+        request_ok(server, "POST", path, {"metadata": {"name": name}, "data": {"a": "Yg=="}})
         for name in ("rotated", "forgotten")
     )
     encrypt_with(server, "k2", "k1")
     restart(server)
-    ok(server, "PUT", f"{path}/rotated", rotated)
+    request_ok(server, "PUT", f"{path}/rotated", rotated)
     encrypt_with(server, "k2")
     restart(server)
-    assert ok(server, "GET", f"{path}/rotated")["data"] == {"a": "Yg=="}
+    assert request_ok(server, "GET", f"{path}/rotated")["data"] == {"a": "Yg=="}
     message = read_error(server, "GET", path)
     assert "/registry/secrets/default/forgotten" in message
     assert "k8s:enc:aescbc:v1:k1" in message
@@ -262,10 +271,12 @@ def test_key_rotation_and_a_key_that_was_removed_too_early(server: ApiServerProc
 
     encrypt_with(server, "k2", "k1")
     until(lambda: server.request("GET", path)[0] == 200, what="the key is used again")
-    assert [each["data"] for each in ok(server, "GET", path)["items"]] == [{"a": "Yg=="}] * 2
+    assert [each["data"] for each in request_ok(server, "GET", path)["items"]] == [
+        {"a": "Yg=="}
+    ] * 2
     version = rotated["metadata"]["resourceVersion"]
     old = f"{path}?resourceVersionMatch=Exact&resourceVersion={version}"
-    assert len(ok(server, "GET", old)["items"]) == 1
+    assert len(request_ok(server, "GET", old)["items"]) == 1
 
 
 def crd(group: str, *versions: str) -> dict[str, Any]:
@@ -285,33 +296,35 @@ def crd(group: str, *versions: str) -> dict[str, Any]:
     }
 
 
-def wells(server: ApiServerProcess, group: str, *names: str) -> tuple[str, str]:
+def create_wells(server: ApiServerProcess, group: str, *names: str) -> tuple[str, str]:
     """Store objects in v1, then make v2 the storage version; return the paths of CRD and v2."""
-    definition = f"{CRDS}/wells.{group}.example.com"
+    crd_path = f"{CRDS}/wells.{group}.example.com"
     path = f"/apis/{group}.example.com/%s/namespaces/default/wells"
-    ok(server, "POST", CRDS, crd(group, "v1"))
+    request_ok(server, "POST", CRDS, crd(group, "v1"))
     until(lambda: server.request("GET", path % "v1")[0] == 200, what="the CRD is served")
     for name in names:
         well = {"apiVersion": f"{group}.example.com/v1", "kind": "Well", "depth": 12}
-        ok(server, "POST", path % "v1", {**well, "metadata": {"name": name}})
-    ok(server, "PATCH", definition, crd(group, "v1", "v2"))
+        request_ok(server, "POST", path % "v1", {**well, "metadata": {"name": name}})
+    request_ok(server, "PATCH", crd_path, crd(group, "v1", "v2"))
     until(lambda: server.request("GET", path % "v2")[0] == 200, what="v2 is served")
-    return definition, path % "v2"
+    return crd_path, path % "v2"
 
 
-def test_crd_versions_are_migrated_and_a_removed_one_stops_nothing(
+def test_crd_versions_migrate_and_a_removed_version_is_not_fatal(
     server: ApiServerProcess,
 ) -> None:
-    definition, path = wells(server, "gone", "put", "patched", "left", "lost")
-    before = ok(server, "GET", f"{path}/put")
-    migrated = ok(server, "PUT", f"{path}/put", before)
+    crd_path, path = create_wells(server, "gone", "put", "patched", "left", "lost")
+    before = request_ok(server, "GET", f"{path}/put")
+    migrated = request_ok(server, "PUT", f"{path}/put", before)
     assert migrated["metadata"]["generation"] == before["metadata"]["generation"]
-    assert ok(server, "PUT", f"{path}/put", migrated) == migrated
-    ok(server, "PATCH", f"{path}/patched", {})
-    ok(server, "PATCH", f"{definition}/status", {"status": {"storedVersions": ["v2"]}})
-    ok(server, "PATCH", definition, crd("gone", "v2"))
+    assert request_ok(server, "PUT", f"{path}/put", migrated) == migrated
+    request_ok(server, "PATCH", f"{path}/patched", {})
+    request_ok(server, "PATCH", f"{crd_path}/status", {"status": {"storedVersions": ["v2"]}})
+    request_ok(server, "PATCH", crd_path, crd("gone", "v2"))
     for _ in range(2):
-        assert [ok(server, "GET", f"{path}/{it}")["depth"] for it in ("put", "patched")] == [12, 12]
+        assert [
+            request_ok(server, "GET", f"{path}/{name}")["depth"] for name in ("put", "patched")
+        ] == [12, 12]
         for request in (("GET", f"{path}/left"), ("GET", path), ("DELETE", f"{path}/left")):
             message = read_error(server, *request)
             assert "/registry/gone.example.com/wells/default/left" in message
@@ -321,35 +334,35 @@ def test_crd_versions_are_migrated_and_a_removed_one_stops_nothing(
             assert next(events)[1]["code"] == 410
         restart(server)
 
-    ok(server, "DELETE", f"{path}/lost", UNSAFE)
-    ok(server, "DELETE", definition)
+    request_ok(server, "DELETE", f"{path}/lost", UNSAFE)
+    request_ok(server, "DELETE", crd_path)
     prefix = b"/registry/gone.example.com/"
-    until(lambda: len(stored(server, prefix)) == 1, what="the readable objects are deleted")
-    condition = ok(server, "GET", definition)["status"]["conditions"][-1]
+    until(lambda: len(stored_values(server, prefix)) == 1, what="the readable objects are deleted")
+    condition = request_ok(server, "GET", crd_path)["status"]["conditions"][-1]
     assert condition["reason"] == "InstanceDeletionFailed"
     assert "wells/default/left" in condition["message"]
     restart(server)
-    ok(server, "PATCH", definition, crd("gone", "v1", "v2"))
-    until(lambda: server.request("GET", definition)[0] == 404, what="the CRD is deleted")
-    assert stored(server, prefix) == {}
+    request_ok(server, "PATCH", crd_path, crd("gone", "v1", "v2"))
+    until(lambda: server.request("GET", crd_path)[0] == 404, what="the CRD is deleted")
+    assert stored_values(server, prefix) == {}
 
 
 def test_an_object_whose_conversion_fails_can_be_deleted(kube: ApiServerProcess) -> None:
-    definition, path = wells(kube, "hooked", "old")
+    crd_path, path = create_wells(kube, "hooked", "old")
     service = {"namespace": "default", "name": "absent"}
     webhook = {"conversionReviewVersions": ["v1"], "clientConfig": {"service": service}}
-    ok(
+    request_ok(
         kube,
         "PATCH",
-        definition,
+        crd_path,
         {"spec": {"conversion": {"strategy": "Webhook", "webhook": webhook}}},
     )
     key = "/registry/hooked.example.com/wells/default/old"
-    status, answer = kube.request("GET", path)
-    assert (status, answer["details"]["causes"][0]["field"]) == (500, key)
+    status, response = kube.request("GET", path)
+    assert (status, response["details"]["causes"][0]["field"]) == (500, key)
     assert key in kube.log("apiserver")
     counter = 'apiserver_storage_decode_errors_total{group="hooked.example.com",resource="wells"}'
-    assert f"{counter} 1.0" in ok(kube, "GET", "/metrics")
+    assert f"{counter} 1.0" in request_ok(kube, "GET", "/metrics")
     assert kube.request("DELETE", f"{path}/old")[0] == 500
-    ok(kube, "DELETE", f"{path}/old", UNSAFE)
-    assert ok(kube, "GET", path)["items"] == []
+    request_ok(kube, "DELETE", f"{path}/old", UNSAFE)
+    assert request_ok(kube, "GET", path)["items"] == []

@@ -35,7 +35,7 @@ spec:
   matchResources:
     namespaceSelector: {{matchLabels: {{kubernetes.io/metadata.name: {namespace}}}}}
 """
-CHANGES = """
+MUTATING_POLICY = """
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata: {name: owner}
@@ -72,7 +72,7 @@ spec: {hostPID: true, containers: [{name: web, image: "nginx:1"}], priorityClass
 """
 
 
-def test_a_policy_judges_deployments_by_parameters(session: Session) -> None:
+def test_validating_policy_checks_deployments_against_params(session: Session) -> None:
     session.write("policy.yaml", POLICY)
     for name, params, action in (("strict", "limits", "Deny"), ("hint", "hints", "Warn")):
         text = BINDING.format(name=name, params=params, action=action, namespace=session.namespace)
@@ -116,8 +116,8 @@ $ kubectl delete -f policy.yaml -f strict.yaml -f hint.yaml
 """)
 
 
-def test_a_policy_changes_what_is_applied(session: Session) -> None:
-    session.write("policy.yaml", CHANGES.replace("NAMESPACE", session.namespace))
+def test_mutating_policy_patches_objects(session: Session) -> None:
+    session.write("policy.yaml", MUTATING_POLICY.replace("NAMESPACE", session.namespace))
     session.play(f"""
 $ kubectl apply -f policy.yaml
 mutatingadmissionpolicy.admissionregistration.k8s.io/owner created
@@ -138,7 +138,7 @@ $ kubectl delete -f policy.yaml
 
 
 @pytest.mark.parametrize(
-    ("expression", "why"),
+    ("expression", "message"),
     [
         (
             "object.spec.replicas +",
@@ -148,21 +148,23 @@ $ kubectl delete -f policy.yaml
         ("variables.none", "compilation failed: ERROR: <input>:1:1: undeclared reference to …"),
     ],
 )
-def test_a_policy_that_cannot_work_is_refused(session: Session, expression: str, why: str) -> None:
+def test_policy_with_an_invalid_expression_is_rejected(
+    session: Session, expression: str, message: str
+) -> None:
     text = POLICY.replace("object.spec.replicas <= variables.most", expression)
     text = text.replace('  - {name: most, expression: "int(params.data.most)"}\n', "  []\n")
     session.write("policy.yaml", text.replace("variables:\n  []", "variables: []"))
     session.play(f"""
 $ kubectl apply -f policy.yaml
 The ValidatingAdmissionPolicy "replicas" is invalid: spec.validations[0].expression: Invalid value: \
-"{expression}": {why}
+"{expression}": {message}
 [exit 1]
 """)
 
 
-def test_a_namespace_keeps_pods_from_their_node(session: Session) -> None:
+def test_pod_security_and_priority_admission(session: Session) -> None:
     session.write("pod.yaml", POD)
-    minded = "host namespaces (hostPID=true)"
+    violation = "host namespaces (hostPID=true)"
     session.play(f"""
 $ kubectl apply -f pod.yaml
 Error from server (Forbidden): error when creating "pod.yaml": pods "web" is forbidden: no \
@@ -182,7 +184,7 @@ Warning: web: host namespaces
 $ kubectl get namespace {session.namespace} -o name
 namespace/{session.namespace}
 $ kubectl replace --force --grace-period=0 -f pod.yaml
-…pods "web" is forbidden: violates PodSecurity "baseline:latest": {minded}
+…pods "web" is forbidden: violates PodSecurity "baseline:latest": {violation}
 [exit 1]
 $ kubectl get priorityclasses
 NAME                      VALUE        GLOBAL-DEFAULT   AGE   PREEMPTIONPOLICY
@@ -196,7 +198,7 @@ forbidden: this is a system priority class and cannot be deleted
 """)
 
 
-def test_the_status_of_a_policy_says_what_is_odd_about_its_types(session: Session) -> None:
+def test_policy_status_reports_type_checking_warnings(session: Session) -> None:
     text = POLICY.replace("<= variables.most", "> '1'").replace("name: replicas", "name: odd", 1)
     session.write("policy.yaml", text)
     path = "{.status.typeChecking.expressionWarnings[*].fieldRef}"
@@ -212,7 +214,7 @@ $ kubectl delete -f policy.yaml
 """)
 
 
-CUSTOM = """
+BUDGET_CRD = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata: {name: budgets.example.com}
@@ -230,7 +232,7 @@ spec:
         properties:
           spec: {type: object, properties: {most: {type: integer}, tier: {type: string}}}
 """
-BUDGETS = """
+BUDGET_POLICIES = """
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata: {name: budgets}
@@ -270,9 +272,9 @@ spec: {policyName: budgets}
 """
 
 
-def test_policies_know_custom_resources(session: Session) -> None:
-    session.write("custom.yaml", CUSTOM)
-    session.write("policies.yaml", BUDGETS)
+def test_policies_match_custom_resources_and_use_them_as_params(session: Session) -> None:
+    session.write("custom.yaml", BUDGET_CRD)
+    session.write("policies.yaml", BUDGET_POLICIES)
     for name, most, labels in (("all", 10, "{limit: all}"), ("a", 5, "{}"), ("b", 50, "{}")):
         metadata = f"metadata: {{name: {name}, labels: {labels}}}"
         text = f"apiVersion: example.com/v1\nkind: Budget\n{metadata}\nspec: {{most: {most}}}\n"

@@ -45,14 +45,14 @@ def deployment(name: str, image: str = "nginx:1", replicas: int = 2) -> dict[str
     }
 
 
-def test_a_new_cluster_has_its_namespaces_and_its_service(api: ApiServerProcess) -> None:
+def test_new_cluster_has_system_namespaces_and_kubernetes_service(api: ApiServerProcess) -> None:
     names = api.kubectl("get", "namespaces", "-o", "name").split()
     assert {"namespace/default", "namespace/kube-system", "namespace/kube-node-lease"} <= set(names)
     assert "10.96.0.1" in api.kubectl("get", "service", "kubernetes")
     assert f"127.0.0.1:{api.port}" in api.kubectl("get", "endpoints", "kubernetes")
 
 
-def test_apply_creates_then_changes_then_leaves_alone(api: ApiServerProcess) -> None:
+def test_apply_reports_created_configured_and_unchanged(api: ApiServerProcess) -> None:
     assert "created" in api.kubectl("apply", "-f", "-", stdin=deployment("web"))
     assert "configured" in api.kubectl("apply", "-f", "-", stdin=deployment("web", "nginx:2"))
     assert "unchanged" in api.kubectl("apply", "-f", "-", stdin=deployment("web", "nginx:2"))
@@ -62,7 +62,7 @@ def test_apply_creates_then_changes_then_leaves_alone(api: ApiServerProcess) -> 
     assert found["spec"]["strategy"]["rollingUpdate"]["maxSurge"] == "25%"
 
 
-def test_wide_tables_show_what_kubernetes_shows(api: ApiServerProcess) -> None:
+def test_wide_output_has_the_same_columns_as_kubernetes(api: ApiServerProcess) -> None:
     api.kubectl("create", "deployment", "wide", "--image=nginx:1")
     header, *rows = api.kubectl("get", "deploy", "wide", "-o", "wide").splitlines()
     assert header.split() == [
@@ -92,7 +92,7 @@ def _json_patch(path: str, value: Any) -> str:
     return json.dumps([{"op": "add", "path": path, "value": value}])
 
 
-def test_discovery_and_explain_know_every_kind(api: ApiServerProcess) -> None:
+def test_api_resources_explain_and_version(api: ApiServerProcess) -> None:
     listed = api.kubectl("api-resources", "--no-headers")
     assert "deployments" in listed
     assert "endpointslices" in listed
@@ -101,7 +101,7 @@ def test_discovery_and_explain_know_every_kind(api: ApiServerProcess) -> None:
     assert "v1.36.0" in api.kubectl("version", "-o", "json")
 
 
-def test_unknown_fields_are_refused_or_warned_of(api: ApiServerProcess) -> None:
+def test_unknown_fields_are_rejected_or_dropped_with_a_warning(api: ApiServerProcess) -> None:
     pod = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -114,13 +114,13 @@ def test_unknown_fields_are_refused_or_warned_of(api: ApiServerProcess) -> None:
     assert "colour" not in api.kubectl("get", "pod", "odd", "-o", "json")
 
 
-def test_errors_read_as_they_do_with_kubernetes(api: ApiServerProcess) -> None:
+def test_error_messages_match_kubernetes(api: ApiServerProcess) -> None:
     assert 'pods "none" not found' in api.kubectl("get", "pod", "none", fails=True)
     api.kubectl("create", "configmap", "twice")
     again = api.kubectl("create", "configmap", "twice", fails=True)
     assert 'configmaps "twice" already exists' in again
-    homeless = api.kubectl("-n", "nowhere", "create", "configmap", "x", fails=True)
-    assert 'namespaces "nowhere" not found' in homeless
+    no_namespace = api.kubectl("-n", "nowhere", "create", "configmap", "x", fails=True)
+    assert 'namespaces "nowhere" not found' in no_namespace
     broken = deployment("broken")
     broken["spec"]["template"]["metadata"]["labels"] = {"app": "other"}
     text = api.kubectl("create", "-f", "-", stdin=broken, fails=True)
@@ -132,57 +132,57 @@ def test_errors_read_as_they_do_with_kubernetes(api: ApiServerProcess) -> None:
     assert "the object has been modified; please apply your changes" in conflict
 
 
-def test_a_namespace_waits_for_its_controller_and_takes_nothing_new(api: ApiServerProcess) -> None:
+def test_terminating_namespace_rejects_new_objects(api: ApiServerProcess) -> None:
     api.kubectl("create", "namespace", "leaving")
     api.kubectl("delete", "namespace", "leaving", "--wait=false")
     assert "Terminating" in api.kubectl("get", "namespace", "leaving")
-    refused = api.kubectl("-n", "leaving", "create", "configmap", "x", fails=True)
-    assert "because it is being terminated" in refused
-    kept = api.kubectl("delete", "namespace", "kube-system", fails=True)
-    assert "this namespace may not be deleted" in kept
+    stderr = api.kubectl("-n", "leaving", "create", "configmap", "x", fails=True)
+    assert "because it is being terminated" in stderr
+    protected = api.kubectl("delete", "namespace", "kube-system", fails=True)
+    assert "this namespace may not be deleted" in protected
 
 
 def test_a_watch_shows_changes_as_rows(api: ApiServerProcess) -> None:
     api.kubectl("create", "configmap", "seen-1")
     api.kubectl("label", "configmap", "seen-1", "watched=yes")
-    watching = subprocess.Popen(
+    process = subprocess.Popen(
         ["kubectl", "get", "configmaps", "-w", "-l", "watched"],
         env=api.environment(),
         stdout=subprocess.PIPE,
         text=True,
     )
     try:
-        assert watching.stdout is not None
-        assert [watching.stdout.readline().split()[0] for _ in range(2)] == ["NAME", "seen-1"]
+        assert process.stdout is not None
+        assert [process.stdout.readline().split()[0] for _ in range(2)] == ["NAME", "seen-1"]
         api.kubectl("create", "configmap", "seen-2")
         api.kubectl("label", "configmap", "seen-2", "watched=yes")
-        assert watching.stdout.readline().split()[:2] == ["seen-2", "0"]
+        assert process.stdout.readline().split()[:2] == ["seen-2", "0"]
     finally:
-        watching.kill()
-        watching.communicate()
+        process.kill()
+        process.communicate()
 
 
-def test_who_one_is_and_what_one_may(api: ApiServerProcess) -> None:
+def test_auth_whoami_can_i_and_forbidden_errors(api: ApiServerProcess) -> None:
     assert "bob" in api.kubectl("auth", "whoami", user=BOB)
     assert api.kubectl("auth", "can-i", "create", "pods").strip() == "yes"
     denied = api.kubectl("get", "pods", user=BOB, fails=True)
     assert 'User "bob" cannot list resource "pods" in API group "" in the namespace' in denied
 
 
-def test_deletion_answers_and_finalizers_hold(api: ApiServerProcess) -> None:
-    held = {"apiVersion": "v1", "kind": "ConfigMap"}
-    held |= {"metadata": {"name": "held", "finalizers": ["example.com/hold"]}}
-    api.kubectl("create", "-f", "-", stdin=held)
+def test_finalizer_delays_deletion_until_removed(api: ApiServerProcess) -> None:
+    config_map = {"apiVersion": "v1", "kind": "ConfigMap"}
+    config_map |= {"metadata": {"name": "held", "finalizers": ["example.com/hold"]}}
+    api.kubectl("create", "-f", "-", stdin=config_map)
     api.kubectl("delete", "configmap", "held", "--wait=false")
     assert "deletionTimestamp" in api.kubectl("get", "configmap", "held", "-o", "json")
-    api.kubectl("patch", "configmap", "held", "--type=merge", "-p", _UNHOLD)
+    api.kubectl("patch", "configmap", "held", "--type=merge", "-p", _REMOVE_FINALIZERS)
     assert "not found" in api.kubectl("get", "configmap", "held", fails=True)
 
 
-_UNHOLD = '{"metadata":{"finalizers":null}}'
+_REMOVE_FINALIZERS = '{"metadata":{"finalizers":null}}'
 
 
-def test_a_service_changes_its_type_and_keeps_its_address(api: ApiServerProcess) -> None:
+def test_service_keeps_its_cluster_ip_when_its_type_changes(api: ApiServerProcess) -> None:
     api.kubectl("create", "service", "clusterip", "shifting", "--tcp=80:8080")
     before = json.loads(api.kubectl("get", "svc", "shifting", "-o", "json"))["spec"]
     api.kubectl("patch", "svc", "shifting", "-p", '{"spec":{"type":"NodePort"}}')
@@ -192,13 +192,15 @@ def test_a_service_changes_its_type_and_keeps_its_address(api: ApiServerProcess)
     api.kubectl("patch", "svc", "shifting", "-p", '{"spec":{"type":"ClusterIP"}}')
     after = json.loads(api.kubectl("get", "svc", "shifting", "-o", "json"))["spec"]
     assert "nodePort" not in after["ports"][0]
-    taken = api.kubectl("create", "-f", "-", stdin=_asking(before["clusterIP"]), fails=True)
-    assert "provided IP is already allocated" in taken
+    stderr = api.kubectl(
+        "create", "-f", "-", stdin=_service_with_ip(before["clusterIP"]), fails=True
+    )
+    assert "provided IP is already allocated" in stderr
     api.kubectl("delete", "svc", "shifting")
-    api.kubectl("create", "-f", "-", stdin=_asking(before["clusterIP"]))
+    api.kubectl("create", "-f", "-", stdin=_service_with_ip(before["clusterIP"]))
 
 
-def _asking(address: str) -> dict[str, Any]:
+def _service_with_ip(address: str) -> dict[str, Any]:
     return {
         "apiVersion": "v1",
         "kind": "Service",

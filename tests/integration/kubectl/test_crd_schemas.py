@@ -67,10 +67,10 @@ def games(kube: ApiServerProcess) -> Iterator[None]:
     kube.kubectl("delete", "crd", "games.play.example.com", "--wait=false")
 
 
-def test_an_object_is_held_to_its_schema(games: None, session: Session) -> None:
+def test_custom_resource_is_validated_pruned_and_defaulted(games: None, session: Session) -> None:
     session.write("good.yaml", game("chess", title="Chess", rules={"castling": {"long": True}}))
-    wrong = {"title": "go", "players": 9, "mode": "x", "teams": [{"name": "a"}, {"name": "a"}]}
-    session.write("wrong.yaml", game("go", **wrong))
+    invalid = {"title": "go", "players": 9, "mode": "x", "teams": [{"name": "a"}, {"name": "a"}]}
+    session.write("wrong.yaml", game("go", **invalid))
     session.write(
         "unknown.yaml", game("poker", title="Poker", bluff=True, teams=[{"name": "a", "x": 1}])
     )
@@ -117,7 +117,7 @@ DESCRIPTION:
     )
 
 
-def test_parts_of_an_object_are_owned_as_the_schema_says(games: None, session: Session) -> None:
+def test_server_side_apply_follows_the_schema_list_types(games: None, session: Session) -> None:
     session.write("a.yaml", game("go", title="Go", teams=[{"name": "black", "points": 1}]))
     session.write("b.yaml", game("go", title="Go", teams=[{"name": "white"}]))
     session.write("c.yaml", game("go", title="Othello", teams=[{"name": "black", "points": 2}]))
@@ -143,9 +143,7 @@ Error from server: failed to create typed patch object (…/go; play.example.com
     )
 
 
-def test_a_new_default_shows_on_objects_that_were_there_before(
-    games: None, session: Session
-) -> None:
+def test_new_default_applies_to_existing_objects_on_read(games: None, session: Session) -> None:
     session.write("old.yaml", game("mill", title="Mill"))
     session.write(
         "crd.yaml", GAMES.replace("enum: [fair, wild]", "enum: [fair, wild], default: fair")
@@ -189,24 +187,24 @@ spec:
 """
 
 
-def converted(path: str, review: dict[str, Any]) -> object:
+def convert_boats(path: str, review: dict[str, Any]) -> object:
     """Convert between feet and metres; fail for the boat named "raft"."""
     request = review["request"]
-    wanted, made = request["desiredAPIVersion"], []
+    api_version, objects = request["desiredAPIVersion"], []
     for boat in request["objects"]:
         spec = boat["spec"]
         size = spec["feet"] // 3 if "feet" in spec else spec["metres"] * 3
-        unit = "feet" if wanted.endswith("v1") else "metres"
-        made.append({**boat, "apiVersion": wanted, "spec": {unit: size}})
+        unit = "feet" if api_version.endswith("v1") else "metres"
+        objects.append({**boat, "apiVersion": api_version, "spec": {unit: size}})
     result = {"status": "Success"}
-    if any(boat["metadata"]["name"] == "raft" for boat in made):
+    if any(boat["metadata"]["name"] == "raft" for boat in objects):
         result = {"status": "Failure", "message": "a raft has no length"}
-    answer = {"uid": request["uid"], "convertedObjects": made, "result": result}
-    return {"apiVersion": review["apiVersion"], "kind": review["kind"], "response": answer}
+    response = {"uid": request["uid"], "convertedObjects": objects, "result": result}
+    return {"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response}
 
 
-def test_a_webhook_translates_between_versions(session: Session, tmp_path: Path) -> None:
-    with WebhookServer(tmp_path / "webhook", converted) as webhook:
+def test_conversion_webhook_converts_between_versions(session: Session, tmp_path: Path) -> None:
+    with WebhookServer(tmp_path / "webhook", convert_boats) as webhook:
         bundle = base64.b64encode(webhook.files.ca.read_bytes()).decode()
         session.write("crd.yaml", BOATS.format(url=webhook.url, bundle=bundle))
         kind = {"apiVersion": "sea.example.com/v2", "kind": "Boat"}

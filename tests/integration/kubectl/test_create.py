@@ -3,7 +3,7 @@
 from tests.support.kubectl_session import Session
 
 
-def test_generators_of_workloads_make_what_their_names_say(session: Session) -> None:
+def test_create_workloads_pdbs_priority_classes_and_quotas(session: Session) -> None:
     session.play("""
 $ kubectl create deployment web --image=nginx:1 --replicas=2 --port=80
 deployment.apps/web created
@@ -35,7 +35,7 @@ error: failed to create quota: resourcequotas "some" already exists
 """)
 
 
-def test_generators_of_services_give_addresses_and_ports(session: Session) -> None:
+def test_create_services_and_ingresses(session: Session) -> None:
     session.play("""
 $ kubectl create service clusterip inner --tcp=5678:8080
 service/inner created
@@ -64,7 +64,7 @@ way    front   example.com             80, 443   …
 """)
 
 
-def test_generators_of_configuration_keep_what_they_are_given(session: Session) -> None:
+def test_create_config_maps_secrets_and_namespaces(session: Session) -> None:
     session.write("colours.txt", "red\n")
     session.play("""
 $ kubectl create configmap settings --from-literal=size=big --from-file=colours.txt
@@ -104,7 +104,7 @@ cert   kubernetes.io/tls   2      …
 """)
 
 
-def test_generators_of_rights_know_the_resources_served(session: Session) -> None:
+def test_create_roles_and_bindings(session: Session) -> None:
     session.play("""
 $ kubectl create role reader --verb=get,list --resource=pods,deployments.apps
 role.rbac.authorization.k8s.io/reader created
@@ -129,7 +129,7 @@ readers   Role/reader   …    bob     admins   default/default
 """)
 
 
-def test_run_expose_and_autoscale_follow_what_is_there(session: Session) -> None:
+def test_run_expose_and_autoscale(session: Session) -> None:
     session.play("""
 $ kubectl run shell --image=busybox:1 --env=A=b --labels=tier=front --port=80 --command -- sleep 5
 pod/shell created
@@ -161,9 +161,9 @@ $ kubectl get horizontalpodautoscalers.v1.autoscaling web -o jsonpath={.spec.tar
 """)
 
 
-def test_what_is_unwise_is_made_with_a_warning(session: Session) -> None:
-    twice = '[{"name":"a","image":"x","env":[{"name":"A"},{"name":"A"}]}]'
-    session.write("pod.yaml", POD.replace("CONTAINERS", twice))
+def test_discouraged_fields_are_accepted_with_a_warning(session: Session) -> None:
+    duplicate_env = '[{"name":"a","image":"x","env":[{"name":"A"},{"name":"A"}]}]'
+    session.write("pod.yaml", POD.replace("CONTAINERS", duplicate_env))
     session.play("""
 $ kubectl create -f pod.yaml
 pod/odd.name created
@@ -183,7 +183,7 @@ spec: {containers: CONTAINERS}
 """
 
 
-def test_what_cannot_be_read_is_refused_as_go_refuses_it(session: Session) -> None:
+def test_decoding_errors_match_those_of_go(session: Session) -> None:
     session.write(
         "secret.json",
         '{"apiVersion":"v1","kind":"Secret","metadata":{"name":"s"},"data":{"a":"YQ="}}',
@@ -211,7 +211,7 @@ Error from server (BadRequest): error when creating "amount.yaml": Pod in versio
 """)
 
 
-def test_what_is_too_long_is_refused(session: Session) -> None:
+def test_oversized_objects_are_rejected(session: Session) -> None:
     for name, size in (("long", 1_100_000), ("longer", 4_000_000)):
         tree = f'{{"apiVersion":"v1","kind":"ConfigMap","metadata":{{"name":"{name}"}},"data":{{"a":"{"x" * size}"}}}}'
         session.write(f"{name}.json", tree)

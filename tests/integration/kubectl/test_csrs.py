@@ -11,7 +11,7 @@ from cryptography.x509.oid import NameOID
 from tests.support.apiserver_process import ApiServerProcess
 
 
-def asking(name: str) -> dict[str, Any]:
+def csr(name: str) -> dict[str, Any]:
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     request = x509.CertificateSigningRequestBuilder().subject_name(subject)
@@ -29,8 +29,8 @@ def asking(name: str) -> dict[str, Any]:
     }
 
 
-def test_a_request_is_approved_once_and_for_all(kube: ApiServerProcess) -> None:
-    kube.kubectl("create", "-f", "-", stdin=asking("anna"))
+def test_approved_csr_cannot_be_denied(kube: ApiServerProcess) -> None:
+    kube.kubectl("create", "-f", "-", stdin=csr("anna"))
     row = kube.kubectl("get", "csr", "anna", "--no-headers").split()
     signer = "kubernetes.io/kube-apiserver-client"
     assert row[2:] == [signer, "kubernetes-admin", "60m", "Pending"]
@@ -38,11 +38,11 @@ def test_a_request_is_approved_once_and_for_all(kube: ApiServerProcess) -> None:
         "certificatesigningrequest.certificates.k8s.io/anna approved\n"
     )
     assert kube.kubectl("get", "csr", "anna", "--no-headers").split()[-1] == "Approved"
-    refused = kube.kubectl("certificate", "deny", "anna", fails=True)
-    assert refused == 'error: certificate signing request "anna" is already Approved\n'
+    stderr = kube.kubectl("certificate", "deny", "anna", fails=True)
+    assert stderr == 'error: certificate signing request "anna" is already Approved\n'
 
 
-def test_a_request_is_denied(kube: ApiServerProcess) -> None:
-    kube.kubectl("create", "-f", "-", stdin=asking("ben"))
+def test_csr_is_denied(kube: ApiServerProcess) -> None:
+    kube.kubectl("create", "-f", "-", stdin=csr("ben"))
     kube.kubectl("certificate", "deny", "ben")
     assert kube.kubectl("get", "csr", "ben", "--no-headers").split()[-1] == "Denied"

@@ -11,10 +11,10 @@ kind: ConfigMap
 metadata: {name: one, labels: {app: some}}
 data: {size: small}
 """
-HELD = MAP.replace("name: one", "name: held, finalizers: [example.com/hold]")
+WITH_FINALIZER = MAP.replace("name: one", "name: held, finalizers: [example.com/hold]")
 
 
-def test_deletion_takes_names_files_selectors_and_all(session: Session) -> None:
+def test_delete_by_name_file_selector_and_all(session: Session) -> None:
     session.write("one.yaml", MAP)
     session.play("""
 $ kubectl create -f one.yaml
@@ -41,13 +41,13 @@ $ kubectl delete cm --all
 No resources found
 $ kubectl create -f one.yaml
 configmap/one created
-$ kubectl delete --raw /api/v1/namespaces/deletion-takes-names-files-selectors-and-all/configmaps/one
+$ kubectl delete --raw /api/v1/namespaces/delete-by-name-file-selector-and-all/configmaps/one
 {"kind":"Status","apiVersion":"v1","metadata":{},"status":"Success","details":{"name":"one","kind":"configmaps","uid":"…"}}
 """)
 
 
-def test_a_finalizer_holds_what_is_deleted(session: Session) -> None:
-    session.write("held.yaml", HELD)
+def test_finalizer_blocks_deletion(session: Session) -> None:
+    session.write("held.yaml", WITH_FINALIZER)
     session.play("""
 $ kubectl create -f held.yaml
 configmap/held created
@@ -68,7 +68,7 @@ Error from server (NotFound): configmaps "held" not found
 """)
 
 
-def test_cascades_leave_a_finalizer_for_who_cleans_up(session: Session) -> None:
+def test_foreground_and_orphan_cascades_add_finalizers(session: Session) -> None:
     session.play("""
 $ kubectl create deployment back --image=nginx:1
 deployment.apps/back created
@@ -89,7 +89,7 @@ orphan  [orphan]
 """)
 
 
-def test_pods_without_a_node_go_at_once_and_others_gracefully(session: Session) -> None:
+def test_only_scheduled_pods_are_deleted_gracefully(session: Session) -> None:
     session.play("""
 $ kubectl run waiting --image=busybox:1
 pod/waiting created
@@ -105,11 +105,11 @@ $ kubectl delete pod placed --force
 pod "placed" force deleted
 Warning: Immediate deletion does not wait for confirmation that the running resource has been terminated. The resource may continue to run on the cluster indefinitely.
 $ kubectl get pods
-No resources found in pods-without-a-node-go-at-once-and-others-graceful namespace.
+No resources found in only-scheduled-pods-are-deleted-gracefully namespace.
 """)
 
 
-def test_waiting_ends_with_the_condition_or_the_time(session: Session) -> None:
+def test_wait_returns_on_the_condition_or_times_out(session: Session) -> None:
     session.write("one.yaml", MAP)
     session.play("""
 $ kubectl create -f one.yaml
@@ -137,20 +137,22 @@ deployment.apps/web condition met
 """)
 
 
-def test_what_waits_for_a_deletion_learns_of_it(kube: ApiServerProcess, session: Session) -> None:
-    session.write("held.yaml", HELD)
+def test_delete_waits_until_the_finalizer_is_removed(
+    kube: ApiServerProcess, session: Session
+) -> None:
+    session.write("held.yaml", WITH_FINALIZER)
     session.run("kubectl create -f held.yaml")
-    waiting = subprocess.Popen(
+    process = subprocess.Popen(
         ["kubectl", "delete", "cm", "held", "-n", session.namespace],
         env=kube.environment(),
         stdout=subprocess.PIPE,
         text=True,
     )
     try:
-        assert waiting.stdout is not None
-        assert waiting.stdout.readline().startswith('configmap "held" deleted')
+        assert process.stdout is not None
+        assert process.stdout.readline().startswith('configmap "held" deleted')
         session.run("""kubectl patch cm held --type=merge -p '{"metadata":{"finalizers":null}}'""")
-        assert waiting.wait(10) == 0
+        assert process.wait(10) == 0
     finally:
-        waiting.kill()
-        waiting.communicate()
+        process.kill()
+        process.communicate()

@@ -11,7 +11,7 @@ apiVersion: v1
 kind: Node
 metadata: {name: a-node}
 """
-GUARDED = """
+POD_WITH_PDB = """
 apiVersion: v1
 kind: Pod
 metadata: {name: NAME, namespace: SPACE, labels: {app: guarded}}
@@ -21,7 +21,7 @@ spec:
 """
 
 
-def test_kinds_are_listed_by_group_verb_scope_and_category(session: Session) -> None:
+def test_api_resources_filters_by_group_verb_scope_and_category(session: Session) -> None:
     session.play("""
 $ kubectl api-resources --api-group=apps -o wide
 NAME                 SHORTNAMES  APIVERSION  NAMESPACED  KIND                VERBS                                                       CATEGORIES
@@ -61,7 +61,7 @@ serviceaccounts
 """)
 
 
-def test_versions_and_addresses_are_told(session: Session) -> None:
+def test_version_and_cluster_info(session: Session) -> None:
     session.play(f"""
 $ kubectl version
 Client Version: …
@@ -76,9 +76,9 @@ ok
 $ kubectl config current-context
 it
 $ kubectl top pods
-No resources found in versions-and-addresses-are-told namespace.
+No resources found in version-and-cluster-info namespace.
 $ kubectl events
-No events found in versions-and-addresses-are-told namespace.
+No events found in version-and-cluster-info namespace.
 """)
     groups = session.run("kubectl api-versions").split()
     assert groups == sorted(groups)
@@ -88,7 +88,7 @@ No events found in versions-and-addresses-are-told namespace.
     assert '"kind": "NodeList"' in dump
 
 
-def test_fields_are_explained_to_any_depth(session: Session) -> None:
+def test_explain_describes_nested_fields(session: Session) -> None:
     session.play("""
 $ kubectl explain pods.spec.containers.image
 KIND:       Pod
@@ -133,7 +133,9 @@ the server doesn't have a resource type "nothing"
 
 def test_nodes_are_cordoned_tainted_labelled_and_drained(session: Session) -> None:
     session.write("node.yaml", NODE)
-    session.write("pod.yaml", GUARDED.replace("NAME", "one").replace("SPACE", session.namespace))
+    session.write(
+        "pod.yaml", POD_WITH_PDB.replace("NAME", "one").replace("SPACE", session.namespace)
+    )
     session.play("""
 $ kubectl apply -f node.yaml
 node/a-node created
@@ -181,7 +183,7 @@ node "a-node" deleted
 """)
 
 
-def test_rights_are_answered_truthfully(session: Session) -> None:
+def test_auth_whoami_and_can_i_match_authorization(session: Session) -> None:
     session.play("""
 $ kubectl auth whoami
 ATTRIBUTE  VALUE
@@ -208,7 +210,7 @@ Error from server (Forbidden): nodes is forbidden: User "bob" cannot list resour
 """)
 
 
-def test_certificates_are_approved_or_denied_once(session: Session) -> None:
+def test_csrs_are_approved_or_denied_once(session: Session) -> None:
     requests = {
         tree["kind"]: tree
         for tree in yaml.safe_load_all((MANIFESTS / "every_other_kind.yaml").read_text())
@@ -251,7 +253,7 @@ Events:  <none>
 """)
 
 
-def test_who_may_everything_may_speak_for_others(session: Session) -> None:
+def test_only_the_admin_may_impersonate(session: Session) -> None:
     session.play(f"""
 $ kubectl auth can-i create pods --as=bob
 no

@@ -16,7 +16,7 @@ NAMESPACE = "every"
 UNKNOWN_TO_DESCRIBE = {"ipaddresses", "servicecidrs", "volumeattributesclasses"}
 """kubectl 1.32 describes these in their beta versions only, which 1.36 no longer serves."""
 
-LEFT_ALONE = {"replace": {"Pod", "Job"}}
+SKIPPED_KINDS = {"replace": {"Pod", "Job"}}
 """Kinds whose manifest is rejected without the fields that defaulting and admission added."""
 
 
@@ -47,55 +47,55 @@ def served(kube: ApiServerProcess) -> dict[tuple[str, str], str]:
 
 
 @pytest.fixture(scope="module")
-def everything(
+def all_objects(
     kube: ApiServerProcess, served: dict[tuple[str, str], str]
 ) -> Iterator[list[dict[str, Any]]]:
     """Create one object of every served kind, and delete them all on teardown."""
     kube.add_namespace(NAMESPACE)
     trees = [tree for tree in manifests() if (tree["apiVersion"], tree["kind"]) in served]
-    created = on(kube, "create", trees)
+    created = run_verb(kube, "create", trees)
     assert created.count(" created") == len(trees)
-    for judged in ("Available=false apiservice/v1.things.example.org", "Established crd --all"):
-        kube.kubectl("wait", *f"--for=condition={judged}".split())
+    for condition in ("Available=false apiservice/v1.things.example.org", "Established crd --all"):
+        kube.kubectl("wait", *f"--for=condition={condition}".split())
     kube.kubectl("wait", "--for=create", "apiservice/v1.example.com")  # registered for the CRD
     yield trees
-    deleted = on(kube, "delete", trees, "--wait=false")
+    deleted = run_verb(kube, "delete", trees, "--wait=false")
     assert deleted.count('" deleted') == len(trees)
 
 
-def on(kube: ApiServerProcess, verb: str, trees: list[dict[str, Any]], *more: str) -> str:
+def run_verb(kube: ApiServerProcess, verb: str, trees: list[dict[str, Any]], *flags: str) -> str:
     """Run a kubectl verb on manifests."""
     stdin = yaml.safe_dump_all(trees)
-    return kube.kubectl(verb, "-n", NAMESPACE, "-f", "-", *more, stdin=stdin)
+    return kube.kubectl(verb, "-n", NAMESPACE, "-f", "-", *flags, stdin=stdin)
 
 
 def names(served: dict[tuple[str, str], str]) -> str:
     return ",".join(served.values())
 
 
-def test_every_kind_that_can_be_made_has_a_manifest(
+def test_every_creatable_kind_has_a_manifest(
     served: dict[tuple[str, str], str],
 ) -> None:
-    known = {(tree["apiVersion"], tree["kind"]) for tree in manifests()}
-    assert set(served) - known == {("v1", "ComponentStatus")}
+    with_manifest = {(tree["apiVersion"], tree["kind"]) for tree in manifests()}
+    assert set(served) - with_manifest == {("v1", "ComponentStatus")}
 
 
 def test_tables_have_the_columns_that_kubernetes_prints(
     kube: ApiServerProcess,
-    everything: list[dict[str, Any]],
+    all_objects: list[dict[str, Any]],
     served: dict[tuple[str, str], str],
 ) -> None:
     expected = (MANIFESTS / "tables.txt").read_text()
     blocks = {block.split(None, 1)[0]: block for block in expected.split("\n\n")}
-    wrong = {}
+    mismatches = {}
     tables = kube.kubectl("get", "-n", NAMESPACE, names(served), "-o", "wide").split("\n\n")
     for ((version, kind), resource), table in zip(served.items(), tables, strict=True):
         group = f".{version.partition('/')[0]}" if "/" in version else ""
-        shown = table.replace(f"{kind.lower()}{group}/", "")  # the prefix distinguishes the tables
-        actual = f"{resource}\n{without_ages(shown)}".strip()
+        output = table.replace(f"{kind.lower()}{group}/", "")  # the prefix distinguishes the tables
+        actual = f"{resource}\n{without_ages(output)}".strip()
         if actual != blocks.get(resource, "").strip():
-            wrong[resource] = actual
-    assert not wrong, "\n\n".join(wrong.values())
+            mismatches[resource] = actual
+    assert not mismatches, "\n\n".join(mismatches.values())
 
 
 def without_ages(table: str) -> str:
@@ -109,53 +109,53 @@ def without_ages(table: str) -> str:
 
 
 def test_yaml_of_every_kind_can_be_applied_again_without_change(
-    kube: ApiServerProcess, everything: list[dict[str, Any]]
+    kube: ApiServerProcess, all_objects: list[dict[str, Any]]
 ) -> None:
-    shown = on(kube, "get", everything, "-o", "json")
-    items = json.loads(shown)["items"]
-    assert [item["kind"] for item in items] == [tree["kind"] for tree in everything]
-    applied = on(kube, "apply", items, "--dry-run=server")
+    output = run_verb(kube, "get", all_objects, "-o", "json")
+    items = json.loads(output)["items"]
+    assert [item["kind"] for item in items] == [tree["kind"] for tree in all_objects]
+    applied = run_verb(kube, "apply", items, "--dry-run=server")
     assert applied.count("(server dry run)") == len(items)
-    again = json.loads(on(kube, "get", everything, "-o", "json"))["items"]
+    again = json.loads(run_verb(kube, "get", all_objects, "-o", "json"))["items"]
     assert again == items
 
 
-def test_every_kind_takes_labels_annotations_and_the_three_patches(
-    kube: ApiServerProcess, everything: list[dict[str, Any]]
+def test_every_kind_supports_label_annotate_and_all_patch_types(
+    kube: ApiServerProcess, all_objects: list[dict[str, Any]]
 ) -> None:
-    count = len(everything)
-    assert on(kube, "label", everything, "tier=test").count(" labeled") == count
-    assert on(kube, "annotate", everything, "note=one").count(" annotated") == count
+    count = len(all_objects)
+    assert run_verb(kube, "label", all_objects, "tier=test").count(" labeled") == count
+    assert run_verb(kube, "annotate", all_objects, "note=one").count(" annotated") == count
     for kind, patch in (
         ("strategic", '{"metadata":{"annotations":{"note":"two"}}}'),
         ("merge", '{"metadata":{"annotations":{"note":null}}}'),
         ("json", '[{"op":"remove","path":"/metadata/labels/tier"}]'),
     ):
-        done = on(kube, "patch", everything, f"--type={kind}", "-p", patch)
-        assert done.count(" patched") == count
-    for item in json.loads(on(kube, "get", everything, "-o", "json"))["items"]:
+        output = run_verb(kube, "patch", all_objects, f"--type={kind}", "-p", patch)
+        assert output.count(" patched") == count
+    for item in json.loads(run_verb(kube, "get", all_objects, "-o", "json"))["items"]:
         assert "note" not in item["metadata"].get("annotations", {})
         assert "tier" not in item["metadata"].get("labels", {})
 
 
-def test_what_is_replaced_by_its_manifest_differs_from_it_in_nothing(
-    kube: ApiServerProcess, everything: list[dict[str, Any]]
+def test_diff_is_empty_after_replace(
+    kube: ApiServerProcess, all_objects: list[dict[str, Any]]
 ) -> None:
-    trees = [tree for tree in everything if tree["kind"] not in LEFT_ALONE["replace"]]
-    assert on(kube, "replace", trees).count(" replaced") == len(trees)
-    assert on(kube, "diff", [tree for tree in trees if tree["kind"] != "Secret"]) == ""
+    trees = [tree for tree in all_objects if tree["kind"] not in SKIPPED_KINDS["replace"]]
+    assert run_verb(kube, "replace", trees).count(" replaced") == len(trees)
+    assert run_verb(kube, "diff", [tree for tree in trees if tree["kind"] != "Secret"]) == ""
 
 
 def test_every_kind_is_described(
     kube: ApiServerProcess,
-    everything: list[dict[str, Any]],
+    all_objects: list[dict[str, Any]],
     served: dict[tuple[str, str], str],
 ) -> None:
-    asked = [name for name in served.values() if name.split(".")[0] not in UNKNOWN_TO_DESCRIBE]
-    described = kube.kubectl("describe", "-n", NAMESPACE, ",".join(asked))
-    for tree in everything:
+    resources = [name for name in served.values() if name.split(".")[0] not in UNKNOWN_TO_DESCRIBE]
+    described = kube.kubectl("describe", "-n", NAMESPACE, ",".join(resources))
+    for tree in all_objects:
         name = tree["metadata"]["name"]
-        if served[tree["apiVersion"], tree["kind"]] in asked:
+        if served[tree["apiVersion"], tree["kind"]] in resources:
             assert re.search(rf"^Name: +{re.escape(name)}$", described, re.M), name
 
 
@@ -170,7 +170,7 @@ def test_kinds_of_every_group_are_explained_with_all_their_fields(
         assert "  metadata\t<ObjectMeta>" in text
 
 
-def test_every_kind_is_selected_by_name_label_and_deleted_by_collection(
+def test_every_kind_supports_selectors_in_get_and_delete(
     kube: ApiServerProcess, served: dict[tuple[str, str], str]
 ) -> None:
     resources = names(served)

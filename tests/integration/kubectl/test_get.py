@@ -8,7 +8,7 @@ import pytest
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.kubectl_session import Session
 
-THREE = """
+MANIFEST = """
 apiVersion: v1
 kind: List
 items:
@@ -19,14 +19,14 @@ items:
 
 
 @pytest.fixture
-def three(session: Session) -> Session:
-    session.write("three.yaml", THREE)
+def populated(session: Session) -> Session:
+    session.write("three.yaml", MANIFEST)
     session.run("kubectl create -f three.yaml")
     return session
 
 
-def test_each_output_form_shows_the_same_objects(three: Session) -> None:
-    three.play("""
+def test_each_output_format_shows_the_same_objects(populated: Session) -> None:
+    populated.play("""
 $ kubectl get cm
 NAME  DATA  AGE
 a     1     …
@@ -69,7 +69,7 @@ metadata:
   labels:
     tier: back
   name: a
-  namespace: each-output-form-shows-the-same-objects
+  namespace: each-output-format-shows-the-same-objects
   resourceVersion: "…"
   uid: …
 $ kubectl get -f three.yaml -o name
@@ -79,25 +79,25 @@ secret/c
 """)
 
 
-def test_json_of_a_list_is_a_list_of_objects(three: Session) -> None:
-    found = json.loads(three.run("kubectl get cm,secret -o json"))
+def test_json_of_a_list_is_a_list_of_objects(populated: Session) -> None:
+    found = json.loads(populated.run("kubectl get cm,secret -o json"))
     assert (found["kind"], found["apiVersion"]) == ("List", "v1")
     assert [item["metadata"]["name"] for item in found["items"]] == ["a", "b", "c"]
     raw = json.loads(
-        three.run(f"kubectl get --raw /api/v1/namespaces/{three.namespace}/configmaps")
+        populated.run(f"kubectl get --raw /api/v1/namespaces/{populated.namespace}/configmaps")
     )
     assert (raw["kind"], raw["apiVersion"]) == ("ConfigMapList", "v1")
 
 
-def test_selectors_choose_by_labels_and_fields(three: Session) -> None:
-    three.play("""
+def test_label_and_field_selectors_filter(populated: Session) -> None:
+    populated.play("""
 $ kubectl get cm,secret -l tier=front -o name
 configmap/b
 secret/c
 $ kubectl get cm -l 'tier in (front,back),tier!=back' -o name
 configmap/b
 $ kubectl get cm -l '!tier'
-No resources found in selectors-choose-by-labels-and-fields namespace.
+No resources found in label-and-field-selectors-filter namespace.
 $ kubectl get cm --field-selector=metadata.name=a -o name
 configmap/a
 $ kubectl get cm --field-selector=metadata.name!=a -o name
@@ -116,13 +116,13 @@ Error from server (BadRequest): Unable to find "/v1, Resource=configmaps" that m
 $ kubectl get cm --chunk-size=1 -o name
 configmap/a
 configmap/b
-$ kubectl get cm -A -l tier=back,tier -o custom-columns=NS:.metadata.namespace,N:.metadata.name --no-headers --field-selector=metadata.namespace=selectors-choose-by-labels-and-fields
-selectors-choose-by-labels-and-fields  a
+$ kubectl get cm -A -l tier=back,tier -o custom-columns=NS:.metadata.namespace,N:.metadata.name --no-headers --field-selector=metadata.namespace=label-and-field-selectors-filter
+label-and-field-selectors-filter  a
 """)
 
 
-def test_what_is_not_there_is_said_in_kubernetes_words(three: Session) -> None:
-    three.play("""
+def test_not_found_errors_match_kubernetes(populated: Session) -> None:
+    populated.play("""
 $ kubectl get cm none
 Error from server (NotFound): configmaps "none" not found
 [exit 1]
@@ -138,7 +138,7 @@ $ kubectl get cm.v2
 error: the server doesn't have a resource type "cm"…
 [exit 1]
 $ kubectl get pods
-No resources found in what-is-not-there-is-said-in-kubernetes-words namespace.
+No resources found in not-found-errors-match-kubernetes namespace.
 $ kubectl get pods none --subresource=scale
 Error from server (NotFound): the server could not find the requested resource
 [exit 1]
@@ -151,12 +151,12 @@ $ kubectl describe cm none
 Error from server (NotFound): configmaps "none" not found
 [exit 1]
 $ kubectl logs none
-error: error from server (NotFound): pods "none" not found in namespace "what-is-not-there-is-said-in-kubernetes-words"
+error: error from server (NotFound): pods "none" not found in namespace "not-found-errors-match-kubernetes"
 [exit 1]
 """)
 
 
-def test_deprecated_kinds_warn_whoever_asks(session: Session) -> None:
+def test_deprecated_kinds_return_a_warning(session: Session) -> None:
     session.play("""
 $ kubectl get endpoints -n default
 NAME        ENDPOINTS    AGE
@@ -165,42 +165,55 @@ Warning: v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointS
 """)
 
 
-def test_a_watch_shows_what_is_there_and_what_comes(kube: ApiServerProcess, three: Session) -> None:
-    following = subprocess.Popen(
-        ["kubectl", "get", "cm", "-w", "-n", three.namespace, "--output-watch-events"],
+def test_watch_shows_existing_objects_and_then_changes(
+    kube: ApiServerProcess, populated: Session
+) -> None:
+    process = subprocess.Popen(
+        ["kubectl", "get", "cm", "-w", "-n", populated.namespace, "--output-watch-events"],
         env=kube.environment(),
         stdout=subprocess.PIPE,
         text=True,
     )
     try:
-        assert following.stdout is not None
-        first = [following.stdout.readline().split()[:2] for _ in range(3)]
+        assert process.stdout is not None
+        first = [process.stdout.readline().split()[:2] for _ in range(3)]
         assert first == [["EVENT", "NAME"], ["ADDED", "a"], ["ADDED", "b"]]
-        three.run("kubectl label cm a new=label")
-        assert following.stdout.readline().split()[:2] == ["MODIFIED", "a"]
-        three.run("kubectl delete cm b")
-        assert following.stdout.readline().split()[:2] == ["DELETED", "b"]
+        populated.run("kubectl label cm a new=label")
+        assert process.stdout.readline().split()[:2] == ["MODIFIED", "a"]
+        populated.run("kubectl delete cm b")
+        assert process.stdout.readline().split()[:2] == ["DELETED", "b"]
     finally:
-        following.kill()
-        following.communicate()
+        process.kill()
+        process.communicate()
 
 
-def test_a_watch_only_begins_with_the_next_change(kube: ApiServerProcess, three: Session) -> None:
-    following = subprocess.Popen(
-        ["kubectl", "get", "cm", "a", "--watch-only", "-n", three.namespace, "-o", "name", "-v=6"],
+def test_watch_only_skips_existing_objects(kube: ApiServerProcess, populated: Session) -> None:
+    process = subprocess.Popen(
+        [
+            "kubectl",
+            "get",
+            "cm",
+            "a",
+            "--watch-only",
+            "-n",
+            populated.namespace,
+            "-o",
+            "name",
+            "-v=6",
+        ],
         env=kube.environment(),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
     )
     try:
-        assert following.stdout is not None
-        assert following.stderr is not None
-        while "watch=true" not in following.stderr.readline():
+        assert process.stdout is not None
+        assert process.stderr is not None
+        while "watch=true" not in process.stderr.readline():
             pass
-        three.run("kubectl label cm b new=label")
-        three.run("kubectl label cm a new=label")
-        assert following.stdout.readline() == "configmap/a\n"
+        populated.run("kubectl label cm b new=label")
+        populated.run("kubectl label cm a new=label")
+        assert process.stdout.readline() == "configmap/a\n"
     finally:
-        following.kill()
-        following.communicate()
+        process.kill()
+        process.communicate()

@@ -27,7 +27,7 @@ def bob(session: Session) -> Session:
     return Session(session.server, session.directory / "bob", session.namespace, user=BOB)
 
 
-def test_a_role_lets_do_what_it_names_and_no_more(session: Session, bob: Session) -> None:
+def test_role_grants_only_its_rules(session: Session, bob: Session) -> None:
     session.write("reader.yaml", READER.replace("SPACE", session.namespace))
     session.play("""
 $ kubectl auth reconcile -f reader.yaml
@@ -65,7 +65,7 @@ configmaps  []  [open]  [get list watch]
 """)
 
 
-def test_nobody_gives_away_more_than_they_have(session: Session, bob: Session) -> None:
+def test_privilege_escalation_is_prevented(session: Session, bob: Session) -> None:
     session.play("""
 $ kubectl create rolebinding admins --clusterrole=admin --user=bob
 rolebinding.rbac.authorization.k8s.io/admins created
@@ -105,29 +105,31 @@ def test_a_node_reads_the_secrets_of_its_pods(session: Session) -> None:
             "volumes": [{"name": "v", "secret": {"secretName": "mine"}}],
         },
     }
-    place = f"/api/v1/namespaces/{namespace}"
+    prefix = f"/api/v1/namespaces/{namespace}"
     for path, tree in (
-        (f"{place}/secrets", {"metadata": {"name": "mine"}}),
-        (f"{place}/secrets", {"metadata": {"name": "other"}}),
-        (f"{place}/pods", pod),
+        (f"{prefix}/secrets", {"metadata": {"name": "mine"}}),
+        (f"{prefix}/secrets", {"metadata": {"name": "other"}}),
+        (f"{prefix}/pods", pod),
     ):
         assert server.request("POST", path, tree)[0] == 201
-    assert server.request("GET", f"{place}/secrets/mine", user=NODE)[0] == 200
-    status, answer = server.request("GET", f"{place}/secrets/other", user=NODE)
-    assert (status, answer["message"]) == (
+    assert server.request("GET", f"{prefix}/secrets/mine", user=NODE)[0] == 200
+    status, response = server.request("GET", f"{prefix}/secrets/other", user=NODE)
+    assert (status, response["message"]) == (
         403,
         f'secrets "other" is forbidden: User "{NODE}" cannot get resource "secrets" in API group '
         f'"" in the namespace "{namespace}": no relationship found between node \'node-1\' and '
         "this object",
     )
-    status, answer = server.request("POST", "/api/v1/nodes", {"metadata": {"name": "x"}}, user=NODE)
-    assert (status, answer["message"]) == (
+    status, response = server.request(
+        "POST", "/api/v1/nodes", {"metadata": {"name": "x"}}, user=NODE
+    )
+    assert (status, response["message"]) == (
         403,
         'nodes "x" is forbidden: node "node-1" is not allowed to modify node "x"',
     )
 
 
-def test_reviews_say_what_requests_show(session: Session) -> None:
+def test_subject_access_reviews_match_actual_requests(session: Session) -> None:
     server, namespace = session.server, session.namespace
     account = f"system:serviceaccount:{namespace}:robot"
     session.run("kubectl create serviceaccount robot")
@@ -136,23 +138,23 @@ def test_reviews_say_what_requests_show(session: Session) -> None:
     )
     group = "/apis/authorization.k8s.io/v1"
     for resource, allowed in (("configmaps", True), ("secrets", False)):
-        wanted = {"namespace": namespace, "verb": "list", "resource": resource}
-        review = {"spec": {"user": account, "resourceAttributes": wanted}}
+        attributes = {"namespace": namespace, "verb": "list", "resource": resource}
+        review = {"spec": {"user": account, "resourceAttributes": attributes}}
         for path in ("subjectaccessreviews", f"namespaces/{namespace}/localsubjectaccessreviews"):
-            status, answer = server.request("POST", f"{group}/{path}", review)
-            assert (status, answer["status"]["allowed"]) == (201, allowed)
+            status, response = server.request("POST", f"{group}/{path}", review)
+            assert (status, response["status"]["allowed"]) == (201, allowed)
         assert ("Forbidden" not in session.run(f"kubectl get {resource} --as={account}")) == allowed
 
 
-def test_nodes_may_ask_for_what_they_would_be_given(session: Session) -> None:
+def test_node_authorizer_evaluates_field_selectors_in_reviews(session: Session) -> None:
     def allowed(**selector: object) -> object:
-        wanted = {"verb": "list", "resource": "pods", "fieldSelector": selector}
-        spec = {"user": NODE, "groups": ["system:nodes"], "resourceAttributes": wanted}
+        attributes = {"verb": "list", "resource": "pods", "fieldSelector": selector}
+        spec = {"user": NODE, "groups": ["system:nodes"], "resourceAttributes": attributes}
         path = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
         return session.server.request("POST", path, {"spec": spec})[1]["status"]
 
-    own = {"key": "spec.nodeName", "operator": "In", "values": ["node-1"]}
-    assert allowed(requirements=[own]) == {"allowed": True}
+    own_node = {"key": "spec.nodeName", "operator": "In", "values": ["node-1"]}
+    assert allowed(requirements=[own_node]) == {"allowed": True}
     assert allowed(rawSelector="spec.nodeName=node-1") == {"allowed": True}
     assert allowed(rawSelector="spec.nodeName") == {
         "allowed": False,
@@ -161,7 +163,7 @@ def test_nodes_may_ask_for_what_they_would_be_given(session: Session) -> None:
     }
 
 
-def test_default_roles_come_back_at_the_next_start(kube: ApiServerProcess) -> None:
+def test_default_roles_are_restored_at_startup(kube: ApiServerProcess) -> None:
     roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
     assert kube.request("DELETE", f"{roles}/system:discovery")[0] == 200
     assert kube.request("GET", f"{roles}/system:discovery")[0] == 404
