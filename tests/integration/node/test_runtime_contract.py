@@ -1,4 +1,6 @@
-"""One contract, every runtime: fake, process (as root), docker (where an engine answers)."""
+"""The contract tests for every runtime: fake, process (as root) and Docker (if an engine is
+running).
+"""
 
 import asyncio
 import os
@@ -83,7 +85,7 @@ async def test_a_container_is_the_user_it_should_be_and_so_is_a_command_in_it(
     if bench.runtime.name == "process":
         assert run is not None
         os.kill(int(Path(f"/proc/{run.pid}/stat").read_text().split()[3]), signal.SIGKILL)
-        await gone(run.pid)  # a container ends with its shim, whoever it is
+        await gone(run.pid)  # a container dies with its shim, whichever user it runs as
         assert not (await bench.until_ended()).running()
 
 
@@ -194,7 +196,7 @@ async def test_a_command_gets_its_input(bench: Bench) -> None:
 
 
 async def heard(session: Any, wanted: bytes) -> bytes:
-    """Return what a session says, up to what is wanted."""
+    """Read a session's output until it contains `marker` or ends."""
     said = b""
     async with asyncio.timeout(WITHIN_S), aclosing(session.output()) as outputs:
         async for _, data in outputs:
@@ -205,9 +207,9 @@ async def heard(session: Any, wanted: bytes) -> bytes:
 
 
 async def type_until_answered(session: Any) -> bytes:
-    """Return the answer to a line of input.
+    """Write a line to stdin until it is echoed, and return the output.
 
-    containerd connects stdin before stdout and signals neither, so an early answer can be lost.
+    containerd connects stdin before stdout and signals neither, so early output can be lost.
     """
     async with asyncio.TaskGroup() as tasks:
         listening = tasks.create_task(heard(session, b"abc\n"))
@@ -259,7 +261,8 @@ async def test_a_session_ends_with_its_container(bench: Bench) -> None:
         pytest.skip("nothing is attached to what only pretends")
     await bench.begin("for-ever")
     async with aclosing(bench.runtime.logs(bench.uid, "main", 0, follow=True)) as lines:
-        assert (await anext(lines)).text == b"hello\n"  # or the session would hear it
+        # otherwise the session could receive this line
+        assert (await anext(lines)).text == b"hello\n"
     session = await bench.runtime.attach(bench.uid, "main", stdin=False)
     try:
         async with asyncio.timeout(WITHIN_S), asyncio.TaskGroup() as tasks:

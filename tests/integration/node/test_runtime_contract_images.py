@@ -1,4 +1,4 @@
-"""What every runtime does with images: whence they come, what they decide, what is told of them."""
+"""The image contract of every runtime: pulling, applying the image config, events and errors."""
 
 import uuid
 from collections.abc import AsyncIterator, Iterator
@@ -28,7 +28,7 @@ def registry() -> Iterator[ImageRegistry]:
 
 @pytest.fixture
 def name(registry: ImageRegistry) -> str:
-    """An image that no runtime has yet."""
+    """The name of a unique image that no runtime has cached."""
     made = image(
         busybox(),
         layer(folder("etc"), Entry("etc/passwd", PASSWD), folder("data", 0o700)),

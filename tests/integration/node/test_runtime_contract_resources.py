@@ -1,4 +1,4 @@
-"""What every runtime that makes real containers does with limits of cpu and memory."""
+"""The contract for CPU and memory limits of every runtime that runs real containers."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -28,14 +28,14 @@ NETWORK = free_network()
 MIB = 1 << 20
 WITHIN_S = 60.0
 PERIODS_S = 0.5
-"""Some periods of 100 ms: who is busy for longer than its quota is held up in each."""
+"""Several CFS periods of 100 ms. A container that exceeds its quota is throttled in each."""
 GREEDY = "held = []\nwhile True: held.append(b'x' * (8 << 20))"
 IDLE = "import time; time.sleep(1000)"
 BUSY = "while True: pass"
 
 
 class Bench:
-    """A pod of one container on a node that limits."""
+    """A single-container pod on a node that enforces limits."""
 
     def __init__(self, runtime: ContainerRuntime, groups: PodGroups) -> None:
         self.runtime = runtime
@@ -111,7 +111,7 @@ async def test_who_takes_more_memory_than_allowed_is_killed_and_it_is_said_why(
 async def test_limits_hold_are_told_and_change_while_a_container_runs(bench: Bench) -> None:
     first = Limits(cpu_milli=64_000, memory_bytes=64 * MIB, cpu_request_milli=100)
     run = await bench.begin(BUSY, first)
-    assert run.limits == first  # more processors than the machine has are allowed
+    assert run.limits == first  # the CPU limit may exceed the host's CPU count
     usage = bench.groups.usage(run)
     assert usage is not None
     assert usage.memory_limit_bytes == 64 * MIB
@@ -132,9 +132,9 @@ async def test_limits_hold_are_told_and_change_while_a_container_runs(bench: Ben
 
 @pytest.mark.parametrize("bench", [pytest.param("docker", marks=pytest.mark.docker)], indirect=True)
 async def test_containers_outside_the_pod_cgroup_are_added_up(bench, tmp_path):
-    """That is where the systemd cgroup driver puts them."""
+    """The systemd cgroup driver places containers outside the pod cgroup."""
     bench.runtime.uses_pod_cgroups = bench.runtime._sandboxes.accepts_cgroup_parent = False
-    bench.groups.memory_bytes -= MIB  # a reserve
+    bench.groups.memory_bytes -= MIB  # simulate reserved memory
     await bench.begin(IDLE, Limits())
     known = {bench.uid: await bench.runtime.inspect(bench.uid)}.get
     node = Config(data_dir=tmp_path)

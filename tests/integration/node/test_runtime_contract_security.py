@@ -1,4 +1,4 @@
-"""What a container may do, and what it may not, is the same on every runtime that runs programs."""
+"""The security context contract, identical for every runtime that runs real programs."""
 
 import json
 import os
@@ -14,7 +14,7 @@ from tests.support.requirements import require
 from tests.support.runtime_bench import Bench
 
 USUAL = 0xA80425FB
-"""Docker's fourteen capabilities, by their bits."""
+"""The bitmask of Docker's 14 default capabilities."""
 NET_ADMIN, CHOWN = 1 << 12, 1
 STATUS = "grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/self/status"
 WAIT = "echo ready; exec sleep 1000"
@@ -22,7 +22,7 @@ WAIT = "echo ready; exec sleep 1000"
 
 @pytest.fixture
 def confined(bench: Bench) -> Bench:
-    """A runtime that runs programs, and may confine them."""
+    """The bench of a runtime that runs real programs and can confine them."""
     if bench.kind in ("fake", "plain"):
         pytest.skip("nobody is confined here")
     require("libseccomp")
@@ -30,7 +30,7 @@ def confined(bench: Bench) -> Bench:
 
 
 def status(lines: list[str]) -> tuple[int, int, int]:
-    """Return the capabilities that can be had, whether new ones cannot, and the seccomp mode."""
+    """Parse the capability bounding set, the no_new_privs flag and the seccomp mode."""
     capabilities, no_new, seccomp = (line.split()[1] for line in lines)
     return int(capabilities, 16), int(no_new), int(seccomp)
 
@@ -60,7 +60,7 @@ async def test_who_is_privileged_may_what_the_node_may(confined: Bench) -> None:
 
 
 def has_every_capability() -> bool:
-    """Say whether this process might do all that the kernel knows."""
+    """Return whether this process's bounding set has every capability of the kernel."""
     last = int(Path("/proc/sys/kernel/cap_last_cap").read_text())
     bound = Path("/proc/self/status").read_text().partition("CapBnd:")[2].split()[0]
     return int(bound, 16) == (1 << last + 1) - 1

@@ -1,4 +1,4 @@
-"""What a container sees of its pod's volumes, on every runtime that can show one."""
+"""The volume mount contract of every runtime that can mount volumes."""
 
 import asyncio
 import subprocess
@@ -21,14 +21,14 @@ from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench
 
 @pytest.fixture
 def root(bench: Bench, tmp_path: Path) -> Path:
-    """Where the volumes of the pod are; removed by its fixture of the runtime's data."""
+    """The pod's volume directory. The runtime's fixture removes it."""
     if bench.runtime.name == "fake" or bench.address.startswith("127."):
         pytest.skip("this runtime mounts nothing")
     return tmp_path / "volumes" / "u"
 
 
 def bind(root: Path, volumes: dict[str, Any], *mounted: dict[str, Any]) -> list[BoundMount]:
-    """Make volumes, and return what a container gets that mounts them so."""
+    """Prepare `volumes` and return the bind mounts for the given volumeMounts."""
     container = {"name": "main", "volumeMounts": list(mounted)}
     listed = [{"name": name, **source} for name, source in volumes.items()]
     pod = builders.pod(containers=[container], volumes=listed)
@@ -101,7 +101,7 @@ async def test_what_is_mounted_in_one_container_is_seen_by_those_who_want_to(
 
 
 async def during(directory: Path, said: Any) -> list[str]:
-    """Mount something below once a container is up, and let it look."""
+    """Mount a tmpfs inside `directory` once the container is up, and return its output."""
     task = asyncio.create_task(said)
     async with asyncio.timeout(WITHIN_S):
         while True:
@@ -142,7 +142,7 @@ async def test_an_image_is_a_volume_or_the_runtime_says_why_it_is_none(
 
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[str]:
-    """A block device of this machine: what stands in it is a file."""
+    """A loop device backed by a file."""
     (tmp_path / "disk").write_bytes(b"first\n".ljust(1 << 20, b"\0"))
     made = subprocess.run(
         ["losetup", "--find", "--show", str(tmp_path / "disk")], capture_output=True, check=False

@@ -1,4 +1,4 @@
-"""A shim with an image's layers: one file system of them all, and the image's own users."""
+"""A shim on image layers: the overlay root filesystem and user lookup in the image."""
 
 import asyncio
 import json
@@ -28,7 +28,9 @@ pytestmark = [
 
 @pytest.fixture
 def layers(tmp_path: Path) -> list[str]:
-    """Two layers: a shell, and files over it that hide one and link out of the image."""
+    """Two layers: busybox, and an upper layer with a whiteout and a symlink that points outside the
+    image.
+    """
     lower, upper = tmp_path / "layers" / "lower", tmp_path / "layers" / "upper"
     (lower / "bin").mkdir(parents=True)
     shutil.copy(str(BUSYBOX), lower / "bin" / "busybox")
@@ -49,14 +51,14 @@ def layers(tmp_path: Path) -> list[str]:
 
 @pytest.fixture
 async def server(tmp_path: Path) -> AsyncIterator[ShimServer]:
-    """What starts shims, with no agent."""
+    """A shim server without a node agent."""
     made = ShimServer(tmp_path)
     yield made
     await made.close()
 
 
 def write_spec(directory: Path, layers: list[str], **more: object) -> None:
-    """Say what to run."""
+    """Write the shim's spec.json."""
     (directory / "scratch").mkdir(parents=True)
     spec = {
         "mode": "root",
@@ -77,7 +79,7 @@ def write_spec(directory: Path, layers: list[str], **more: object) -> None:
 async def run(
     server: ShimServer, directory: Path, layers: list[str], **more: object
 ) -> tuple[list[str], dict[str, object]]:
-    """Run a container to its end; return what it said, and how it ended."""
+    """Run a container to completion and return its log lines and exit status."""
     write_spec(directory, layers, **more)
     assert await server.run(directory) == "ok"
     await gone(json.loads((directory / "state.json").read_text())["shim"])
@@ -118,7 +120,7 @@ async def test_a_container_that_never_starts_is_ended_with_its_shim(
 async def test_no_program_can_change_the_interpreter_that_started_it(
     tmp_path: Path, server: ShimServer, layers: list[str]
 ) -> None:
-    await run(server, tmp_path / "0", layers)  # so that the server is there
+    await run(server, tmp_path / "0", layers)  # starts the shim server
     (serving,) = [pid for pid, _ in shims(tmp_path, SERVE)]
     assert os.statvfs(f"/proc/{serving}/exe").f_flag & os.ST_RDONLY
 

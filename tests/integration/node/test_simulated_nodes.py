@@ -1,4 +1,4 @@
-"""Nodes without machines, as those see them who schedule, scale and operate."""
+"""Simulated nodes: scheduling, metrics, storage and node failures."""
 
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Logs and exec over gRPC, on pretended containers."""
+"""Logs and exec over gRPC, with the fake runtime."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -25,7 +25,7 @@ OUTPUT = b"one\ntwo\nthree"
 
 
 class Pods:
-    """One pod: container a has written a log, b has not started, and the run of gone is lost."""
+    """One pod: container `a` has a log, `b` has not started, and the runtime has lost `gone`."""
 
     def __init__(self) -> None:
         containers = [{"name": name, "image": "app"} for name in ("a", "b", "gone")]

@@ -1,4 +1,6 @@
-"""Nodes that join with a bootstrap token, and get and renew their certificates by requests."""
+"""TLS bootstrapping: nodes join with a bootstrap token and get and renew certificates
+through CSRs.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
@@ -48,7 +50,7 @@ def no_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 
 async def invited(cluster: Cluster, directory: Path, name: str, **flags: object) -> Config:
-    """Return the settings of a new node."""
+    """Return the config of a new node with a fresh bootstrap token."""
     assert cluster.spec is not None
     return settings(await cluster.arun(invite(cluster.spec)), directory, name, **flags)
 
@@ -131,7 +133,8 @@ async def test_a_node_joins_with_a_token_and_needs_none_afterwards(
             "system:authenticated",
         )
         assert asked["kubelet-serving"].spec.username == "system:node:newcomer"
-        assert asked["kubelet-serving"].status.certificate == ""  # somebody has to approve it
+        # serving CSRs need manual approval
+        assert asked["kubelet-serving"].status.certificate == ""
         assert config.bootstrap_kubeconfig is not None
         config.bootstrap_kubeconfig.unlink()
         await client.delete(Node, "newcomer")
@@ -140,7 +143,7 @@ async def test_a_node_joins_with_a_token_and_needs_none_afterwards(
 
 
 class Ahead(SystemClock):
-    """A clock on which a certificate's life is nearly over, until it is told the time."""
+    """A clock that runs ahead, close to certificate expiry, until `ahead` is reset."""
 
     ahead = timedelta(days=360)
 

@@ -15,7 +15,7 @@ for socket in /run/docker.sock "$HOME/.docker/run/docker.sock"; do
 done
 exec "$@"
 """
-"""Nobody sees that there is an engine; only for this command and what it starts."""
+"""Hides the Docker sockets from one command and its children."""
 
 
 def without_docker(*command: str | Path) -> str:

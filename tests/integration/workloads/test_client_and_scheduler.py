@@ -28,14 +28,14 @@ START_S = 20.0
 
 @dataclass
 class ControlPlane:
-    """A store, an API server and a scheduler as processes of their own, over mutual TLS.
+    """A store, an API server and a scheduler as separate processes, over mutual TLS.
 
-    No controller makes service accounts here, so the API server does not ask for them.
+    No controller creates ServiceAccounts here, so that admission plugin is disabled.
     """
 
     directory: Path
     engine: str
-    """Of the store: `pybernetes` or `etcd` (without TLS)."""
+    """The store implementation: `pybernetes`, or `etcd` (without TLS)."""
     ports: dict[str, int] = field(default_factory=dict)
     processes: dict[str, asyncio.subprocess.Process] = field(default_factory=dict)
 
@@ -93,7 +93,7 @@ class ControlPlane:
         return (*python, *tls, f"--listen={self.address('scheduler')}", apiserver)
 
     async def kill(self, name: str, number: int = signal.SIGKILL) -> int:
-        """End a process and wait for it."""
+        """Signal a process and wait for it to exit."""
         process = self.processes.pop(name)
         if process.returncode is None:
             process.send_signal(number)
@@ -139,7 +139,7 @@ class _End(Exception):
 async def follow(
     client: ObjectsClient, story: Callable[[Informers, asyncio.Event], Awaitable[None]]
 ) -> None:
-    """Run a story with informers; `changed` is set when a pod or an Event changes."""
+    """Run `scenario` with synced informers. Its event is set when a Pod or an Event changes."""
     changed = asyncio.Event()
     try:
         async with asyncio.timeout(40), asyncio.TaskGroup() as tasks:

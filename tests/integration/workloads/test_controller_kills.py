@@ -1,4 +1,6 @@
-"""Twenty workloads roll, scale and finish while their controller is killed again and again."""
+"""Twenty workloads roll out, scale and complete while the controller manager is repeatedly
+killed.
+"""
 
 import signal
 from collections import Counter
@@ -11,7 +13,7 @@ from pybernetes.pytest import Clusters
 from tests.support.local_cluster import LocalCluster
 
 EACH = 4
-"""Workloads of each kind."""
+"""The number of workloads of each kind."""
 KILLS = 5
 REPLICAS = {"Deployment": 2, "StatefulSet": 2, "ReplicationController": 2}
 COMPLETIONS = 3
@@ -61,7 +63,8 @@ def workload(kind: str, number: int, version: int, replicas: int | None = None) 
 
 
 def apply(cluster: LocalCluster, *trees: dict) -> None:
-    quick = ("--validate=false", "--openapi-patch=false")  # or kubectl spends 50 ms on each object
+    # otherwise kubectl spends 50 ms on each object
+    quick = ("--validate=false", "--openapi-patch=false")
     cluster.kubectl("apply", *quick, "-f", "-", stdin=yaml.safe_dump_all(trees))
 
 
@@ -73,9 +76,10 @@ def test_a_controller_that_is_killed_again_and_again_loses_and_doubles_nothing(
     with cluster.watch("get", "pods", "--watch-only", "-o", "name") as started:
         apply(cluster, *everything)
         for number in range(1, KILLS + 1):
-            started.until(lambda _: True)  # it has begun with what was asked for
+            started.until(lambda _: True)  # the controller has started on the last change
             cluster.kill("controller", signal.SIGKILL)
-            size, version = 1 + number % 3, number // 2  # now another size, now a template, too
+            # scale every round, and change the template every second round
+            size, version = 1 + number % 3, number // 2
             apply(
                 cluster,
                 *(workload(kind, n, version, size) for n in range(EACH) for kind in lasting),

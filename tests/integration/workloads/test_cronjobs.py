@@ -1,4 +1,4 @@
-"""CronJobs, and Jobs as kubectl and helm make them."""
+"""CronJobs, and Jobs created by kubectl and Helm."""
 
 import os
 import subprocess

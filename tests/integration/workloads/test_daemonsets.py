@@ -1,4 +1,4 @@
-"""DaemonSets as the official suite and kubectl see them."""
+"""DaemonSets, as exercised by the conformance suite and kubectl."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -41,7 +41,7 @@ def agent(image: str = "v1", strategy: Json | None = None, **spec: Any) -> Json:
 
 
 def pods(pyb: Pyb) -> dict[str, Pod]:
-    """Return the pods by node; there is one on each at most."""
+    """Return the pods by node, asserting at most one per node."""
     pyb.settle()
     found = pyb.list(Pod, "app=agent")
     by_node = {pod.spec.node_name: pod for pod in found}
@@ -92,7 +92,7 @@ def test_kubectl_rolls_out_and_back(pyb: Pyb) -> None:
     history = pyb.kubectl("rollout", "history", "ds/agent").splitlines()
     assert [line.split()[0] for line in history[2:] if line] == ["1", "2"]
     pyb.kubectl("rollout", "undo", "ds/agent", "--to-revision=2")
-    assert names(pods(pyb)) == names(second)  # it is what there is
+    assert names(pods(pyb)) == names(second)  # revision 2 is already current
     pyb.kubectl("rollout", "undo", "ds/agent")
     third = pods(pyb)
     assert {pod.spec.containers[0].image for pod in third.values()} == {"v1"}
