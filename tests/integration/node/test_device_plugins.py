@@ -156,7 +156,7 @@ class Agent:
         self._changed = asyncio.Event()
         self.socket.on_capacity = self._changed.set
 
-    async def has(self, capacity: int, allocatable: int) -> None:
+    async def wait_for_counts(self, capacity: int, allocatable: int) -> None:
         while self.socket.counts() != {GPU: (capacity, allocatable)}:
             await self._changed.wait()
             self._changed.clear()
@@ -185,7 +185,7 @@ async def running(data_dir: Path) -> AsyncIterator[Agent]:
 async def test_allocations_survive_a_restart_of_the_agent(tmp_path: Path) -> None:
     data_dir = tmp_path / ("long" * 30)
     async with running(data_dir) as agent, registered(data_dir):
-        await agent.has(3, 3)
+        await agent.wait_for_counts(3, 3)
         inits = [gpu_container(1, "sidecar", restartPolicy="Always"), gpu_container(1, "init")]
         found = await agent.allocate("web", gpu_container(1), inits=inits)
         assert found == {"sidecar": "c", "init": "b", "main": "b"}
@@ -194,7 +194,7 @@ async def test_allocations_survive_a_restart_of_the_agent(tmp_path: Path) -> Non
         with pytest.raises(StartError, match=f"the device plugin of {GPU} is not registered"):
             await agent.allocate("db", gpu_container(1))
         async with registered(data_dir):
-            await agent.has(3, 3)
+            await agent.wait_for_counts(3, 3)
             assert await agent.allocate("db", gpu_container(1)) == {"main": "a"}
             assert await agent.allocate("web", gpu_container(1), inits=inits) == found
 
@@ -202,7 +202,7 @@ async def test_allocations_survive_a_restart_of_the_agent(tmp_path: Path) -> Non
 async def test_failed_allocate_releases_the_devices_of_the_pod(tmp_path: Path) -> None:
     async with running(tmp_path) as agent, registered(tmp_path) as plugin:
         plugin.lists.put_nowait(dict.fromkeys(("good", "broken"), "Healthy"))
-        await agent.has(2, 2)
+        await agent.wait_for_counts(2, 2)
         with pytest.raises(Rejected, match="code = Internal desc = it is on fire"):
             await agent.allocate("web", gpu_container(1), gpu_container(1, "second"))
         assert await agent.allocate("db", gpu_container(1)) == {"main": "good"}

@@ -124,7 +124,7 @@ def test_resize_is_deferred_until_the_node_has_capacity(small_node: LocalCluster
 
     resize(second)
     kubectl(*wait, "--for=condition=PodResizePending")
-    [condition] = [c for c in status()["conditions"] if c["type"] == "PodResizePending"]
+    [condition] = [each for each in status()["conditions"] if each["type"] == "PodResizePending"]
     assert condition["reason"] == "Deferred"
     assert condition["message"].startswith("Node didn't have enough resource: memory, requested: ")
     assert status()["containerStatuses"][0]["allocatedResources"] == sizes[0]

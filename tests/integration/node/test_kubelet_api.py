@@ -68,19 +68,19 @@ class Node:
     host: str
     port: int
 
-    def context(self, *, shows_certificate: bool) -> ssl.SSLContext:
+    def context(self, *, with_client_cert: bool) -> ssl.SSLContext:
         """Return a TLS context that trusts the cluster CA, optionally with the admin client
         certificate.
         """
         pki = self.cluster.spec.pki
         context = ssl.create_default_context(cafile=str(pki / "ca.crt"))
-        if shows_certificate:
+        if with_client_cert:
             context.load_cert_chain(pki / "admin.crt", pki / "admin.key")
         return context
 
     def request(self, path: str, method: str = "GET", token: str | None = None) -> tuple[int, str]:
         """Send a request as admin, with a bearer token, or anonymously if `token` is ""."""
-        context = self.context(shows_certificate=token is None)
+        context = self.context(with_client_cert=token is None)
         connection = HTTPSConnection(self.host, self.port, timeout=WITHIN_S, context=context)
         try:
             connection.request(method, path, headers=bearer_header(token) if token else {})
@@ -196,7 +196,7 @@ def test_unsupported_requests_get_descriptive_errors(node: Node) -> None:
 
 def over_websocket(node: Node, path: str, protocol: str, stdin: bytes) -> list[bytes]:
     """Send stdin over a WebSocket and return the messages up to the first with a payload."""
-    context = node.context(shows_certificate=True)
+    context = node.context(with_client_cert=True)
     options: dict[str, Any] = {"subprotocols": [protocol], "sslopt": {"context": context}}
     connection = websocket.create_connection(
         f"wss://{node.host}:{node.port}{path}", timeout=WITHIN_S, **options
@@ -233,7 +233,7 @@ def over_spdy(
     head = f"POST {path} HTTP/1.1\r\nHost: node\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
     head += f"X-Stream-Protocol-Version: {protocol}\r\n\r\n"
     plain = socket.create_connection((node.host, node.port), timeout=WITHIN_S)
-    context = node.context(shows_certificate=True)
+    context = node.context(with_client_cert=True)
     with context.wrap_socket(plain, server_hostname=node.host) as peer:
         peer.sendall(head.encode())
         response = b""

@@ -29,7 +29,7 @@ MIB = 1 << 20
 WITHIN_S = 60.0
 PERIODS_S = 0.5
 """Several CFS periods of 100 ms. A container that exceeds its quota is throttled in each."""
-GREEDY = "held = []\nwhile True: held.append(b'x' * (8 << 20))"
+MEMORY_HOG = "held = []\nwhile True: held.append(b'x' * (8 << 20))"
 IDLE = "import time; time.sleep(1000)"
 BUSY = "while True: pass"
 
@@ -86,29 +86,29 @@ async def bench(request: Any, tmp_path: Path) -> AsyncIterator[Bench]:
     if groups.disabled_reason:
         pytest.skip(groups.disabled_reason)
     runtime = await choose.choose(node, clock, groups=groups)
-    made = Bench(runtime, groups)
-    await runtime.start(lambda _uid: made.changed.set())
-    following = asyncio.create_task(runtime.run_events())
+    test_bench = Bench(runtime, groups)
+    await runtime.start(lambda _uid: test_bench.changed.set())
+    events_task = asyncio.create_task(runtime.run_events())
     try:
-        yield made
-        await runtime.remove_sandbox(made.uid)
-        groups.remove(made.uid)
+        yield test_bench
+        await runtime.remove_sandbox(test_bench.uid)
+        groups.remove(test_bench.uid)
         assert one_node.leaked_resources(node) == []
     finally:
-        following.cancel()
+        events_task.cancel()
         await runtime.close()
         await choose.cleanup(node, clock)
 
 
-async def test_who_takes_more_memory_than_allowed_is_killed_and_it_is_said_why(
+async def test_container_over_its_memory_limit_is_oom_killed(
     bench: Bench,
 ) -> None:
-    await bench.begin(GREEDY, Limits(memory_bytes=64 * MIB))
+    await bench.begin(MEMORY_HOG, Limits(memory_bytes=64 * MIB))
     run = await bench.until_ended()
     assert (run.reason, run.exit_code) == ("OOMKilled", 137)
 
 
-async def test_limits_hold_are_told_and_change_while_a_container_runs(bench: Bench) -> None:
+async def test_limits_are_enforced_reported_and_resized_in_place(bench: Bench) -> None:
     first = Limits(cpu_milli=64_000, memory_bytes=64 * MIB, cpu_request_milli=100)
     run = await bench.begin(BUSY, first)
     assert run.limits == first  # the CPU limit may exceed the host's CPU count
@@ -125,21 +125,21 @@ async def test_limits_hold_are_told_and_change_while_a_container_runs(bench: Ben
     assert after is not None
     assert after.throttled_periods > 0
     assert after.memory_limit_bytes == 128 * MIB
-    whole = bench.groups.usage_of_pod(bench.pod)
-    assert whole is not None
-    assert whole.cpu_ns >= after.cpu_ns
+    pod_usage = bench.groups.usage_of_pod(bench.pod)
+    assert pod_usage is not None
+    assert pod_usage.cpu_ns >= after.cpu_ns
 
 
 @pytest.mark.parametrize("bench", [pytest.param("docker", marks=pytest.mark.docker)], indirect=True)
-async def test_containers_outside_the_pod_cgroup_are_added_up(bench, tmp_path):
+async def test_usage_of_containers_outside_the_pod_cgroup_is_summed(bench, tmp_path):
     """The systemd cgroup driver places containers outside the pod cgroup."""
     bench.runtime.uses_pod_cgroups = bench.runtime._sandboxes.accepts_cgroup_parent = False
     bench.groups.memory_bytes -= MIB  # simulate reserved memory
     await bench.begin(IDLE, Limits())
-    known = {bench.uid: await bench.runtime.inspect(bench.uid)}.get
+    get_observed = {bench.uid: await bench.runtime.inspect(bench.uid)}.get
     node = Config(data_dir=tmp_path)
     statistics = Statistics(
-        node, bench.runtime, bench.groups, lambda: [bench.pod], SystemClock(), known
+        node, bench.runtime, bench.groups, lambda: [bench.pod], SystemClock(), get_observed
     )
     summary = await statistics.summary(with_storage=False)
     (pod,), (all_pods,) = summary.pods, summary.node.system_containers

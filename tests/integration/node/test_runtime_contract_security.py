@@ -13,7 +13,7 @@ from pybernetes.services.nodeagent.runtime.protocol import BoundMount, StartErro
 from tests.support.requirements import require
 from tests.support.runtime_bench import Bench
 
-USUAL = 0xA80425FB
+DEFAULT_CAPABILITIES = 0xA80425FB
 """The bitmask of Docker's 14 default capabilities."""
 NET_ADMIN, CHOWN = 1 << 12, 1
 STATUS = "grep -E '^(CapBnd|NoNewPrivs|Seccomp):' /proc/self/status"
@@ -35,28 +35,28 @@ def status(lines: list[str]) -> tuple[int, int, int]:
     return int(capabilities, 16), int(no_new), int(seccomp)
 
 
-async def test_capabilities_are_the_usual_ones_and_what_is_added_and_dropped(
+async def test_capabilities_are_the_defaults_plus_add_minus_drop(
     confined: Bench,
 ) -> None:
     await confined.sandbox()
     cases = {
-        Security(): USUAL,
-        Security(add=("NET_ADMIN",)): USUAL | NET_ADMIN,
+        Security(): DEFAULT_CAPABILITIES,
+        Security(add=("NET_ADMIN",)): DEFAULT_CAPABILITIES | NET_ADMIN,
         Security(drop=("ALL",), add=("CHOWN",)): CHOWN,
     }
     for security, expected in cases.items():
         assert status(await confined.run(STATUS, security=security)) == (expected, 0, 0)
 
 
-async def test_who_is_privileged_may_what_the_node_may(confined: Bench) -> None:
+async def test_privileged_container_gets_host_capabilities_and_devices(confined: Bench) -> None:
     if confined.kind != "process" and not has_every_capability():
         pytest.skip("engines give all capabilities or none, and this machine has not all")
     await confined.sandbox(privileged=True)
-    tell = "grep CapBnd /proc/self/status; ls /dev/kmsg"
-    everything = Path("/proc/self/status").read_text().partition("CapBnd:\t")[2].split()[0]
-    said = await confined.run(tell, security=Security(privileged=True))
-    assert said == [f"CapBnd:\t{everything}", "/dev/kmsg"]
-    assert len(await confined.run(f"{tell} 2>/dev/null", security=Security(add=("ALL",)))) == 1
+    script = "grep CapBnd /proc/self/status; ls /dev/kmsg"
+    host_capabilities = Path("/proc/self/status").read_text().partition("CapBnd:\t")[2].split()[0]
+    lines = await confined.run(script, security=Security(privileged=True))
+    assert lines == [f"CapBnd:\t{host_capabilities}", "/dev/kmsg"]
+    assert len(await confined.run(f"{script} 2>/dev/null", security=Security(add=("ALL",)))) == 1
 
 
 def has_every_capability() -> bool:
@@ -66,7 +66,7 @@ def has_every_capability() -> bool:
     return int(bound, 16) == (1 << last + 1) - 1
 
 
-async def test_a_command_is_as_confined_as_its_container(confined: Bench) -> None:
+async def test_exec_inherits_the_security_context_of_its_container(confined: Bench) -> None:
     await confined.sandbox()
     security = Security(drop=("ALL",), no_new_privileges=True, seccomp=RUNTIME_DEFAULT)
     await confined.start_until_output(WAIT, security=security, user=1000, env={"SAID": "yes"})
@@ -74,57 +74,57 @@ async def test_a_command_is_as_confined_as_its_container(confined: Bench) -> Non
     assert await confined.command("id -u; echo $SAID") == ["1000", "yes"]
 
 
-async def test_a_root_that_is_read_only_takes_nothing_but_volumes_do(
+async def test_read_only_root_filesystem_leaves_volumes_writable(
     confined: Bench, tmp_path: Path
 ) -> None:
     await confined.sandbox()
     (tmp_path / "volume").mkdir()
     write = "for each in /file /etc/file /tmp/file /volume/file; do echo x > $each; done 2>&1"
     volume = {"mounts": [BoundMount(str(tmp_path / "volume"), "/volume")]}
-    said = await confined.run(write, security=Security(read_only_root=True), **volume)
-    assert ["Read-only file system" in line for line in said] == [True] * 3
+    lines = await confined.run(write, security=Security(read_only_root=True), **volume)
+    assert ["Read-only file system" in line for line in lines] == [True] * 3
     assert await confined.run(write, **volume) == []
     scratch = {"mounts": [BoundMount(str(tmp_path / "volume"), "/tmp")]}
-    kept = await confined.run(
+    output = await confined.run(
         "echo x > /tmp/kept 2>&1", security=Security(read_only_root=True), **scratch
     )
-    assert (kept, (tmp_path / "volume" / "kept").exists()) == ([], True)
+    assert (output, (tmp_path / "volume" / "kept").exists()) == ([], True)
 
 
-async def test_who_must_not_be_root_is_not_started_as_root(confined: Bench) -> None:
+async def test_run_as_non_root_rejects_uid_0(confined: Bench) -> None:
     await confined.sandbox()
-    careful = Security(must_not_be_root=True)
-    with pytest.raises(StartError, match="runAsNonRoot and image will run as root") as refused:
-        await confined.run("id -u", security=careful)
-    assert refused.value.reason == "CreateContainerConfigError"
+    security = Security(must_not_be_root=True)
+    with pytest.raises(StartError, match="runAsNonRoot and image will run as root") as raised:
+        await confined.run("id -u", security=security)
+    assert raised.value.reason == "CreateContainerConfigError"
     with pytest.raises(StartError, match="runAsUser breaks non-root policy"):
-        await confined.run("id -u", security=careful, user=0)
-    assert await confined.run("id -u", security=careful, user=1000) == ["1000"]
+        await confined.run("id -u", security=security, user=0)
+    assert await confined.run("id -u", security=security, user=1000) == ["1000"]
 
 
-async def test_a_profile_of_the_node_forbids_system_calls(confined: Bench) -> None:
+async def test_localhost_seccomp_profile_blocks_system_calls(confined: Bench) -> None:
     await confined.sandbox()
     profiles = confined.node.data_dir / "seccomp"
     profiles.mkdir(parents=True)
     rule = {"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO", "errnoRet": 1}
     profile = {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]}
     (profiles / "no-mkdir.json").write_text(json.dumps(profile))
-    careful = Security(seccomp="no-mkdir.json")
-    assert "not permitted" in " ".join(await confined.run("mkdir /new 2>&1", security=careful))
+    security = Security(seccomp="no-mkdir.json")
+    assert "not permitted" in " ".join(await confined.run("mkdir /new 2>&1", security=security))
     with pytest.raises(StartError, match=r'cannot load seccomp profile ".*/missing.json"'):
         await confined.run("true", security=Security(seccomp="missing.json"))
 
 
-async def test_proc_hides_the_machine_unless_it_is_unmasked(confined: Bench) -> None:
+async def test_proc_is_masked_unless_proc_mount_is_unmasked(confined: Bench) -> None:
     await confined.sandbox()
-    tell = "wc -c < /proc/keys; echo 1 2>&1 > /proc/sys/kernel/shm_rmid_forced"
-    size, refused = await confined.run(f"({tell}) 2>&1")
-    assert (size, "Read-only file system" in refused) == ("0", True)
-    (size,) = await confined.run(f"({tell}) 2>&1", security=Security(masked_proc=False))
+    script = "wc -c < /proc/keys; echo 1 2>&1 > /proc/sys/kernel/shm_rmid_forced"
+    size, error = await confined.run(f"({script}) 2>&1")
+    assert (size, "Read-only file system" in error) == ("0", True)
+    (size,) = await confined.run(f"({script}) 2>&1", security=Security(masked_proc=False))
     assert int(size) > 0
 
 
-async def test_kernel_settings_are_the_pods_own(confined: Bench) -> None:
+async def test_sysctls_apply_only_to_the_pod(confined: Bench) -> None:
     settings = {"kernel.shm_rmid_forced": "1", "net.ipv4.ip_unprivileged_port_start": "80"}
     await confined.sandbox(sysctls=settings)
     paths = [f"/proc/sys/{name.replace('.', '/')}" for name in settings]
@@ -132,45 +132,45 @@ async def test_kernel_settings_are_the_pods_own(confined: Bench) -> None:
     assert Path(paths[1]).read_text().strip() != "80"
 
 
-async def test_kernel_settings_of_the_whole_machine_are_refused(confined: Bench) -> None:
+async def test_non_namespaced_sysctls_are_rejected(confined: Bench) -> None:
     with pytest.raises(StartError, match=r"vm\.swappiness"):
         await confined.sandbox(sysctls={"vm.swappiness": "1"})
 
 
-async def test_containers_share_memory_and_if_they_want_processes(confined: Bench) -> None:
+async def test_containers_share_dev_shm_and_optionally_the_pid_namespace(confined: Bench) -> None:
     count = "cat /proc/[0-9]*/cmdline | tr '\\0' ' ' | grep -c 'sleep [1]000'"
     for shares in (False, True):
         await confined.sandbox(share_processes=shares)
         await confined.start_until_output(f"echo hello > /dev/shm/word; {WAIT}")
-        said = await confined.run(f"cat /dev/shm/word; {count}", name="other")
-        assert said == ["hello", "1" if shares else "0"]
+        lines = await confined.run(f"cat /dev/shm/word; {count}", name="other")
+        assert lines == ["hello", "1" if shares else "0"]
         await confined.runtime.remove_sandbox(confined.uid)
 
 
-async def test_what_a_container_leaves_running_ends_with_it(confined: Bench) -> None:
+async def test_background_processes_are_killed_when_the_container_exits(confined: Bench) -> None:
     await confined.sandbox(share_processes=True)
     await confined.start_until_output(WAIT, name="other")
     assert await confined.run("sleep 1000 & echo started") == ["started"]
-    seen = await confined.runtime.inspect(confined.uid)
-    assert [run.name for run in seen.running()] == ["other"]
+    state = await confined.runtime.inspect(confined.uid)
+    assert [run.name for run in state.running()] == ["other"]
 
 
-async def test_a_pod_may_see_the_nodes_processes_and_memory(confined: Bench) -> None:
+async def test_host_pid_and_host_ipc_expose_the_host_namespaces(confined: Bench) -> None:
     await confined.sandbox(host_pid=True, host_ipc=True)
-    word = Path("/dev/shm") / confined.uid
-    word.write_text("from the node\n")
+    shm_file = Path("/dev/shm") / confined.uid
+    shm_file.write_text("from the node\n")
     try:
-        tell = f"test -d /proc/{os.getpid()} && cat {word}"
-        assert await confined.run(tell) == ["from the node"]
+        script = f"test -d /proc/{os.getpid()} && cat {shm_file}"
+        assert await confined.run(script) == ["from the node"]
     finally:
-        word.unlink()
+        shm_file.unlink()
 
 
-async def test_mounts_below_a_volume_are_read_only_or_seen_later_as_it_says(
+async def test_submounts_honor_recursive_read_only_and_propagation(
     confined: Bench, tmp_path: Path
 ) -> None:
-    def mount(*words: str | Path) -> None:
-        subprocess.run(["mount", *words], check=True)
+    def mount(*args: str | Path) -> None:
+        subprocess.run(["mount", *args], check=True)
 
     volume = tmp_path / "volume"
     for name in ("first", "later"):
@@ -181,13 +181,13 @@ async def test_mounts_below_a_volume_are_read_only_or_seen_later_as_it_says(
         mount("-t", "tmpfs", "first", volume / "first")
         await confined.sandbox()
         write = "for each in /volume /volume/first; do (echo x > $each/new) 2>&1; done; echo done"
-        flat = BoundMount(str(volume), "/volume", read_only=True)
-        assert len(await confined.run(write, mounts=[flat])) == 2
+        read_only = BoundMount(str(volume), "/volume", read_only=True)
+        assert len(await confined.run(write, mounts=[read_only])) == 2
         if confined.runtime.handlers[0].recursive_read_only_mounts:
-            deep = replace(flat, recursive_read_only=True)
-            assert len(await confined.run(write, mounts=[deep])) == 3
-        open_ = BoundMount(str(volume), "/volume", propagation="HostToContainer")
-        await confined.start_until_output(WAIT, mounts=[open_])
+            recursive = replace(read_only, recursive_read_only=True)
+            assert len(await confined.run(write, mounts=[recursive])) == 3
+        propagated = BoundMount(str(volume), "/volume", propagation="HostToContainer")
+        await confined.start_until_output(WAIT, mounts=[propagated])
         mount("-t", "tmpfs", "later", volume / "later")
         (volume / "later" / "word").write_text("hello\n")
         assert await confined.command("cat /volume/later/word") == ["hello"]
@@ -196,21 +196,21 @@ async def test_mounts_below_a_volume_are_read_only_or_seen_later_as_it_says(
         subprocess.run(["umount", "--recursive", volume], check=True)
 
 
-async def test_a_terminal_is_one_for_the_programs_in_it(confined: Bench) -> None:
+async def test_tty_container_gets_a_pseudo_terminal(confined: Bench) -> None:
     await confined.sandbox()
-    ask = "import os; print(os.ttyname(0), os.isatty(1))"
-    said = await confined.run(f'python3 -c "{ask}"', tty=True)
-    assert [line.rstrip("\r") for line in said] == ["/dev/pts/0 True"]
+    program = "import os; print(os.ttyname(0), os.isatty(1))"
+    lines = await confined.run(f'python3 -c "{program}"', tty=True)
+    assert [line.rstrip("\r") for line in lines] == ["/dev/pts/0 True"]
 
 
-async def test_a_user_may_open_its_output_again(confined: Bench) -> None:
+async def test_non_root_user_can_reopen_dev_stdout(confined: Bench) -> None:
     await confined.sandbox()
     assert await confined.run("echo hello > /dev/stdout", user=1000) == ["hello"]
     await confined.start_until_output(WAIT, user=1000)
     assert await confined.command("echo hello > /dev/stdout") == ["hello"]
 
 
-async def test_root_of_a_pod_with_its_own_users_is_nobody_on_the_node(
+async def test_user_namespace_maps_root_to_an_unprivileged_host_uid(
     confined: Bench, tmp_path: Path
 ) -> None:
     if not any(each.user_namespaces for each in confined.runtime.handlers):
@@ -220,10 +220,10 @@ async def test_root_of_a_pod_with_its_own_users_is_nobody_on_the_node(
     volume = {"mounts": [BoundMount(str(tmp_path / "volume"), "/volume")]}
     write = "echo hello > /volume/word; echo hello > /new; chown 7:8 /new; ls -ln /new"
     await confined.start_until_output(f"{write}; {WAIT}", **volume)
-    tell = "id -u; cat /new /volume/word; cat /proc/self/uid_map"
-    *said, users = await confined.command(tell)
-    inside, outside, size = map(int, users.split())
-    assert (said, inside, size) == (["0", "hello", "hello"], 0, 1 << 16)
+    script = "id -u; cat /new /volume/word; cat /proc/self/uid_map"
+    *lines, uid_map = await confined.command(script)
+    inside, outside, size = map(int, uid_map.split())
+    assert (lines, inside, size) == (["0", "hello", "hello"], 0, 1 << 16)
     run = (await confined.runtime.inspect(confined.uid)).newest("main")
     assert run is not None
     assert Path(f"/proc/{run.pid}").stat().st_uid == outside > 0
@@ -231,7 +231,7 @@ async def test_root_of_a_pod_with_its_own_users_is_nobody_on_the_node(
     assert (await confined.logs_so_far())[0].split()[2:4] == ["7", "8"]
 
 
-async def test_a_container_hears_the_signal_that_it_wants(confined: Bench) -> None:
+async def test_container_is_stopped_with_its_stop_signal(confined: Bench) -> None:
     await confined.sandbox()
     script = "trap 'echo interrupted; exit 0' INT; echo ready; while true; do sleep 0.1; done"
     await confined.start_until_output(script, stop_signal="SIGINT")
@@ -247,7 +247,7 @@ async def test_a_container_cannot_change_the_hosts_device_nodes(confined: Bench)
     assert Path("/dev/full").stat().st_ctime_ns == before.st_ctime_ns
 
 
-async def test_a_container_and_its_commands_get_its_oom_score(confined: Bench) -> None:
+async def test_container_and_exec_get_the_oom_score_adj(confined: Bench) -> None:
     await confined.sandbox()
     await confined.start_until_output(WAIT, oom_score=1000)
     script = "cat /proc/1/oom_score_adj /proc/self/oom_score_adj"

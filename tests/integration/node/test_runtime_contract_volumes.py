@@ -30,18 +30,20 @@ def root(bench: Bench, tmp_path: Path) -> Path:
 def bind(root: Path, volumes: dict[str, Any], *mounted: dict[str, Any]) -> list[BoundMount]:
     """Prepare `volumes` and return the bind mounts for the given volumeMounts."""
     container = {"name": "main", "volumeMounts": list(mounted)}
-    listed = [{"name": name, **source} for name, source in volumes.items()]
-    pod = builders.pod(containers=[container], volumes=listed)
-    held = list(contents(pod, References(), "", ""))
-    wanted = mounts(pod.spec.containers[0], {}, held)
-    return files.bind(root, "main", wanted, files.prepare(root, held))
+    pod_volumes = [{"name": name, **source} for name, source in volumes.items()]
+    pod = builders.pod(containers=[container], volumes=pod_volumes)
+    sources = list(contents(pod, References(), "", ""))
+    volume_mounts = mounts(pod.spec.containers[0], {}, sources)
+    return files.bind(root, "main", volume_mounts, files.prepare(root, sources))
 
 
 EMPTY: dict[str, Any] = {"emptyDir": {}}
 MEMORY: dict[str, Any] = {"emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}
 
 
-async def test_volumes_are_as_their_pod_describes_them(bench: Bench, root: Path) -> None:
+async def test_empty_dir_honors_medium_size_limit_sub_path_and_read_only(
+    bench: Bench, root: Path
+) -> None:
     await bench.sandbox()
     try:
         bound = bind(
@@ -52,57 +54,57 @@ async def test_volumes_are_as_their_pod_describes_them(bench: Bench, root: Path)
             {"name": "memory", "mountPath": "/memory"},
             {"name": "memory", "mountPath": "/fixed", "readOnly": True},
         )
-        said = await bench.run(
+        lines = await bench.run(
             "stat -c %a /disk /memory; stat -f -c %T /memory; echo 1 > /disk/inner/file;"
             " cat /disk/a/b/file; head -c 2000000 /dev/zero > /memory/big || echo full;"
             " touch /fixed/file || echo fixed",
             mounts=bound,
         )
         tmpfs, full, fixed = "tmpfs", "full", "fixed"
-        told = [line for line in said if ":" not in line]
-        assert told == ["777", "1777", tmpfs, "1", full, fixed]
+        results = [line for line in lines if ":" not in line]
+        assert results == ["777", "1777", tmpfs, "1", full, fixed]
     finally:
         await bench.runtime.remove_sandbox(bench.uid)
         files.remove(root)
 
 
-async def test_a_volume_takes_the_place_of_a_file_that_is_ours(bench: Bench, root: Path) -> None:
+async def test_volume_mount_overrides_the_generated_etc_files(bench: Bench, root: Path) -> None:
     root.mkdir(parents=True)
     (root / "text").write_text("mine\n")
     await bench.sandbox(hosts="127.0.0.1 localhost\n", resolv_conf="nameserver 10.0.0.1\n")
-    places = ("/etc/hosts", "/etc/resolv.conf", "/etc/hostname")
-    bound = [BoundMount(str(root / "text"), place) for place in places]
-    assert await bench.run(f"cat {' '.join(places)}", mounts=bound) == ["mine"] * 3
-    said = await bench.run(f"cat {' '.join(places)}")
-    assert said == ["127.0.0.1 localhost", "nameserver 10.0.0.1", "web"]
+    paths = ("/etc/hosts", "/etc/resolv.conf", "/etc/hostname")
+    bound = [BoundMount(str(root / "text"), path) for path in paths]
+    assert await bench.run(f"cat {' '.join(paths)}", mounts=bound) == ["mine"] * 3
+    lines = await bench.run(f"cat {' '.join(paths)}")
+    assert lines == ["127.0.0.1 localhost", "nameserver 10.0.0.1", "web"]
 
 
-async def test_what_is_mounted_in_one_container_is_seen_by_those_who_want_to(
+async def test_host_to_container_propagation_exposes_later_host_mounts(
     bench: Bench, root: Path
 ) -> None:
     await bench.sandbox()
     try:
         mount = {"name": "disk", "mountPath": "/disk"}
-        [to] = bind(root, {"disk": EMPTY}, mount | {"mountPropagation": "HostToContainer"})
-        [apart] = bind(root, {"disk": EMPTY}, mount)
+        [propagated] = bind(root, {"disk": EMPTY}, mount | {"mountPropagation": "HostToContainer"})
+        [private] = bind(root, {"disk": EMPTY}, mount)
         wait = "while [ ! -e /disk/go ]; do sleep 0.05; done; ls /disk/below"
         (root / "disk" / "below").mkdir()
 
-        async def sees(bound: BoundMount, name: str) -> list[str]:
+        async def visible_files(bound: BoundMount, name: str) -> list[str]:
             (root / "disk" / "go").unlink(missing_ok=True)
-            said = bench.run(f"echo up > /disk/up; {wait}", mounts=[bound], name=name)
-            return await during(root / "disk", said)
+            container_run = bench.run(f"echo up > /disk/up; {wait}", mounts=[bound], name=name)
+            return await mount_while_running(root / "disk", container_run)
 
-        assert await sees(to, "to") == ["file"]
-        assert await sees(apart, "apart") == []
+        assert await visible_files(propagated, "to") == ["file"]
+        assert await visible_files(private, "apart") == []
     finally:
         await bench.runtime.remove_sandbox(bench.uid)
         files.remove(root)
 
 
-async def during(directory: Path, said: Any) -> list[str]:
+async def mount_while_running(directory: Path, container_run: Any) -> list[str]:
     """Mount a tmpfs inside `directory` once the container is up, and return its output."""
-    task = asyncio.create_task(said)
+    task = asyncio.create_task(container_run)
     async with asyncio.timeout(WITHIN_S):
         while True:
             if (directory / "up").exists():
@@ -117,17 +119,15 @@ async def during(directory: Path, said: Any) -> list[str]:
     return lines
 
 
-async def test_an_image_is_a_volume_or_the_runtime_says_why_it_is_none(
-    bench: Bench, root: Path
-) -> None:
+async def test_image_volume_is_mounted_or_reported_as_unsupported(bench: Bench, root: Path) -> None:
     await bench.sandbox()
-    wanted = ContainerConfig(name="files", attempt=0, image=IMAGE)
+    config = ContainerConfig(name="files", attempt=0, image=IMAGE)
     if bench.runtime.name != "docker":
         with pytest.raises(StartError, match="volume files: this"):
-            await bench.runtime.image_layers(bench.uid, wanted)
+            await bench.runtime.image_layers(bench.uid, config)
         return
     for _ in range(2):
-        found = await bench.runtime.image_layers(bench.uid, wanted)
+        found = await bench.runtime.image_layers(bench.uid, config)
     try:
         source = layers.mount(found, root / "files")
         bound = BoundMount(str(source), "/files", read_only=True)
@@ -144,23 +144,23 @@ async def test_an_image_is_a_volume_or_the_runtime_says_why_it_is_none(
 def disk(tmp_path: Path) -> Iterator[str]:
     """A loop device backed by a file."""
     (tmp_path / "disk").write_bytes(b"first\n".ljust(1 << 20, b"\0"))
-    made = subprocess.run(
+    losetup = subprocess.run(
         ["losetup", "--find", "--show", str(tmp_path / "disk")], capture_output=True, check=False
     )
-    if made.returncode:
-        pytest.skip(f"no loop device: {made.stderr.decode()}")
-    device = made.stdout.decode().strip()
+    if losetup.returncode:
+        pytest.skip(f"no loop device: {losetup.stderr.decode()}")
+    device = losetup.stdout.decode().strip()
     yield device
     subprocess.run(["losetup", "--detach", device], check=True)
 
 
-async def test_a_volume_may_be_a_device(bench: Bench, root: Path, disk: str) -> None:
+async def test_block_volume_appears_as_a_device(bench: Bench, root: Path, disk: str) -> None:
     await bench.sandbox()
-    held = [Local("disk", disk, is_device=True)]
+    sources = [Local("disk", disk, is_device=True)]
     container = builders.pod(
         containers=[{"name": "main", "volumeDevices": [{"name": "disk", "devicePath": "/dev/xda"}]}]
     ).spec.containers[0]
-    found = devices(container, files.prepare(root, held))
+    found = devices(container, files.prepare(root, sources))
     write = "head -n 1 /dev/xda; printf second | dd of=/dev/xda conv=notrunc,fsync 2>/dev/null"
     assert await bench.run(write, devices=found) == ["first"]
     with open(disk, "rb") as device:
@@ -177,7 +177,7 @@ while not pathlib.Path("/disk/go").exists():
 """
 
 
-async def test_what_a_container_mounts_is_seen_by_the_node_if_it_says_so(
+async def test_bidirectional_propagation_exposes_container_mounts_to_the_host(
     bench: Bench, root: Path
 ) -> None:
     await bench.sandbox()
@@ -185,7 +185,7 @@ async def test_what_a_container_mounts_is_seen_by_the_node_if_it_says_so(
         mounted = {"name": "disk", "mountPath": "/disk", "mountPropagation": "Bidirectional"}
         bound = bind(root, {"disk": EMPTY}, mounted)
         (root / "disk" / "below").mkdir()
-        said = asyncio.create_task(
+        container_run = asyncio.create_task(
             bench.run(
                 f"exec python3 -c '{MOUNT}'", mounts=bound, security=Security(add=("SYS_ADMIN",))
             )
@@ -197,7 +197,7 @@ async def test_what_a_container_mounts_is_seen_by_the_node_if_it_says_so(
                 await asyncio.sleep(0.02)
         assert (root / "disk" / "below" / "file").exists()
         (root / "disk" / "go").touch()
-        assert await said == []
+        assert await container_run == []
     finally:
         await bench.runtime.remove_sandbox(bench.uid)
         files.remove(root)

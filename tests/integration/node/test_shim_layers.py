@@ -19,7 +19,7 @@ from pybernetes.services.nodeagent.runtime.process.shims import (
 )
 
 BUSYBOX = shutil.which("busybox")
-WHO = "id -u; id -g; id -G; echo $HOME; cat /etc/motd; cat /etc/hosts; ls /hidden; pwd"
+PRINT_IDENTITY = "id -u; id -g; id -G; echo $HOME; cat /etc/motd; cat /etc/hosts; ls /hidden; pwd"
 
 pytestmark = [
     pytest.mark.needs("root", "busybox"),
@@ -52,9 +52,9 @@ def layers(tmp_path: Path) -> list[str]:
 @pytest.fixture
 async def server(tmp_path: Path) -> AsyncIterator[ShimServer]:
     """A shim server without a node agent."""
-    made = ShimServer(tmp_path)
-    yield made
-    await made.close()
+    shim_server = ShimServer(tmp_path)
+    yield shim_server
+    await shim_server.close()
 
 
 def write_spec(directory: Path, layers: list[str], **more: object) -> None:
@@ -62,7 +62,7 @@ def write_spec(directory: Path, layers: list[str], **more: object) -> None:
     (directory / "scratch").mkdir(parents=True)
     spec = {
         "mode": "root",
-        "argv": ["sh", "-c", WHO],
+        "argv": ["sh", "-c", PRINT_IDENTITY],
         "env": {"PATH": "/bin"},
         "working_dir": "/srv/www",
         "hostname": "web",
@@ -83,11 +83,11 @@ async def run(
     write_spec(directory, layers, **more)
     assert await server.run(directory) == "ok"
     await gone(json.loads((directory / "state.json").read_text())["shim"])
-    said = [line.split(" ", 3)[3] for line in (directory / "log").read_text().splitlines()]
-    return said, json.loads((directory / "exit.json").read_text())
+    lines = [line.split(" ", 3)[3] for line in (directory / "log").read_text().splitlines()]
+    return lines, json.loads((directory / "exit.json").read_text())
 
 
-async def test_layers_are_one_root_and_the_image_says_who_runs(
+async def test_layers_form_one_root_and_users_are_resolved_in_the_image(
     tmp_path: Path, server: ShimServer, layers: list[str]
 ) -> None:
     rest = ["welcome", "127.0.0.1 localhost", "/srv/www"]
@@ -98,13 +98,13 @@ async def test_layers_are_one_root_and_the_image_says_who_runs(
         ({"uid": 33, "groups": [7]}, ["33", "44", "44 7 55", "/srv"]),
         ({"uid": 33, "groups": [7], "strict_groups": True}, ["33", "44", "44 7", "/srv"]),
     ]
-    for number, (who, expected) in enumerate(cases):
-        said, _ = await run(server, tmp_path / str(number), layers, **who)
-        assert said == [*expected, *rest]
+    for number, (user_spec, expected) in enumerate(cases):
+        lines, _ = await run(server, tmp_path / str(number), layers, **user_spec)
+        assert lines == [*expected, *rest]
     assert (tmp_path / "outside").read_text() == "the node's own\n"
 
 
-async def test_a_container_that_never_starts_is_ended_with_its_shim(
+async def test_container_stuck_in_startup_is_killed_with_its_shim(
     tmp_path: Path, server: ShimServer, layers: list[str]
 ) -> None:
     os.mkfifo(tmp_path / "blocks")
@@ -117,20 +117,22 @@ async def test_a_container_that_never_starts_is_ended_with_its_shim(
     assert list(shims(tmp_path, RUN)) == []
 
 
-async def test_no_program_can_change_the_interpreter_that_started_it(
+async def test_shim_server_executable_is_on_a_read_only_mount(
     tmp_path: Path, server: ShimServer, layers: list[str]
 ) -> None:
     await run(server, tmp_path / "0", layers)  # starts the shim server
-    (serving,) = [pid for pid, _ in shims(tmp_path, SERVE)]
-    assert os.statvfs(f"/proc/{serving}/exe").f_flag & os.ST_RDONLY
+    (server_pid,) = [pid for pid, _ in shims(tmp_path, SERVE)]
+    assert os.statvfs(f"/proc/{server_pid}/exe").f_flag & os.ST_RDONLY
 
 
-async def test_a_container_joins_its_control_groups_and_its_kills_are_told(
+async def test_container_joins_its_cgroups_and_oom_kills_are_reported(
     tmp_path: Path, server: ShimServer, layers: list[str]
 ) -> None:
     procs, events = tmp_path / "cgroup.procs", tmp_path / "memory.events"
     procs.touch()
     events.write_text("oom 1\noom_kill 1\n")
-    _, end = await run(server, tmp_path / "0", layers, cgroups=[str(procs)], oom=str(events))
+    _, exit_status = await run(
+        server, tmp_path / "0", layers, cgroups=[str(procs)], oom=str(events)
+    )
     assert procs.read_text() == "0"
-    assert end["oom_killed"] is True
+    assert exit_status["oom_killed"] is True

@@ -31,8 +31,8 @@ def settings(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters, settings: Path) -> Iterator[Cluster]:
-    with pyb_factory(nodes=0, simulated_nodes=NODES, simulated_config=settings) as up:
-        yield up
+    with pyb_factory(nodes=0, simulated_nodes=NODES, simulated_config=settings) as started:
+        yield started
 
 
 @pytest.fixture
@@ -58,7 +58,7 @@ def web(replicas: int) -> Json:
     }
 
 
-def test_pods_run_at_addresses_of_their_own_and_go(pyb: Pyb) -> None:
+def test_pods_get_unique_ips_spread_over_nodes_and_are_deleted(pyb: Pyb) -> None:
     pyb.apply(web(3 * NODES))
     pyb.wait(Deployment, "web", lambda found: found.status.ready_replicas == 3 * NODES)
     pods = pyb.list(Pod)
@@ -69,21 +69,23 @@ def test_pods_run_at_addresses_of_their_own_and_go(pyb: Pyb) -> None:
     assert pyb.list(Pod) == []
 
 
-def test_pods_share_the_load_that_the_file_says_now(pyb: Pyb, settings: Path) -> None:
-    def taken() -> list[str]:
+def test_pods_share_the_configured_load_and_the_config_is_reloaded(
+    pyb: Pyb, settings: Path
+) -> None:
+    def cpu_usage() -> list[str]:
         return [pod.containers[0].usage["cpu"] for pod in pyb.list(PodMetrics)]
 
     for replicas, cpu in ((4, "500m"), (5, "400m")):
         pyb.apply(web(replicas))
-        pyb.wait(Deployment, "web", lambda found, it=replicas: found.status.ready_replicas == it)
-        assert taken() == [cpu] * replicas
-    more = SETTINGS.replace("load: 2", "load: 3").replace("count: 1", "count: 2")
-    settings.write_text(more)
+        pyb.wait(Deployment, "web", lambda found, n=replicas: found.status.ready_replicas == n)
+        assert cpu_usage() == [cpu] * replicas
+    updated = SETTINGS.replace("load: 2", "load: 3").replace("count: 1", "count: 2")
+    settings.write_text(updated)
     pyb.wait(Node, "gpu-2", "Ready")
-    assert taken() == ["600m"] * 5
+    assert cpu_usage() == ["600m"] * 5
 
 
-def test_claims_are_bound_and_leave_nothing(pyb: Pyb) -> None:
+def test_pvc_is_bound_and_its_pv_is_deleted_with_it(pyb: Pyb) -> None:
     access = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
     spec = {"volumes": volumes, "containers": [{"name": "a", "image": "any"}]}
@@ -104,7 +106,7 @@ def test_claims_are_bound_and_leave_nothing(pyb: Pyb) -> None:
     assert pyb.list("pv") == []
 
 
-def test_a_job_is_done_when_its_time_is_over(pyb: Pyb) -> None:
+def test_job_completes_after_its_simulated_duration(pyb: Pyb) -> None:
     template = {
         "metadata": {"labels": {"app": "batch"}},
         "spec": {"restartPolicy": "Never", "containers": [{"name": "work", "image": "any"}]},
@@ -114,7 +116,7 @@ def test_a_job_is_done_when_its_time_is_over(pyb: Pyb) -> None:
     assert pyb.wait("job", "a", "Complete")["status"]["succeeded"] == 2
 
 
-def test_pods_leave_a_node_that_fails(pyb: Pyb) -> None:
+def test_pods_are_rescheduled_when_their_node_fails(pyb: Pyb) -> None:
     pyb.apply(web(2))
     pyb.wait(Deployment, "web", "Available")
     node = pyb.list(Pod)[0].spec.node_name
@@ -127,7 +129,7 @@ def test_pods_leave_a_node_that_fails(pyb: Pyb) -> None:
     pyb.wait(Node, node, "Ready")
 
 
-def test_a_node_that_somebody_makes_runs_pods_as_well(pyb: Pyb) -> None:
+def test_manually_created_simulated_node_runs_pods(pyb: Pyb) -> None:
     labels = {"pybernetes.io/simulated": "mine", "mine": "yes"}
     pyb.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "mine", "labels": labels}})
     spec = {"nodeSelector": {"mine": "yes"}, "containers": [{"name": "a", "image": "any"}]}

@@ -30,17 +30,17 @@ class Pods:
     def __init__(self) -> None:
         containers = [{"name": name, "image": "app"} for name in ("a", "b", "gone")]
         status = {"containerStatuses": [{"name": "gone", "state": {"terminated": {"exitCode": 1}}}]}
-        tree = pod_tree(uid="u", containers=containers) | {"status": status}
-        self._pod = msgspec.convert(tree, Pod)
-        self.synced, self.asked = asyncio.Event(), asyncio.Event()
+        manifest = pod_tree(uid="u", containers=containers) | {"status": status}
+        self._pod = msgspec.convert(manifest, Pod)
+        self.synced, self.looked_up = asyncio.Event(), asyncio.Event()
         self.synced.set()
 
     def find(self, namespace: str, name: str, uid: str) -> Pod | None:
-        self.asked.set()
-        wanted = ("default", "web")
+        self.looked_up.set()
+        expected = ("default", "web")
         if not self.synced.is_set():
             return None
-        return self._pod if (namespace, name) == wanted and uid in ("", "u") else None
+        return self._pod if (namespace, name) == expected and uid in ("", "u") else None
 
 
 @pytest.fixture
@@ -89,12 +89,14 @@ async def logs(agent: Any, container: pb.ContainerRef, **options: Any) -> bytes:
         ({"timestamps": True, "tail_lines": 1}, b"2026-01-01T00:00:00.000000000Z three"),
     ],
 )
-async def test_logs_are_chosen(agent: Any, options: dict[str, Any], expected: bytes) -> None:
+async def test_log_options_select_the_output(
+    agent: Any, options: dict[str, Any], expected: bytes
+) -> None:
     assert await logs(agent, ref(), **options) == expected
 
 
 @pytest.mark.parametrize(
-    ("container", "options", "said"),
+    ("container", "options", "message"),
     [
         (ref(""), {}, "a container name must be specified for pod web, choose one of: [a b gone]"),
         (ref("c"), {}, "container c is not valid for pod web"),
@@ -112,40 +114,38 @@ async def test_logs_are_chosen(agent: Any, options: dict[str, Any], expected: by
         ),
     ],
 )
-async def test_logs_that_are_not_there_are_explained(
-    agent: Any, container: pb.ContainerRef, options: dict[str, Any], said: str
+async def test_unavailable_logs_return_a_descriptive_error(
+    agent: Any, container: pb.ContainerRef, options: dict[str, Any], message: str
 ) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as caught:
         await logs(agent, container, **options)
-    assert caught.value.details() == said
+    assert caught.value.details() == message
 
 
-async def test_an_agent_that_has_just_started_gets_to_know_its_pods_first(
-    agent: Any, pods: Pods
-) -> None:
+async def test_logs_request_waits_for_the_initial_pod_sync(agent: Any, pods: Pods) -> None:
     pods.synced.clear()
-    asking = asyncio.create_task(logs(agent, ref()))
-    await pods.asked.wait()
+    request = asyncio.create_task(logs(agent, ref()))
+    await pods.looked_up.wait()
     pods.synced.set()
-    assert await asking == OUTPUT
+    assert await request == OUTPUT
 
 
-async def test_a_command_gets_its_input_and_says_how_it_ended(agent: Any) -> None:
+async def test_exec_forwards_stdin_and_returns_the_exit_code(agent: Any) -> None:
     async def requests() -> AsyncIterator[pb.ExecInput]:
         yield pb.ExecInput(start=pb.ExecStart(container=ref(), command=["cat"], stdin=True))
         yield pb.ExecInput(stdin=b"abc")
         yield pb.ExecInput(stdin_closed=True)
 
-    answers = [each async for each in agent.Exec(requests(), timeout=CALL_S)]
-    assert answers[0].started
-    assert b"".join(each.stdout for each in answers) == b"cat\nabc"
-    assert answers[-1].HasField("exit")
-    assert answers[-1].exit.code == 0
+    responses = [each async for each in agent.Exec(requests(), timeout=CALL_S)]
+    assert responses[0].started
+    assert b"".join(each.stdout for each in responses) == b"cat\nabc"
+    assert responses[-1].HasField("exit")
+    assert responses[-1].exit.code == 0
 
 
-async def test_a_command_where_nothing_runs_is_explained_in_its_exit(agent: Any) -> None:
+async def test_exec_in_a_container_that_is_not_running_returns_an_error(agent: Any) -> None:
     async def requests() -> AsyncIterator[pb.ExecInput]:
         yield pb.ExecInput(start=pb.ExecStart(container=ref("b"), command=["ls"]))
 
-    [answer] = [each async for each in agent.Exec(requests(), timeout=CALL_S)]
-    assert answer.exit.error == "container b is not running"
+    [response] = [each async for each in agent.Exec(requests(), timeout=CALL_S)]
+    assert response.exit.error == "container b is not running"

@@ -49,7 +49,7 @@ def no_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
         yield cluster
 
 
-async def invited(cluster: Cluster, directory: Path, name: str, **flags: object) -> Config:
+async def bootstrap_config(cluster: Cluster, directory: Path, name: str, **flags: object) -> Config:
     """Return the config of a new node with a fresh bootstrap token."""
     assert cluster.spec is not None
     return settings(await cluster.arun(invite(cluster.spec)), directory, name, **flags)
@@ -57,14 +57,14 @@ async def invited(cluster: Cluster, directory: Path, name: str, **flags: object)
 
 def settings(kubeconfig: str, directory: Path, name: str, **flags: object) -> Config:
     directory.mkdir(exist_ok=True)
-    invitation = directory / "join.kubeconfig"
-    invitation.write_text(kubeconfig)
-    given = {
+    kubeconfig_path = directory / "join.kubeconfig"
+    kubeconfig_path.write_text(kubeconfig)
+    defaults = {
         "data_dir": directory / "data",
         "runtime": "fake",
         "listen": f"127.0.0.1:{free_port()}",
     }
-    config = Config(node_name=name, bootstrap_kubeconfig=invitation, **(given | flags))
+    config = Config(node_name=name, bootstrap_kubeconfig=kubeconfig_path, **(defaults | flags))
     return with_cluster_settings(config)
 
 
@@ -102,7 +102,7 @@ async def until_ready(client: ObjectsClient, name: str) -> Node:
     return nodes[0]
 
 
-async def test_a_node_joins_with_a_token_and_needs_none_afterwards(
+async def test_node_needs_the_bootstrap_token_only_to_join(
     no_nodes: Cluster, tmp_path: Path
 ) -> None:
     taint, label = "gpu=yes:NoSchedule", "topology.kubernetes.io/zone=one"
@@ -115,7 +115,7 @@ async def test_a_node_joins_with_a_token_and_needs_none_afterwards(
         "provider_id": "x://1",
         "pod_manifest_path": manifest.parent,
     }
-    config = await invited(no_nodes, tmp_path, "newcomer", **flags)
+    config = await bootstrap_config(no_nodes, tmp_path, "newcomer", **flags)
     nameless = Config(bootstrap_kubeconfig=config.bootstrap_kubeconfig, data_dir=tmp_path)
     assert with_cluster_settings(nameless).node_name == gethostname().lower()
     async with connect(no_nodes.kubeconfig) as client:
@@ -127,14 +127,14 @@ async def test_a_node_joins_with_a_token_and_needs_none_afterwards(
         assert node.metadata.annotations["pybernetes.io/ca"] == "pybernetes"
         assert Taint(key="gpu", value="yes", effect="NoSchedule") in node.spec.taints
         requests = await client.list(CertificateSigningRequest)
-        asked = {each.spec.signer_name.partition("/")[2]: each for each in requests.items}
-        assert asked["kube-apiserver-client-kubelet"].spec.groups == (
+        by_signer = {each.spec.signer_name.partition("/")[2]: each for each in requests.items}
+        assert by_signer["kube-apiserver-client-kubelet"].spec.groups == (
             "system:bootstrappers",
             "system:authenticated",
         )
-        assert asked["kubelet-serving"].spec.username == "system:node:newcomer"
+        assert by_signer["kubelet-serving"].spec.username == "system:node:newcomer"
         # serving CSRs need manual approval
-        assert asked["kubelet-serving"].status.certificate == ""
+        assert by_signer["kubelet-serving"].status.certificate == ""
         assert config.bootstrap_kubeconfig is not None
         config.bootstrap_kubeconfig.unlink()
         await client.delete(Node, "newcomer")
@@ -142,7 +142,7 @@ async def test_a_node_joins_with_a_token_and_needs_none_afterwards(
             await until_ready(client, "newcomer")
 
 
-class Ahead(SystemClock):
+class SkewedClock(SystemClock):
     """A clock that runs ahead, close to certificate expiry, until `ahead` is reset."""
 
     ahead = timedelta(days=360)
@@ -151,20 +151,20 @@ class Ahead(SystemClock):
         return super().now() + self.ahead
 
 
-async def test_a_certificate_is_replaced_under_a_watch_that_goes_on(
+async def test_certificate_renewal_does_not_interrupt_a_watch(
     no_nodes: Cluster, tmp_path: Path
 ) -> None:
-    config = await invited(no_nodes, tmp_path, "renewing")
+    config = await bootstrap_config(no_nodes, tmp_path, "renewing")
     credentials = await credentials_of(config, SystemClock())
     assert credentials.client is not None
-    first, clock = credentials.client.cert.readlink(), Ahead()
+    first, clock = credentials.client.cert.readlink(), SkewedClock()
     async with dial(credentials.apiserver, credentials.client) as channel:
         client = ObjectsClient(channel, field_manager="nodeagent")
-        itself = "metadata.name=renewing"
-        since = (await client.list(Node, field_selector=itself)).resource_version
-        changes = client.watch(Node, resource_version=since, field_selector=itself)
+        selector = "metadata.name=renewing"
+        since = (await client.list(Node, field_selector=selector)).resource_version
+        changes = client.watch(Node, resource_version=since, field_selector=selector)
         async with aclosing(changes), asyncio.timeout(WAIT_S):
-            seen = asyncio.ensure_future(anext(changes))
+            next_event = asyncio.ensure_future(anext(changes))
             renewal = asyncio.ensure_future(
                 renew_certs(credentials, config, client, channel, clock)
             )
@@ -172,17 +172,19 @@ async def test_a_certificate_is_replaced_under_a_watch_that_goes_on(
                 await asyncio.sleep(0.01)
             clock.ahead = timedelta(0)
             await client.create(Node, {"metadata": {"name": "renewing"}})
-            assert (await seen).object.metadata.name == "renewing"
+            assert (await next_event).object.metadata.name == "renewing"
             renewal.cancel()
 
 
 async def test_failed_renewals_are_counted(no_nodes: Cluster, tmp_path: Path) -> None:
-    config = await invited(no_nodes, tmp_path, "failing")
+    config = await bootstrap_config(no_nodes, tmp_path, "failing")
     credentials = await credentials_of(config, SystemClock())
     assert credentials.renew_errors == {}
     async with dial(credentials.apiserver, None) as channel:  # without TLS every call fails
         client = ObjectsClient(channel, field_manager="nodeagent", timeout_s=0.1)
-        renewal = asyncio.ensure_future(renew_certs(credentials, config, client, channel, Ahead()))
+        renewal = asyncio.ensure_future(
+            renew_certs(credentials, config, client, channel, SkewedClock())
+        )
         async with asyncio.timeout(WAIT_S):
             while len(credentials.renew_errors) < 2:  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
@@ -190,7 +192,9 @@ async def test_failed_renewals_are_counted(no_nodes: Cluster, tmp_path: Path) ->
     assert credentials.renew_errors.keys() == {CLIENT.file_name, SERVING.file_name}
 
 
-async def test_what_cannot_join_says_why(no_nodes: Cluster, tmp_path: Path) -> None:
+async def test_invalid_bootstrap_kubeconfig_is_a_config_error(
+    no_nodes: Cluster, tmp_path: Path
+) -> None:
     config = Config(bootstrap_kubeconfig=no_nodes.kubeconfig, data_dir=tmp_path)
     with pytest.raises(ConfigError, match=r"user\.token: Required value"):
         await credentials_of(config, SystemClock())
@@ -200,7 +204,7 @@ async def test_what_cannot_join_says_why(no_nodes: Cluster, tmp_path: Path) -> N
 
 
 @pytest.mark.timeout(300)
-async def test_a_joined_node_works_during_a_ca_rotation_and_must_join_again_before_its_end(
+async def test_joined_node_must_rejoin_before_a_ca_rotation_finishes(
     tmp_path: Path,
 ) -> None:
     async def until_registered(config: Config) -> None:
@@ -211,13 +215,13 @@ async def test_a_joined_node_works_during_a_ca_rotation_and_must_join_again_befo
                 await until_ready(client, "joined")
 
     with local_cluster.running(LocalCluster(tmp_path / "cluster")) as cluster:
-        where = f"--data-dir={cluster.data_dir}"
-        first = settings(run(PYBERNETES, "token", where), tmp_path / "first", "joined")
+        data_dir_flag = f"--data-dir={cluster.data_dir}"
+        first = settings(run(PYBERNETES, "token", data_dir_flag), tmp_path / "first", "joined")
         await until_registered(first)
-        run(PYBERNETES, "rotate", "start", "--only=ca", where)
+        run(PYBERNETES, "rotate", "start", "--only=ca", data_dir_flag)
         await until_registered(first)
-        assert "have the old CA: joined." in failing("rotate", "finish", where)
-        second = settings(run(PYBERNETES, "token", where), tmp_path / "second", "joined")
+        assert "have the old CA: joined." in failing("rotate", "finish", data_dir_flag)
+        second = settings(run(PYBERNETES, "token", data_dir_flag), tmp_path / "second", "joined")
         await until_registered(second)
-        run(PYBERNETES, "rotate", "finish", where)
+        run(PYBERNETES, "rotate", "finish", data_dir_flag)
         await until_registered(second)

@@ -9,7 +9,7 @@ import pytest
 from tests.support.local_cluster import LocalCluster, run
 from tests.support.requirements import require
 
-HIDING = """
+HIDE_DOCKER = """
 for socket in /run/docker.sock "$HOME/.docker/run/docker.sock"; do
     if [ -e "$socket" ]; then mount --bind /dev/null "$socket"; fi
 done
@@ -19,8 +19,10 @@ exec "$@"
 
 
 def without_docker(*command: str | Path) -> str:
-    environment = {name: it for name, it in os.environ.items() if not name.startswith("DOCKER_")}
-    return run("unshare", "--mount", "sh", "-c", HIDING, "sh", *command, env=environment)
+    environment = {
+        name: value for name, value in os.environ.items() if not name.startswith("DOCKER_")
+    }
+    return run("unshare", "--mount", "sh", "-c", HIDE_DOCKER, "sh", *command, env=environment)
 
 
 @pytest.fixture
@@ -33,7 +35,7 @@ def up(cluster: LocalCluster, runtime: str) -> str:
     return without_docker(*replace(cluster, runtime=runtime).up_command)
 
 
-def test_a_cluster_comes_up_and_its_nodes_run_processes(cluster: LocalCluster) -> None:
+def test_auto_runtime_falls_back_to_the_process_runtime(cluster: LocalCluster) -> None:
     try:
         up(cluster, "auto")
         (node,) = cluster.kubectl_json("get", "nodes")["items"]
@@ -42,7 +44,7 @@ def test_a_cluster_comes_up_and_its_nodes_run_processes(cluster: LocalCluster) -
         cluster.down(purge=True)
 
 
-def test_a_cluster_that_must_have_docker_says_that_there_is_none(cluster: LocalCluster) -> None:
+def test_docker_runtime_reports_the_missing_engine(cluster: LocalCluster) -> None:
     try:
         with pytest.raises(AssertionError, match="no Docker engine: DOCKER_HOST is not set"):
             up(cluster, "docker")

@@ -18,7 +18,7 @@ __all__ = ["guestbook"]
 
 @on_one_runtime
 @pytest.mark.needs("chromium")
-def test_a_browser_opens_it_through_the_ingress_over_https(
+def test_browser_opens_the_guestbook_through_the_ingress_over_https(
     guestbook: LocalCluster, tmp_path: Path
 ) -> None:
     only_localhost = "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE *.localhost"

@@ -40,10 +40,10 @@ class ControlPlane:
     processes: dict[str, asyncio.subprocess.Process] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        authority = make_ca(self.directory)
+        ca = make_ca(self.directory)
 
         def certificate(name: str, *groups: str) -> TlsFiles:
-            return issue(authority, name, groups, ["127.0.0.1", "localhost"], self.directory)
+            return issue(ca, name, groups, ["127.0.0.1", "localhost"], self.directory)
 
         self.server = certificate("kube-apiserver", "system:masters")
         self.admin = certificate("kubernetes-admin", "system:masters")
@@ -114,14 +114,14 @@ ETCD = pytest.param("etcd", marks=[pytest.mark.needs("etcd"), pytest.mark.long])
 @pytest.fixture(params=["pybernetes", ETCD])
 async def plane(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[ControlPlane]:
     """A running control plane; its processes' logs are printed when a test fails."""
-    running = ControlPlane(tmp_path, request.param)
+    control_plane = ControlPlane(tmp_path, request.param)
     try:
         for name in ("store", "apiserver"):
-            await running.start(name)
-        yield running
+            await control_plane.start(name)
+        yield control_plane
     finally:
-        for name in [*running.processes]:
-            await running.kill(name)
+        for name in [*control_plane.processes]:
+            await control_plane.kill(name)
         for log in sorted(tmp_path.glob("*.log")):
             print(log.name, log.read_text(), sep="\n")
 
@@ -136,8 +136,8 @@ class _End(Exception):
     pass
 
 
-async def follow(
-    client: ObjectsClient, story: Callable[[Informers, asyncio.Event], Awaitable[None]]
+async def run_with_informers(
+    client: ObjectsClient, scenario: Callable[[Informers, asyncio.Event], Awaitable[None]]
 ) -> None:
     """Run `scenario` with synced informers. Its event is set when a Pod or an Event changes."""
     changed = asyncio.Event()
@@ -148,26 +148,26 @@ async def follow(
             informers.of(Event).add_handler(lambda old, new: changed.set())
             informers.start()
             await informers.wait_synced(START_S)
-            await story(informers, changed)
+            await scenario(informers, changed)
             raise _End
     except* _End:
         pass
 
 
-async def until(changed: asyncio.Event, holds: Callable[[], bool]) -> None:
-    while not holds():
+async def until(changed: asyncio.Event, predicate: Callable[[], bool]) -> None:
+    while not predicate():
         changed.clear()
         await changed.wait()
 
 
-async def test_the_client_reads_what_it_wrote_and_gets_the_servers_own_errors(
+async def test_client_crud_watch_and_typed_api_errors(
     client: ObjectsClient,
 ) -> None:
-    made = await client.create(
+    created = await client.create(
         ConfigMap, {"metadata": {"name": "a"}, "data": {"k": "1"}}, "default"
     )
-    assert made.metadata.uid
-    start = made.metadata.resource_version
+    assert created.metadata.uid
+    start = created.metadata.resource_version
     patched = await client.patch(ConfigMap, "a", {"data": {"k": "2"}}, "default")
     assert patched.data == {"k": "2"}
     stale = {"metadata": {"resourceVersion": start}, "data": {"k": "3"}}
@@ -181,24 +181,24 @@ async def test_the_client_reads_what_it_wrote_and_gets_the_servers_own_errors(
         await client.create(ConfigMap, {"metadata": {"name": "a"}}, "no-such-namespace")
     with pytest.raises(errors.Conflict):
         await client.delete(ConfigMap, "a", "default", uid="another")
-    await client.delete(ConfigMap, "a", "default", uid=made.metadata.uid)
-    seen: list[tuple[str, str]] = []
+    await client.delete(ConfigMap, "a", "default", uid=created.metadata.uid)
+    received: list[tuple[str, str]] = []
     watch = client.watch(ConfigMap, "default", resource_version=start)
     async with asyncio.timeout(10), aclosing(watch) as events:
         async for event in events:
             if event.object.metadata.name == "a":
-                seen.append((event.type, event.object.data.get("k", "")))
+                received.append((event.type, event.object.data.get("k", "")))
             if event.type == "DELETED":
                 break
-    assert seen == [("MODIFIED", "2"), ("DELETED", "2")]
+    assert received == [("MODIFIED", "2"), ("DELETED", "2")]
 
 
-async def test_the_caches_survive_a_killed_api_server(
+async def test_informers_survive_an_api_server_kill(
     plane: ControlPlane, client: ObjectsClient
 ) -> None:
     await client.create(Pod, pod_tree("before"), "default")
 
-    async def story(informers: Informers, changed: asyncio.Event) -> None:
+    async def scenario(informers: Informers, changed: asyncio.Event) -> None:
         pods = informers.of(Pod)
         assert pods.get("default", "before") is not None
         await plane.kill("apiserver")
@@ -207,19 +207,19 @@ async def test_the_caches_survive_a_killed_api_server(
         await client.delete(Pod, "before", "default", grace_period_s=0)
         await until(changed, lambda: [p.metadata.name for p in pods.list()] == ["after"])
 
-    await follow(client, story)
+    await run_with_informers(client, scenario)
 
 
-async def test_the_scheduler_places_pods_and_says_why_not_through_kills(
+async def test_scheduler_binds_and_reports_unschedulable_across_kills(
     plane: ControlPlane, client: ObjectsClient
 ) -> None:
     await plane.start("scheduler")
     for i in range(2):
-        tree = node_tree(f"node-{i}", cpu="20")
-        await client.create(Node, tree)
-        await client.patch(Node, f"node-{i}", {"status": tree["status"]}, subresource="status")
+        manifest = node_tree(f"node-{i}", cpu="20")
+        await client.create(Node, manifest)
+        await client.patch(Node, f"node-{i}", {"status": manifest["status"]}, subresource="status")
 
-    async def story(informers: Informers, changed: asyncio.Event) -> None:
+    async def scenario(informers: Informers, changed: asyncio.Event) -> None:
         pods, events = informers.of(Pod), informers.of(Event)
 
         def bound(count: int) -> bool:
@@ -236,14 +236,14 @@ async def test_the_scheduler_places_pods_and_says_why_not_through_kills(
         await plane.start("apiserver")
         await client.create(Pod, pod_tree("huge", requests={"cpu": "50"}), "default")
 
-        def refused() -> bool:
+        def is_unschedulable() -> bool:
             huge = pods.get("default", "huge")
             return huge is not None and any(
                 condition.type == "PodScheduled" and condition.reason == "Unschedulable"
                 for condition in huge.status.conditions
             )
 
-        await until(changed, refused)
+        await until(changed, is_unschedulable)
         message = (
             "0/2 nodes are available: 2 Insufficient cpu. "
             "no new claims to deallocate, preemption: "
@@ -251,13 +251,13 @@ async def test_the_scheduler_places_pods_and_says_why_not_through_kills(
         )
         await until(changed, lambda: message in {event.message for event in events.list()})
 
-    await follow(client, story)
-    places = [pod.spec.node_name for pod in (await client.list(Pod, "default")).items]
-    assert 8 <= places.count("node-0") <= 13
+    await run_with_informers(client, scenario)
+    node_names = [pod.spec.node_name for pod in (await client.list(Pod, "default")).items]
+    assert 8 <= node_names.count("node-0") <= 13
     assert await plane.kill("scheduler", signal.SIGTERM) == 0
 
 
-async def test_a_status_is_patched_strategically(client: ObjectsClient) -> None:
+async def test_status_accepts_a_strategic_merge_patch(client: ObjectsClient) -> None:
     await client.create(Pod, pod_tree("web"), "default")
     for type_ in ("PodScheduled", "Ready"):
         conditions = [{"type": type_, "status": "False"}]
@@ -272,6 +272,6 @@ async def test_a_status_is_patched_strategically(client: ObjectsClient) -> None:
     assert {condition.type for condition in pod.status.conditions} == {"PodScheduled", "Ready"}
 
 
-async def test_namespaces_that_clients_rely_on_are_there(client: ObjectsClient) -> None:
+async def test_default_and_kube_system_namespaces_exist(client: ObjectsClient) -> None:
     names = {ns.metadata.name for ns in (await client.list(KubernetesNamespace)).items}
     assert {"default", "kube-system"} <= names

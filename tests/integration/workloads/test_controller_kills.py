@@ -12,7 +12,7 @@ import yaml
 from pybernetes.pytest import Clusters
 from tests.support.local_cluster import LocalCluster
 
-EACH = 4
+PER_KIND = 4
 """The number of workloads of each kind."""
 KILLS = 5
 REPLICAS = {"Deployment": 2, "StatefulSet": 2, "ReplicationController": 2}
@@ -24,8 +24,8 @@ pytestmark = pytest.mark.timeout(240)
 
 @pytest.fixture
 def cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[LocalCluster]:
-    with pyb_factory.in_processes(nodes=0, simulated_nodes=NODES) as up:
-        yield LocalCluster.of(up.spec)
+    with pyb_factory.in_processes(nodes=0, simulated_nodes=NODES) as started:
+        yield LocalCluster.of(started.spec)
 
 
 def workload(kind: str, number: int, version: int, replicas: int | None = None) -> dict:
@@ -62,17 +62,17 @@ def workload(kind: str, number: int, version: int, replicas: int | None = None) 
     return {"apiVersion": group, "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
-def apply(cluster: LocalCluster, *trees: dict) -> None:
+def apply(cluster: LocalCluster, *manifests: dict) -> None:
     # otherwise kubectl spends 50 ms on each object
-    quick = ("--validate=false", "--openapi-patch=false")
-    cluster.kubectl("apply", *quick, "-f", "-", stdin=yaml.safe_dump_all(trees))
+    fast_flags = ("--validate=false", "--openapi-patch=false")
+    cluster.kubectl("apply", *fast_flags, "-f", "-", stdin=yaml.safe_dump_all(manifests))
 
 
-def test_a_controller_that_is_killed_again_and_again_loses_and_doubles_nothing(
+def test_repeated_controller_kills_neither_lose_nor_duplicate_pods(
     cluster: LocalCluster,
 ) -> None:
-    lasting = [*REPLICAS, "DaemonSet"]
-    everything = [workload(kind, n, 0) for n in range(EACH) for kind in (*lasting, "Job")]
+    long_running = [*REPLICAS, "DaemonSet"]
+    everything = [workload(kind, n, 0) for n in range(PER_KIND) for kind in (*long_running, "Job")]
     with cluster.watch("get", "pods", "--watch-only", "-o", "name") as started:
         apply(cluster, *everything)
         for number in range(1, KILLS + 1):
@@ -82,7 +82,11 @@ def test_a_controller_that_is_killed_again_and_again_loses_and_doubles_nothing(
             size, version = 1 + number % 3, number // 2
             apply(
                 cluster,
-                *(workload(kind, n, version, size) for n in range(EACH) for kind in lasting),
+                *(
+                    workload(kind, n, version, size)
+                    for n in range(PER_KIND)
+                    for kind in long_running
+                ),
             )
     cluster.settle()
     pods = cluster.kubectl_json("get", "pods")["items"]
@@ -91,16 +95,16 @@ def test_a_controller_that_is_killed_again_and_again_loses_and_doubles_nothing(
         for pod in pods
         if pod["metadata"]["labels"]["app"].partition("-")[0] != "replicationcontroller"
     )
-    wanted = {"deployment": size, "statefulset": size, "daemonset": NODES}
+    expected = {"deployment": size, "statefulset": size, "daemonset": NODES}
     assert found == {
         **{
             (f"{kind}-{n}", str(version)): count
-            for kind, count in wanted.items()
-            for n in range(EACH)
+            for kind, count in expected.items()
+            for n in range(PER_KIND)
         },
-        **{(f"job-{n}", "0"): COMPLETIONS for n in range(EACH)},
+        **{(f"job-{n}", "0"): COMPLETIONS for n in range(PER_KIND)},
     }
     controlled = Counter(pod["metadata"]["labels"]["app"] for pod in pods)
-    assert {controlled[f"replicationcontroller-{n}"] for n in range(EACH)} == {size}
+    assert {controlled[f"replicationcontroller-{n}"] for n in range(PER_KIND)} == {size}
     jobs = cluster.kubectl_json("get", "jobs")["items"]
-    assert [job["status"]["succeeded"] for job in jobs] == [COMPLETIONS] * EACH
+    assert [job["status"]["succeeded"] for job in jobs] == [COMPLETIONS] * PER_KIND

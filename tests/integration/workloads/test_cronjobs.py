@@ -18,8 +18,8 @@ def template() -> dict[str, Any]:
 
 def run(pyb: Pyb, *command: str) -> str:
     environment = {**os.environ, "KUBECONFIG": str(pyb.kubeconfig)}
-    done = subprocess.run(command, env=environment, check=True, capture_output=True, text=True)
-    return done.stdout
+    result = subprocess.run(command, env=environment, check=True, capture_output=True, text=True)
+    return result.stdout
 
 
 def cronjob(name: str, **spec: Any) -> dict[str, Any]:
@@ -31,18 +31,20 @@ def cronjob(name: str, **spec: Any) -> dict[str, Any]:
     }
 
 
-def test_jobs_are_made_by_the_clock(pyb: Pyb) -> None:
+def test_cronjob_creates_jobs_on_schedule(pyb: Pyb) -> None:
     pyb.apply(cronjob("tick"))
-    ran = pyb.wait(CronJob, "tick", lambda found: found.status.last_successful_time is not None)
-    assert ran.status.last_schedule_time is not None
+    scheduled = pyb.wait(
+        CronJob, "tick", lambda found: found.status.last_successful_time is not None
+    )
+    assert scheduled.status.last_schedule_time is not None
     jobs = pyb.list(Job)
-    minute = int(ran.status.last_schedule_time.timestamp()) // 60
+    minute = int(scheduled.status.last_schedule_time.timestamp()) // 60
     assert jobs[0].metadata.name in (f"tick-{minute - 1}", f"tick-{minute}")
-    assert jobs[0].metadata.owner_references[0].uid == ran.metadata.uid
+    assert jobs[0].metadata.owner_references[0].uid == scheduled.metadata.uid
 
 
 @pytest.mark.usefixtures("kubectl")
-def test_kubectl_starts_a_suspended_cronjob_by_hand(pyb: Pyb) -> None:
+def test_kubectl_creates_a_job_from_a_suspended_cronjob(pyb: Pyb) -> None:
     pyb.apply(cronjob("tick", suspend=True))
     run(pyb, "kubectl", "create", "job", "now", "--from=cronjob/tick")
     run(pyb, "kubectl", "wait", "--for=condition=Complete", "job/now", "--timeout=20s")
@@ -64,11 +66,11 @@ spec:
 
 
 @pytest.mark.usefixtures("helm")
-def test_helm_waits_for_the_job_of_a_hook(pyb: Pyb, tmp_path: Path) -> None:
+def test_helm_waits_for_a_hook_job(pyb: Pyb, tmp_path: Path) -> None:
     (tmp_path / "templates").mkdir()
     (tmp_path / "Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 0.1.0}")
     (tmp_path / "templates" / "migrate.yaml").write_text(HOOK)
-    said = run(pyb, "helm", "install", "my", str(tmp_path), "--timeout=20s")
-    assert "STATUS: deployed" in said
+    output = run(pyb, "helm", "install", "my", str(tmp_path), "--timeout=20s")
+    assert "STATUS: deployed" in output
     pyb.settle()
     assert pyb.list(Job) == []

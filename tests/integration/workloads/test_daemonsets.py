@@ -15,8 +15,8 @@ NODES = {"node-1", "node-2", "node-3"}
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(runtime="fake", nodes=3) as up:
-        yield up
+    with pyb_factory(runtime="fake", nodes=3) as started:
+        yield started
 
 
 @pytest.fixture
@@ -53,7 +53,7 @@ def names(found: dict[str, Pod]) -> set[str]:
     return {pod.metadata.name for pod in found.values()}
 
 
-def test_every_node_has_a_pod_and_has_it_again(pyb: Pyb) -> None:
+def test_every_node_gets_a_pod_and_lost_pods_are_replaced(pyb: Pyb) -> None:
     pyb.apply(agent())
     first = pods(pyb)
     assert first.keys() == NODES
@@ -68,7 +68,7 @@ def test_every_node_has_a_pod_and_has_it_again(pyb: Pyb) -> None:
     assert (status.desired_number_scheduled, status.number_available) == (3, 3)
 
 
-def test_labels_and_taints_of_nodes_are_followed(pyb: Pyb) -> None:
+def test_pods_follow_node_label_and_taint_changes(pyb: Pyb) -> None:
     pyb.apply(agent(nodeSelector={"color": "blue"}))
     assert pods(pyb) == {}
     pyb.kubectl("label", "node", "node-1", "node-2", "color=blue")
@@ -100,7 +100,7 @@ def test_kubectl_rolls_out_and_back(pyb: Pyb) -> None:
     assert numbers == [2, 3]
 
 
-def test_a_rollout_that_is_stuck_is_undone_without_further_restarts(pyb: Pyb) -> None:
+def test_rolling_back_a_stuck_rollout_keeps_the_healthy_pods(pyb: Pyb) -> None:
     pyb.apply(agent())
     first = pods(pyb)
     pyb.apply(agent("v2", schedulerName="nobody"))
@@ -112,7 +112,7 @@ def test_a_rollout_that_is_stuck_is_undone_without_further_restarts(pyb: Pyb) ->
     assert len(names(first) & names(last)) == 2
 
 
-def test_with_surge_no_node_is_ever_without_a_pod(pyb: Pyb) -> None:
+def test_max_surge_keeps_a_pod_on_every_node(pyb: Pyb) -> None:
     surge = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
     pyb.apply(agent(strategy=surge))
     first = pods(pyb)
@@ -125,7 +125,7 @@ def test_with_surge_no_node_is_ever_without_a_pod(pyb: Pyb) -> None:
     assert {pod.spec.containers[0].image for pod in pods(pyb).values()} == {"v3"}
 
 
-def test_draining_a_node_leaves_its_daemons(pyb: Pyb) -> None:
+def test_drain_leaves_daemonset_pods_running(pyb: Pyb) -> None:
     pyb.apply(agent())
     first = pods(pyb)
     try:
@@ -137,7 +137,7 @@ def test_draining_a_node_leaves_its_daemons(pyb: Pyb) -> None:
         pyb.kubectl("uncordon", "node-1")
 
 
-def test_what_is_left_behind_is_adopted(pyb: Pyb) -> None:
+def test_orphaned_pods_and_revisions_are_adopted(pyb: Pyb) -> None:
     pyb.apply(agent())
     first = pods(pyb)
     pyb.kubectl("delete", "ds", "agent", "--cascade=orphan")
@@ -151,13 +151,13 @@ def test_what_is_left_behind_is_adopted(pyb: Pyb) -> None:
     assert pyb.list(ControllerRevision) == []
 
 
-def test_revisions_can_be_made_and_deleted_by_hand(pyb: Pyb) -> None:
+def test_controller_revisions_can_be_created_and_deleted_manually(pyb: Pyb) -> None:
     pyb.apply(agent())
     first = pods(pyb)
     (revision,) = pyb.list("controllerrevisions")
     meta = revision["metadata"]
-    kept = {key: meta[key] for key in ("labels", "ownerReferences")}
-    pyb.apply({**revision, "metadata": {**kept, "name": "agent-other"}, "revision": 2})
+    copied = {key: meta[key] for key in ("labels", "ownerReferences")}
+    pyb.apply({**revision, "metadata": {**copied, "name": "agent-other"}, "revision": 2})
     pyb.settle()
     assert len(pyb.list(ControllerRevision)) == 2
     pyb.delete(ControllerRevision, meta["name"])
