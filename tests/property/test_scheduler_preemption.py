@@ -72,7 +72,7 @@ class World:
             lower = [each for each in node.pods.values() if each.priority < pod.priority]
             expected = self.simulate_victims(pod, node, lower)
             victims = Victims(pod, self.profile, self.cluster, self.nominations)
-            found = victims.refusal(node, lower)
+            found = victims.find_excesses(node, lower)
             if isinstance(found, Rejection):
                 assert isinstance(expected, Rejection)
                 assert found.reasons == expected.reasons
@@ -129,7 +129,7 @@ def test_preemption_in_a_large_cluster_finds_a_node_if_one_exists() -> None:
         candidates = set()
         for each in world.cluster.snapshot():
             lower = [other for other in each.pods.values() if other.priority < pod.priority]
-            if lower and not isinstance(victims.refusal(each, lower), Rejection):
+            if lower and not isinstance(victims.find_excesses(each, lower), Rejection):
                 candidates.add(each.name)
         if isinstance(chosen, Declined):
             declined += 1
