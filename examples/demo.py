@@ -1,6 +1,6 @@
-"""Run the guestbook on a cluster that is up, sign it, lose pods, and see that nothing is lost.
+"""Deploy the guestbook on a running cluster, sign it, delete pods, and check that no data is lost.
 
-Needs nothing but this environment: it speaks to the API as kubectl would.
+Needs only this Python environment: it calls the REST API as kubectl would.
 """
 
 import asyncio
@@ -51,7 +51,7 @@ class Api:
         await self.http.close()
 
     async def apply(self, tree: dict[str, Any]) -> str:
-        """Create an object, or merge it into the one that is there."""
+        """Create an object, or merge-patch it if it exists."""
         group = "/api/v1" if tree["apiVersion"] == "v1" else f"/apis/{tree['apiVersion']}"
         plural = "ingresses" if tree["kind"] == "Ingress" else f"{tree['kind'].lower()}s"
         path = f"{group}/namespaces/{NAMESPACE}/{plural}"
@@ -102,7 +102,7 @@ class Api:
                     return
 
     async def node_address(self) -> str:
-        """Return where this cluster alone answers: 127.0.0.1 may lead to another one's Service."""
+        """Return a node's InternalIP; 127.0.0.1 may lead to another cluster's Service."""
         async with self.http.get("/api/v1/nodes") as answer:
             await check(answer)
             told = json.loads(await answer.text())["items"][0]["status"]["addresses"]
@@ -131,13 +131,13 @@ class Api:
 
 
 async def check(answer: aiohttp.ClientResponse) -> None:
-    """Raise with the server's own message."""
+    """Exit with the server's message if the response is an error."""
     if answer.status >= 400:
         raise SystemExit(f"{answer.method} {answer.url.path}: {await answer.text()}")
 
 
 def without_volumes(tree: dict[str, Any]) -> dict[str, Any]:
-    """Return what runs where nothing can be mounted: a database that forgets with its pod."""
+    """Remove the database's volumes, for hosts that cannot mount; its data is then ephemeral."""
     if tree["kind"] == "StatefulSet":
         del tree["spec"]["volumeClaimTemplates"]
         for container in tree["spec"]["template"]["spec"]["containers"]:
@@ -147,13 +147,13 @@ def without_volumes(tree: dict[str, Any]) -> dict[str, Any]:
 
 
 async def sign(url: str, entry: str) -> None:
-    """Write into the guestbook."""
+    """Add an entry to the guestbook."""
     async with aiohttp.ClientSession() as http, http.post(f"{url}/entries", data=entry) as answer:
         answer.raise_for_status()
 
 
 async def entries(url: str) -> list[str]:
-    """Return what the guestbook says."""
+    """Return the guestbook's entries."""
     async with aiohttp.ClientSession() as http, http.get(f"{url}/entries") as answer:
         answer.raise_for_status()
         found: list[str] = json.loads(await answer.text())
@@ -171,7 +171,7 @@ async def reachable(url: str) -> None:
 
 
 async def ask(url: str, times: int) -> Counter[str]:
-    """Ask the Service who answers, each time on a new connection."""
+    """Send requests to the Service, each on a new connection; count the responses by pod."""
     pods: Counter[str] = Counter()
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True)) as http:
         for _ in range(times):
@@ -182,7 +182,7 @@ async def ask(url: str, times: int) -> Counter[str]:
 
 
 async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
-    """Tell the story."""
+    """Run the demo."""
     async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
         for each in yaml.safe_load_all(MANIFEST.read_text()):
             tree = without_volumes(each) if restriction else each

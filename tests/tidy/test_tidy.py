@@ -85,7 +85,7 @@ class Outline(NamedTuple):
     functions: list[tuple[int, str, int]]
     """Line, name and number of lines."""
     handlers: list[tuple[int, str]]
-    """Line, and what is caught."""
+    """Line and caught exception type."""
 
 
 @cache
@@ -142,7 +142,7 @@ def test_everything_is_caught_only_at_the_boundaries() -> None:
 
 
 def test_programs_are_imported_by_one_name() -> None:
-    """`services.…` is in a checkout a second copy of what `pybernetes.services.…` is everywhere."""
+    """In a checkout, importing `services.…` would load a second copy of `pybernetes.services.…`."""
     second = re.compile(r"^\s*(from|import) services\b", re.MULTILINE)
     assert [path for path in ours() if second.search((ROOT / path).read_text())] == []
 
@@ -167,7 +167,7 @@ def test_every_service_has_the_same_skeleton(service: str) -> None:
 
 
 def test_cores_iterate_no_bare_set() -> None:
-    """The order of a set differs from run to run; a core must not let it out."""
+    """Set order differs between runs, so it must not affect the output of a core module."""
     found = []
     for path in ours():
         if "/core/" not in path or path.startswith("tests/"):
@@ -188,6 +188,6 @@ def test_tls_clients_verify_in_one_way() -> None:
 
 
 def test_time_zones_do_not_depend_on_the_machine() -> None:
-    """`zoneinfo` falls back on this package, which nothing imports by name."""
+    """`zoneinfo` falls back on tzdata if the machine has no time zones; nothing imports it."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert "tzdata" in {re.split(r"[^\w.-]", each)[0] for each in project["dependencies"]}

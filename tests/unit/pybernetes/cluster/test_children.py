@@ -1,4 +1,4 @@
-"""When processes start, start again and stop."""
+"""Start order, restart backoff, hang detection and stop order of the supervised processes."""
 
 import orjson
 

@@ -1,4 +1,4 @@
-"""Processes and locks that outlive whoever started them."""
+"""The run directory: pid files, the supervisor lock, and terminating leftover processes."""
 
 import subprocess
 import sys

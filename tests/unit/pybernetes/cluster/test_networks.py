@@ -1,4 +1,4 @@
-"""Networks of clusters that are up at the same time."""
+"""Choosing and reserving the pod and Service CIDRs of concurrent clusters."""
 
 from contextlib import ExitStack
 from dataclasses import replace
@@ -48,7 +48,7 @@ def test_a_network_that_was_asked_for_is_taken_or_refused() -> None:
         assert spec.pod_cidr == "127.7.0.0/16"
         with pytest.raises(ClusterError, match=r"--pod-cidr: 127\.7\.0\.0/16 belongs to another"):
             choose(wanted, ("pod_cidr",), ())
-    reserve("pod_cidr", "127.7.0.0/16").close()  # let go of with the sockets
+    reserve("pod_cidr", "127.7.0.0/16").close()  # released when the sockets were closed
 
 
 def test_load_balancers_use_the_end_of_the_service_network_unless_switched_off() -> None:

@@ -1,4 +1,4 @@
-"""Certificates: who they name, and when they are issued anew."""
+"""Issuing certificates: subjects, SANs and renewal."""
 
 from datetime import timedelta
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Where clusters live, and which there are."""
+"""Data directories of named clusters, and their kubeconfig context names."""
 
 from pathlib import Path
 

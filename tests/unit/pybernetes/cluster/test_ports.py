@@ -1,4 +1,4 @@
-"""Ports that a service can have again after a crash."""
+"""Choosing ports that a service can bind again after a crash."""
 
 import socket
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""The shape of a cluster: what is kept, what may change, what is refused."""
+"""ClusterSpec: saving, loading, validation and allowed changes."""
 
 from dataclasses import replace
 from pathlib import Path

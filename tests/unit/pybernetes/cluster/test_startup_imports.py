@@ -1,4 +1,4 @@
-"""`up` waits for no module that an idle cluster does not use."""
+"""`up` imports no module that an idle cluster does not use."""
 
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""What `up` reports: crash loops, and settings without effect."""
+"""Errors and warnings of `up`: crash loops, and settings without effect."""
 
 import socket
 from concurrent.futures import ThreadPoolExecutor
