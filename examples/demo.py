@@ -34,8 +34,8 @@ class Api:
         config = yaml.safe_load(kubeconfig.read_text())
         cluster, user = config["clusters"][0]["cluster"], config["users"][0]["user"]
         self.server = cluster["server"]
-        authority = b64decode(cluster["certificate-authority-data"]).decode()
-        self.tls = ssl.create_default_context(cadata=authority)
+        ca_pem = b64decode(cluster["certificate-authority-data"]).decode()
+        self.tls = ssl.create_default_context(cadata=ca_pem)
         with tempfile.NamedTemporaryFile() as pem:
             pem.write(b64decode(user["client-certificate-data"]))
             pem.write(b64decode(user["client-key-data"]))
@@ -50,52 +50,52 @@ class Api:
     async def __aexit__(self, *_: object) -> None:
         await self.http.close()
 
-    async def apply(self, tree: dict[str, Any]) -> str:
+    async def apply(self, manifest: dict[str, Any]) -> str:
         """Create an object, or merge-patch it if it exists."""
-        group = "/api/v1" if tree["apiVersion"] == "v1" else f"/apis/{tree['apiVersion']}"
-        plural = "ingresses" if tree["kind"] == "Ingress" else f"{tree['kind'].lower()}s"
+        group = "/api/v1" if manifest["apiVersion"] == "v1" else f"/apis/{manifest['apiVersion']}"
+        plural = "ingresses" if manifest["kind"] == "Ingress" else f"{manifest['kind'].lower()}s"
         path = f"{group}/namespaces/{NAMESPACE}/{plural}"
-        async with self.http.post(path, json=tree) as answer:
-            if answer.status != 409:
-                await check(answer)
+        async with self.http.post(path, json=manifest) as response:
+            if response.status != 409:
+                await check(response)
                 return "created"
-        kind = {"Content-Type": "application/merge-patch+json"}
-        body = json.dumps(tree)
-        name = tree["metadata"]["name"]
-        async with self.http.patch(f"{path}/{name}", data=body, headers=kind) as answer:
-            if answer.status != 422 or tree["kind"] != "StatefulSet":
-                await check(answer)
+        headers = {"Content-Type": "application/merge-patch+json"}
+        body = json.dumps(manifest)
+        name = manifest["metadata"]["name"]
+        async with self.http.patch(f"{path}/{name}", data=body, headers=headers) as response:
+            if response.status != 422 or manifest["kind"] != "StatefulSet":
+                await check(response)
                 return "configured"
         # An earlier run could not use volumes, and volumeClaimTemplates are immutable.
-        async with self.http.delete(f"{path}/{name}") as answer:
-            await check(answer)
-        async with self.http.post(path, json=tree) as answer:
-            await check(answer)
+        async with self.http.delete(f"{path}/{name}") as response:
+            await check(response)
+        async with self.http.post(path, json=manifest) as response:
+            await check(response)
             return "replaced"
 
     async def rolled_out(self, kind: str, name: str) -> None:
         """Return once every replica is updated and available."""
         path = f"/apis/apps/v1/namespaces/{NAMESPACE}/{kind}s"
         query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
-        forever = aiohttp.ClientTimeout(total=None)
-        async with self.http.get(path, params=query, timeout=forever) as answer:
-            async for line in answer.content:
+        no_timeout = aiohttp.ClientTimeout(total=None)
+        async with self.http.get(path, params=query, timeout=no_timeout) as response:
+            async for line in response.content:
                 event = json.loads(line)["object"]
                 spec, status = event["spec"], event.get("status", {})
-                seen = status.get("observedGeneration") == event["metadata"]["generation"]
+                is_observed = status.get("observedGeneration") == event["metadata"]["generation"]
                 counts = {status.get(key) for key in ("updatedReplicas", "availableReplicas")}
-                if seen and counts == {spec["replicas"]}:
+                if is_observed and counts == {spec["replicas"]}:
                     return
 
     async def replace_pod(self, name: str) -> None:
         """Delete a StatefulSet's pod, and return once its successor is ready."""
         path = f"/api/v1/namespaces/{NAMESPACE}/pods"
         query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
-        forever = aiohttp.ClientTimeout(total=None)
-        async with self.http.get(path, params=query, timeout=forever) as answer:
-            old = json.loads(await answer.content.readline())["object"]["metadata"]["uid"]
+        no_timeout = aiohttp.ClientTimeout(total=None)
+        async with self.http.get(path, params=query, timeout=no_timeout) as response:
+            old = json.loads(await response.content.readline())["object"]["metadata"]["uid"]
             await self.delete_pod(name)
-            async for line in answer.content:
+            async for line in response.content:
                 pod = json.loads(line)["object"]
                 conditions = {x["type"]: x["status"] for x in pod["status"].get("conditions", ())}
                 if pod["metadata"]["uid"] != old and conditions.get("Ready") == "True":
@@ -103,20 +103,20 @@ class Api:
 
     async def node_address(self) -> str:
         """Return a node's InternalIP; 127.0.0.1 may lead to another cluster's Service."""
-        async with self.http.get("/api/v1/nodes") as answer:
-            await check(answer)
-            told = json.loads(await answer.text())["items"][0]["status"]["addresses"]
-        address: str = next(each["address"] for each in told if each["type"] == "InternalIP")
+        async with self.http.get("/api/v1/nodes") as response:
+            await check(response)
+            addresses = json.loads(await response.text())["items"][0]["status"]["addresses"]
+        address: str = next(each["address"] for each in addresses if each["type"] == "InternalIP")
         return address
 
     async def ingress_urls(self) -> list[str]:
         """Return the guestbook's URLs for a browser; none if the Ingress controller is off."""
         path = "/api/v1/namespaces/kube-system/services/pybernetes-ingress"
-        async with self.http.get(path) as answer:
-            if answer.status == 404:
+        async with self.http.get(path) as response:
+            if response.status == 404:
                 return []
-            await check(answer)
-            annotations = json.loads(await answer.text())["metadata"]["annotations"]
+            await check(response)
+            annotations = json.loads(await response.text())["metadata"]["annotations"]
         pairs = (each.split("=") for each in annotations[LOCALHOST_PORTS].split(",") if each)
         return [
             f"{'https' if port == '443' else 'http'}://guestbook.localhost"
@@ -126,37 +126,37 @@ class Api:
 
     async def delete_pod(self, name: str) -> None:
         """Delete a pod, as `kubectl delete pod` does."""
-        async with self.http.delete(f"/api/v1/namespaces/{NAMESPACE}/pods/{name}") as answer:
-            await check(answer)
+        async with self.http.delete(f"/api/v1/namespaces/{NAMESPACE}/pods/{name}") as response:
+            await check(response)
 
 
-async def check(answer: aiohttp.ClientResponse) -> None:
+async def check(response: aiohttp.ClientResponse) -> None:
     """Exit with the server's message if the response is an error."""
-    if answer.status >= 400:
-        raise SystemExit(f"{answer.method} {answer.url.path}: {await answer.text()}")
+    if response.status >= 400:
+        raise SystemExit(f"{response.method} {response.url.path}: {await response.text()}")
 
 
-def without_volumes(tree: dict[str, Any]) -> dict[str, Any]:
+def without_volumes(manifest: dict[str, Any]) -> dict[str, Any]:
     """Remove the database's volumes, for hosts that cannot mount; its data is then ephemeral."""
-    if tree["kind"] == "StatefulSet":
-        del tree["spec"]["volumeClaimTemplates"]
-        for container in tree["spec"]["template"]["spec"]["containers"]:
+    if manifest["kind"] == "StatefulSet":
+        del manifest["spec"]["volumeClaimTemplates"]
+        for container in manifest["spec"]["template"]["spec"]["containers"]:
             del container["volumeMounts"]
             container["env"] = [each for each in container["env"] if each["name"] != "DATA"]
-    return tree
+    return manifest
 
 
 async def sign(url: str, entry: str) -> None:
     """Add an entry to the guestbook."""
-    async with aiohttp.ClientSession() as http, http.post(f"{url}/entries", data=entry) as answer:
-        answer.raise_for_status()
+    async with aiohttp.ClientSession() as http, http.post(f"{url}/entries", data=entry) as response:
+        response.raise_for_status()
 
 
 async def entries(url: str) -> list[str]:
     """Return the guestbook's entries."""
-    async with aiohttp.ClientSession() as http, http.get(f"{url}/entries") as answer:
-        answer.raise_for_status()
-        found: list[str] = json.loads(await answer.text())
+    async with aiohttp.ClientSession() as http, http.get(f"{url}/entries") as response:
+        response.raise_for_status()
+        found: list[str] = json.loads(await response.text())
         return found
 
 
@@ -175,9 +175,9 @@ async def ask(url: str, times: int) -> Counter[str]:
     pods: Counter[str] = Counter()
     async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True)) as http:
         for _ in range(times):
-            async with http.get(f"{url}/whoami") as answer:
-                answer.raise_for_status()
-                pods[json.loads(await answer.text())["pod"]] += 1
+            async with http.get(f"{url}/whoami") as response:
+                response.raise_for_status()
+                pods[json.loads(await response.text())["pod"]] += 1
     return pods
 
 
@@ -185,8 +185,10 @@ async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
     """Run the demo."""
     async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
         for each in yaml.safe_load_all(MANIFEST.read_text()):
-            tree = without_volumes(each) if restriction else each
-            print(f"{tree['kind'].lower()}/{tree['metadata']['name']} {await api.apply(tree)}")
+            manifest = without_volumes(each) if restriction else each
+            print(
+                f"{manifest['kind'].lower()}/{manifest['metadata']['name']} {await api.apply(manifest)}"
+            )
         for kind, name in (("statefulset", "guestbook-db"), ("deployment", "guestbook")):
             await api.rolled_out(kind, name)
             print(f"{kind} {name} successfully rolled out")
@@ -216,5 +218,5 @@ async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
 
 if __name__ == "__main__":
     default = Path.home() / ".pybernetes" / "kubeconfig"
-    given = sys.argv[1] if len(sys.argv) > 1 else os.environ.get("KUBECONFIG", default)
-    asyncio.run(main(Path(given), namespace_restriction()))
+    kubeconfig_path = sys.argv[1] if len(sys.argv) > 1 else os.environ.get("KUBECONFIG", default)
+    asyncio.run(main(Path(kubeconfig_path), namespace_restriction()))

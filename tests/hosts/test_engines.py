@@ -15,8 +15,10 @@ kubectl create deployment web --image=busybox:latest --dry-run=client -o yaml --
             "containers":[{"name":"busybox","imagePullPolicy":"Never"}]}}}}' |
     kubectl create -f-
 """
-ALLOCATED_BYTES = 30_000_000
-WAIT_FOR_ALLOCATION = f"eventually kubectl exec deploy/web -- sh -c 'test $(wc -c </dev/shm/held) = {ALLOCATED_BYTES}'"
+SHM_BYTES = 30_000_000
+WAIT_FOR_ALLOCATION = (
+    f"eventually kubectl exec deploy/web -- sh -c 'test $(wc -c </dev/shm/held) = {SHM_BYTES}'"
+)
 CONTAINERD = """
 cat >/etc/containerd/config.toml <<END
 version = 2
@@ -94,4 +96,4 @@ def check_totals(vm):
         totals.append(float(vm.root(f"{get}/metrics/{path} | grep '{series}'").split()[1]))
     top = vm.root("eventually kubectl top pod --no-headers")
     totals.append((int(re.search(r"(\d+)Mi", top)[1]) + 1) << 20)
-    assert all(ALLOCATED_BYTES <= each < 2 * ALLOCATED_BYTES for each in totals), totals
+    assert all(SHM_BYTES <= each < 2 * SHM_BYTES for each in totals), totals

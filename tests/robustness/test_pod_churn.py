@@ -18,6 +18,6 @@ def test_pod_churn_with_agent_crashes_leaks_nothing(
     churn = Churn(pods=24, concurrency=12, kill_every_s=1.0)
     with running(LocalCluster(tmp_path / "cluster", runtime=runtime)) as cluster:
         outcome = asyncio.run(pod_churn.run(cluster, churn))
-    assert (outcome.left, outcome.lost, outcome.restarts) == ([], [], 0)
+    assert (outcome.leaked, outcome.failures, outcome.restarts) == ([], [], 0)
     assert outcome.kills > 0
     assert outcome.reached > 0

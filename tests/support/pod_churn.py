@@ -86,11 +86,11 @@ class Outcome:
     kills: int = 0
     reached: int = 0
     """Successful requests of the long-running client to its Service."""
-    lost: list[str] = field(default_factory=list)
+    failures: list[str] = field(default_factory=list)
     """Log lines of its failed requests."""
     restarts: int = 0
     """Container restarts of the long-running pods."""
-    left: list[str] = field(default_factory=list)
+    leaked: list[str] = field(default_factory=list)
     """Pod resources leaked on the machine after all pods were deleted."""
 
 
@@ -112,12 +112,12 @@ async def run(cluster: LocalCluster, churn: Churn) -> Outcome:
         finished.set()
         outcome.kills = await killer
         log = await asyncio.to_thread(cluster.kubectl, "logs", "caller")
-        outcome.lost = [line for line in log.splitlines() if line.startswith("lost")]
+        outcome.failures = [line for line in log.splitlines() if line.startswith("lost")]
         outcome.reached = int(log[log.rindex("reached") :].split()[1])
         for pod in pods.informer.list():
             outcome.restarts += sum(each.restart_count for each in pod.status.container_statuses)
             await pods.delete(pod.metadata.name)
-    outcome.left = await asyncio.to_thread(_wait_for_cleanup, node_of(cluster))
+    outcome.leaked = await asyncio.to_thread(_wait_for_cleanup, node_of(cluster))
     return outcome
 
 
@@ -227,12 +227,13 @@ def main() -> int:
             duration_s = time.monotonic() - started_s
     sys.stdout.write(
         f"{churn.pods} pods came and went in {duration_s:.0f} s, {outcome.kills} agents were killed;"
-        f" the Service was reached {outcome.reached} times, and not {len(outcome.lost)} times;"
+        f" the Service was reached {outcome.reached} times,"
+        f" and not {len(outcome.failures)} times;"
         f" {outcome.restarts} restarts{os.linesep}"
     )
-    for line in (*outcome.lost[:20], *outcome.left[:20]):
+    for line in (*outcome.failures[:20], *outcome.leaked[:20]):
         sys.stdout.write(f"  {line}{os.linesep}")
-    return bool(outcome.lost or outcome.left or outcome.restarts)
+    return bool(outcome.failures or outcome.leaked or outcome.restarts)
 
 
 if __name__ == "__main__":

@@ -12,12 +12,12 @@ import pytest
 from tests.support.requirements import REQUIREMENTS, RUNTIMES
 
 TESTS = Path(__file__).parents[1]
-ALWAYS_THERE = {
+BASE_PROGRAMS = {
     *("bash", "sh", "cat", "cp", "env", "sleep", "tar", "test", "true", "git", "make"),
     *("mount", "umount", "losetup", "nsenter", "unshare"),
 }
 """Programs of a minimal Debian system with git and make."""
-STARTERS = {"run", "Popen", "check_output", "check_call", "create_subprocess_exec"}
+SUBPROCESS_FUNCTIONS = {"run", "Popen", "check_output", "check_call", "create_subprocess_exec"}
 IMPORTS = {
     "Transcript": {"etcdctl"},
     "busybox": {"busybox"},
@@ -53,7 +53,7 @@ def used(tree: ast.AST) -> set[str | None]:
             ):
                 found.update(*(IMPORTS.get(each.name, ()) for each in names))
             case ast.Call(ast.Attribute(ast.Name("subprocess" | "asyncio"), name), [first, *_]):
-                if name in STARTERS:
+                if name in SUBPROCESS_FUNCTIONS:
                     found.add(first_word(first))
             case ast.Call(ast.Attribute(_, "etcdctl")):
                 found.add("etcdctl")
@@ -82,7 +82,7 @@ def undeclared(source: str) -> list[str]:
     if not any(word in source for word in ("subprocess", "etcdctl", *IMPORTS)):
         return own_check
     tree = ast.parse(source)
-    return own_check + sorted(filter(None, used(tree) - declared(tree) - ALWAYS_THERE))
+    return own_check + sorted(filter(None, used(tree) - declared(tree) - BASE_PROGRAMS))
 
 
 def test_every_test_file_declares_the_programs_it_runs() -> None:
@@ -113,13 +113,22 @@ def test_an_undeclared_program_is_found(source: str, expected: list[str]) -> Non
 )
 def test_a_missing_program_skips_except_in_ci(ci: str, code: int, last_line: str) -> None:
     file = TESTS / "integration" / "test_transcripts.py"
-    lanes = [] if ci else ["--numprocesses=1"]
-    done = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "--color=no", "-pno:cacheprovider", *lanes, file],
+    xdist_flags = [] if ci else ["--numprocesses=1"]
+    result = subprocess.run(
+        [
+            sys.executable,
+            "-m",
+            "pytest",
+            "-q",
+            "--color=no",
+            "-pno:cacheprovider",
+            *xdist_flags,
+            file,
+        ],
         env={**os.environ, "PATH": "/nonexistent", "CI": ci},
         capture_output=True,
         text=True,
         check=False,
     )
-    assert done.returncode == code, done.stdout
-    assert re.fullmatch(last_line, done.stdout.splitlines()[-1])
+    assert result.returncode == code, result.stdout
+    assert re.fullmatch(last_line, result.stdout.splitlines()[-1])

@@ -60,22 +60,22 @@ CATCH_ALL_ALLOWED = {
 }
 
 
-def tracked() -> list[str]:
-    listed = subprocess.run(
+def tracked_files() -> list[str]:
+    result = subprocess.run(
         ["git", "ls-files", "--cached", "--others", "--exclude-standard"],
         cwd=ROOT,
         capture_output=True,
         text=True,
         check=True,
     )
-    return [path for path in listed.stdout.split() if (ROOT / path).is_file()]
+    return [path for path in result.stdout.split() if (ROOT / path).is_file()]
 
 
-def ours() -> list[str]:
+def source_files() -> list[str]:
     roots = ("pybernetes/", "services/", "tests/", "tools/", "examples/")
     return [
         path
-        for path in tracked()
+        for path in tracked_files()
         if path.endswith(".py") and path.startswith(roots) and not path.startswith(GENERATED)
     ]
 
@@ -105,35 +105,35 @@ def outline(path: str) -> Outline:
     return found
 
 
-def test_no_file_is_longer_than_a_newcomer_reads_in_one_sitting() -> None:
-    sizes = {path: len((ROOT / path).read_text().splitlines()) for path in ours()}
+def test_no_file_exceeds_the_line_limit() -> None:
+    sizes = {path: len((ROOT / path).read_text().splitlines()) for path in source_files()}
     assert {path: size for path, size in sizes.items() if size > LINES_MAX} == {}
 
 
-def test_no_function_is_longer_than_a_screen() -> None:
+def test_no_function_exceeds_the_line_limit() -> None:
     long = [
         f"{path}:{line} {name} has {size} lines"
-        for path in ours()
+        for path in source_files()
         for line, name, size in outline(path).functions
         if size > FUNCTION_LINES_MAX
     ]
     assert long == []
 
 
-def test_every_module_says_what_it_is() -> None:
-    silent = [
+def test_every_module_has_a_docstring() -> None:
+    undocumented = [
         path
-        for path in ours()
+        for path in source_files()
         if not path.startswith("tests/unit/")  # these mirror a module and are named after it
         and not outline(path).has_docstring
     ]
-    assert silent == []
+    assert undocumented == []
 
 
-def test_everything_is_caught_only_at_the_boundaries() -> None:
+def test_catch_all_handlers_appear_only_at_listed_boundaries() -> None:
     found = [
         f"{path}:{line} catches {caught}"
-        for path in ours()
+        for path in source_files()
         if not path.startswith("tests/") and path not in CATCH_ALL_ALLOWED
         for line, caught in outline(path).handlers
         if caught in ("Exception", "BaseException", "everything")
@@ -141,35 +141,41 @@ def test_everything_is_caught_only_at_the_boundaries() -> None:
     assert found == []
 
 
-def test_programs_are_imported_by_one_name() -> None:
+def test_services_are_imported_only_through_pybernetes_services() -> None:
     """In a checkout, importing `services.…` would load a second copy of `pybernetes.services.…`."""
-    second = re.compile(r"^\s*(from|import) services\b", re.MULTILINE)
-    assert [path for path in ours() if second.search((ROOT / path).read_text())] == []
+    direct_import = re.compile(r"^\s*(from|import) services\b", re.MULTILINE)
+    assert [
+        path for path in source_files() if direct_import.search((ROOT / path).read_text())
+    ] == []
 
 
 def test_no_todo_is_left_in_the_code() -> None:
     marker = re.compile(r"\b(TODO|FIXME|XXX)\b")
-    mine = str(Path(__file__).relative_to(ROOT))
-    left = [path for path in ours() if path != mine and marker.search((ROOT / path).read_text())]
-    assert left == []
+    this_file = str(Path(__file__).relative_to(ROOT))
+    offenders = [
+        path
+        for path in source_files()
+        if path != this_file and marker.search((ROOT / path).read_text())
+    ]
+    assert offenders == []
 
 
-def test_no_large_file_strayed_into_the_repository() -> None:
-    sizes = {path: (ROOT / path).stat().st_size for path in tracked()}
+def test_no_large_file_is_in_the_repository() -> None:
+    sizes = {path: (ROOT / path).stat().st_size for path in tracked_files()}
     large = {path: size for path, size in sizes.items() if size > FILE_BYTES_MAX}
     assert set(large) <= {"pybernetes/schema/protos/kube.fds"}
 
 
 @pytest.mark.parametrize("service", SERVICES)
 def test_every_service_has_the_same_skeleton(service: str) -> None:
-    there = {path.name for path in (ROOT / "services" / service).iterdir()}
-    assert {"__init__.py", "__main__.py", "config.py", "app.py", "core"} <= there
+    names = {path.name for path in (ROOT / "services" / service).iterdir()}
+    assert {"__init__.py", "__main__.py", "config.py", "app.py", "core"} <= names
 
 
-def test_cores_iterate_no_bare_set() -> None:
+def test_core_modules_do_not_iterate_over_set_literals() -> None:
     """Set order differs between runs, so it must not affect the output of a core module."""
     found = []
-    for path in ours():
+    for path in source_files():
         if "/core/" not in path or path.startswith("tests/"):
             continue
         for node in ast.walk(ast.parse((ROOT / path).read_text())):
@@ -180,14 +186,14 @@ def test_cores_iterate_no_bare_set() -> None:
     assert found == []
 
 
-def test_tls_clients_verify_in_one_way() -> None:
+def test_product_code_does_not_use_ssl_create_default_context() -> None:
     """The flags of `ssl.create_default_context` depend on the version of Python."""
-    product = [path for path in ours() if path.startswith(("pybernetes/", "services/"))]
+    product = [path for path in source_files() if path.startswith(("pybernetes/", "services/"))]
     found = [path for path in product if "create_default_context(" in (ROOT / path).read_text()]
     assert [path for path in found if not path.startswith("pybernetes/testing/")] == []
 
 
-def test_time_zones_do_not_depend_on_the_machine() -> None:
+def test_tzdata_is_a_dependency() -> None:
     """`zoneinfo` falls back on tzdata if the machine has no time zones; nothing imports it."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     assert "tzdata" in {re.split(r"[^\w.-]", each)[0] for each in project["dependencies"]}

@@ -51,12 +51,12 @@ def test_a_module_is_compiled_once_for_each_content(tmp_path: Path, cache: Path)
     assert not (first / "__pycache__").exists()
 
 
-def test_an_installation_that_gets_bytecode_has_no_cache(tmp_path: Path, cache: Path) -> None:
+def test_an_installation_with_writable_bytecode_has_no_cache(tmp_path: Path, cache: Path) -> None:
     run(install(tmp_path / "first", 1), writes=True)
     assert not cache.exists()
 
 
-def test_a_cache_that_others_can_write_is_ignored(tmp_path: Path, cache: Path) -> None:
+def test_a_world_writable_cache_is_ignored(tmp_path: Path, cache: Path) -> None:
     first = install(tmp_path / "first", 1)
     run(first)
     cache.chmod(0o777)

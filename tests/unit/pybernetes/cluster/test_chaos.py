@@ -9,7 +9,7 @@ from pybernetes.operations.chaos.schedule import KINDS, Fault, schedule
 TARGETS = ("store-1", "store-2", "apiserver", "proxy", "supervisor")
 
 
-def test_a_seed_fixes_the_schedule():
+def test_the_seed_determines_the_schedule():
     assert schedule(1, 60, TARGETS, KINDS) == schedule(1, 60, TARGETS, KINDS)
     assert schedule(1, 60, TARGETS, KINDS) != schedule(2, 60, TARGETS, KINDS)
 

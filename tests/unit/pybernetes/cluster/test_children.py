@@ -12,20 +12,20 @@ def cluster() -> Processes:
     return Processes.of(Process(name, f"pybernetes-{name}", (), "") for name in NAMES)
 
 
-def test_those_with_the_longest_way_to_being_ready_start_first() -> None:
+def test_processes_with_the_slowest_startup_start_first() -> None:
     assert [child.plan.name for child in cluster().to_start()] == [
         *("store-1", "apiserver", "node-1", "proxy", "controller", "scheduler"),
     ]
 
 
-def test_what_others_depend_on_stops_last() -> None:
+def test_dependencies_stop_last() -> None:
     stopped = [[child.plan.name for child in group] for group in cluster().to_stop()]
     assert stopped == [["scheduler", "controller", "proxy", "node-1"], ["apiserver"], ["store-1"]]
 
 
-def test_a_process_that_ends_at_once_waits_longer_each_time() -> None:
-    found = cluster()
-    child = found.children["proxy"]
+def test_a_crashing_process_backs_off_exponentially() -> None:
+    processes = cluster()
+    child = processes.children["proxy"]
     delays = []
     now_s = 0.0
     for _ in range(8):
@@ -33,22 +33,22 @@ def test_a_process_that_ends_at_once_waits_longer_each_time() -> None:
         now_s += 1
         child.end("exited with 1", now_s)
         delays.append(child.delay_s)
-        assert found.due(now_s) == []
-        assert found.next_due_s() == child.due_s
+        assert processes.due(now_s) == []
+        assert processes.next_due_s() == child.due_s
         now_s = child.due_s
-        assert found.due(now_s) == [child]
+        assert processes.due(now_s) == [child]
     assert delays == [0.1, 0.2, 0.4, 0.8, 1.6, 3.2, BACKOFF_MAX_S, BACKOFF_MAX_S]
 
 
-def test_a_process_that_ran_for_long_is_back_at_once() -> None:
-    found = cluster()
-    child = found.children["proxy"]
+def test_a_long_running_process_restarts_immediately() -> None:
+    processes = cluster()
+    child = processes.children["proxy"]
     child.start(7, 0.0)
     child.end("killed by SIGKILL", 11.0)
-    assert found.due(11.0) == [child]
+    assert processes.due(11.0) == [child]
 
 
-def test_a_process_that_is_killed_again_and_again_is_back_at_once_each_time() -> None:
+def test_a_repeatedly_killed_process_restarts_without_backoff() -> None:
     child = cluster().children["proxy"]
     for now_s in range(8):
         child.start(7, now_s)
@@ -71,7 +71,7 @@ def checks_until_hung(*, is_busy=False, is_paused=False, sends_heartbeats=False)
     return None
 
 
-def test_a_silent_process_is_hung_after_seconds_if_idle_and_after_minutes_if_busy() -> None:
+def test_the_hang_timeout_is_short_if_idle_and_long_if_busy() -> None:
     assert checks_until_hung() == 6
     assert checks_until_hung(is_busy=True) == HUNG_BUSY_CHECKS
     assert checks_until_hung(is_paused=True) is None
@@ -81,27 +81,27 @@ def test_a_silent_process_is_hung_after_seconds_if_idle_and_after_minutes_if_bus
 def test_a_ready_process_without_heartbeats_is_shown_as_unresponsive() -> None:
     child = cluster().children["proxy"]
     child.state = "ready"
-    shown = []
+    states = []
     for _ in range(4):
         child.check(is_busy=True, is_paused=False)
-        shown.append(child.shown_state)
+        states.append(child.shown_state)
     child.heartbeat()
-    assert [*shown, child.shown_state] == ["ready", "ready", "ready", "unresponsive", "ready"]
+    assert [*states, child.shown_state] == ["ready", "ready", "ready", "unresponsive", "ready"]
 
 
-def test_nothing_is_started_while_all_stops() -> None:
-    found = cluster()
-    found.children["proxy"].end("exited with 1", 0.0)
-    found.stopping = True
-    assert (found.due(100.0), found.next_due_s()) == ([], None)
+def test_no_process_restarts_during_shutdown() -> None:
+    processes = cluster()
+    processes.children["proxy"].end("exited with 1", 0.0)
+    processes.stopping = True
+    assert (processes.due(100.0), processes.next_due_s()) == ([], None)
 
 
-def test_the_status_says_who_runs_and_why_others_do_not() -> None:
-    found = cluster()
-    found.children["store-1"].start(7, 0.0)
-    found.children["apiserver"].end("exited with 1: no store", 0.0)
-    found.nodes_ready = {"node-2", "node-1"}
-    status = orjson.loads(found.encode())
+def test_the_status_reports_state_pid_and_exit_reason() -> None:
+    processes = cluster()
+    processes.children["store-1"].start(7, 0.0)
+    processes.children["apiserver"].end("exited with 1: no store", 0.0)
+    processes.nodes_ready = {"node-2", "node-1"}
+    status = orjson.loads(processes.encode())
     assert status["processes"][:2] == [
         {"name": "store-1", "state": "starting", "pid": 7, "restarts": 0, "detail": ""},
         {

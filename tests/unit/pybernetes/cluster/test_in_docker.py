@@ -38,12 +38,12 @@ def error(tmp_path, monkeypatch, capsys):
         ("token create", "`pybernetes token` is not supported"),
     ],
 )
-def test_what_cannot_work_in_docker_is_refused(tmp_path, error, command, message):
+def test_options_unsupported_in_docker_are_refused(tmp_path, error, command, message):
     container.of(tmp_path).save()
     assert message in error(command)
 
 
-def test_a_variable_that_names_a_directory_of_the_host_is_refused(tmp_path, error, monkeypatch):
+def test_a_variable_with_a_host_directory_is_refused(tmp_path, error, monkeypatch):
     monkeypatch.setenv("PYBERNETES_NODEAGENT_POD_MANIFEST_PATH", str(tmp_path))
     assert f"cannot use {tmp_path} on the host" in error("up --in-docker")
 
@@ -65,10 +65,12 @@ def test_the_data_directory_is_not_mistaken_for_an_ordinary_one(tmp_path):
         load(tmp_path)
 
 
-def test_the_flags_for_the_container_mean_what_the_user_gave():
+def test_flags_are_passed_to_the_container_unchanged():
     flags = ["--nodes=2", "--tls-san=a,b", "--no-load-balancer", "--scheduler-config="]
-    given = in_docker_up.given_fields(main.build_parser().parse_args(["up", "--in-docker", *flags]))
-    assert sorted(in_docker_up.flags(given)) == sorted(flags)
+    fields = in_docker_up.given_fields(
+        main.build_parser().parse_args(["up", "--in-docker", *flags])
+    )
+    assert sorted(in_docker_up.flags(fields)) == sorted(flags)
     command = ["why", "pod", "--data", "d", "-n", "ns", "web", "--name=two", "--namespace=x"]
     assert without_selection(command) == ["why", "pod", "-n", "ns", "web", "--namespace=x"]
 
@@ -86,11 +88,11 @@ def test_local_engines_are_accepted(endpoint):
         ({"ServerVersion": "28", "SecurityOptions": ["name=rootless"]}, "up --full"),
     ],
 )
-def test_an_unusable_engine_gets_its_fix(info, fix):
+def test_an_unusable_engine_is_reported_with_a_fix(info, fix):
     assert fix in engine.of_info(info, "", "unix:///run/docker.sock").fix
 
 
-def test_only_listeners_that_the_loopback_reaches_are_forwarded():
+def test_only_listeners_reachable_on_loopback_are_forwarded():
     rows = ["0: 0100007F:0050 - 0A", "1: 0A00600A:0035 - 0A", "2: 00000000:1F90 - 0A"]
     assert list(agent.listening([*rows, "3: 0100007F:0016 - 01"])) == [80, 8080]
 

@@ -12,38 +12,38 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.component import pids
 
 SLEEPER = [sys.executable, "-c", "import time; time.sleep(600)"]
-STUBBORN = [
+IGNORES_SIGTERM = [
     sys.executable,
     "-c",
     "import signal, time; signal.signal(15, signal.SIG_IGN); print(flush=True); time.sleep(600)",
 ]
 
 
-def test_every_remembered_process_is_ended(tmp_path: Path) -> None:
+def test_every_process_with_a_pid_file_is_terminated(tmp_path: Path) -> None:
     with (
         subprocess.Popen(SLEEPER) as process,
-        subprocess.Popen(STUBBORN, stdout=subprocess.PIPE) as stubborn,
+        subprocess.Popen(IGNORES_SIGTERM, stdout=subprocess.PIPE) as ignoring_sigterm,
     ):
-        assert stubborn.stdout is not None
-        stubborn.stdout.readline()
+        assert ignoring_sigterm.stdout is not None
+        ignoring_sigterm.stdout.readline()
         run_dir.remember(tmp_path, "store-1", process.pid)
-        run_dir.remember(tmp_path, "store-2", stubborn.pid)
-        assert run_dir.living(tmp_path) == {"store-1": process.pid, "store-2": stubborn.pid}
+        run_dir.remember(tmp_path, "store-2", ignoring_sigterm.pid)
+        assert run_dir.living(tmp_path) == {"store-1": process.pid, "store-2": ignoring_sigterm.pid}
         run_dir.end_all(tmp_path, 0.2)
-        assert (process.wait(), stubborn.wait()) == (-15, -9)
+        assert (process.wait(), ignoring_sigterm.wait()) == (-15, -9)
     assert run_dir.living(tmp_path) == {}
     assert list(tmp_path.iterdir()) == []
 
 
 async def test_a_process_that_ignores_sigterm_is_killed() -> None:
-    with subprocess.Popen(STUBBORN, stdout=subprocess.PIPE) as process:
+    with subprocess.Popen(IGNORES_SIGTERM, stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
         await pids.terminate(process.pid, 0.1)
         assert process.wait() == -9
 
 
-def test_a_pid_that_is_used_again_is_not_ours(tmp_path: Path) -> None:
+def test_a_reused_pid_is_ignored(tmp_path: Path) -> None:
     process = subprocess.Popen(SLEEPER)
     try:
         (tmp_path / "store-1.pid").write_text(f"{process.pid} 1\n")
@@ -53,7 +53,7 @@ def test_a_pid_that_is_used_again_is_not_ours(tmp_path: Path) -> None:
         process.wait()
 
 
-def test_a_cluster_is_supervised_once(tmp_path: Path) -> None:
+def test_only_one_supervisor_can_hold_the_lock(tmp_path: Path) -> None:
     holder = [
         sys.executable,
         "-c",
@@ -73,26 +73,26 @@ def test_a_cluster_is_supervised_once(tmp_path: Path) -> None:
     assert run_dir.locked_by(tmp_path) is None
 
 
-def test_whoever_only_looks_is_not_in_the_way(tmp_path: Path) -> None:
-    ended = threading.Event()
+def test_checking_the_lock_does_not_block_acquiring_it(tmp_path: Path) -> None:
+    stop = threading.Event()
 
-    def look() -> None:
-        while not ended.is_set():
+    def poll_lock() -> None:
+        while not stop.is_set():
             run_dir.locked_by(tmp_path)
 
-    looking = threading.Thread(target=look)
-    looking.start()
+    poller = threading.Thread(target=poll_lock)
+    poller.start()
     try:
         for _ in range(500):
             run_dir.lock(tmp_path)
             run_dir.let_go()
     finally:
-        ended.set()
-        looking.join()
+        stop.set()
+        poller.join()
 
 
-def test_a_command_line_may_be_no_text() -> None:
-    with subprocess.Popen([*STUBBORN, b"\xff"], stdout=subprocess.PIPE) as process:
+def test_a_command_line_may_be_invalid_utf8() -> None:
+    with subprocess.Popen([*IGNORES_SIGTERM, b"\xff"], stdout=subprocess.PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
         command = pids.read_proc_file(process.pid, "cmdline")

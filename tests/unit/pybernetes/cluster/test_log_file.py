@@ -41,7 +41,7 @@ def test_control_characters_from_clients_are_escaped(tmp_path):
 
 
 @pytest.mark.needs("root")
-def test_on_a_full_disk_lines_are_dropped_and_the_log_says_so(tmp_path):
+def test_lines_dropped_on_a_full_disk_are_reported_in_the_log(tmp_path):
     program = """
 junk = log.with_name("junk")
 junk.write_bytes(bytes(2**20))

@@ -64,7 +64,7 @@ def test_a_machine_is_refused(id, wanted, error, message):
         core.admit(CLUSTER, id, wanted, {"old": 3})
 
 
-def test_the_cluster_takes_200_machines():
+def test_a_cluster_is_limited_to_200_machines():
     machines = {}
     for number in range(1, NODES_MAX + 1):
         machines[str(number)] = core.admit(machines, str(number), worker(f"m{number}", number), {})
@@ -94,7 +94,7 @@ def test_a_removed_control_plane_machine_does_not_add_itself_back_after_a_restor
     )
 
 
-def test_only_the_holder_of_a_nodes_certificate_takes_that_node_over():
+def test_taking_over_a_node_requires_its_certificate():
     late = worker("late", 9, subnet=7)
     assert core.admit(CLUSTER, "n", late, {"late": 7}, is_node=True).subnet == 7
     with pytest.raises(Conflict, match="already has a Node named late"):
@@ -138,7 +138,7 @@ def machine(directory, **fields):
     return changed(spec, ports=ports.choose(spec))
 
 
-def test_a_worker_runs_no_control_plane_and_its_certificates_name_no_host():
+def test_a_worker_runs_no_control_plane_and_gets_only_local_sans():
     spec = machine(Path("/d"), worker=True, stores=0, first_subnet=7)
     assert [each.name for each in plan.processes(spec)] == ["machine", "proxy", "node-1"]
     assert [(each.user, each.hosts) for each in plan.worker_certificates(spec, "id")] == [
@@ -147,7 +147,7 @@ def test_a_worker_runs_no_control_plane_and_its_certificates_name_no_host():
     ]
 
 
-def test_several_machines_get_kubernetes_node_timeouts():
+def test_a_multi_machine_cluster_uses_kubernetes_node_timeouts():
     flags = " ".join(flag for each in plan.processes(machine(Path("/d"))) for flag in each.flags)
     assert [name in flags for name in ("grace-s", "toleration-s", "heartbeat-s")] == [False] * 3
 
@@ -155,7 +155,9 @@ def test_several_machines_get_kubernetes_node_timeouts():
 def test_a_control_plane_machine_prefers_its_own_servers(tmp_path):
     spec = machine(tmp_path)
     hosts = ("192.0.2.0", "192.0.2.1", "192.0.2.2")
-    local.save_servers(spec, [(f"{it}:6443", f"{it}:{spec.ports['machine']}") for it in hosts])
+    local.save_servers(
+        spec, [(f"{host}:6443", f"{host}:{spec.ports['machine']}") for host in hosts]
+    )
     own = f"127.0.0.1:{spec.ports['apiserver-grpc']}"
     assert spec.api_servers_file.read_text().split() == [own, "192.0.2.2:6443", "192.0.2.0:6443"]
     assert local.servers_file(spec).read_text().split()[0] == local.own_server(spec)
@@ -182,6 +184,6 @@ def test_a_machine_is_saved_in_a_format_that_earlier_releases_refuse(tmp_path):
         ({"provider_id": "x://1", "nodes": 2}, "--nodes 1"),
     ],
 )
-def test_settings_that_do_not_fit_several_machines_are_refused(fields, message):
+def test_settings_incompatible_with_multi_machine_are_refused(fields, message):
     with pytest.raises(ClusterError, match=message):
         validate(changed(machine(Path("/d")), **fields))

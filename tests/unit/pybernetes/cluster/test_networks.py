@@ -18,40 +18,40 @@ LOOPBACK = ClusterSpec(
 
 
 def test_no_two_clusters_get_the_same_networks() -> None:
-    with ExitStack() as held:
+    with ExitStack() as stack:
         networks = set()
         for _ in range(3):
             spec, sockets = choose(LOOPBACK, (), ())
             for each in sockets:
-                held.enter_context(each)
+                stack.enter_context(each)
             networks |= {spec.pod_cidr, spec.service_cidr}
         assert len(networks) == 6
 
 
-def test_networks_of_clusters_that_are_down_are_theirs() -> None:
-    with ExitStack() as held:
+def test_cidrs_of_stopped_clusters_are_not_reused() -> None:
+    with ExitStack() as stack:
         first, sockets = choose(LOOPBACK, (), ())
         for each in sockets:
             each.close()
         second, sockets = choose(LOOPBACK, (), (first.pod_cidr, first.service_cidr))
         for each in sockets:
-            held.enter_context(each)
+            stack.enter_context(each)
     assert not {first.pod_cidr, first.service_cidr} & {second.pod_cidr, second.service_cidr}
 
 
-def test_a_network_that_was_asked_for_is_taken_or_refused() -> None:
-    wanted = replace(LOOPBACK, pod_cidr="127.7.0.0/16")
-    with ExitStack() as held:
-        spec, sockets = choose(wanted, ("pod_cidr",), ())
+def test_a_requested_cidr_is_reserved_or_refused() -> None:
+    requested = replace(LOOPBACK, pod_cidr="127.7.0.0/16")
+    with ExitStack() as stack:
+        spec, sockets = choose(requested, ("pod_cidr",), ())
         for each in sockets:
-            held.enter_context(each)
+            stack.enter_context(each)
         assert spec.pod_cidr == "127.7.0.0/16"
         with pytest.raises(ClusterError, match=r"--pod-cidr: 127\.7\.0\.0/16 belongs to another"):
-            choose(wanted, ("pod_cidr",), ())
+            choose(requested, ("pod_cidr",), ())
     reserve("pod_cidr", "127.7.0.0/16").close()  # released when the sockets were closed
 
 
-def test_load_balancers_use_the_end_of_the_service_network_unless_switched_off() -> None:
+def test_load_balancers_use_the_end_of_the_service_cidr_unless_disabled() -> None:
     assert LOOPBACK.load_balancer_range == "127.96.240.0/20"
     off = replace(LOOPBACK, load_balancer=False, load_balancer_cidr="192.0.2.0/28")
     assert (off.load_balancer_range, load_balancer_problems(off)) == ("", [])

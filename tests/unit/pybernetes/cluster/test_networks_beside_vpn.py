@@ -32,13 +32,13 @@ ALL = [*PRIVATE, "route add 198.18.0.0/15"]
         (["address add 10.5.7.1/8"], {"pod_cidr": "10.5.0.0/16"}, "10.5 172.28", ["10.5.7.1/32"]),
     ],
 )
-def test_cidrs_avoid_what_the_host_routes(commands, settings, expected, conflicts, monkeypatch):
+def test_cidrs_avoid_the_routes_of_the_host(commands, settings, expected, conflicts, monkeypatch):
     monkeypatch.setattr(networks, "RESOLV_CONFS", ())
     script = ["link add vpn up type bridge", *(f"{each} dev vpn" for each in commands)]
     with own_network():
         subprocess.run(["ip", "-batch", "-"], input="\n".join(script), text=True, check=True)
-        spec, held = networks.choose(ClusterSpec(Path(), **settings), settings, ())
-        for each in held:
+        spec, reservations = networks.choose(ClusterSpec(Path(), **settings), settings, ())
+        for each in reservations:
             each.close()
         assert f"{spec.pod_cidr} {spec.service_cidr}".replace(".0.0/16", "") == expected
         assert [str(network) for _, network, _ in networks.conflicts(spec)] == conflicts

@@ -11,13 +11,13 @@ from pybernetes.cluster.pki.issuer import CERTIFICATE_VALIDITY, RENEW_BEFORE, is
 from pybernetes.component.clock import FakeClock
 
 
-def test_the_authority_is_made_once_and_its_key_is_private(tmp_path: Path) -> None:
+def test_the_ca_is_created_once_and_its_key_is_private(tmp_path: Path) -> None:
     first = make_ca(tmp_path)
     assert make_ca(tmp_path).certificate == first.certificate
     assert (tmp_path / "ca.key").stat().st_mode & 0o777 == 0o600
 
 
-def test_a_certificate_names_its_subject_and_hosts(tmp_path: Path) -> None:
+def test_a_certificate_has_its_subject_and_sans(tmp_path: Path) -> None:
     files = issue(make_ca(tmp_path), "admin", ("system:masters",), ("127.0.0.1", "a"), tmp_path)
     certificate = x509.load_pem_x509_certificate(files.cert.read_bytes())
     assert certificate.subject.rfc4514_string() == "CN=admin,O=system:masters"
@@ -26,12 +26,12 @@ def test_a_certificate_names_its_subject_and_hosts(tmp_path: Path) -> None:
     certificate.verify_directly_issued_by(make_ca(tmp_path).certificate)
 
 
-def test_a_certificate_is_kept_until_it_is_about_to_end_or_its_hosts_change(tmp_path: Path) -> None:
+def test_a_certificate_is_reissued_near_expiry_or_when_its_sans_change(tmp_path: Path) -> None:
     clock = FakeClock()
-    authority = make_ca(tmp_path, clock)
+    ca = make_ca(tmp_path, clock)
 
     def serial(*hosts: str) -> int:
-        files = issue(authority, "web", (), hosts, tmp_path, clock=clock)
+        files = issue(ca, "web", (), hosts, tmp_path, clock=clock)
         return x509.load_pem_x509_certificate(files.cert.read_bytes()).serial_number
 
     first = serial("a")
@@ -44,28 +44,28 @@ def test_a_certificate_is_kept_until_it_is_about_to_end_or_its_hosts_change(tmp_
     assert serial("a", "b") != second
 
 
-def test_a_certificate_of_another_authority_is_not_kept(tmp_path: Path) -> None:
-    ours, theirs = make_ca(tmp_path / "a"), make_ca(tmp_path / "b")
+def test_a_certificate_from_another_ca_is_reissued(tmp_path: Path) -> None:
+    ca, other_ca = make_ca(tmp_path / "a"), make_ca(tmp_path / "b")
     directory = tmp_path / "certs"
-    issue(theirs, "web", (), (), directory)
-    files = issue(ours, "web", (), (), directory)
+    issue(other_ca, "web", (), (), directory)
+    files = issue(ca, "web", (), (), directory)
     certificate = x509.load_pem_x509_certificate(files.cert.read_bytes())
-    certificate.verify_directly_issued_by(ours.certificate)
+    certificate.verify_directly_issued_by(ca.certificate)
 
 
-def test_two_authorities_of_one_cluster_have_names_of_their_own(tmp_path: Path) -> None:
+def test_the_cluster_ca_and_the_etcd_ca_have_different_names(tmp_path: Path) -> None:
     cluster, store = make_ca(tmp_path), make_ca(tmp_path / "etcd", name="etcd-ca")
     assert cluster.certificate.subject.rfc4514_string() == "CN=pybernetes"
     assert store.certificate.subject.rfc4514_string() == "CN=etcd-ca"
 
 
-def test_a_short_lifetime_is_renewed_at_its_half_for_the_same_key(tmp_path: Path) -> None:
+def test_a_short_lived_certificate_is_renewed_halfway_with_the_same_key(tmp_path: Path) -> None:
     clock = FakeClock()
-    authority = make_ca(tmp_path, clock)
+    ca = make_ca(tmp_path, clock)
 
     def pair(minutes: int) -> tuple[bytes, bytes]:
         options = {"clock": clock, "lifetime": timedelta(minutes=minutes), "keep_key": True}
-        files = issue(authority, "web", (), (), tmp_path, **options)
+        files = issue(ca, "web", (), (), tmp_path, **options)
         return files.cert.read_bytes(), files.key.read_bytes()
 
     first = pair(10)
@@ -78,12 +78,12 @@ def test_a_short_lifetime_is_renewed_at_its_half_for_the_same_key(tmp_path: Path
 
 
 def test_a_full_disk_leaves_the_old_certificate(tmp_path: Path) -> None:
-    authority = make_ca(tmp_path)
-    files = issue(authority, "web", (), ("a",), tmp_path)
+    ca = make_ca(tmp_path)
+    files = issue(ca, "web", (), ("a",), tmp_path)
     before = files.cert.read_bytes(), files.key.read_bytes()
     (tmp_path / "web.crt.partial").symlink_to("/dev/full")
     with pytest.raises(OSError, match="No space left"):
-        issue(authority, "web", (), ("b",), tmp_path, keep_key=True)
+        issue(ca, "web", (), ("b",), tmp_path, keep_key=True)
     assert (files.cert.read_bytes(), files.key.read_bytes()) == before
 
 

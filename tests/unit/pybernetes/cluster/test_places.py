@@ -14,18 +14,18 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-def test_a_name_is_a_directory_below_home(home: Path) -> None:
+def test_a_named_cluster_has_a_directory_below_home(home: Path) -> None:
     assert data_dirs.directory_of("default") == home
     assert data_dirs.directory_of("ci-7") == home / "clusters" / "ci-7"
 
 
 @pytest.mark.parametrize("name", ["", "CI", "../x", "-a", "a" * 64])
-def test_what_is_no_name_is_refused(home: Path, name: str) -> None:
+def test_an_invalid_cluster_name_is_refused(home: Path, name: str) -> None:
     with pytest.raises(ClusterError, match="--name: Invalid value"):
         data_dirs.directory_of(name)
 
 
-def test_all_clusters_are_found_damaged_ones_too(home: Path) -> None:
+def test_find_lists_all_clusters_including_damaged_ones(home: Path) -> None:
     for name in ("default", "ci-7"):
         save(ClusterSpec(data_dir=data_dirs.directory_of(name)))
     damaged = home / "clusters" / "bad"
@@ -39,7 +39,7 @@ def test_all_clusters_are_found_damaged_ones_too(home: Path) -> None:
     ]
 
 
-def test_named_clusters_are_no_strangers_to_the_home_directory(home: Path) -> None:
+def test_a_home_directory_with_only_named_clusters_is_accepted(home: Path) -> None:
     save(ClusterSpec(data_dir=data_dirs.directory_of("ci-7")))
     assert load(home) is None
 

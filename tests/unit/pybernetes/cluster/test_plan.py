@@ -18,13 +18,13 @@ from pybernetes.operations.joining import free_cidr
 @pytest.fixture
 def spec(tmp_path: Path) -> ClusterSpec:
     bare = ClusterSpec(data_dir=tmp_path, stores=3, nodes=2)
-    ports = {name: 20_000 + at for at, name in enumerate(listeners(bare))}
+    ports = {name: 20_000 + index for index, name in enumerate(listeners(bare))}
     return ClusterSpec(data_dir=tmp_path, stores=3, nodes=2, ports=ports)
 
 
 def test_only_the_apiserver_and_the_probe_are_clients_of_the_store(spec: ClusterSpec) -> None:
-    of_the_store = {each.user for each in certificates(spec) if each.authority == "etcd"}
-    assert of_the_store == {
+    store_users = {each.user for each in certificates(spec) if each.authority == "etcd"}
+    assert store_users == {
         "store-1",
         "store-2",
         "store-3",
@@ -33,35 +33,35 @@ def test_only_the_apiserver_and_the_probe_are_clients_of_the_store(spec: Cluster
     }
 
 
-def test_the_store_trusts_its_own_authority_and_nobody_elses(spec: ClusterSpec) -> None:
+def test_the_store_trusts_only_the_etcd_ca(spec: ClusterSpec) -> None:
     for process in processes(spec):
-        authority = next(flag for flag in process.flags if flag.startswith("--tls-ca="))
+        ca_flag = next(flag for flag in process.flags if flag.startswith("--tls-ca="))
         directory = spec.pki / "etcd" if process.name.startswith("store-") else spec.pki
-        assert authority == f"--tls-ca={directory / 'ca.crt'}"
+        assert ca_flag == f"--tls-ca={directory / 'ca.crt'}"
     (apiserver,) = (each for each in processes(spec) if each.name == "apiserver")
     assert f"--etcd-ca={spec.pki / 'etcd' / 'ca.crt'}" in apiserver.flags
 
 
-def test_every_certificate_that_a_process_shows_is_issued(spec: ClusterSpec) -> None:
+def test_every_certificate_that_a_process_uses_is_issued(spec: ClusterSpec) -> None:
     issued = {
         str(spec.pki / each.authority / f"{each.file_name}.crt") for each in certificates(spec)
     }
     for process in processes(spec):
-        shown = {
+        used = {
             flag.partition("=")[2]
             for flag in process.flags
             if flag.startswith(("--tls-cert=", "--etcd-cert="))
         }
-        assert shown
-        assert shown <= issued
+        assert used
+        assert used <= issued
 
 
-def test_an_api_that_others_reach_says_so_everywhere(spec: ClusterSpec) -> None:
-    reached = replace(spec, api_address="192.0.2.1")
-    hosts = {each.file_name: each.hosts for each in certificates(reached)}
+def test_the_api_address_appears_in_certificates_and_flags(spec: ClusterSpec) -> None:
+    exposed = replace(spec, api_address="192.0.2.1")
+    hosts = {each.file_name: each.hosts for each in certificates(exposed)}
     assert "192.0.2.1" in hosts["apiserver"]
-    assert [*certificates(spec)] != [*certificates(reached)]
-    flags = {each.name: each.flags for each in processes(reached)}
+    assert [*certificates(spec)] != [*certificates(exposed)]
+    flags = {each.name: each.flags for each in processes(exposed)}
     assert f"--listen=192.0.2.1:{spec.api_port}" in flags["apiserver"]
     assert "--external-ip=192.0.2.1" in flags["node-2"]
 
@@ -86,7 +86,7 @@ def test_the_api_server_advertises_an_address_that_pods_reach(
     assert endpoint in {each.file_name: each.hosts for each in certificates(spec)}["apiserver"]
 
 
-def test_who_joins_gets_addresses_that_no_other_node_ever_has(spec: ClusterSpec) -> None:
+def test_a_joining_node_gets_a_pod_cidr_outside_the_local_range(spec: ClusterSpec) -> None:
     first = free_cidr(spec, set())
     assert first == "10.244.201.0/24"
     assert free_cidr(spec, {first}) == "10.244.202.0/24"
@@ -94,7 +94,7 @@ def test_who_joins_gets_addresses_that_no_other_node_ever_has(spec: ClusterSpec)
         free_cidr(spec, {spec.node_cidr(number) for number in range(256)})
 
 
-def test_the_proxy_saves_its_table_where_its_cleanup_looks(spec: ClusterSpec) -> None:
+def test_the_proxy_and_its_cleanup_use_the_same_data_directory(spec: ClusterSpec) -> None:
     (proxy,) = [each for each in processes(spec) if each.name == "proxy"]
     assert f"--data-dir={spec.data_dir}/proxy" in set(proxy.flags) & set(proxy_flags(spec))
 

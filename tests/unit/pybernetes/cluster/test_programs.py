@@ -19,10 +19,10 @@ print(Path("/proc/self/cmdline").read_text().rstrip("\\0"), Path("/proc/self/com
 
 @pytest.mark.parametrize("command", ["short", "pybernetes-nodeagent " + "--flag=value " * 40])
 def test_a_process_shows_the_title_it_was_given(command: str) -> None:
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-c", TITLED, command], capture_output=True, text=True, check=True
     )
-    assert done.stdout == f"{command} node-1\n\n"
+    assert result.stdout == f"{command} node-1\n\n"
 
 
 def test_every_console_script_can_be_forked() -> None:
@@ -31,7 +31,7 @@ def test_every_console_script_can_be_forked() -> None:
         assert f'{program} = "{module}:main"' in scripts
 
 
-def test_last_words_are_the_exit_code_and_the_last_line(tmp_path: Path) -> None:
+def test_the_exit_reason_has_the_exit_code_and_the_last_log_line(tmp_path: Path) -> None:
     log = tmp_path / "log"
     log.write_text("starting\nno such disk\n\n")
     assert last_words(log, 1) == "exited with 1: no such disk"

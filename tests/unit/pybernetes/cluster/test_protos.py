@@ -20,7 +20,7 @@ def test_protoc_compiles_the_written_files(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("below", ["", "deeper"])
-def test_a_file_in_place_of_the_directory_is_named(
+def test_a_file_in_place_of_the_directory_is_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], below: str
 ) -> None:
     file = tmp_path / "file"
@@ -30,10 +30,8 @@ def test_a_file_in_place_of_the_directory_is_named(
     assert file.read_text() == "kept"
 
 
-def test_a_file_that_cannot_be_written_is_named(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    taken = tmp_path / "kube/apps/v1.proto"
-    taken.mkdir(parents=True)
+def test_an_unwritable_file_is_reported(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    blocked_path = tmp_path / "kube/apps/v1.proto"
+    blocked_path.mkdir(parents=True)
     assert main(["protos", str(tmp_path)]) == 1
-    assert capsys.readouterr().err == f"pybernetes: cannot write {taken}: Is a directory\n"
+    assert capsys.readouterr().err == f"pybernetes: cannot write {blocked_path}: Is a directory\n"

@@ -18,7 +18,7 @@ def users(spec: ClusterSpec) -> list[str]:
     return [each.name for each in plan.processes(spec) if plan.uses_network(each)]
 
 
-def test_only_the_proxy_and_the_nodes_of_an_isolated_rootless_cluster_use_it() -> None:
+def test_only_the_proxy_and_nodes_use_the_isolated_rootless_network() -> None:
     assert users(replace(ISOLATED, nodes=2)) == ["proxy", "node-1", "node-2"]
     assert users(replace(ISOLATED, privileged=True)) == []
     assert users(replace(ISOLATED, rootless_network="host")) == []
@@ -31,7 +31,7 @@ def test_a_cluster_of_an_earlier_release_keeps_the_hosts_network(tmp_path: Path)
     assert users(spec) == []
 
 
-def test_settings_that_cannot_work_are_refused(tmp_path: Path) -> None:
+def test_invalid_rootless_network_settings_are_refused(tmp_path: Path) -> None:
     with pytest.raises(ClusterError, match='--rootless-network: Unsupported value: "own"'):
         validate(replace(ISOLATED, rootless_network="own"))
     with pytest.raises(ClusterError, match="isolated needs --runtime process"):
@@ -40,7 +40,7 @@ def test_settings_that_cannot_work_are_refused(tmp_path: Path) -> None:
         preflight.check(replace(ISOLATED, data_dir=tmp_path))
 
 
-def test_pods_and_services_are_inside_and_nodes_are_on_the_host(tmp_path: Path) -> None:
+def test_the_rootless_network_contains_pod_and_service_ips_but_not_nodes(tmp_path: Path) -> None:
     network = RootlessNetwork.find(tmp_path, "127.244.0.0/16", "127.96.0.0/16")
     assert network is not None
     hosts = ("127.244.2.2", "127.96.0.1", "127.244.2.1", "127.0.0.1", "127.243.1.2", "::1", "web")

@@ -24,11 +24,11 @@ NOW = "2030-01-01T00:00:00Z"
 
 @pytest.fixture
 def spec(tmp_path: Path) -> ClusterSpec:
-    made = ClusterSpec(tmp_path)
+    cluster_spec = ClusterSpec(tmp_path)
     for directory, name in plan.AUTHORITIES.items():
-        issuer.make_ca(made.pki / directory, name=name)
-    issuer.make_signing_key(made.pki / plan.SIGNING_KEY)
-    return made
+        issuer.make_ca(cluster_spec.pki / directory, name=name)
+    issuer.make_signing_key(cluster_spec.pki / plan.SIGNING_KEY)
+    return cluster_spec
 
 
 def rotation(spec: ClusterSpec) -> list[State]:
@@ -57,11 +57,11 @@ def test_the_signing_ca_has_its_key_after_every_write(spec: ClusterSpec) -> None
             assert ca.key.public_key() == ca.certificate.public_key()
         write(spec, state)
         assert bool(issuer.make_ca(spec.pki).chain) == (state.phase == phases.SIGN)
-    left = "".join(file.read_text() for file in spec.pki.rglob("*") if file.is_file())
-    assert [name for name, pem in before.files.items() if pem and pem in left] == []
+    remaining = "".join(file.read_text() for file in spec.pki.rglob("*") if file.is_file())
+    assert [name for name, pem in before.files.items() if pem and pem in remaining] == []
 
 
-def test_only_a_machine_in_the_previous_phase_can_open_the_next(spec: ClusterSpec) -> None:
+def test_only_a_machine_in_the_previous_phase_can_decrypt_the_next(spec: ClusterSpec) -> None:
     states = rotation(spec)
     for before, state in zip(states, states[1:], strict=False):  # noqa: RUF007
         sealed = sealing.seal(state)
@@ -73,19 +73,21 @@ def test_only_a_machine_in_the_previous_phase_can_open_the_next(spec: ClusterSpe
     assert sealing.unseal(sealing.seal(states[1]), states[-1].files["ca.key"]) is None
 
 
-def test_the_ca_of_an_external_etcd_is_left_alone(spec: ClusterSpec) -> None:
+def test_the_ca_of_an_external_etcd_is_not_rotated(spec: ClusterSpec) -> None:
     states = rotation(replace(spec, etcd_servers="https://etcd:2379"))
     assert states[-1].keys == ("ca", "service-account-key")
     assert states[-1].files["etcd/ca.crt"] == states[0].files["etcd/ca.crt"]
 
 
-def test_a_damaged_state_is_named(spec: ClusterSpec) -> None:
+def test_a_damaged_state_file_is_reported(spec: ClusterSpec) -> None:
     (spec.pki / plan.ROTATION).write_text("[]")
     with pytest.raises(ClusterError, match=r"rotation\.json is damaged"):
         rotation_state.load(spec)
 
 
-def test_a_worker_needs_new_keys_and_never_goes_back(spec: ClusterSpec, tmp_path: Path) -> None:
+def test_a_worker_needs_new_keys_and_never_returns_to_an_earlier_phase(
+    spec: ClusterSpec, tmp_path: Path
+) -> None:
     _, trust, sign, *_ = rotation(spec)
     worker, key = replace(spec, machine="w"), issuer.public_key(tmp_path / "key")
     public = {"node-1.crt": key, "proxy.crt": key}
@@ -93,8 +95,12 @@ def test_a_worker_needs_new_keys_and_never_goes_back(spec: ClusterSpec, tmp_path
     files = worker_certificates.renew(worker, "id", {**public, plan.ROTATION: b""})
     assert worker_certificates.renew(worker, "id", files) == {}
     write(spec, sign)
-    asked = worker_certificates.renew(worker, "id", files)
-    assert asked == {"ca.crt": sign.files["ca.crt"].encode(), "node-1.crt": b"", "proxy.crt": b""}
+    response = worker_certificates.renew(worker, "id", files)
+    assert response == {
+        "ca.crt": sign.files["ca.crt"].encode(),
+        "node-1.crt": b"",
+        "proxy.crt": b"",
+    }
     files |= worker_certificates.renew(worker, "id", files | public)
     assert rotation_state.decode(files[plan.ROTATION]).phase == phases.SIGN
     write(spec, trust)  # as on a control-plane machine that is behind
@@ -122,7 +128,7 @@ def secret(name: str, token: str) -> Secret:
     return msgspec.convert({"metadata": {"name": name, "namespace": "ns"}, "data": data}, Secret)
 
 
-def test_what_depends_on_the_old_keys_is_named(spec: ClusterSpec) -> None:
+def test_objects_that_depend_on_the_old_keys_are_listed(spec: ClusterSpec) -> None:
     signer, sign = Signer(spec.pki / plan.SIGNING_KEY), rotation(spec)[2]
     secrets = [secret("old", signer.sign({})), secret("empty", "")]
     write(spec, sign)
@@ -137,10 +143,10 @@ def test_what_depends_on_the_old_keys_is_named(spec: ClusterSpec) -> None:
     ]
     pods = [pod("before", "2029-12-31T23:59:59Z"), pod("after", NOW)]
 
-    def named(after: timedelta) -> list[str]:
+    def dependent_names(after: timedelta) -> list[str]:
         now = timestamps.parse(NOW) + after
         found = dependents.find(sign, ("own", "down"), nodes, pods, secrets, now)
         return [each.partition(": ")[2].partition(". ")[0] for each in found]
 
-    assert named(timedelta()) == ["joined", "ns/before", "down", "ns/old", "ns/before"]
-    assert named(timedelta(hours=1)) == ["joined", "ns/before", "down", "ns/old"]
+    assert dependent_names(timedelta()) == ["joined", "ns/before", "down", "ns/old", "ns/before"]
+    assert dependent_names(timedelta(hours=1)) == ["joined", "ns/before", "down", "ns/old"]

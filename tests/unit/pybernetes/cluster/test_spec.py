@@ -10,12 +10,12 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, reconcile, 
 
 
 def spec(directory: Path = Path("/data"), **changes: object) -> ClusterSpec:
-    shape = replace(ClusterSpec(data_dir=directory), **changes)
-    ports = {name: 10_000 + i for i, name in enumerate(listeners(shape))}
-    return replace(shape, ports=ports)
+    cluster_spec = replace(ClusterSpec(data_dir=directory), **changes)
+    ports = {name: 10_000 + i for i, name in enumerate(listeners(cluster_spec))}
+    return replace(cluster_spec, ports=ports)
 
 
-def test_what_was_saved_is_loaded(tmp_path: Path) -> None:
+def test_a_spec_round_trips_through_save_and_load(tmp_path: Path) -> None:
     saved = spec(tmp_path, stores=3, nodes=2)
     save(saved)
     assert load(tmp_path) == saved
@@ -26,7 +26,7 @@ def test_a_new_directory_holds_no_cluster(tmp_path: Path) -> None:
     assert load(tmp_path / "absent") is None
 
 
-def test_a_strangers_directory_is_refused(tmp_path: Path) -> None:
+def test_a_directory_with_unrelated_files_is_refused(tmp_path: Path) -> None:
     (tmp_path / "thesis.doc").touch()
     with pytest.raises(ClusterError, match=r"is not a cluster's data directory.*thesis.doc"):
         load(tmp_path)
@@ -38,7 +38,7 @@ def test_a_strangers_directory_is_refused(tmp_path: Path) -> None:
     ("content", "message"),
     [("{", "is damaged"), ('{"format": 99}', "has format 99, this version reads format 1")],
 )
-def test_a_damaged_or_foreign_cluster_file_is_refused(
+def test_a_damaged_or_newer_cluster_file_is_refused(
     tmp_path: Path, content: str, message: str
 ) -> None:
     (tmp_path / "cluster.json").write_text(content)
@@ -56,7 +56,7 @@ def test_a_damaged_or_foreign_cluster_file_is_refused(
         ({"service_cidr": "x"}, "--service-cidr: Invalid value: 'x'"),
     ],
 )
-def test_an_impossible_shape_is_refused(changes: dict[str, object], message: str) -> None:
+def test_an_invalid_spec_is_refused(changes: dict[str, object], message: str) -> None:
     with pytest.raises(ClusterError) as error:
         validate(replace(ClusterSpec(data_dir=Path("/data")), **changes))
     assert message in str(error.value)
@@ -70,9 +70,9 @@ def test_nodes_may_change_between_starts_but_stores_may_not() -> None:
         reconcile(saved, spec(stores=1), frozenset({"stores"}))
 
 
-def test_every_process_has_a_place_of_its_own() -> None:
-    shape = spec(stores=3, nodes=2)
-    plan = processes(shape)
+def test_every_process_has_a_unique_name_and_health_address() -> None:
+    cluster_spec = spec(stores=3, nodes=2)
+    plan = processes(cluster_spec)
     assert [process.name for process in plan] == [
         *("store-1", "store-2", "store-3", "apiserver", "scheduler", "controller", "proxy"),
         *("node-1", "node-2"),
@@ -81,10 +81,13 @@ def test_every_process_has_a_place_of_its_own() -> None:
 
 
 def test_nodes_own_disjoint_pod_networks() -> None:
-    shape = spec(nodes=2)
-    assert (shape.node_cidr(1), shape.node_ip(1)) == ("10.244.1.0/24", "10.244.1.1")
-    assert (shape.node_cidr(2), shape.node_ip(2)) == ("10.244.2.0/24", "10.244.2.1")
-    assert (shape.kubernetes_address, shape.dns_address) == ("10.96.0.1", "10.96.0.10")
+    cluster_spec = spec(nodes=2)
+    assert (cluster_spec.node_cidr(1), cluster_spec.node_ip(1)) == ("10.244.1.0/24", "10.244.1.1")
+    assert (cluster_spec.node_cidr(2), cluster_spec.node_ip(2)) == ("10.244.2.0/24", "10.244.2.1")
+    assert (cluster_spec.kubernetes_address, cluster_spec.dns_address) == (
+        "10.96.0.1",
+        "10.96.0.10",
+    )
 
 
 @pytest.mark.parametrize("lifetime", ["9s", "1y", "-1h", "", "87601h"])

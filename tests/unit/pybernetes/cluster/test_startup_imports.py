@@ -20,5 +20,5 @@ SUPERVISOR = "from pybernetes.cluster import preload, programs; preload.load(pro
 )
 def test_startup_leaves_slow_modules_unloaded(code: str, unwanted: list[str]) -> None:
     program = f"import sys; {code}; print([name for name in {unwanted} if name in sys.modules])"
-    done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert done.stdout == "[]\n", done.stdout + done.stderr
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
+    assert result.stdout == "[]\n", result.stdout + result.stderr

@@ -32,7 +32,7 @@ def test_up_gives_up_on_a_process_that_crashes_after_being_ready(tmp_path: Path)
             _wait_ready(spec, 60, 0)
 
 
-def test_variables_for_flags_that_the_cluster_sets_are_named(tmp_path: Path) -> None:
+def test_variables_overridden_by_cluster_flags_are_reported(tmp_path: Path) -> None:
     spec = ClusterSpec(data_dir=tmp_path)
     spec = replace(spec, ports=dict.fromkeys(plan.listeners(spec), 1))
     environ = {"PYBERNETES_NODEAGENT_HEARTBEAT_S": "1", "PYBERNETES_NODEAGENT_CONFIG": "a.yaml"}

@@ -15,7 +15,7 @@ MANIFEST = Manifest(version="1.0", time="2026-01-02T03:04:05Z", machine="m1", re
 KEYS = [KeyValue(key=b"a", value=b"\xff"), KeyValue(key=b"b", lease=5), KeyValue(key=b"c")]
 
 
-def written():
+def valid_archive():
     file = io.BytesIO()
     writer = archive.Writer(file, MANIFEST, b"{}")
     writer.add_page(KEYS[:2])
@@ -25,11 +25,11 @@ def written():
 
 
 def files():
-    with tarfile.open(fileobj=io.BytesIO(written())) as tar:
+    with tarfile.open(fileobj=io.BytesIO(valid_archive())) as tar:
         return {each.name: tar.extractfile(each).read() for each in tar}
 
 
-def packed(content, *extra):
+def pack(content, *extra):
     """Return a tar file with correct checksums; `extra` are headers to put before them."""
     content = {name: data for name, data in content.items() if name != "SHA256SUMS"}
     sums = "".join(f"{sha256(data).hexdigest()}  {name}\n" for name, data in content.items())
@@ -52,25 +52,30 @@ def read(data):
     return archive.read(io.BytesIO(data), "file")
 
 
-def test_an_archive_is_read_back_also_after_it_was_decompressed():
+def test_an_archive_round_trips_compressed_or_not():
     expected = Backup(MANIFEST, b"{}", KEYS, {5: 60})
-    assert read(written()) == read(gzip.decompress(written())) == read(packed(files())) == expected
+    assert (
+        read(valid_archive())
+        == read(gzip.decompress(valid_archive()))
+        == read(pack(files()))
+        == expected
+    )
 
 
-def test_it_is_a_standard_tar_file_with_the_format_of_sha256sum():
+def test_an_archive_is_a_standard_tar_file_with_sha256sums():
     assert files()["SHA256SUMS"].startswith(
         f"{sha256(files()['manifest.json']).hexdigest()}  manifest.json\n".encode()
     )
 
 
-@pytest.mark.parametrize("data", [written(), packed(files())], ids=["gzip", "plain"])
+@pytest.mark.parametrize("data", [valid_archive(), pack(files())], ids=["gzip", "plain"])
 def test_no_truncation_or_changed_byte_yields_other_content(data):
     expected = read(data)
-    for at in range(0, len(data), 1 + len(data) // 700):
+    for offset in range(0, len(data), 1 + len(data) // 700):
         with pytest.raises(ClusterError, match=r"^file: "):
-            read(data[:at])
+            read(data[:offset])
         try:
-            found = read(data[:at] + bytes([data[at] ^ 0x10]) + data[at + 1 :])
+            found = read(data[:offset] + bytes([data[offset] ^ 0x10]) + data[offset + 1 :])
         except ClusterError:
             continue
         assert found == expected  # such as the time in the gzip header
@@ -87,29 +92,29 @@ def without(name):
 REFUSED = {
     "is empty": b"",
     "not an archive of `pybernetes backup`": b"apiVersion: v1\n" * 100,
-    "starts with 'etc/passwd'": packed({"etc/passwd": b""}),
+    "starts with 'etc/passwd'": pack({"etc/passwd": b""}),
     "pybernetes-store snapshot restore": b"pybernetes-store snapshot 3\n",
-    "format 2, from pybernetes '9'": packed(
+    "format 2, from pybernetes '9'": pack(
         {**files(), "manifest.json": manifest(format=2, version="9")}
     ),
-    "revision": packed({**files(), "manifest.json": manifest(revision=2**63)}),
-    "control characters": packed({**files(), "manifest.json": manifest(machine="\x1b[2J")}),
-    "has '../escape' where": packed({**files(), "../escape": b"x"}),
-    "has '/etc/cron.d/x' where": packed({**files(), "/etc/cron.d/x": b"x"}),
-    "'link' in the archive is not a regular": packed(
+    "revision": pack({**files(), "manifest.json": manifest(revision=2**63)}),
+    "control characters": pack({**files(), "manifest.json": manifest(machine="\x1b[2J")}),
+    "has '../escape' where": pack({**files(), "../escape": b"x"}),
+    "has '/etc/cron.d/x' where": pack({**files(), "/etc/cron.d/x": b"x"}),
+    "'link' in the archive is not a regular": pack(
         files(), header("link", type=tarfile.SYMTYPE, linkname="/etc")
     ),
-    "'pax' in the archive is not a regular": packed(
+    "'pax' in the archive is not a regular": pack(
         files(), header("pax", type=tarfile.XHDTYPE, size=1 << 40)
     ),
-    "over 64 MiB": packed(files(), header("bomb", size=1 << 40)),
-    "where store/000001.pb should be": packed(without("store/000001.pb")),
-    "where leases.json should be": packed(without("leases.json")),
-    "not in order": packed({**files(), "store/000002.pb": files()["store/000001.pb"]}),
-    "not a page of keys": packed({**files(), "store/000002.pb": bytes(100)}),
-    "does not match the keys": packed({**files(), "leases.json": b"{}"}),
-    "do not match SHA256SUMS": packed(files()).replace(b'"m1"', b'"m2"'),
-    "unexpected data after": written() + gzip.compress(bytes(1 << 20)),
+    "over 64 MiB": pack(files(), header("bomb", size=1 << 40)),
+    "where store/000001.pb should be": pack(without("store/000001.pb")),
+    "where leases.json should be": pack(without("leases.json")),
+    "not in order": pack({**files(), "store/000002.pb": files()["store/000001.pb"]}),
+    "not a page of keys": pack({**files(), "store/000002.pb": bytes(100)}),
+    "does not match the keys": pack({**files(), "leases.json": b"{}"}),
+    "do not match SHA256SUMS": pack(files()).replace(b'"m1"', b'"m2"'),
+    "unexpected data after": valid_archive() + gzip.compress(bytes(1 << 20)),
 }
 
 

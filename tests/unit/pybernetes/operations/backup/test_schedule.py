@@ -11,7 +11,7 @@ def archive(day, prefix=PREFIX):
     return f"{prefix}202601{day:02d}T000000Z.tar.gz"
 
 
-def test_retention_deletes_only_the_oldest_of_its_own_archives_and_their_partial_files():
+def test_retention_deletes_only_its_own_oldest_archives_and_partial_files():
     others = [
         archive(1, "pybernetes-m1-"),
         archive(1, "pybernetes-m1-ba9876543210-"),
@@ -27,7 +27,7 @@ def test_retention_keeps_the_new_archive_after_the_clock_was_set_back():
     assert retention.expired([archive(1), archive(9)], PREFIX, archive(1), 1) == [archive(9)]
 
 
-def test_a_backup_is_due_an_interval_after_the_last_scheduled_one_to_the_same_place():
+def test_a_backup_is_due_one_interval_after_the_last_to_that_destination():
     spec = ClusterSpec(Path("/c"), backup_to="/b", backup_interval="1m")
     last = "1970-01-01T00:16:40Z"  # 1000
     assert history.due_s(spec, History(scheduled_time=last, scheduled_to="/b"), 1010) == 1060

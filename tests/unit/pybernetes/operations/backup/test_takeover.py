@@ -30,7 +30,7 @@ def summary(changes):
     return {id: (each.state, each.unfenced) for id, each in changes.items()}
 
 
-def test_a_restored_machine_removes_those_it_succeeds_and_the_other_servers_must_rejoin():
+def test_a_restored_machine_replaces_its_predecessors_and_servers_must_rejoin():
     assert summary(core.register(ROSTER, "new", machine("b", 1, epoch=5))) == {
         "new": (core.MEMBER, ""),
         "a": (core.REMOVED, ""),
@@ -46,7 +46,7 @@ def test_neither_a_restart_nor_a_machine_of_an_earlier_epoch_changes_the_roster(
     assert core.register(restored, "unknown", machine("late", 9)) == {}
 
 
-def test_a_machine_that_is_removed_before_it_was_reached_is_still_fenced():
+def test_a_machine_removed_while_unreachable_is_still_fenced():
     restored = {**ROSTER, **core.register(ROSTER, "a", machine("a", 1, epoch=5))}
     assert summary(core.forget(restored, "b", "now")) == {"b": (core.REMOVED, "10.0.0.2:6445")}
 
@@ -55,7 +55,7 @@ def test_a_machine_that_is_removed_before_it_was_reached_is_still_fenced():
     ("address", "name", "expected"),
     [("10.0.0.2", "", ("b", 2)), ("10.0.0.9", "", ("host", 5)), ("10.0.0.9", "w", ("w", 4))],
 )
-def test_a_restored_machine_succeeds_one_by_name_or_address_or_is_new(address, name, expected):
+def test_a_restored_machine_is_matched_by_name_or_address_or_is_new(address, name, expected):
     spec = takeover.as_machine(replace(SPEC, api_address=address), ROSTER, name, "host", 3)
     assert (spec.machine, spec.first_subnet) == expected
 
@@ -73,10 +73,10 @@ def test_the_epoch_rises_with_each_restore_even_if_the_clock_is_wrong():
     assert (again.epoch, again.fenced_by) == (first.epoch + 1, "")
 
 
-def test_only_a_copy_forgets_other_nodes_and_no_restore_keeps_the_old_servers():
+def test_a_restore_drops_old_api_servers_and_a_copy_also_other_nodes():
     own = [b"/registry/nodes/a", b"/registry/endpoints/default/kubernetes-dashboard"]
     others = [b"/registry/nodes/ab", b"/registry/secrets/kube-system/pybernetes-machines"]
     servers = [b"/registry/masterleases/10.0.0.2", b"/registry/endpoints/default/kubernetes"]
     keys = [KeyValue(key=key) for key in (*own, *others, *servers)]
-    assert [it.key for it in takeover.kept_keys(keys, SPEC, is_copy=True)] == own
-    assert [it.key for it in takeover.kept_keys(keys, SPEC, is_copy=False)] == own + others
+    assert [item.key for item in takeover.kept_keys(keys, SPEC, is_copy=True)] == own
+    assert [item.key for item in takeover.kept_keys(keys, SPEC, is_copy=False)] == own + others

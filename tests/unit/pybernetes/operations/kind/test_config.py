@@ -29,7 +29,7 @@ def test_a_bad_name_is_refused(name: str) -> None:
         config.node_names(name, config.DEFAULT)
 
 
-def test_the_usual_ingress_config_is_honoured_without_a_warning() -> None:
+def test_the_usual_ingress_config_is_supported_without_a_warning() -> None:
     cluster = parse("""
 nodes:
 - labels: {ssd: true}
@@ -49,7 +49,7 @@ nodes:
     assert list(config.warnings(cluster, f"kindest/node:{VERSION}", is_privileged=False)) == []
 
 
-def test_everything_that_is_not_honoured_is_named() -> None:
+def test_every_unsupported_setting_gets_a_warning() -> None:
     cluster = parse("""
 featureGates: {Foo: true}
 runtimeConfig: {api/alpha: "false"}
@@ -93,6 +93,6 @@ nodes:
         ("nodes: [", "not YAML"),
     ],
 )
-def test_a_mistake_is_named(text: str, message: str) -> None:
+def test_an_invalid_config_is_rejected_with_the_cause(text: str, message: str) -> None:
     with pytest.raises(ValueError, match=message.replace("[", r"\[")):
         parse(text)
