@@ -1,4 +1,4 @@
-"""Server-side apply with stock kubectl: ownership, conflicts, force, and the way from client-side."""
+"""Server-side apply with kubectl: ownership, conflicts, force, migration from client-side."""
 
 import json
 from typing import Any

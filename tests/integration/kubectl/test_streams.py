@@ -1,4 +1,4 @@
-"""Everything that streams, as stock clients ask for it, on a cluster of real processes."""
+"""exec, attach, cp, port-forward, proxy, debug and logs with kubectl on a real cluster."""
 
 import hashlib
 import json
@@ -28,7 +28,7 @@ pytestmark = [
 
 WITHIN_S = 20.0
 IMAGE = "python:3.11-slim"
-"""The process runtime takes no notice of it."""
+"""The process runtime ignores the image."""
 ECHO = """
 import http.server, json
 class Echo(http.server.BaseHTTPRequestHandler):
@@ -58,7 +58,7 @@ ELDER = {
 
 @pytest.fixture(scope="module")
 def cluster(cluster: LocalCluster) -> Iterator[LocalCluster]:
-    """The cluster of all tests, and a pod on it that answers."""
+    """The shared cluster, with an HTTP echo pod and its Service."""
     command = ["--command", "--", "python3", "-u", "-c", ECHO]
     flags = [f"--image={IMAGE}", "--port=8000", "--labels=app=echo", "--restart=Always"]
     cluster.kubectl("run", "echo", *flags, *command)
@@ -124,7 +124,7 @@ def test_what_cannot_be_is_told_before_anything_streams(
 
 @contextmanager
 def terminal(cluster: LocalCluster, *arguments: str, env: dict[str, str]) -> Iterator[int]:
-    """Run kubectl on a terminal of 101 by 33 characters; yield the terminal."""
+    """Run kubectl on a pty of 101 columns by 33 rows; yield the master's file descriptor."""
     pid, ours = pty.fork()
     if pid == 0:
         os.execvpe("kubectl", ["kubectl", *arguments], cluster.environment | env)

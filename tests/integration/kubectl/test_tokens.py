@@ -1,4 +1,4 @@
-"""Tokens of service accounts, as kubectl asks for them and speaks with them."""
+"""Service account tokens, created and used with kubectl."""
 
 import base64
 import json

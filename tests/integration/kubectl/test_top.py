@@ -1,4 +1,4 @@
-"""`kubectl top` on both runtimes: who works takes processors, who sleeps takes none."""
+"""`kubectl top` on both runtimes: a busy pod uses CPU, and an idle pod does not."""
 
 import pytest
 
@@ -16,7 +16,8 @@ def test_who_works_takes_more_than_who_sleeps(cluster: LocalCluster) -> None:
     cluster.kubectl("wait", "pod", "-l", "app=topped", "--for=condition=Ready", "--timeout=60s")
     told = cluster.kubectl("top", "pod", "-l", "app=topped", "--no-headers").splitlines()
     cores = {name: quantity.parse(cpu) for name, cpu, _ in map(str.split, told)}
-    assert cores["worker"] > cores["sleeper"] + quantity.parse("10m")  # little on a busy machine
+    # a small margin, for loaded machines
+    assert cores["worker"] > cores["sleeper"] + quantity.parse("10m")
     assert cores["sleeper"] < 0.05
     nodes = cluster.kubectl("top", "node", "--no-headers").splitlines()
     assert [line.split()[0] for line in nodes] == ["node-1", "node-2"]

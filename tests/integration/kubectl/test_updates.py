@@ -1,4 +1,4 @@
-"""kubectl's ways of changing objects: apply, edit, patch, replace, label, annotate, set, scale."""
+"""Updating objects with kubectl: apply, edit, patch, replace, label, annotate, set, scale."""
 
 from tests.support.kubectl_session import Session
 

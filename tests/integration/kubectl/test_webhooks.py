@@ -1,4 +1,4 @@
-"""Admission webhooks at an address, as users of kubectl notice them."""
+"""Admission webhooks with a URL clientConfig, through kubectl."""
 
 import base64
 import json
@@ -27,7 +27,7 @@ webhooks:
 
 
 def answer(path: str, review: dict[str, Any]) -> object:
-    """Play several webhooks."""
+    """Implement several webhooks, selected by path."""
     request = review["request"]
     if path.startswith("/convert"):
         version = request["desiredAPIVersion"]
@@ -41,7 +41,7 @@ def answer(path: str, review: dict[str, Any]) -> object:
         case "/helper", "CREATE" | "UPDATE" if "labels" not in metadata:
             patch = [{"op": "add", "path": "/metadata/labels", "value": {"owner": "helper"}}]
         case "/painter", "CREATE":
-            paint = {"colour": "red", "weight": 3}  # nobody has defined a weight
+            paint = {"colour": "red", "weight": 3}  # `weight` is not in the schema
             patch = [{"op": "add", "path": "/spec", "value": paint}]
         case "/counter", "CREATE":
             count = int(metadata["annotations"].get("count", 0)) + 1
@@ -67,7 +67,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer]:
 
 
 class Configure(Protocol):
-    """Makes a configuration of one webhook, for as long as a test runs."""
+    """Creates a configuration with one webhook, and deletes it after the test."""
 
     def __call__(
         self, kind: str, name: str, resources: str, more: str = "", versions: str = '"*"'
@@ -98,7 +98,7 @@ def configure(session: Session, server: WebhookServer) -> Iterator[Configure]:
 
 
 def last(server: WebhookServer, path: str) -> dict[str, Any]:
-    """Return what a webhook was told last."""
+    """Return the last admission request that a webhook received."""
     found: dict[str, Any] = next(
         review["request"] for asked, review in reversed(server.requests) if asked.startswith(path)
     )
@@ -178,7 +178,7 @@ $ kubectl autoscale deployment web --max=3 --cpu=50%
 Error from server: admission webhook "never.example.com" denied the request: no CREATE here
 [exit 1]
 """)
-    request = server.requests[-2][1]["request"]  # then kubectl tries v1 itself
+    request = server.requests[-2][1]["request"]  # kubectl then retries with v1
     assert request["requestResource"]["version"] == "v2"
     assert request["resource"]["version"] == "v1"
     assert request["object"]["apiVersion"] == "autoscaling/v1"

@@ -1,4 +1,4 @@
-"""etcdctl administers our store as it does Debian's etcd: the same, word for word."""
+"""etcdctl's administration commands print the same for our store as for Debian's etcd."""
 
 import json
 import time
@@ -29,9 +29,9 @@ def compare_alone(tmp_path: Path) -> Iterator[Compare]:
 
 
 def settle(ctl: Transcript) -> None:
-    """Wait until members may be changed: etcd wants its members to have been there for a while.
+    """Wait until membership changes are allowed: etcd requires members to be connected for a while.
 
-    Nor does it take in a member that was removed in the same second.
+    It also rejects adding a member that was removed within the same second.
     """
     deadline = time.monotonic() + SETTLE_S
     url = f"http://127.0.0.1:{free_port()}"

@@ -1,4 +1,4 @@
-"""What users of aetcd do: grpc.aio below. Run with host and port; fails by an assertion."""
+"""Exercise the store with aetcd (grpc.aio). Takes host and port; fails with an assertion."""
 
 import asyncio
 import io

@@ -1,4 +1,4 @@
-"""What users of etcd-client-py do: Rust's tonic below. Run with host and port."""
+"""Exercise the store with etcd-client-py (Rust's tonic). Takes host and port."""
 
 import asyncio
 import sys
@@ -72,7 +72,7 @@ async def watch(etcd: Communicator) -> None:
 
 
 async def lock(client: Client) -> None:
-    """Use etcd's own Lock service: never two inside, and everybody gets in."""
+    """Check that etcd's Lock service is mutually exclusive and admits every client."""
     inside, entered = 0, 0
 
     async def enter() -> None:

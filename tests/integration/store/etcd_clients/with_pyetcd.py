@@ -1,4 +1,4 @@
-"""What users of etcd-sdk-python do: grpcio's threads below. Run with host and port."""
+"""Exercise the store with etcd-sdk-python (threaded grpcio). Takes host and port."""
 
 import io
 import queue
