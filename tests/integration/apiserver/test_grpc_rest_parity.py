@@ -200,9 +200,9 @@ def allow(_path: str, review: Any) -> Any:
     return {"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response}
 
 
-def configure(world: Harness) -> None:
+def configure(harness: Harness) -> None:
     def create(path: str, name: str, **fields: Any) -> None:
-        response = world.admin.request("POST", path, {"metadata": {"name": name}, **fields})
+        response = harness.admin.request("POST", path, {"metadata": {"name": name}, **fields})
         assert response.status == 201, response.body
 
     def bind(collection: str, user: str, role: str) -> None:
@@ -221,19 +221,19 @@ def configure(world: Harness) -> None:
     bind(f"namespaces/{NAMESPACE}/rolebindings", TENANT, "cluster-admin")
     scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
     version = custom_resources.version(subresources={"status": {}, "scale": scale})
-    custom_resources.define(world.server, "widgets", version)
+    custom_resources.define(harness.server, "widgets", version)
     gadgets = custom_resources.definition("gadgets")
     create(
         custom_resources.DEFINITIONS,
         gadgets["metadata"]["name"],
         spec=gadgets["spec"] | {"scope": "Cluster"},
     )
-    custom_resources.condition(world.server, gadgets["metadata"]["name"], "Established")
-    bundle = base64.b64encode(world.webhook.files.ca.read_bytes()).decode()
+    custom_resources.condition(harness.server, gadgets["metadata"]["name"], "Established")
+    bundle = base64.b64encode(harness.webhook.files.ca.read_bytes()).decode()
     everything = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["*"]}
     hook = {
         "name": "all.example.com",
-        "clientConfig": {"url": world.webhook.url, "caBundle": bundle},
+        "clientConfig": {"url": harness.webhook.url, "caBundle": bundle},
         "rules": [everything | {"resources": ["*/*"]}],
         "sideEffects": "None",
         "timeoutSeconds": 30,
@@ -244,7 +244,7 @@ def configure(world: Harness) -> None:
 
 
 @pytest.fixture(scope="module")
-def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
+def harness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
     directory = tmp_path_factory.mktemp("protocols")
     server = ApiServerProcess(directory, "pybernetes")
     for user in (CLUSTER_ADMIN, TENANT, STREAMER):
@@ -257,23 +257,23 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
         f"--audit-log-path={directory}/audit.log",
     )
     with WebhookServer(tmp_path_factory.mktemp("webhook"), allow) as webhook:
-        harness = Harness(server, webhook)
+        instance = Harness(server, webhook)
         try:
             server.start_store()
             server.start_apiserver()
-            configure(harness)
-            yield harness
+            configure(instance)
+            yield instance
         finally:
-            harness.close()
+            instance.close()
             server.stop_all()
 
 
-def discovered(world: Harness) -> Iterator[tuple[str, Any, list[str]]]:
+def discovered(harness: Harness) -> Iterator[tuple[str, Any, list[str]]]:
     """Yield each resource of each group version, with the names of its subresources."""
-    groups = world.admin.request("GET", "/apis").body["groups"]
+    groups = harness.admin.request("GET", "/apis").body["groups"]
     for version in ["v1", *(v["groupVersion"] for group in groups for v in group["versions"])]:
         root = "apis" if "/" in version else "api"
-        listed = world.admin.request("GET", f"/{root}/{version}").body["resources"]
+        listed = harness.admin.request("GET", f"/{root}/{version}").body["resources"]
         names = [each["name"].partition("/") for each in listed]
         for resource in listed:
             if "/" not in resource["name"]:
@@ -282,10 +282,10 @@ def discovered(world: Harness) -> Iterator[tuple[str, Any, list[str]]]:
 
 
 @pytest.fixture(scope="module")
-def resources(world: Harness) -> list[tuple[str, Any, list[str]]]:
+def resources(harness: Harness) -> list[tuple[str, Any, list[str]]]:
     """Return discovery, after storing an object NAME of each resource, bypassing validation."""
-    found = list(discovered(world))
-    with grpc.insecure_channel(f"127.0.0.1:{world.server.store_port}") as store:
+    found = list(discovered(harness))
+    with grpc.insecure_channel(f"127.0.0.1:{harness.server.store_port}") as store:
         for version, resource, _ in reversed(found):  # the preferred version is written last
             if "watch" not in resource["verbs"]:
                 continue
@@ -332,9 +332,9 @@ def calls_to(version: str, resource: Any, subresources: list[str]) -> Iterator[C
 
 
 def test_every_resource_subresource_and_verb_matches_rest(
-    world: Harness, resources: list[Any]
+    harness: Harness, resources: list[Any]
 ) -> None:
-    results = world.compare([call for each in resources for call in calls_to(*each)])
+    results = harness.compare([call for each in resources for call in calls_to(*each)])
     assert {"pods", "nodes", "widgets", "gadgets"} <= {call.resource for call in results}
     assert {code for code, _ in results.values()} >= {200, 403, 404, 405, 415, 422}
     assert [call for call, (code, _) in results.items() if code >= 500] == []
@@ -349,7 +349,7 @@ def test_every_resource_subresource_and_verb_matches_rest(
 
 
 @pytest.mark.usefixtures("resources")
-def test_impersonation_matches_rest(world: Harness) -> None:
+def test_impersonation_matches_rest(harness: Harness) -> None:
     call = Call(CLUSTER_ADMIN, "delete", "v1", "configmaps", NAMESPACE, NAME)
     jo, masters = ("impersonate-user", "jo"), ("impersonate-group", "system:masters")
     expected = {
@@ -361,7 +361,7 @@ def test_impersonation_matches_rest(world: Harness) -> None:
         replace(call, headers=(("impersonate-user", "system:serviceaccount:a:b"),)): 403,
         replace(call, headers=(jo,), user=TENANT): 403,
     }
-    assert {call: code for call, (code, _) in world.compare([*expected]).items()} == expected
+    assert {call: code for call, (code, _) in harness.compare([*expected]).items()} == expected
 
 
 @pytest.mark.parametrize(
@@ -375,18 +375,18 @@ def test_impersonation_matches_rest(world: Harness) -> None:
     ],
 )
 def test_ref_without_an_equivalent_rest_path_is_rejected(
-    world: Harness, call: Call, code: int
+    harness: Harness, call: Call, code: int
 ) -> None:
-    assert world.send("grpc", call)[1:] == (code, [])
+    assert harness.send("grpc", call)[1:] == (code, [])
 
 
 def test_certificate_from_another_ca_is_rejected_on_both_ports(
-    world: Harness, tmp_path: Path
+    harness: Harness, tmp_path: Path
 ) -> None:
     files = issuer.issue(issuer.make_ca(tmp_path), "mallory", ["system:masters"], [], tmp_path)
-    files = replace(files, ca=world.server.certificates[ADMIN].ca)
+    files = replace(files, ca=harness.server.certificates[ADMIN].ca)
     request = pb.ListRequest(ref=pb.ResourceRef(version="v1", resource="secrets"))
-    for port in (world.server.port, world.server.grpc_port):
+    for port in (harness.server.port, harness.server.grpc_port):
         with channel(files, port) as grpc_channel, pytest.raises(grpc.RpcError) as raised:
             ObjectsStub(grpc_channel).List(request, timeout=60)
         assert raised.value.code() in (
@@ -395,7 +395,7 @@ def test_certificate_from_another_ca_is_rejected_on_both_ports(
         )
 
 
-def test_loopback_endpoints_are_rejected_over_rest_and_grpc(world: Harness) -> None:
+def test_loopback_endpoints_are_rejected_over_rest_and_grpc(harness: Harness) -> None:
     def create_call(ip: str) -> Call:
         tree = {
             "metadata": {"name": "a"},
@@ -405,13 +405,13 @@ def test_loopback_endpoints_are_rejected_over_rest_and_grpc(world: Harness) -> N
         body = json.dumps(tree).encode()
         return Call(TENANT, "create", "discovery.k8s.io/v1", "endpointslices", NAMESPACE, body=body)
 
-    results = world.compare([create_call("127.0.0.1"), create_call("10.0.0.1")])
+    results = harness.compare([create_call("127.0.0.1"), create_call("10.0.0.1")])
     assert [code for code, _ in results.values()] == [422, 200]
 
 
-def test_admission_sees_a_namespace_set_only_in_the_object(world: Harness) -> None:
+def test_admission_sees_a_namespace_set_only_in_the_object(harness: Harness) -> None:
     body = json.dumps({"metadata": {"name": "a", "namespace": NAMESPACE}}).encode()
-    _, code, (review,) = world.send(
+    _, code, (review,) = harness.send(
         "grpc", Call(CLUSTER_ADMIN, "create", "v1", "secrets", body=body)
     )
     assert (code, json.loads(review)[-3]) == (200, NAMESPACE)

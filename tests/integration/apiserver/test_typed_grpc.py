@@ -60,12 +60,12 @@ class Harness:
 
 
 @pytest.fixture(scope="module")
-def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
+def harness(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
     directory = tmp_path_factory.mktemp("typed")
     server = ApiServerProcess(directory, "pybernetes")
     (directory / "policy.json").write_text(json.dumps(POLICY))
     files = server.certificates["kube-apiserver"]
-    with identity_provider(files) as provider, closing(Harness(server, provider)) as harness:
+    with identity_provider(files) as provider, closing(Harness(server, provider)) as instance:
         server.flags = (
             *(f"--audit-policy-file={directory}/policy.json", f"--audit-log-path={directory}/log"),
             *(f"--oidc-issuer-url={provider.url}", f"--oidc-ca-file={files.ca}"),
@@ -75,7 +75,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Harness]:
         try:
             server.start_store()
             server.start_apiserver()
-            yield harness
+            yield instance
         finally:
             server.stop_all()
 
@@ -87,11 +87,11 @@ def deployment(name: str, **spec: Any) -> dict[str, Any]:
     return {"metadata": {**SCOPE, "name": name}, "spec": merged}
 
 
-def test_reflection_describes_every_service_in_both_versions(world: Harness) -> None:
+def test_reflection_describes_every_service_in_both_versions(harness: Harness) -> None:
     built_in = scheme.load()
     expected = {service_name(served): served for served in built_in.resources()}
     for version in ("v1", "v1alpha"):
-        call = world.admin.channel.stream_stream(
+        call = harness.admin.channel.stream_stream(
             f"/grpc.reflection.{version}.ServerReflection/ServerReflectionInfo",
             reflection_pb2.ServerReflectionRequest.SerializeToString,
             reflection_pb2.ServerReflectionResponse.FromString,
@@ -100,15 +100,15 @@ def test_reflection_describes_every_service_in_both_versions(world: Harness) -> 
         names = {each.name for each in listed.list_services_response.service}
         assert names > {*expected, f"kube.{CUSTOM}", "pybernetes.objects.v1.Objects"}
     for name in (*names, "google.rpc.BadRequest"):
-        assert world.admin.pool.FindFileContainingSymbol(name)
+        assert harness.admin.pool.FindFileContainingSymbol(name)
     for name, served in expected.items():
-        described = world.admin.pool.FindServiceByName(name).methods_by_name
+        described = harness.admin.pool.FindServiceByName(name).methods_by_name
         assert list(described) == [each.name for each in methods_of(served, built_in)]
     assert {"kube.networking.v1.NetworkPolicies", "kube.core.v1.EndpointsService"} < names
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.resource)
-def test_object_lifecycle_for_every_kind(world: Harness, kind: SampleKind) -> None:
+def test_object_lifecycle_for_every_kind(harness: Harness, kind: SampleKind) -> None:
     group, _, version = kind.group_version.rpartition("/")
     served = scheme.load().by_plural(group, version, kind.plural)
     service = service_name(served).removeprefix("kube.")
@@ -121,10 +121,10 @@ def test_object_lifecycle_for_every_kind(world: Harness, kind: SampleKind) -> No
     sent, ref = message_of(served.type, tree), {**scope, "name": tree["metadata"]["name"]}
 
     def call(method: str, request: Any, **metadata: str) -> Any:
-        return world.admin(f"{service}/{method}", request, **metadata)
+        return harness.admin(f"{service}/{method}", request, **metadata)
 
     created = call("Create", sent)
-    over_rest = world.rest.get_settled(f"{kind.collection('default')}/{ref['name']}")
+    over_rest = harness.rest.get_settled(f"{kind.collection('default')}/{ref['name']}")
     found = call("Get", ref)
     assert found.metadata.uid == created.metadata.uid == over_rest["metadata"]["uid"]
     decoded = wire.decode(served.type, found.SerializeToString())
@@ -142,22 +142,22 @@ def test_object_lifecycle_for_every_kind(world: Harness, kind: SampleKind) -> No
     assert call("Delete", ref).WhichOneof("result") in ("object", "status")
 
 
-def test_zero_replicas_differ_from_unset(world: Harness) -> None:
+def test_zero_replicas_differ_from_unset(harness: Harness) -> None:
     for method, metadata in (("Create", {}), ("Apply", {"field_manager": "me"})):
         for name, spec, expected in (("zero", {"replicas": 0}, 0), ("unset", {}, 1)):
             body = deployment(f"{name}-{method.lower()}", **spec)
-            created = world.admin(f"{DEPLOYMENTS}/{method}", body, **metadata)
+            created = harness.admin(f"{DEPLOYMENTS}/{method}", body, **metadata)
             assert (created.spec.HasField("replicas"), created.spec.replicas) == (True, expected)
 
 
-def test_update_status_scale_and_conflicts(world: Harness) -> None:
+def test_update_status_scale_and_conflicts(harness: Harness) -> None:
     def call(method: str, request: Any, **metadata: str) -> Any:
-        return world.admin(f"{DEPLOYMENTS}/{method}", request, **metadata)
+        return harness.admin(f"{DEPLOYMENTS}/{method}", request, **metadata)
 
     strategy = {"rollingUpdate": {"maxSurge": {"strVal": "50%"}, "maxUnavailable": {"intVal": 2}}}
     ref = {**SCOPE, "name": "web"}
     first = call("Apply", deployment("web", replicas=3, strategy=strategy), field_manager="one")
-    stored = world.rest.get("/apis/apps/v1/namespaces/default/deployments/web")
+    stored = harness.rest.get("/apis/apps/v1/namespaces/default/deployments/web")
     assert stored["spec"]["strategy"]["rollingUpdate"] == {"maxSurge": "50%", "maxUnavailable": 2}
     first.status.replicas, first.spec.replicas = 2, 9
     second = call("UpdateStatus", first)
@@ -178,33 +178,33 @@ def test_update_status_scale_and_conflicts(world: Harness) -> None:
     assert list(terminating.metadata.finalizers) == ["foregroundDeletion"]
 
 
-def test_subresources_with_their_own_kinds(world: Harness) -> None:
+def test_subresources_with_their_own_kinds(harness: Harness) -> None:
     ref = {**SCOPE, "name": "bound"}
     spec = {"containers": [{"name": "c", "image": "i"}], "terminationGracePeriodSeconds": 0}
-    world.admin("core.v1.Pods/Create", {"metadata": ref, "spec": spec})
+    harness.admin("core.v1.Pods/Create", {"metadata": ref, "spec": spec})
     binding = {"metadata": ref, "target": {"name": "node-1"}}
-    assert world.admin("core.v1.Pods/CreateBinding", binding).code == 201
-    assert world.admin("core.v1.Pods/Get", ref).spec.nodeName == "node-1"
-    assert world.admin("core.v1.Pods/CreateEviction", {"metadata": ref}).status == "Success"
-    assert refusal(world.admin, "core.v1.Pods/Get", ref)[0] == "NOT_FOUND"
+    assert harness.admin("core.v1.Pods/CreateBinding", binding).code == 201
+    assert harness.admin("core.v1.Pods/Get", ref).spec.nodeName == "node-1"
+    assert harness.admin("core.v1.Pods/CreateEviction", {"metadata": ref}).status == "Success"
+    assert refusal(harness.admin, "core.v1.Pods/Get", ref)[0] == "NOT_FOUND"
 
 
-def test_pages_and_watches_continue_after_a_restart(world: Harness) -> None:
+def test_pages_and_watches_continue_after_a_restart(harness: Harness) -> None:
     for number in range(3):
         metadata = {**SCOPE, "name": f"page-{number}", "labels": {"paged": "yes"}}
-        world.admin(f"{MAPS}/Create", {"metadata": metadata})
+        harness.admin(f"{MAPS}/Create", {"metadata": metadata})
     selected = {**SCOPE, "labelSelector": "paged"}
-    first = world.admin(f"{MAPS}/List", {**selected, "limit": 2})
-    world.server.kill("apiserver")
-    world.server.start_apiserver()
-    grpc.channel_ready_future(world.admin.channel).result(60)
+    first = harness.admin(f"{MAPS}/List", {**selected, "limit": 2})
+    harness.server.kill("apiserver")
+    harness.server.start_apiserver()
+    grpc.channel_ready_future(harness.admin.channel).result(60)
     token = getattr(first.metadata, "continue")
-    second = world.admin(f"{MAPS}/List", {**selected, "limit": 2, "continue": token})
+    second = harness.admin(f"{MAPS}/List", {**selected, "limit": 2, "continue": token})
     names = [each.metadata.name for each in (*first.items, *second.items)]
     assert names == ["page-0", "page-1", "page-2"]
-    now = world.admin(f"{MAPS}/List", selected).metadata.resourceVersion
-    events = world.admin(f"{MAPS}/Watch", {**selected, "resourceVersion": now})
-    assert world.admin(f"{MAPS}/DeleteCollection", selected).status == "Success"
+    now = harness.admin(f"{MAPS}/List", selected).metadata.resourceVersion
+    events = harness.admin(f"{MAPS}/Watch", {**selected, "resourceVersion": now})
+    assert harness.admin(f"{MAPS}/DeleteCollection", selected).status == "Success"
     deleted = [next(events) for _ in names]
     events.cancel()
     assert {(each.type, each.object.metadata.name) for each in deleted} == {
@@ -212,9 +212,9 @@ def test_pages_and_watches_continue_after_a_restart(world: Harness) -> None:
     }
 
 
-def test_custom_resources_are_json_with_exact_integers(world: Harness) -> None:
+def test_custom_resources_are_json_with_exact_integers(harness: Harness) -> None:
     version = custom_resources.version(subresources={"status": {}})
-    custom_resources.define(world.server, "widgets", version)
+    custom_resources.define(harness.server, "widgets", version)
     resource = {"group": custom_resources.GROUP, "version": "v1", "resource": "widgets"}
     target, large = {"resource": resource, **SCOPE}, 2**63 - 1
     ref = {**target, "name": "a"}
@@ -222,13 +222,13 @@ def test_custom_resources_are_json_with_exact_integers(world: Harness) -> None:
     tree |= {"metadata": {"name": "a"}, "spec": {"size": large, "text": "größe"}}
 
     def call(method: str, request: Any, **metadata: str) -> Any:
-        return json.loads(world.admin(f"{CUSTOM}/{method}", request, **metadata).json)
+        return json.loads(harness.admin(f"{CUSTOM}/{method}", request, **metadata).json)
 
-    events = world.admin(f"{CUSTOM}/Watch", target)
+    events = harness.admin(f"{CUSTOM}/Watch", target)
     created = call("Create", {**target, "json": json.dumps(tree)})
     assert created["spec"] == call("Get", ref)["spec"] == tree["spec"]
     assert (json.loads(next(events).json), events.cancel()) == (created, True)
-    assert [json.loads(each) for each in world.admin(f"{CUSTOM}/List", target).items] == [created]
+    assert [json.loads(each) for each in harness.admin(f"{CUSTOM}/List", target).items] == [created]
     status = {**ref, "resource": resource | {"subresource": "status"}}
     updated = call("Update", {**status, "json": json.dumps(created | {"status": {"n": -large}})})
     assert updated["status"] == {"n": -large}
@@ -263,28 +263,30 @@ def test_custom_resources_are_json_with_exact_integers(world: Harness) -> None:
     ],
 )
 def test_bad_requests_name_their_cause(
-    world: Harness, method: str, sent: Any, metadata: dict[str, str], message: str
+    harness: Harness, method: str, sent: Any, metadata: dict[str, str], message: str
 ) -> None:
-    code, text = refusal(world.admin, method, sent, **metadata)
+    code, text = refusal(harness.admin, method, sent, **metadata)
     assert (code, message in text) == ("INVALID_ARGUMENT", True), text
 
 
-def test_too_many_values_are_rejected_before_allocating_memory(world: Harness) -> None:
+def test_too_many_values_are_rejected_before_allocating_memory(harness: Harness) -> None:
     def peak_mib() -> int:
-        status = Path(f"/proc/{world.server.pid('apiserver')}/status").read_text()
+        status = Path(f"/proc/{harness.server.pid('apiserver')}/status").read_text()
         return int(status.partition("VmHWM:")[2].split()[0]) // 1024
 
     metadata = b"\x0a\x01x\x1a\x06parity"  # a namespace whose request bodies are audited
     pod = b"\x0a" + delimited(metadata) + b"\x12" + delimited(b"\x12\0" * 1_400_000)
-    world.admin("core.v1.Pods/List", SCOPE)
+    harness.admin("core.v1.Pods/List", SCOPE)
     before_mib = peak_mib()
-    code, _ = refusal(world.plain, "core.v1.Pods/Create", pod, authorization=f"Bearer {BOB_TOKEN}")
+    code, _ = refusal(
+        harness.plain, "core.v1.Pods/Create", pod, authorization=f"Bearer {BOB_TOKEN}"
+    )
     assert code == "PERMISSION_DENIED"
-    assert "more than 200000 values" in refusal(world.admin, "core.v1.Pods/Create", pod)[1]
+    assert "more than 200000 values" in refusal(harness.admin, "core.v1.Pods/Create", pod)[1]
     assert peak_mib() - before_mib < 60
 
 
-def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(world: Harness) -> None:
+def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(harness: Harness) -> None:
     sctp, text = {"protocol": "SCTP"}, "SCTP is not supported; this port will receive no traffic"
     ports = [{"containerPort": 80, **sctp}, {"containerPort": 81, "hostPort": 81, **sctp}]
     pod = {"containers": [{"name": "c", "image": "i", "ports": ports}]}
@@ -295,32 +297,32 @@ def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(world: Harne
     ):
         body = {"metadata": metadata, "spec": spec}
         url = f"/api/v1/namespaces/{SCOPE['namespace']}/{plural.lower()}?dryRun=All"
-        assert world.rest.request("POST", url, body).warnings == (f"{path}: {text}",)
-        world.admin(f"core.v1.{plural}/Create", body, **{"dry-run": "All"})
-        assert ("warning", f"{path}: {text}") in world.admin.headers
+        assert harness.rest.request("POST", url, body).warnings == (f"{path}: {text}",)
+        harness.admin(f"core.v1.{plural}/Create", body, **{"dry-run": "All"})
+        assert ("warning", f"{path}: {text}") in harness.admin.headers
     dual = {"ports": [{"port": 80}], "ipFamilyPolicy": "RequireDualStack"}
     code, message = refusal(
-        world.admin, "core.v1.Services/Create", {"metadata": metadata, "spec": dual}
+        harness.admin, "core.v1.Services/Create", {"metadata": metadata, "spec": dual}
     )
     assert code == "INVALID_ARGUMENT"
     assert "this cluster is not configured for dual-stack services" in message
 
 
-def test_size_limits(world: Harness) -> None:
+def test_size_limits(harness: Harness) -> None:
     def sized(size: int) -> Any:
         return {"metadata": {**SCOPE, "generateName": "large-"}, "data": {"a": "x" * size}}
 
-    with_token = {"authorization": f"Bearer {token_of(world, 'kube-system', 'cluster-admin')}"}
-    created = world.plain(f"{MAPS}/Create", sized((1 << 20) - 1), **with_token)
+    with_token = {"authorization": f"Bearer {token_of(harness, 'kube-system', 'cluster-admin')}"}
+    created = harness.plain(f"{MAPS}/Create", sized((1 << 20) - 1), **with_token)
     assert len(created.data["a"]) == (1 << 20) - 1
-    assert refusal(world.admin, f"{MAPS}/Create", sized(2 << 20))[0] == "INVALID_ARGUMENT"
-    assert refusal(world.admin, f"{MAPS}/Create", sized(3 << 20))[0] == "RESOURCE_EXHAUSTED"
+    assert refusal(harness.admin, f"{MAPS}/Create", sized(2 << 20))[0] == "INVALID_ARGUMENT"
+    assert refusal(harness.admin, f"{MAPS}/Create", sized(3 << 20))[0] == "RESOURCE_EXHAUSTED"
     unknown = json.dumps({f"{number}": 1 for number in range(1_000)})
-    world.admin(f"{MAPS}/Patch", {**SCOPE, "name": created.metadata.name, "patch": unknown})
-    assert 20 < len(world.admin.headers) < 100  # all warnings would not fit into headers
+    harness.admin(f"{MAPS}/Patch", {**SCOPE, "name": created.metadata.name, "patch": unknown})
+    assert 20 < len(harness.admin.headers) < 100  # all warnings would not fit into headers
     labels = {f"ü {number}": "ü" for number in range(500)}
     with pytest.raises(grpc.RpcError) as raised:  # all 1,500 causes would not fit into trailers
-        world.admin(f"{MAPS}/Create", {"metadata": {**SCOPE, "name": "a", "labels": labels}})
+        harness.admin(f"{MAPS}/Create", {"metadata": {**SCOPE, "name": "a", "labels": labels}})
     found = details(raised.value)
     assert raised.value.code() is grpc.StatusCode.INVALID_ARGUMENT
     assert (
@@ -328,9 +330,9 @@ def test_size_limits(world: Harness) -> None:
     )
 
 
-def test_nothing_is_served_without_credentials(world: Harness) -> None:
+def test_nothing_is_served_without_credentials(harness: Harness) -> None:
     for path in ("grpc.health.v1.Health/Check", "pybernetes.objects.v1.Objects/Discover"):
-        call = world.plain.channel.unary_unary(f"/{path}")
+        call = harness.plain.channel.unary_unary(f"/{path}")
         assert refusal(call, b"", 60)[0] == "UNAUTHENTICATED"
         assert isinstance(call(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")]), bytes)
 
@@ -346,29 +348,29 @@ def test_token_lookup_without_the_store_does_not_stop_the_server(tmp_path: Path)
             assert check(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")])
 
 
-def token_of(world: Harness, namespace: str, role: str) -> str:
+def token_of(harness: Harness, namespace: str, role: str) -> str:
     """Create a ServiceAccount with a ClusterRole; return its token."""
     ref = {"namespace": namespace, "name": "robot"}
-    world.admin("core.v1.ServiceAccounts/Create", {"metadata": ref})
-    bind(world, role, {"kind": "ServiceAccount", **ref})
-    return world.admin("core.v1.ServiceAccounts/CreateToken", {"metadata": ref}).status.token
+    harness.admin("core.v1.ServiceAccounts/Create", {"metadata": ref})
+    bind(harness, role, {"kind": "ServiceAccount", **ref})
+    return harness.admin("core.v1.ServiceAccounts/CreateToken", {"metadata": ref}).status.token
 
 
-def bind(world: Harness, role: str, subject: dict[str, str]) -> None:
+def bind(harness: Harness, role: str, subject: dict[str, str]) -> None:
     binding = {"metadata": {"generateName": "typed-"}, "subjects": [subject]}
     binding["roleRef"] = {"kind": "ClusterRole", "name": role}
-    world.admin("rbac.v1.ClusterRoleBindings/Create", binding)
+    harness.admin("rbac.v1.ClusterRoleBindings/Create", binding)
 
 
 @contextmanager
-def only_seat_taken(world: Harness, token: str) -> Iterator[None]:
+def only_seat_taken(harness: Harness, token: str) -> Iterator[None]:
     """Occupy all seats of FLOODER's priority level with requests that never send their bodies."""
     connections = []
-    probe = ApiSession(world.server, None, {"Authorization": f"Bearer {token}"})
+    probe = ApiSession(harness.server, None, {"Authorization": f"Bearer {token}"})
     try:
         while probe.request("GET", "/api/v1/namespaces/default/configmaps/none").status != 429:
             assert len(connections) < 100
-            connections.append(connection := world.server.connect(None))
+            connections.append(connection := harness.server.connect(None))
             connection.putrequest("POST", "/api/v1/namespaces/default/configmaps")
             for pair in (*probe.headers.items(), ("Content-Length", "9")):
                 connection.putheader(*pair)
@@ -379,14 +381,14 @@ def only_seat_taken(world: Harness, token: str) -> Iterator[None]:
             each.close()
 
 
-def over_rest(world: Harness, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
+def over_rest(harness: Harness, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
     query = "?dryRun=All" if headers.pop("dry-run", "") else ""
     path = f"/api/v1/namespaces/parity/{plural}{'' if verb == 'Create' else '/a'}{query}"
     method = {"Get": "GET", "Create": "POST", "Patch": "PATCH"}[verb]
     media = {"content_type": MERGE} if verb == "Patch" else {}
     if verb == "Create":
         body = {"metadata": {"namespace": "parity", **body}}
-    with closing(ApiSession(world.server, None, headers)) as session:
+    with closing(ApiSession(harness.server, None, headers)) as session:
         response = session.request(method, path, body, **media)
     if response.status < 300:
         return 200, list(response.warnings), []
@@ -395,7 +397,7 @@ def over_rest(world: Harness, verb: str, plural: str, body: Any, headers: dict[s
     return response.status, list(response.warnings), found
 
 
-def over_grpc(world: Harness, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
+def over_grpc(harness: Harness, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
     service = {"configmaps": MAPS, "endpoints": "core.v1.EndpointsService"}[plural]
     ref = {"namespace": "parity", "name": "a"}
     request = {
@@ -404,7 +406,7 @@ def over_grpc(world: Harness, verb: str, plural: str, body: Any, headers: dict[s
         "Patch": lambda: {**ref, "patch": json.dumps(body)},
     }[verb]()
     try:
-        world.plain(f"{service}/{verb}", request, **headers)
+        harness.plain(f"{service}/{verb}", request, **headers)
     except grpc.RpcError as error:
         if error.code() is grpc.StatusCode.UNAUTHENTICATED:
             return 401, [], [error.details().partition(":")[0]]
@@ -413,23 +415,23 @@ def over_grpc(world: Harness, verb: str, plural: str, body: Any, headers: dict[s
         causes = [(each.field, each.reason, each.description) for each in violations]
         causes += [found["RetryInfo"].retry_delay.seconds] if "RetryInfo" in found else []
         return int(found["ErrorInfo"].metadata["httpCode"]), [], [error.details(), *causes]
-    return 200, [value for key, value in world.plain.headers if key == "warning"], []
+    return 200, [value for key, value in harness.plain.headers if key == "warning"], []
 
 
-def test_unenforced_network_policy_gets_a_warning(world: Harness) -> None:
+def test_unenforced_network_policy_gets_a_warning(harness: Harness) -> None:
     warning = "NetworkPolicies are not enforced: the cluster has no node that runs containers"
     policy = {"metadata": {**SCOPE, "generateName": "closed-"}}
-    world.admin("networking.v1.NetworkPolicies/Create", policy)
-    assert [value for key, value in world.admin.headers if key == "warning"] == [warning]
+    harness.admin("networking.v1.NetworkPolicies/Create", policy)
+    assert [value for key, value in harness.admin.headers if key == "warning"] == [warning]
     path = f"/apis/networking.k8s.io/v1/namespaces/{SCOPE['namespace']}/networkpolicies"
-    assert world.rest.request("POST", path, policy).warnings == (warning,)
+    assert harness.rest.request("POST", path, policy).warnings == (warning,)
 
 
-def audit_records(world: Harness, ids: list[str]) -> list[Any]:
+def audit_records(harness: Harness, ids: list[str]) -> list[Any]:
     """Wait for the requests' audit events; return the fields that both protocols must share."""
     deadline = time.monotonic() + 60
     while True:
-        lines = (world.server.directory / "log").read_text().split("\n")[:-1]
+        lines = (harness.server.directory / "log").read_text().split("\n")[:-1]
         events = {each["auditID"]: each for each in map(json.loads, lines)}
         if events.keys() >= set(ids):
             break
@@ -440,17 +442,17 @@ def audit_records(world: Harness, ids: list[str]) -> list[Any]:
     return [(events[each]["responseStatus"]["code"], *map(events[each].get, keys)) for each in ids]
 
 
-def test_rest_and_grpc_agree(world: Harness) -> None:
-    world.server.add_namespace("parity")
-    robot = token_of(world, "parity", "cluster-admin")
-    bind(world, "view", {"kind": "User", "name": "ada"})
-    bind(world, "edit", {"kind": "User", "name": FLOODER})
+def test_rest_and_grpc_agree(harness: Harness) -> None:
+    harness.server.add_namespace("parity")
+    robot = token_of(harness, "parity", "cluster-admin")
+    bind(harness, "view", {"kind": "User", "name": "ada"})
+    bind(harness, "edit", {"kind": "User", "name": FLOODER})
     for each in RESTRICTIVE_CONFIG:
         plural = each["kind"].lower() + "s"
-        world.rest.post(f"/apis/{each['apiVersion']}/{plural}", each)
+        harness.rest.post(f"/apis/{each['apiVersion']}/{plural}", each)
     for service in (MAPS, "core.v1.EndpointsService"):
-        world.admin(f"{service}/Create", {"metadata": {"namespace": "parity", "name": "a"}})
-    ada, flooder = (world.provider.token(sub=name, exp=2**32) for name in ("ada", FLOODER))
+        harness.admin(f"{service}/Create", {"metadata": {"namespace": "parity", "name": "a"}})
+    ada, flooder = (harness.provider.token(sub=name, exp=2**32) for name in ("ada", FLOODER))
     dry = {"dry-run": "All"}
     table = [
         # code, token, verb, resource, body, headers
@@ -459,7 +461,7 @@ def test_rest_and_grpc_agree(world: Harness) -> None:
         (403, ada, "Create", "configmaps", {"name": "b"}, {}),
         (403, BOB_TOKEN, "Get", "configmaps", None, {}),
         (401, "wrong", "Get", "configmaps", None, {}),
-        (401, world.provider.token(sub="ada", exp=1), "Get", "configmaps", None, {}),
+        (401, harness.provider.token(sub="ada", exp=1), "Get", "configmaps", None, {}),
         (200, robot, "Get", "configmaps", None, {"impersonate-user": "ada"}),
         (403, robot, "Get", "configmaps", None, {"impersonate-user": "bob"}),
         (403, ada, "Get", "configmaps", None, {"impersonate-user": "bob"}),
@@ -471,18 +473,19 @@ def test_rest_and_grpc_agree(world: Harness) -> None:
         (429, flooder, "Get", "configmaps", None, {}),
     ]
     warnings = []
-    with only_seat_taken(world, flooder):
+    with only_seat_taken(harness, flooder):
         for number, (code, token, *request, headers) in enumerate(table):
             ids = [f"{protocol}-{number}" for protocol in ("rest", "grpc")]
             headers = {"authorization": f"Bearer {token}", **headers}
-            rest = over_rest(world, *request, {**headers, "audit-id": ids[0]})
-            assert over_grpc(world, *request, {**headers, "audit-id": ids[1]}) == rest, number
+            rest = over_rest(harness, *request, {**headers, "audit-id": ids[0]})
+            assert over_grpc(harness, *request, {**headers, "audit-id": ids[1]}) == rest, number
             assert rest[0] == code, (number, rest)
             if code != 401:  # gRPC authenticates before it reads the request's namespace
-                first, second = audit_records(world, ids)
+                first, second = audit_records(harness, ids)
                 assert second == first, number
             warnings += rest[1]
     assert [each.split()[1] for each in warnings] == ["field", "Endpoints"]
     assert (
-        refusal(world.admin, f"{MAPS}/Get", {"namespace": "parity", "name": "b"})[0] == "NOT_FOUND"
+        refusal(harness.admin, f"{MAPS}/Get", {"namespace": "parity", "name": "b"})[0]
+        == "NOT_FOUND"
     )

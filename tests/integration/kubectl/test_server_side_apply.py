@@ -28,7 +28,7 @@ def deployment(name: str, image: str = "web:1", **spec: Any) -> dict[str, Any]:
     }
 
 
-def part(name: str, **spec: Any) -> dict[str, Any]:
+def partial_deployment(name: str, **spec: Any) -> dict[str, Any]:
     metadata = {"name": name}
     return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}
 
@@ -47,89 +47,89 @@ def managers(obj: dict[str, Any]) -> dict[tuple[str, str, str], Any]:
     }
 
 
-def test_what_is_applied_is_owned_and_goes_when_it_is_no_longer_applied(
+def test_applied_fields_are_owned_and_removed_when_omitted(
     kube: ApiServerProcess,
 ) -> None:
-    status, made = apply(kube, deployment("owned", replicas=3), "a")
+    status, created = apply(kube, deployment("owned", replicas=3), "a")
     assert status == 201
-    assert set(managers(made)) == {("a", "Apply", "")}
-    assert managers(made)["a", "Apply", ""]["f:spec"]["f:replicas"] == {}
-    status, left = apply(kube, deployment("owned"), "a")
-    assert (status, left["spec"]["replicas"]) == (200, 1)
-    assert "f:replicas" not in managers(left)["a", "Apply", ""]["f:spec"]
+    assert set(managers(created)) == {("a", "Apply", "")}
+    assert managers(created)["a", "Apply", ""]["f:spec"]["f:replicas"] == {}
+    status, current = apply(kube, deployment("owned"), "a")
+    assert (status, current["spec"]["replicas"]) == (200, 1)
+    assert "f:replicas" not in managers(current)["a", "Apply", ""]["f:spec"]
 
 
-def test_a_second_apply_of_the_same_changes_nothing(kube: ApiServerProcess) -> None:
+def test_repeated_apply_changes_nothing(kube: ApiServerProcess) -> None:
     _, first = apply(kube, deployment("same"), "a")
     status, second = apply(kube, deployment("same"), "a")
     assert (status, second["metadata"]) == (200, first["metadata"])
 
 
-def test_a_field_of_another_manager_is_a_conflict_that_names_both(kube: ApiServerProcess) -> None:
+def test_conflict_names_the_other_manager_and_the_field(kube: ApiServerProcess) -> None:
     apply(kube, deployment("contested", replicas=1), "a")
-    status, refused = apply(kube, part("contested", replicas=2), "b")
-    assert (status, refused["reason"]) == (409, "Conflict")
-    assert refused["message"] == 'Apply failed with 1 conflict: conflict with "a": .spec.replicas'
-    assert refused["details"]["causes"] == [
+    status, error = apply(kube, partial_deployment("contested", replicas=2), "b")
+    assert (status, error["reason"]) == (409, "Conflict")
+    assert error["message"] == 'Apply failed with 1 conflict: conflict with "a": .spec.replicas'
+    assert error["details"]["causes"] == [
         {
             "reason": "FieldManagerConflict",
             "message": 'conflict with "a"',
             "field": ".spec.replicas",
         }
     ]
-    status, taken = apply(kube, part("contested", replicas=2), "b", "&force=true")
-    assert (status, taken["spec"]["replicas"]) == (200, 2)
-    assert "f:replicas" not in managers(taken)["a", "Apply", ""]["f:spec"]
+    status, forced = apply(kube, partial_deployment("contested", replicas=2), "b", "&force=true")
+    assert (status, forced["spec"]["replicas"]) == (200, 2)
+    assert "f:replicas" not in managers(forced)["a", "Apply", ""]["f:spec"]
 
 
-def test_two_managers_may_want_the_same(kube: ApiServerProcess) -> None:
+def test_two_managers_share_a_field_with_the_same_value(kube: ApiServerProcess) -> None:
     apply(kube, deployment("shared", replicas=2), "a")
-    status, _ = apply(kube, part("shared", replicas=2), "b")
+    status, _ = apply(kube, partial_deployment("shared", replicas=2), "b")
     assert status == 200
-    status, left = apply(kube, deployment("shared"), "a")
-    assert (status, left["spec"]["replicas"]) == (200, 2)
-    status, left = apply(kube, part("shared"), "b")
-    assert (status, left["spec"]["replicas"]) == (200, 1)
+    status, current = apply(kube, deployment("shared"), "a")
+    assert (status, current["spec"]["replicas"]) == (200, 2)
+    status, current = apply(kube, partial_deployment("shared"), "b")
+    assert (status, current["spec"]["replicas"]) == (200, 1)
 
 
-def test_items_of_lists_are_merged_by_their_keys(kube: ApiServerProcess) -> None:
+def test_list_items_are_merged_by_key(kube: ApiServerProcess) -> None:
     apply(kube, deployment("lists"), "a")
     side = {"template": {"spec": {"containers": [{"name": "side", "image": "side:1"}]}}}
-    status, both = apply(kube, part("lists", **side), "b")
+    status, both = apply(kube, partial_deployment("lists", **side), "b")
     assert status == 200
     names = [each["name"] for each in both["spec"]["template"]["spec"]["containers"]]
     assert names == ["web", "side"]
-    status, one = apply(kube, part("lists"), "b")
+    status, one = apply(kube, partial_deployment("lists"), "b")
     names = [each["name"] for each in one["spec"]["template"]["spec"]["containers"]]
     assert (status, names) == (200, ["web"])
 
 
-def test_an_update_takes_what_it_changes(kube: ApiServerProcess) -> None:
+def test_update_takes_ownership_of_the_fields_it_changes(kube: ApiServerProcess) -> None:
     apply(kube, deployment("updated", replicas=1), "a")
     kube.kubectl("scale", "deployment/updated", "--replicas=4")
     kube.kubectl("label", "deployment/updated", "tier=front")
-    status, now = kube.request("GET", f"{DEPLOYMENTS}/updated")
+    status, current = kube.request("GET", f"{DEPLOYMENTS}/updated")
     assert status == 200
-    found = managers(now)
+    found = managers(current)
     assert found["kubectl", "Update", "scale"] == {"f:spec": {"f:replicas": {}}}
     assert found["kubectl-label", "Update", ""] == {
         "f:metadata": {"f:labels": {".": {}, "f:tier": {}}}
     }
     assert "f:replicas" not in found["a", "Apply", ""]["f:spec"]
-    status, refused = apply(kube, deployment("updated", replicas=1), "a")
+    status, error = apply(kube, deployment("updated", replicas=1), "a")
     assert status == 409
-    assert refused["message"] == (
+    assert error["message"] == (
         'Apply failed with 1 conflict: conflict with "kubectl" with subresource "scale" using '
         "apps/v1: .spec.replicas"
     )
 
 
-def test_status_has_an_account_of_its_own(kube: ApiServerProcess) -> None:
+def test_status_update_has_its_own_managed_fields_entry(kube: ApiServerProcess) -> None:
     apply(kube, deployment("reported"), "a")
-    status, now = kube.request("GET", f"{DEPLOYMENTS}/reported")
-    now["status"] = {"replicas": 1, "observedGeneration": 1}
+    status, current = kube.request("GET", f"{DEPLOYMENTS}/reported")
+    current["status"] = {"replicas": 1, "observedGeneration": 1}
     path = f"{DEPLOYMENTS}/reported/status?fieldManager=controller"
-    status, reported = kube.request("PUT", path, now)
+    status, reported = kube.request("PUT", path, current)
     assert status == 200
     assert managers(reported)["controller", "Update", "status"] == {
         "f:status": {"f:observedGeneration": {}, "f:replicas": {}}
@@ -139,87 +139,99 @@ def test_status_has_an_account_of_its_own(kube: ApiServerProcess) -> None:
 @pytest.mark.parametrize(
     ("tree", "query", "status", "text"),
     [
-        (part("x"), "", 422, "fieldManager: Required value: is required for apply patch"),
         (
-            {**part("x"), "metadata": {"name": "x", "managedFields": [{}]}},
+            partial_deployment("x"),
+            "",
+            422,
+            "fieldManager: Required value: is required for apply patch",
+        ),
+        (
+            {**partial_deployment("x"), "metadata": {"name": "x", "managedFields": [{}]}},
             "fieldManager=a",
             400,
             "metadata.managedFields must be nil",
         ),
-        (part("y"), "fieldManager=a", 400, "the name of the object (y) does not match"),
         (
-            {**part("x"), "apiVersion": "apps/v2"},
+            partial_deployment("y"),
+            "fieldManager=a",
+            400,
+            "the name of the object (y) does not match",
+        ),
+        (
+            {**partial_deployment("x"), "apiVersion": "apps/v2"},
             "fieldManager=a",
             400,
             "invalid object type: apps/v2, Kind=Deployment",
         ),
         (
-            part("x", template={"spec": {"containers": [{"name": "a"}, {"name": "a"}]}}),
+            partial_deployment(
+                "x", template={"spec": {"containers": [{"name": "a"}, {"name": "a"}]}}
+            ),
             "fieldManager=a",
             500,
             "failed to create typed patch object (/x; apps/v1, Kind=Deployment): "
             '.spec.template.spec.containers: duplicate entries for key [name="a"]',
         ),
         (
-            part("x", color="red"),
+            partial_deployment("x", color="red"),
             "fieldManager=a&fieldValidation=Ignore",
             500,
             ".spec.color: field not declared in schema",
         ),
         (
-            part("x", minReadySeconds="5"),
+            partial_deployment("x", minReadySeconds="5"),
             "fieldManager=a",
             500,
             ".spec.minReadySeconds: expected numeric (int or float), got string",
         ),
         (
-            part("x", template={"spec": {"overhead": {"cpu": "much"}}}),
+            partial_deployment("x", template={"spec": {"overhead": {"cpu": "much"}}}),
             "fieldManager=a",
             500,
             "failed to convert new object (/x; apps/v1, Kind=Deployment) to proper version: "
             "unable to convert unstructured object to apps/v1, Kind=Deployment: quantities must",
         ),
         (
-            {**part("x"), "metadata": {}},
+            {**partial_deployment("x"), "metadata": {}},
             "fieldManager=a",
             400,
             "the name of the object (x based on URL) was undeterminable: name must be provided",
         ),
         (
-            {**part("x"), "metadata": {"name": "x", "uid": "u"}},
+            {**partial_deployment("x"), "metadata": {"name": "x", "uid": "u"}},
             "fieldManager=a",
             409,
             "uid mismatch: the provided object specified uid u, and no existing object was found",
         ),
     ],
 )
-def test_an_apply_that_cannot_be_says_why(
+def test_invalid_apply_is_rejected_with_the_cause(
     kube: ApiServerProcess, tree: dict[str, Any], query: str, status: int, text: str
 ) -> None:
-    found, refused = kube.request("PATCH", f"{DEPLOYMENTS}/x?{query}", tree, headers=APPLY)
-    assert found == status, refused
-    assert text in refused["message"]
+    found, error = kube.request("PATCH", f"{DEPLOYMENTS}/x?{query}", tree, headers=APPLY)
+    assert found == status, error
+    assert text in error["message"]
 
 
-def test_force_is_for_applies(kube: ApiServerProcess) -> None:
+def test_force_is_rejected_for_non_apply_patches(kube: ApiServerProcess) -> None:
     kind = {"Content-Type": "application/merge-patch+json"}
-    status, refused = kube.request("PATCH", f"{DEPLOYMENTS}/x?force=true", {}, headers=kind)
+    status, error = kube.request("PATCH", f"{DEPLOYMENTS}/x?force=true", {}, headers=kind)
     assert status == 422
-    assert "force: Forbidden: may not be specified for non-apply patch" in refused["message"]
+    assert "force: Forbidden: may not be specified for non-apply patch" in error["message"]
 
 
-def test_kubectl_applies_conflicts_and_forces(kube: ApiServerProcess) -> None:
-    told = kube.kubectl("apply", "--server-side", "-f", "-", stdin=deployment("told", replicas=1))
-    assert told == "deployment.apps/told serverside-applied\n"
+def test_kubectl_reports_conflicts_and_forces_them(kube: ApiServerProcess) -> None:
+    output = kube.kubectl("apply", "--server-side", "-f", "-", stdin=deployment("told", replicas=1))
+    assert output == "deployment.apps/told serverside-applied\n"
     other = deployment("told", "web:2")
     arguments = ("apply", "--server-side", "--field-manager=other", "-f", "-")
-    refused = kube.kubectl(*arguments, stdin=other, fails=True)
-    assert 'conflict with "kubectl": .spec.template.spec.containers[name="web"].image' in refused
+    error = kube.kubectl(*arguments, stdin=other, fails=True)
+    assert 'conflict with "kubectl": .spec.template.spec.containers[name="web"].image' in error
     kube.kubectl(*arguments, "--force-conflicts", stdin=other)
-    shown = json.loads(
+    printed = json.loads(
         kube.kubectl("get", "deployment", "told", "-o", "json", "--show-managed-fields")
     )
-    assert set(managers(shown)) == {("kubectl", "Apply", ""), ("other", "Apply", "")}
+    assert set(managers(printed)) == {("kubectl", "Apply", ""), ("other", "Apply", "")}
     hidden = json.loads(kube.kubectl("get", "deployment", "told", "-o", "json"))
     assert "managedFields" not in hidden["metadata"]
     dry = kube.kubectl(*arguments, "--dry-run=server", "--force-conflicts", stdin=other)
@@ -228,35 +240,35 @@ def test_kubectl_applies_conflicts_and_forces(kube: ApiServerProcess) -> None:
 
 def test_kubectl_moves_from_client_side_to_server_side(kube: ApiServerProcess) -> None:
     kube.kubectl("apply", "-f", "-", stdin=deployment("moved", replicas=2))
-    told = kube.kubectl("apply", "--server-side", "-f", "-", stdin=deployment("moved", "web:2"))
-    assert told == "deployment.apps/moved serverside-applied\n"
-    _, now = kube.request("GET", f"{DEPLOYMENTS}/moved")
-    assert ("kubectl-client-side-apply", "Update", "") not in managers(now)
-    assert now["spec"]["template"]["spec"]["containers"][0]["image"] == "web:2"
-    assert now["spec"]["replicas"] == 1
+    output = kube.kubectl("apply", "--server-side", "-f", "-", stdin=deployment("moved", "web:2"))
+    assert output == "deployment.apps/moved serverside-applied\n"
+    _, current = kube.request("GET", f"{DEPLOYMENTS}/moved")
+    assert ("kubectl-client-side-apply", "Update", "") not in managers(current)
+    assert current["spec"]["template"]["spec"]["containers"][0]["image"] == "web:2"
+    assert current["spec"]["replicas"] == 1
 
 
-def test_the_annotation_of_client_side_applies_is_kept_up_to_date(kube: ApiServerProcess) -> None:
+def test_last_applied_annotation_is_kept_up_to_date(kube: ApiServerProcess) -> None:
     note = {"note": "<&>"}
     tree = deployment("noted", replicas=2)
     tree["metadata"]["annotations"] = note
     kube.kubectl("apply", "-f", "-", stdin=tree)
     tree["spec"]["replicas"] = 3
     kube.kubectl("apply", "--server-side", "-f", "-", stdin=tree)
-    shown = kube.kubectl("apply", "view-last-applied", "deployment/noted", "-o", "json")
-    last = json.loads(shown)
+    printed = kube.kubectl("apply", "view-last-applied", "deployment/noted", "-o", "json")
+    last = json.loads(printed)
     assert (last["spec"]["replicas"], last["metadata"]["annotations"]) == (3, note)
     del tree["spec"]["replicas"]
     kube.kubectl("apply", "-f", "-", stdin=tree)
-    _, now = kube.request("GET", f"{DEPLOYMENTS}/noted")
-    assert now["spec"]["replicas"] == 1
+    _, current = kube.request("GET", f"{DEPLOYMENTS}/noted")
+    assert current["spec"]["replicas"] == 1
 
 
-def test_managers_see_each_other_across_versions(kube: ApiServerProcess) -> None:
+def test_conflicts_are_detected_across_api_versions(kube: ApiServerProcess) -> None:
     path = "/apis/autoscaling/{}/namespaces/default/horizontalpodautoscalers/scaler?fieldManager={}"
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
 
-    def autoscaler(version: str, manager: str, **spec: Any) -> tuple[int, Any]:
+    def apply_hpa(version: str, manager: str, **spec: Any) -> tuple[int, Any]:
         tree = {
             "apiVersion": f"autoscaling/{version}",
             "kind": "HorizontalPodAutoscaler",
@@ -265,68 +277,70 @@ def test_managers_see_each_other_across_versions(kube: ApiServerProcess) -> None
         }
         return kube.request("PATCH", path.format(version, manager), tree, headers=APPLY)
 
-    assert autoscaler("v1", "a", targetCPUUtilizationPercentage=50, minReplicas=2)[0] == 201
-    status, refused = autoscaler("v1", "b", targetCPUUtilizationPercentage=60)
-    assert (status, refused["details"]["causes"][0]["field"]) == (
+    assert apply_hpa("v1", "a", targetCPUUtilizationPercentage=50, minReplicas=2)[0] == 201
+    status, error = apply_hpa("v1", "b", targetCPUUtilizationPercentage=60)
+    assert (status, error["details"]["causes"][0]["field"]) == (
         409,
         ".spec.targetCPUUtilizationPercentage",
     )
     usage = {"type": "Utilization", "averageUtilization": 70}
     metrics = [{"type": "Resource", "resource": {"name": "cpu", "target": usage}}]
-    status, refused = autoscaler("v2", "b", metrics=metrics)
-    assert (status, refused["details"]["causes"][0]["field"]) == (
+    status, error = apply_hpa("v2", "b", metrics=metrics)
+    assert (status, error["details"]["causes"][0]["field"]) == (
         409,
         ".spec.targetCPUUtilizationPercentage",
     )
-    status, now = autoscaler("v2", "a", metrics=metrics)
-    assert (status, now["spec"]["metrics"], now["spec"]["minReplicas"]) == (200, metrics, 1)
-    assert [entry["apiVersion"] for entry in now["metadata"]["managedFields"]] == ["autoscaling/v2"]
+    status, current = apply_hpa("v2", "a", metrics=metrics)
+    assert (status, current["spec"]["metrics"], current["spec"]["minReplicas"]) == (200, metrics, 1)
+    assert [entry["apiVersion"] for entry in current["metadata"]["managedFields"]] == [
+        "autoscaling/v2"
+    ]
 
 
-def test_the_owner_of_a_scale_is_told_of_scales(kube: ApiServerProcess) -> None:
+def test_apply_to_scale_conflicts_with_the_owner_of_replicas(kube: ApiServerProcess) -> None:
     apply(kube, deployment("scaled"), "a")
     kube.kubectl("scale", "deployment/scaled", "--replicas=4")
     tree = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "scaled"}}
-    status, refused = apply(kube, {**tree, "spec": {"replicas": 5}}, "b", below="/scale")
-    assert (status, refused["message"]) == (
+    status, error = apply(kube, {**tree, "spec": {"replicas": 5}}, "b", below="/scale")
+    assert (status, error["message"]) == (
         409,
         'Apply failed with 1 conflict: conflict with "kubectl" with subresource "scale" using '
         "autoscaling/v1: .spec.replicas",
     )
-    status, now = apply(kube, {**tree, "spec": {"replicas": 5}}, "b", "&force=true", "/scale")
-    assert (status, now["spec"]) == (200, {"replicas": 5})
+    status, current = apply(kube, {**tree, "spec": {"replicas": 5}}, "b", "&force=true", "/scale")
+    assert (status, current["spec"]) == (200, {"replicas": 5})
 
 
-def test_an_empty_list_closes_accounts_too(kube: ApiServerProcess) -> None:
-    _, made = apply(kube, deployment("emptied"), "a")
-    made["metadata"]["managedFields"] = []
-    status, now = kube.request("PUT", f"{DEPLOYMENTS}/emptied", made)
-    assert (status, "managedFields" in now["metadata"]) == (200, False)
+def test_empty_list_resets_managed_fields(kube: ApiServerProcess) -> None:
+    _, created = apply(kube, deployment("emptied"), "a")
+    created["metadata"]["managedFields"] = []
+    status, current = kube.request("PUT", f"{DEPLOYMENTS}/emptied", created)
+    assert (status, "managedFields" in current["metadata"]) == (200, False)
 
 
-def test_accounts_can_be_closed(kube: ApiServerProcess) -> None:
+def test_list_with_one_empty_entry_resets_managed_fields(kube: ApiServerProcess) -> None:
     apply(kube, deployment("closed"), "a")
     patch = json.dumps([{"op": "replace", "path": "/metadata/managedFields", "value": [{}]}])
     kube.kubectl("patch", "deployment", "closed", "--type=json", "-p", patch)
-    _, now = kube.request("GET", f"{DEPLOYMENTS}/closed")
-    assert "managedFields" not in now["metadata"]
+    _, current = kube.request("GET", f"{DEPLOYMENTS}/closed")
+    assert "managedFields" not in current["metadata"]
     kube.kubectl("label", "deployment", "closed", "tier=front")
-    _, now = kube.request("GET", f"{DEPLOYMENTS}/closed")
-    assert "managedFields" not in now["metadata"]
-    _, now = apply(kube, part("closed", replicas=1), "b")
-    assert set(managers(now)) == {("b", "Apply", ""), ("before-first-apply", "Update", "")}
+    _, current = kube.request("GET", f"{DEPLOYMENTS}/closed")
+    assert "managedFields" not in current["metadata"]
+    _, current = apply(kube, partial_deployment("closed", replicas=1), "b")
+    assert set(managers(current)) == {("b", "Apply", ""), ("before-first-apply", "Update", "")}
 
 
-def test_a_set_prunes_what_left_it(session: Session) -> None:
-    made = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {a: b}\n"
-    session.write("both/one.yaml", made % "one")
-    session.write("both/two.yaml", made % "two")
-    session.write("one.yaml", made % "one")
+def test_applyset_prunes_removed_objects(session: Session) -> None:
+    template = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {a: b}\n"
+    session.write("both/one.yaml", template % "one")
+    session.write("both/two.yaml", template % "two")
+    session.write("one.yaml", template % "one")
     session.play("""
-$ KUBECTL_APPLYSET=true kubectl apply --server-side -f both --prune --applyset=things -n a-set-prunes-what-left-it
+$ KUBECTL_APPLYSET=true kubectl apply --server-side -f both --prune --applyset=things -n applyset-prunes-removed-objects
 configmap/one serverside-applied
 configmap/two serverside-applied
-$ KUBECTL_APPLYSET=true kubectl apply --server-side -f one.yaml --prune --applyset=things -n a-set-prunes-what-left-it
+$ KUBECTL_APPLYSET=true kubectl apply --server-side -f one.yaml --prune --applyset=things -n applyset-prunes-removed-objects
 configmap/one serverside-applied
 configmap/two pruned
 $ kubectl get cm,secrets --no-headers -o name

@@ -26,7 +26,7 @@ pytestmark = [
     pytest.mark.needs("root"),
 ]
 
-WITHIN_S = 20.0
+TIMEOUT_S = 20.0
 IMAGE = "python:3.11-slim"
 """The process runtime ignores the image."""
 ECHO = """
@@ -50,7 +50,7 @@ server = http.server.ThreadingHTTPServer(("", 8000), Echo)
 print("listening", flush=True)
 server.serve_forever()
 """
-ELDER = {
+SPDY_ENV = {
     "KUBECTL_REMOTE_COMMAND_WEBSOCKETS": "false",
     "KUBECTL_PORT_FORWARD_WEBSOCKETS": "false",
 }
@@ -71,7 +71,7 @@ def cluster(cluster: LocalCluster) -> Iterator[LocalCluster]:
 def kubectl(
     cluster: LocalCluster, *arguments: str, stdin: bytes = b"", env: dict[str, str] | None = None
 ) -> tuple[int, bytes, str]:
-    done = subprocess.run(
+    result = subprocess.run(
         ["kubectl", *arguments],
         input=stdin,
         capture_output=True,
@@ -79,16 +79,16 @@ def kubectl(
         timeout=60,
         check=False,
     )
-    return done.returncode, done.stdout, done.stderr.decode()
+    return result.returncode, result.stdout, result.stderr.decode()
 
 
-@pytest.fixture(params=[{}, ELDER], ids=["websocket", "spdy"])
+@pytest.fixture(params=[{}, SPDY_ENV], ids=["websocket", "spdy"])
 def env(request: pytest.FixtureRequest) -> dict[str, str]:
     found: dict[str, str] = request.param
     return found
 
 
-def test_exec_tells_output_errors_and_the_exit_code(
+def test_exec_returns_stdout_stderr_and_the_exit_code(
     cluster: LocalCluster, env: dict[str, str]
 ) -> None:
     script = "echo out; echo err >&2; exit 3"
@@ -97,7 +97,7 @@ def test_exec_tells_output_errors_and_the_exit_code(
     assert err == "err\ncommand terminated with exit code 3\n"
 
 
-def test_exec_takes_input_to_its_end(cluster: LocalCluster, env: dict[str, str]) -> None:
+def test_exec_streams_stdin_until_eof(cluster: LocalCluster, env: dict[str, str]) -> None:
     sent = os.urandom(1 << 20)
     _, out, _ = kubectl(
         cluster, "exec", "-i", "echo", "--", "sh", "-c", "sha256sum", stdin=sent, env=env
@@ -108,63 +108,63 @@ def test_exec_takes_input_to_its_end(cluster: LocalCluster, env: dict[str, str])
 
 
 @pytest.mark.parametrize(
-    ("arguments", "said"),
+    ("arguments", "message"),
     [
         (("nobody", "--", "ls"), 'pods "nobody" not found'),
         (("echo", "-c", "other", "--", "ls"), "container other is not valid for pod echo"),
     ],
 )
-def test_what_cannot_be_is_told_before_anything_streams(
-    cluster: LocalCluster, arguments: tuple[str, ...], said: str
+def test_invalid_exec_target_fails_before_streaming(
+    cluster: LocalCluster, arguments: tuple[str, ...], message: str
 ) -> None:
     code, _, err = kubectl(cluster, "exec", *arguments)
     assert code == 1
-    assert said in err
+    assert message in err
 
 
 @contextmanager
 def terminal(cluster: LocalCluster, *arguments: str, env: dict[str, str]) -> Iterator[int]:
     """Run kubectl on a pty of 101 columns by 33 rows; yield the master's file descriptor."""
-    pid, ours = pty.fork()
+    pid, pty_fd = pty.fork()
     if pid == 0:
         os.execvpe("kubectl", ["kubectl", *arguments], cluster.environment | env)
     try:
-        ioctl(ours, termios.TIOCSWINSZ, struct.pack("HHHH", 33, 101, 0, 0))
-        yield ours
+        ioctl(pty_fd, termios.TIOCSWINSZ, struct.pack("HHHH", 33, 101, 0, 0))
+        yield pty_fd
     finally:
-        os.close(ours)
+        os.close(pty_fd)
         os.kill(pid, signal.SIGKILL)
         os.waitpid(pid, 0)
 
 
-def read_until(ours: int, wanted: bytes) -> bytes:
-    said, deadline = b"", time.monotonic() + WITHIN_S
-    while wanted not in said:
-        ready, _, _ = select.select([ours], [], [], max(0.0, deadline - time.monotonic()))
-        assert ready, f"{wanted!r} did not come; it said {said!r}"
-        said += os.read(ours, 4096)
-    return said
+def read_until(pty_fd: int, expected: bytes) -> bytes:
+    output, deadline = b"", time.monotonic() + TIMEOUT_S
+    while expected not in output:
+        ready, _, _ = select.select([pty_fd], [], [], max(0.0, deadline - time.monotonic()))
+        assert ready, f"{expected!r} did not come; it said {output!r}"
+        output += os.read(pty_fd, 4096)
+    return output
 
 
-def test_a_shell_on_a_terminal_knows_its_size(cluster: LocalCluster, env: dict[str, str]) -> None:
-    with terminal(cluster, "exec", "-it", "echo", "--", "sh", env=env) as ours:
-        read_until(ours, b"# ")
-        os.write(ours, b"until [ $(stty size | tr ' ' x) = 33x101 ]; do :; done; echo si''zed\n")
-        read_until(ours, b"sized")
-        ioctl(ours, termios.TIOCSWINSZ, struct.pack("HHHH", 44, 55, 0, 0))
-        os.write(ours, b"until [ $(stty size | tr ' ' x) = 44x55 ]; do :; done; echo re''sized\n")
-        read_until(ours, b"resized")
-        os.write(ours, b"exit 9\n")
-        read_until(ours, b"exit code 9")
+def test_exec_tty_receives_its_size_and_resizes(cluster: LocalCluster, env: dict[str, str]) -> None:
+    with terminal(cluster, "exec", "-it", "echo", "--", "sh", env=env) as pty_fd:
+        read_until(pty_fd, b"# ")
+        os.write(pty_fd, b"until [ $(stty size | tr ' ' x) = 33x101 ]; do :; done; echo si''zed\n")
+        read_until(pty_fd, b"sized")
+        ioctl(pty_fd, termios.TIOCSWINSZ, struct.pack("HHHH", 44, 55, 0, 0))
+        os.write(pty_fd, b"until [ $(stty size | tr ' ' x) = 44x55 ]; do :; done; echo re''sized\n")
+        read_until(pty_fd, b"resized")
+        os.write(pty_fd, b"exit 9\n")
+        read_until(pty_fd, b"exit code 9")
 
 
-def test_a_program_finds_its_terminal_by_name(cluster: LocalCluster) -> None:
+def test_exec_tty_has_a_path_under_dev_pts(cluster: LocalCluster) -> None:
     script = "ls $(readlink /proc/self/fd/0)"
-    with terminal(cluster, "exec", "-it", "echo", "--", "sh", "-c", script, env={}) as ours:
-        assert read_until(ours, b"\n").startswith(b"/dev/pts/")
+    with terminal(cluster, "exec", "-it", "echo", "--", "sh", "-c", script, env={}) as pty_fd:
+        assert read_until(pty_fd, b"\n").startswith(b"/dev/pts/")
 
 
-def test_run_attaches_and_hands_on_the_exit_code(
+def test_run_attaches_and_propagates_the_exit_code(
     cluster: LocalCluster, env: dict[str, str]
 ) -> None:
     name = f"once-{len(env)}"
@@ -180,7 +180,7 @@ def test_run_attaches_and_hands_on_the_exit_code(
     assert kubectl(cluster, "get", "pod", name)[0] == 1
 
 
-def test_who_attaches_hears_what_is_said_from_now_on(cluster: LocalCluster) -> None:
+def test_attach_streams_stdin_and_subsequent_output(cluster: LocalCluster) -> None:
     script = "while read line; do echo got $line; done; echo end"
     tree = {
         "apiVersion": "v1",
@@ -210,7 +210,7 @@ def test_who_attaches_hears_what_is_said_from_now_on(cluster: LocalCluster) -> N
     cluster.kubectl("delete", "pod", "listener", "--now")
 
 
-def test_files_are_copied_both_ways(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_cp_copies_files_in_both_directions(cluster: LocalCluster, tmp_path: Path) -> None:
     (tmp_path / "there").mkdir()
     (tmp_path / "there" / "file").write_bytes(os.urandom(300_000))
     cluster.kubectl("cp", str(tmp_path / "there"), "echo:/tmp/copied")
@@ -219,8 +219,10 @@ def test_files_are_copied_both_ways(cluster: LocalCluster, tmp_path: Path) -> No
 
 
 @contextmanager
-def forwarded(cluster: LocalCluster, what: str, port: int, env: dict[str, str]) -> Iterator[int]:
-    command = ["kubectl", "port-forward", what, f":{port}", "--address=127.0.0.1"]
+def port_forward(
+    cluster: LocalCluster, target: str, port: int, env: dict[str, str]
+) -> Iterator[int]:
+    command = ["kubectl", "port-forward", target, f":{port}", "--address=127.0.0.1"]
     process = subprocess.Popen(
         command, env=cluster.environment | env, stdout=subprocess.PIPE, text=True
     )
@@ -233,29 +235,29 @@ def forwarded(cluster: LocalCluster, what: str, port: int, env: dict[str, str]) 
         process.stdout.close()
 
 
-def fetched(url: str, body: bytes | None = None) -> Any:
-    with urlopen(url, data=body, timeout=WITHIN_S) as answer:
-        return json.load(answer)
+def fetch_json(url: str, body: bytes | None = None) -> Any:
+    with urlopen(url, data=body, timeout=TIMEOUT_S) as response:
+        return json.load(response)
 
 
-@pytest.mark.parametrize(("what", "port"), [("pod/echo", 8000), ("svc/echo", 80)])
-def test_connections_are_forwarded_side_by_side(
-    cluster: LocalCluster, env: dict[str, str], what: str, port: int
+@pytest.mark.parametrize(("target", "port"), [("pod/echo", 8000), ("svc/echo", 80)])
+def test_port_forward_handles_concurrent_connections(
+    cluster: LocalCluster, env: dict[str, str], target: str, port: int
 ) -> None:
-    with forwarded(cluster, what, port, env) as local:
+    with port_forward(cluster, target, port, env) as local:
         with socket.create_connection(("127.0.0.1", local)) as idle:
             for number in range(3):
-                assert fetched(f"http://127.0.0.1:{local}/{number}")["path"] == f"/{number}"
+                assert fetch_json(f"http://127.0.0.1:{local}/{number}")["path"] == f"/{number}"
             sent = os.urandom(2 << 20)
-            assert fetched(f"http://127.0.0.1:{local}/big", sent)["size"] == len(sent)
+            assert fetch_json(f"http://127.0.0.1:{local}/big", sent)["size"] == len(sent)
             idle.sendall(b"GET /late HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
-            answer = b""
+            response = b""
             while data := idle.recv(65536):
-                answer += data
-        assert b'"path": "/late"' in answer
+                response += data
+        assert b'"path": "/late"' in response
 
 
-def test_a_port_where_nobody_listens_is_explained(cluster: LocalCluster) -> None:
+def test_port_forward_to_a_closed_port_reports_an_error(cluster: LocalCluster) -> None:
     process = subprocess.Popen(
         ["kubectl", "port-forward", "pod/echo", ":9", "--address=127.0.0.1"],
         env=cluster.environment,
@@ -265,28 +267,28 @@ def test_a_port_where_nobody_listens_is_explained(cluster: LocalCluster) -> None
     )
     assert process.stdout is not None
     local = int(process.stdout.readline().split(" -> ")[0].rpartition(":")[2])
-    with socket.create_connection(("127.0.0.1", local), timeout=WITHIN_S) as refused:
-        assert refused.recv(10) == b""
+    with socket.create_connection(("127.0.0.1", local), timeout=TIMEOUT_S) as connection:
+        assert connection.recv(10) == b""
     process.terminate()
-    _, err = process.communicate(timeout=WITHIN_S)
+    _, err = process.communicate(timeout=TIMEOUT_S)
     assert "error forwarding port 9 to pod echo" in err
 
 
 API = "/api/v1/namespaces/default"
 
 
-def test_pods_and_services_are_asked_through_the_proxy(cluster: LocalCluster) -> None:
+def test_pods_and_services_are_reachable_via_the_proxy_subresource(cluster: LocalCluster) -> None:
     for path in (f"{API}/pods/echo", f"{API}/pods/http:echo:8000", f"{API}/services/echo:80"):
-        seen = json.loads(cluster.kubectl("get", "--raw", f"{path}/proxy/a?b=c"))
-        assert seen["path"] == "/a?b=c"
-        assert seen["headers"]["x-forwarded-uri"] == f"{path}/proxy/a"
-        assert "authorization" not in seen["headers"]
+        echoed = json.loads(cluster.kubectl("get", "--raw", f"{path}/proxy/a?b=c"))
+        assert echoed["path"] == "/a?b=c"
+        assert echoed["headers"]["x-forwarded-uri"] == f"{path}/proxy/a"
+        assert "authorization" not in echoed["headers"]
     code, _, err = kubectl(cluster, "get", "--raw", f"{API}/services/echo:81/proxy/")
     assert code == 1
     assert 'no service port 81 found for service "echo"' in err
 
 
-def test_kubectl_proxy_carries_bodies_and_redirections(cluster: LocalCluster) -> None:
+def test_kubectl_proxy_passes_bodies_and_redirects(cluster: LocalCluster) -> None:
     process = subprocess.Popen(
         ["kubectl", "proxy", "--port=0"],
         env=cluster.environment,
@@ -298,28 +300,28 @@ def test_kubectl_proxy_carries_bodies_and_redirections(cluster: LocalCluster) ->
         local = int(process.stdout.readline().strip().rpartition(":")[2])
         base = f"http://127.0.0.1:{local}{API}/pods/echo/proxy"
         sent = os.urandom(5 << 20)
-        seen = fetched(f"{base}/up", sent)
-        assert (seen["method"], seen["size"]) == ("POST", len(sent))
-        assert fetched(f"{base}/away")["path"] == "/there"
-        assert fetched(base)["path"] == "/"
+        echoed = fetch_json(f"{base}/up", sent)
+        assert (echoed["method"], echoed["size"]) == ("POST", len(sent))
+        assert fetch_json(f"{base}/away")["path"] == "/there"
+        assert fetch_json(base)["path"] == "/"
     finally:
         process.terminate()
         process.wait()
         process.stdout.close()
 
 
-def test_a_debugger_sees_the_processes_of_its_target(
+def test_debug_container_sees_the_processes_of_its_target(
     cluster: LocalCluster, env: dict[str, str]
 ) -> None:
     name = f"debugger-{len(env)}"
     flags = [f"--image={IMAGE}", "--target=echo", f"--container={name}", "--profile=general"]
-    with terminal(cluster, "debug", "-it", "echo", *flags, "--", "sh", env=env) as ours:
-        os.write(ours, b"\n")
-        read_until(ours, b"# ")
-        os.write(ours, b"cat /proc/1/cmdline | tr '\\0' ' ' | head -c 20; echo se''en\n")
-        assert b"python3 -u -c" in read_until(ours, b"seen")
-        os.write(ours, b"exit 4\n")
-        read_until(ours, b"Session ended")
+    with terminal(cluster, "debug", "-it", "echo", *flags, "--", "sh", env=env) as pty_fd:
+        os.write(pty_fd, b"\n")
+        read_until(pty_fd, b"# ")
+        os.write(pty_fd, b"cat /proc/1/cmdline | tr '\\0' ' ' | head -c 20; echo se''en\n")
+        assert b"python3 -u -c" in read_until(pty_fd, b"seen")
+        os.write(pty_fd, b"exit 4\n")
+        read_until(pty_fd, b"Session ended")
     cluster.kubectl(
         "wait",
         "pod/echo",
@@ -331,7 +333,7 @@ def test_a_debugger_sees_the_processes_of_its_target(
     assert all(each["restartCount"] == 0 for each in pod["status"]["containerStatuses"])
 
 
-def test_ephemeral_containers_stay_as_they_are(cluster: LocalCluster) -> None:
+def test_ephemeral_containers_cannot_be_changed_or_removed(cluster: LocalCluster) -> None:
     cluster.kubectl("run", "kept", f"--image={IMAGE}", "--command", "--", "sh", "-c", "sleep 900")
     cluster.kubectl("wait", "pod/kept", "--for=condition=Ready", "--timeout=60s")
     flags = [f"--image={IMAGE}", "--container=once", "--profile=general"]
@@ -343,7 +345,7 @@ def test_ephemeral_containers_stay_as_they_are(cluster: LocalCluster) -> None:
         "--timeout=20s",
     )
     assert cluster.kubectl("logs", "kept", "-c", "once") == "said\n"
-    for patch, said in (
+    for patch, output in (
         ([{"op": "remove", "path": "/spec/ephemeralContainers/0"}], "may not be removed"),
         (
             [{"op": "replace", "path": "/spec/ephemeralContainers/0/image", "value": "b"}],
@@ -356,11 +358,11 @@ def test_ephemeral_containers_stay_as_they_are(cluster: LocalCluster) -> None:
             *("-p", json.dumps(patch)),
         )
         assert code == 1
-        assert said in err
+        assert output in err
     cluster.kubectl("delete", "pod", "kept", "--now")
 
 
-def test_requests_and_limits_change_while_a_container_runs(cluster: LocalCluster) -> None:
+def test_in_place_resize_changes_requests_and_limits(cluster: LocalCluster) -> None:
     container = {
         "name": "main",
         "image": IMAGE,
@@ -376,21 +378,21 @@ def test_requests_and_limits_change_while_a_container_runs(cluster: LocalCluster
     cluster.kubectl("apply", "-f", "-", stdin=json.dumps(tree))
     cluster.kubectl("wait", "pod/sized", "--for=condition=Ready", "--timeout=60s")
 
-    def resized(resources: dict[str, dict[str, str]]) -> None:
+    def resize(resources: dict[str, dict[str, str]]) -> None:
         patch = {"spec": {"containers": [{"name": "main", "resources": resources}]}}
         flags = ("--subresource=resize", "-p", json.dumps(patch))
         cluster.kubectl("patch", "pod", "sized", *flags)
 
     resources = "{.status.containerStatuses[0].resources"
-    resized({"requests": {"cpu": "20m"}})
+    resize({"requests": {"cpu": "20m"}})
     wait = ("wait", "pod/sized", "--timeout=20s")
     cluster.kubectl(*wait, f"--for=jsonpath={resources}.requests.cpu}}=20m")
-    resized({"limits": {"cpu": "200m"}})
+    resize({"limits": {"cpu": "200m"}})
     cluster.kubectl(*wait, f"--for=jsonpath={resources}.limits.cpu}}=200m")
     cluster.kubectl("delete", "pod", "sized", "--now")
 
 
-def test_a_log_is_cut_as_asked(cluster: LocalCluster) -> None:
+def test_logs_support_tail_since_limit_bytes_and_stream(cluster: LocalCluster) -> None:
     script = "echo one; echo two; echo three; sleep 0.5; echo four >&2; sleep 900"
     flags = [f"--image={IMAGE}", "--labels=app=talker", "--command", "--", "sh", "-c", script]
     cluster.kubectl("run", "talker", *flags)
@@ -412,7 +414,7 @@ def test_a_log_is_cut_as_asked(cluster: LocalCluster) -> None:
     assert cluster.kubectl("logs", "talker", "--insecure-skip-tls-verify-backend") != ""
     path = f"{API}/pods/talker/log?stream="
     assert cluster.kubectl("get", "--raw", f"{path}Stderr") == "four\n"
-    for query, said in (
+    for query, output in (
         ("tailLines=-1", "must be greater than or equal to 0"),
         ("limitBytes=0", "must be greater than 0"),
         ("sinceSeconds=1&sinceTime=2026-01-01T00:00:00Z", "at most one of"),
@@ -420,11 +422,11 @@ def test_a_log_is_cut_as_asked(cluster: LocalCluster) -> None:
     ):
         code, _, err = kubectl(cluster, "get", "--raw", f"{API}/pods/talker/log?{query}")
         assert code == 1
-        assert said in err
+        assert output in err
     cluster.kubectl("delete", "pod", "talker", "--now")
 
 
-def test_logs_of_all_containers_and_of_runs_before(cluster: LocalCluster) -> None:
+def test_logs_support_all_containers_and_previous(cluster: LocalCluster) -> None:
     tree = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -443,8 +445,8 @@ def test_logs_of_all_containers_and_of_runs_before(cluster: LocalCluster) -> Non
     cluster.kubectl("apply", "-f", "-", stdin=json.dumps(tree))
     restarts = "{.status.containerStatuses[?(@.name=='b')].restartCount}"
     cluster.kubectl("wait", "pod/many", f"--for=jsonpath={restarts}=1", "--timeout=60s")
-    said = cluster.kubectl("logs", "many", "--all-containers", "--prefix").splitlines()
-    assert {line.partition(" ")[0] for line in said} == {
+    output = cluster.kubectl("logs", "many", "--all-containers", "--prefix").splitlines()
+    assert {line.partition(" ")[0] for line in output} == {
         "[pod/many/first]",
         "[pod/many/a]",
         "[pod/many/b]",

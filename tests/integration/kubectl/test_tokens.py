@@ -20,7 +20,7 @@ def robot(session: Session) -> Session:
     return session
 
 
-def test_a_token_says_whose_it_is_and_how_long(robot: Session) -> None:
+def test_create_token_sets_subject_audience_and_expiry(robot: Session) -> None:
     found = claims(robot.run("kubectl create token robot --duration=1h --audience=vault"))
     assert found["aud"] == ["vault"]
     assert found["sub"] == f"system:serviceaccount:{robot.namespace}:robot"
@@ -38,12 +38,12 @@ error: failed to create token: pods "none" not found
 """)
 
 
-def test_who_brings_a_token_is_known_until_its_account_goes(robot: Session) -> None:
+def test_token_authenticates_until_its_service_account_is_deleted(robot: Session) -> None:
     name = f"system:serviceaccount:{robot.namespace}:robot"
     token = robot.run("kubectl create token robot")
     server = f"--server=https://127.0.0.1:{robot.server.port}"
-    authority = f"--certificate-authority={robot.server.certificates['kube-apiserver'].ca}"
-    kubectl = f"KUBECONFIG=none kubectl {server} {authority} --token={token}"
+    ca_flag = f"--certificate-authority={robot.server.certificates['kube-apiserver'].ca}"
+    kubectl = f"KUBECONFIG=none kubectl {server} {ca_flag} --token={token}"
     robot.play(f"""
 $ {kubectl} auth whoami
 ATTRIBUTE  VALUE

@@ -9,13 +9,13 @@ IMAGE = "python:3.11-slim"
 PROGRAMS = {"worker": "while :; do :; done", "sleeper": "sleep 900"}
 
 
-def test_who_works_takes_more_than_who_sleeps(cluster: LocalCluster) -> None:
+def test_busy_pod_uses_more_cpu_than_idle_pod(cluster: LocalCluster) -> None:
     for name, program in PROGRAMS.items():
         flags = (f"--image={IMAGE}", "--labels=app=topped", "--command", "--", "sh", "-c", program)
         cluster.kubectl("run", name, *flags)
     cluster.kubectl("wait", "pod", "-l", "app=topped", "--for=condition=Ready", "--timeout=60s")
-    told = cluster.kubectl("top", "pod", "-l", "app=topped", "--no-headers").splitlines()
-    cores = {name: quantity.parse(cpu) for name, cpu, _ in map(str.split, told)}
+    lines = cluster.kubectl("top", "pod", "-l", "app=topped", "--no-headers").splitlines()
+    cores = {name: quantity.parse(cpu) for name, cpu, _ in map(str.split, lines)}
     # a small margin, for loaded machines
     assert cores["worker"] > cores["sleeper"] + quantity.parse("10m")
     assert cores["sleeper"] < 0.05
@@ -28,6 +28,6 @@ def test_who_works_takes_more_than_who_sleeps(cluster: LocalCluster) -> None:
     cluster.kubectl("delete", "pod", "-l", "app=topped", "--now")
 
 
-def test_who_does_not_run_has_no_figures(cluster: LocalCluster) -> None:
+def test_missing_pod_has_no_metrics(cluster: LocalCluster) -> None:
     with pytest.raises(AssertionError, match=r'pods.metrics.k8s.io "nobody" not found'):
         cluster.kubectl("top", "pod", "nobody")

@@ -11,7 +11,7 @@ data: {size: small}
 TWO = ONE.replace("one", "two")
 
 
-def test_apply_creates_changes_prunes_and_remembers(session: Session) -> None:
+def test_apply_diff_prune_and_last_applied(session: Session) -> None:
     session.write("pair/one.yaml", ONE)
     session.write("pair/two.yaml", TWO)
     session.write("one.yaml", ONE.replace("small", "large"))
@@ -24,7 +24,7 @@ $ kubectl apply -k pair
 configmap/my-one created
 $ kubectl diff -k pair
 $ kubectl diff -f one.yaml
-diff -u -N …/v1.ConfigMap.apply-creates-changes-prunes-and-remembers.one …
+diff -u -N …/v1.ConfigMap.apply-diff-prune-and-last-applied.one …
 @@ -1,6 +1,6 @@
  apiVersion: v1
  data:
@@ -56,7 +56,7 @@ metadata:
   labels:
     app: pair
   name: one
-  namespace: apply-creates-changes-prunes-and-remembers
+  namespace: apply-diff-prune-and-last-applied
 $ kubectl apply set-last-applied -f pair/one.yaml
 configmap/one configured
 $ KUBE_EDITOR="sed -i s/small/huge/" kubectl apply edit-last-applied cm/one
@@ -71,7 +71,7 @@ $ kubectl apply view-last-applied cm/one -o json
 """)
 
 
-def test_validation_is_strict_warns_or_looks_away(session: Session) -> None:
+def test_field_validation_strict_warn_and_ignore(session: Session) -> None:
     session.write("odd.yaml", ONE + "colour: red\n")
     session.play("""
 $ kubectl apply -f odd.yaml
@@ -88,7 +88,7 @@ configmap/one configured
 """)
 
 
-def test_an_editor_changes_one_field_or_nothing(session: Session) -> None:
+def test_edit_saves_valid_changes_and_cancels_otherwise(session: Session) -> None:
     session.write("one.yaml", ONE)
     session.play("""
 $ kubectl create -f one.yaml
@@ -111,7 +111,7 @@ $ kubectl get cm one -o jsonpath={.metadata.annotations}
 """)
 
 
-def test_each_kind_of_patch_has_its_own_law(session: Session) -> None:
+def test_strategic_merge_and_json_patch_semantics(session: Session) -> None:
     session.play("""
 $ kubectl create deployment web --image=nginx:1
 deployment.apps/web created
@@ -154,7 +154,7 @@ Error from server (NotFound): deployments.apps "none" not found
 """)
 
 
-def test_a_patch_that_makes_nonsense_is_shown(session: Session) -> None:
+def test_patch_with_wrong_types_is_quoted_in_the_error(session: Session) -> None:
     session.write("one.yaml", ONE)
     session.play("""
 $ kubectl create -f one.yaml
@@ -174,7 +174,7 @@ Warning: unknown field "colour"
 """)
 
 
-def test_replacing_needs_the_version_that_was_read(session: Session) -> None:
+def test_replace_conflicts_on_a_stale_resource_version(session: Session) -> None:
     session.write("one.yaml", ONE)
     session.write("stale.yaml", ONE.replace("name: one", 'name: one, resourceVersion: "1"'))
     session.write("two.yaml", TWO)
@@ -198,7 +198,7 @@ configmap/one replaced
 """)
 
 
-def test_labels_and_annotations_are_kept_unless_told_otherwise(session: Session) -> None:
+def test_label_and_annotate_need_overwrite_to_change_values(session: Session) -> None:
     session.write("one.yaml", ONE)
     session.play("""
 $ kubectl create -f one.yaml
@@ -237,7 +237,7 @@ one    1      …     all=yes,app=pair
 """)
 
 
-def test_set_changes_images_environments_resources_and_accounts(session: Session) -> None:
+def test_set_image_env_resources_serviceaccount_and_selector(session: Session) -> None:
     session.play("""
 $ kubectl create deployment web --image=nginx:1
 deployment.apps/web created
@@ -276,7 +276,7 @@ $ kubectl get service front -o jsonpath={.spec.selector}
 """)
 
 
-def test_scale_asks_for_what_it_expects_first(session: Session) -> None:
+def test_scale_checks_preconditions(session: Session) -> None:
     session.play("""
 $ kubectl create deployment web --image=nginx:1 --replicas=2
 deployment.apps/web created

@@ -26,44 +26,47 @@ webhooks:
 """
 
 
-def answer(path: str, review: dict[str, Any]) -> object:
+def handle_review(path: str, review: dict[str, Any]) -> object:
     """Implement several webhooks, selected by path."""
     request = review["request"]
     if path.startswith("/convert"):
         version = request["desiredAPIVersion"]
-        made = [{**each, "apiVersion": version} for each in request["objects"]]
-        review["response"] = {"uid": request["uid"], "convertedObjects": made}
+        converted = [{**each, "apiVersion": version} for each in request["objects"]]
+        review["response"] = {"uid": request["uid"], "convertedObjects": converted}
         return {**review, "response": review["response"] | {"result": {"status": "Success"}}}
-    said: dict[str, Any] = {"uid": request["uid"], "allowed": True}
+    response: dict[str, Any] = {"uid": request["uid"], "allowed": True}
     metadata = (request["object"] or {}).get("metadata") or {}
     patch: list[dict[str, Any]] = []
     match path.partition("?")[0], request["operation"]:
         case "/helper", "CREATE" | "UPDATE" if "labels" not in metadata:
             patch = [{"op": "add", "path": "/metadata/labels", "value": {"owner": "helper"}}]
         case "/painter", "CREATE":
-            paint = {"colour": "red", "weight": 3}  # `weight` is not in the schema
-            patch = [{"op": "add", "path": "/spec", "value": paint}]
+            spec = {"colour": "red", "weight": 3}  # `weight` is not in the schema
+            patch = [{"op": "add", "path": "/spec", "value": spec}]
         case "/counter", "CREATE":
             count = int(metadata["annotations"].get("count", 0)) + 1
             patch = [{"op": "add", "path": "/metadata/annotations/count", "value": str(count)}]
         case "/guard", "DELETE":
-            said["allowed"] = request["oldObject"]["data"] != {"keep": "me"}
+            response["allowed"] = request["oldObject"]["data"] != {"keep": "me"}
         case "/guard", _ if metadata.get("name") == "bad":
-            said["allowed"], said["status"] = False, {"message": "no such names", "code": 403}
+            response["allowed"], response["status"] = (
+                False,
+                {"message": "no such names", "code": 403},
+            )
         case "/guard", _:
-            said["warnings"] = ["the guard sees everything"]
+            response["warnings"] = ["the guard sees everything"]
         case "/never", operation:
-            said["allowed"], said["status"] = False, {"message": f"no {operation} here"}
+            response["allowed"], response["status"] = False, {"message": f"no {operation} here"}
     if patch:
         encoded = base64.b64encode(json.dumps(patch).encode()).decode()
-        said |= {"patch": encoded, "patchType": "JSONPatch"}
-    return {"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": said}
+        response |= {"patch": encoded, "patchType": "JSONPatch"}
+    return {"apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "response": response}
 
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer]:
-    with WebhookServer(tmp_path_factory.mktemp("webhook"), answer) as made:
-        yield made
+    with WebhookServer(tmp_path_factory.mktemp("webhook"), handle_review) as webhook_server:
+        yield webhook_server
 
 
 class Configure(Protocol):
@@ -76,7 +79,7 @@ class Configure(Protocol):
 
 @pytest.fixture
 def configure(session: Session, server: WebhookServer) -> Iterator[Configure]:
-    made = []
+    created = []
 
     def make(kind: str, name: str, resources: str, more: str = "", versions: str = '"*"') -> None:
         text = CONFIGURATION.format(
@@ -91,21 +94,23 @@ def configure(session: Session, server: WebhookServer) -> Iterator[Configure]:
         )
         session.write(f"{name}.yaml", text)
         assert "created" in session.run(f"kubectl create -f {name}.yaml")
-        made.append(f"-f {name}.yaml")
+        created.append(f"-f {name}.yaml")
 
     yield make
-    session.run(f"kubectl delete --ignore-not-found {' '.join(made)}")
+    session.run(f"kubectl delete --ignore-not-found {' '.join(created)}")
 
 
-def last(server: WebhookServer, path: str) -> dict[str, Any]:
+def last_request(server: WebhookServer, path: str) -> dict[str, Any]:
     """Return the last admission request that a webhook received."""
     found: dict[str, Any] = next(
-        review["request"] for asked, review in reversed(server.requests) if asked.startswith(path)
+        review["request"]
+        for request_path, review in reversed(server.requests)
+        if request_path.startswith(path)
     )
     return found
 
 
-def test_webhooks_refuse_complete_and_warn(
+def test_webhooks_deny_mutate_and_warn(
     session: Session, server: WebhookServer, configure: Configure
 ) -> None:
     configure("Validating", "guard", "configmaps")
@@ -135,10 +140,13 @@ secret/other created
 $ kubectl delete validatingwebhookconfiguration guard
 validatingwebhookconfiguration.admissionregistration.k8s.io "guard" deleted
 $ kubectl delete cm good
-configmap "good" deleted from webhooks-refuse-complete-and-warn namespace
+configmap "good" deleted from webhooks-deny-mutate-and-warn namespace
 """)
-    assert next(asked for asked, _ in server.requests if "guard" in asked) == "/guard?timeout=5s"
-    request = last(server, "/guard")
+    assert (
+        next(request_path for request_path, _ in server.requests if "guard" in request_path)
+        == "/guard?timeout=5s"
+    )
+    request = last_request(server, "/guard")
     assert (request["operation"], request["name"], request["object"]) == ("DELETE", "good", None)
     assert request["oldObject"]["metadata"]["labels"] == {"owner": "helper"}
     assert request["options"]["kind"] == "DeleteOptions"
@@ -146,7 +154,7 @@ configmap "good" deleted from webhooks-refuse-complete-and-warn namespace
     assert owned == {"f:data": {".": {}, "f:keep": {}}}
 
 
-def test_later_changes_are_shown_to_earlier_webhooks_that_ask_for_it(
+def test_reinvocation_policy_if_needed_calls_earlier_webhooks_again(
     session: Session, server: WebhookServer, configure: Configure
 ) -> None:
     configure("Mutating", "counter", "secrets", "reinvocationPolicy: IfNeeded")
@@ -167,7 +175,7 @@ $ kubectl get secret noted -o jsonpath={.metadata.annotations.count}{.metadata.l
 """)
 
 
-def test_objects_come_in_the_version_that_a_webhook_knows(
+def test_objects_are_converted_to_the_version_in_the_webhook_rule(
     session: Session, server: WebhookServer, configure: Configure
 ) -> None:
     configure("Validating", "never", "horizontalpodautoscalers", versions="v1")
@@ -185,7 +193,7 @@ Error from server: admission webhook "never.example.com" denied the request: no 
     assert request["object"]["spec"]["targetCPUUtilizationPercentage"] == 50
 
 
-def test_subresources_are_asked_about_by_name(
+def test_webhook_rules_match_subresources(
     session: Session, server: WebhookServer, configure: Configure
 ) -> None:
     session.play("""
@@ -205,13 +213,13 @@ $ kubectl exec shell -- ls
 error: unable to upgrade connection: admission webhook "never.example.com" denied the request: no CONNECT here
 [exit 1]
 """)
-    assert last(server, "/never")["object"]["command"] == ["ls"]
+    assert last_request(server, "/never")["object"]["command"] == ["ls"]
     request = server.requests[-3][1]["request"]  # kubectl tries to connect twice
     assert request["kind"] == {"group": "autoscaling", "version": "v1", "kind": "Scale"}
     assert (request["subResource"], request["object"]["spec"]) == ("scale", {"replicas": 3})
 
 
-def test_custom_resources_are_changed_within_their_schema(
+def test_mutated_custom_resources_are_pruned_and_defaulted(
     session: Session, server: WebhookServer, configure: Configure
 ) -> None:
     bundle = base64.b64encode(server.files.ca.read_bytes()).decode()
@@ -259,7 +267,7 @@ Error from server: admission webhook "never.example.com" denied the request: no 
 """)
 
 
-def test_conditions_keep_requests_from_webhooks(
+def test_match_conditions_filter_requests(
     session: Session, server: WebhookServer, configure: Configure
 ) -> None:
     condition = """matchConditions:
@@ -278,7 +286,7 @@ error: failed to create configmap: configmaps "three" is forbidden: expression '
 """)
 
 
-def test_a_webhook_that_cannot_be_asked(
+def test_unreachable_webhook_follows_its_failure_policy(
     session: Session, server: WebhookServer, configure: Configure
 ) -> None:
     configure("Mutating", "gone", "configmaps")

@@ -36,14 +36,14 @@ def settle(ctl: Transcript) -> None:
     deadline = time.monotonic() + SETTLE_S
     url = f"http://127.0.0.1:{free_port()}"
     add = ("member", "add", "first", f"--peer-urls={url}", "--learner", "-w", "json")
-    while not (said := ctl.run_unrecorded(*add)):
+    while not (response := ctl.run_unrecorded(*add)):
         assert time.monotonic() < deadline
         time.sleep(POLL_S)
-    ctl.run_json("member", "remove", f"{json.loads(said)['member']['ID']:x}")
+    ctl.run_json("member", "remove", f"{json.loads(response)['member']['ID']:x}")
 
 
-def test_members_and_their_state_are_shown(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_member_list_endpoint_status_alarm_and_defrag(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         ctl.run("put", "a", "1")
         for style in ("simple", "table", "json", "fields"):
             ctl.run("member", "list", "-w", style)
@@ -57,11 +57,11 @@ def test_members_and_their_state_are_shown(compare: Compare) -> None:
         ctl.run("endpoint", "status", "--cluster", "-w", "json")
         ctl.run("endpoint", "hashkv", "--cluster", "-w", "json")
 
-    compare(story)
+    compare(scenario)
 
 
-def test_wrong_changes_of_members_are_refused(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_invalid_membership_changes_are_rejected(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         members = ctl.run_json("member", "list")["members"]
         first = f"{members[0]['ID']:x}"
         settle(ctl)
@@ -79,51 +79,54 @@ def test_wrong_changes_of_members_are_refused(compare: Compare) -> None:
         ctl.run("move-leader", "abcdef0123", ctl.all_endpoints)
         ctl.run("member", "list", "-w", "json")
 
-    compare(story)
+    compare(scenario)
 
 
-def test_a_learner_comes_and_goes(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_learner_is_added_and_removed(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         settle(ctl)
         peer = "--peer-urls=http://127.0.0.1:1"
-        said = ctl.run_json("member", "add", "late", peer, "--learner")
-        ctl.name_id(said["member"]["ID"], "id of late")
+        response = ctl.run_json("member", "add", "late", peer, "--learner")
+        ctl.name_id(response["member"]["ID"], "id of late")
         assert len(ctl.run_json("member", "list")["members"]) == 4
         ctl.run("member", "add", "later", "--peer-urls=http://127.0.0.1:2", "--learner")
-        ctl.run("member", "promote", f"{said['member']['ID']:x}")
-        ctl.run("member", "remove", f"{said['member']['ID']:x}")
-        ctl.run("member", "remove", f"{said['member']['ID']:x}")
+        ctl.run("member", "promote", f"{response['member']['ID']:x}")
+        ctl.run("member", "remove", f"{response['member']['ID']:x}")
+        ctl.run("member", "remove", f"{response['member']['ID']:x}")
         ctl.run("member", "list")
 
-    compare(story)
+    compare(scenario)
 
 
-def test_leadership_is_moved(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_move_leader_transfers_leadership(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         status = ctl.run_json("endpoint", "status", ctl.all_endpoints)
         leader = status[0]["Status"]["leader"]
-        heir = min(
+        transferee = min(
             member["ID"]
             for member in ctl.run_json("member", "list")["members"]
             if member["ID"] != leader
         )
         ctl.name_id(leader, "the leader")
-        ctl.name_id(heir, "its heir")
-        ctl.run("move-leader", f"{heir:x}", ctl.all_endpoints)
-        assert ctl.run_json("endpoint", "status", ctl.all_endpoints)[0]["Status"]["leader"] == heir
+        ctl.name_id(transferee, "its heir")
+        ctl.run("move-leader", f"{transferee:x}", ctl.all_endpoints)
+        assert (
+            ctl.run_json("endpoint", "status", ctl.all_endpoints)[0]["Status"]["leader"]
+            == transferee
+        )
         ctl.run("put", "moved", "yes")
 
-    compare(story)
+    compare(scenario)
 
 
-def test_locks_and_elections_are_held(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_lock_and_elect(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         with ctl.background("lock", "mine") as holder:
             ctl.name_key(holder.line(), "the lock's key")
             ctl.run("get", "mine", "--prefix", "--keys-only")
-            with ctl.background("lock", "mine", "echo", "now it is mine") as waiting:
+            with ctl.background("lock", "mine", "echo", "now it is mine") as waiter:
                 holder.end()
-                waiting.lines(1)
+                waiter.lines(1)
         ctl.run("lock", "other", "--ttl=30", "sh", "-c", "exit 7")
         ctl.run("get", "other", "--prefix")
         ctl.run("lock")
@@ -138,22 +141,22 @@ def test_locks_and_elections_are_held(compare: Compare) -> None:
         ctl.run("elect")
         ctl.run("elect", "office")
 
-    compare(story)
+    compare(scenario)
 
 
-def test_a_backup_is_saved(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_snapshot_save(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         ctl.run("snapshot", "save", str(ctl.directory / "backup"))
         assert (ctl.directory / "backup").stat().st_size % 512 == 32
         ctl.run("snapshot", "save")
         ctl.run("snapshot", "save", str(ctl.directory / "none" / "backup"))
         ctl.run("snapshot", "save", "a", ctl.all_endpoints)
 
-    compare(story)
+    compare(scenario)
 
 
 def test_users_and_roles_are_managed(compare_alone: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+    def scenario(ctl: Transcript) -> None:
         for user in ("root:root", "ann:ann", "bob:bob"):
             ctl.run("user", "add", user)
         ctl.run("user", "add", "ann:ann")
@@ -192,11 +195,11 @@ def test_users_and_roles_are_managed(compare_alone: Compare) -> None:
         ctl.run("role", "delete", "writer")
         ctl.run("role", "get", "reader")
 
-    compare_alone(story)
+    compare_alone(scenario)
 
 
-def test_who_calls_is_asked(compare_alone: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_auth_enable_enforces_authentication_and_permissions(compare_alone: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         ctl.run("put", "a/0", "before")
         ctl.run("auth", "enable")
         ctl.run("user", "add", "root:root")
@@ -238,4 +241,4 @@ def test_who_calls_is_asked(compare_alone: Compare) -> None:
         ctl.run(root, "auth", "disable")
         ctl.run("get", "a/", "--prefix")
 
-    compare_alone(story)
+    compare_alone(scenario)

@@ -16,7 +16,7 @@ from tests.support.local_store import LocalStore, issuer, local_store
 
 pytestmark = pytest.mark.needs("etcdctl")
 
-CALL_S = 10.0
+TIMEOUT_S = 10.0
 Token = tuple[tuple[str, str], ...]
 
 
@@ -58,16 +58,16 @@ def channel(store: LocalStore) -> Iterator[grpc.Channel]:
 
 def token(channel: grpc.Channel, name: str, password: str) -> Token:
     request = ap.AuthenticateRequest(name=name, password=password)
-    return (("token", ap_grpc.AuthStub(channel).Authenticate(request, timeout=CALL_S).token),)
+    return (("token", ap_grpc.AuthStub(channel).Authenticate(request, timeout=TIMEOUT_S).token),)
 
 
-def refusal(call: object, request: object, metadata: Token = ()) -> tuple[grpc.StatusCode, str]:
-    with pytest.raises(grpc.RpcError) as refused:
-        call(request, timeout=CALL_S, metadata=metadata)  # type: ignore[operator]
-    return refused.value.code(), str(refused.value.details())
+def rpc_error(call: object, request: object, metadata: Token = ()) -> tuple[grpc.StatusCode, str]:
+    with pytest.raises(grpc.RpcError) as raised:
+        call(request, timeout=TIMEOUT_S, metadata=metadata)  # type: ignore[operator]
+    return raised.value.code(), str(raised.value.details())
 
 
-def test_etcdctl_does_what_the_user_may(store: LocalStore) -> None:
+def test_etcdctl_is_limited_to_the_users_permissions(store: LocalStore) -> None:
     assert as_ann(store, "put", "a/2", "y") == "OK\n"
     assert as_ann(store, "get", "a/", "b", "--print-value-only") == "x\ny\n"
     for denied in (("get", "secret"), ("put", "shared", "v"), ("get", "", "--prefix"), ("defrag",)):
@@ -118,32 +118,32 @@ def test_users_and_roles_survive_restarts_and_tokens_do_not(store: LocalStore) -
     assert as_ann(store, "get", "a/1", "--print-value-only") == "x\n"
     with store.members[-1].channel() as channel:
         call = pb_grpc.KVStub(channel).Range
-        code, text = refusal(call, pb.RangeRequest(key=b"a/1"), old)
+        code, text = rpc_error(call, pb.RangeRequest(key=b"a/1"), old)
     assert (code, text) == (grpc.StatusCode.UNAUTHENTICATED, "etcdserver: invalid auth token")
 
 
-def test_a_token_is_good_on_every_member_at_once(store: LocalStore) -> None:
-    for giver in store.members:
-        with giver.channel() as channel:
-            mine = token(channel, "ann", "ann")
+def test_token_is_valid_on_every_member_immediately(store: LocalStore) -> None:
+    for issuing_member in store.members:
+        with issuing_member.channel() as channel:
+            ann_token = token(channel, "ann", "ann")
         for member in store.members:
             with member.channel() as channel:
                 request = pb.PutRequest(key=b"a/x", value=b"v")
-                pb_grpc.KVStub(channel).Put(request, timeout=CALL_S, metadata=mine)
+                pb_grpc.KVStub(channel).Put(request, timeout=TIMEOUT_S, metadata=ann_token)
 
 
-def test_a_new_password_ends_old_tokens(store: LocalStore, channel: grpc.Channel) -> None:
+def test_password_change_invalidates_old_tokens(store: LocalStore, channel: grpc.Channel) -> None:
     old = token(channel, "ann", "ann")
     root = token(channel, "root", "pw")
     request = ap.AuthUserChangePasswordRequest(name="ann", password="new")
-    ap_grpc.AuthStub(channel).UserChangePassword(request, timeout=CALL_S, metadata=root)
-    code, _ = refusal(pb_grpc.KVStub(channel).Range, pb.RangeRequest(key=b"a/1"), old)
+    ap_grpc.AuthStub(channel).UserChangePassword(request, timeout=TIMEOUT_S, metadata=root)
+    code, _ = rpc_error(pb_grpc.KVStub(channel).Range, pb.RangeRequest(key=b"a/1"), old)
     assert code is grpc.StatusCode.UNAUTHENTICATED
     new = token(channel, "ann", "new")
-    pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"a/1"), timeout=CALL_S, metadata=new)
+    pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"a/1"), timeout=TIMEOUT_S, metadata=new)
 
 
-def test_watches_are_of_what_the_user_may_read(channel: grpc.Channel) -> None:
+def test_watch_requires_read_permission(channel: grpc.Channel) -> None:
     for metadata, key, reason in (
         (token(channel, "ann", "ann"), b"secret", "PermissionDenied desc = etcdserver: permission"),
         ((), b"a/1", "InvalidArgument desc = etcdserver: user name is empty"),
@@ -153,37 +153,37 @@ def test_watches_are_of_what_the_user_may_read(channel: grpc.Channel) -> None:
         requests: queue.SimpleQueue[pb.WatchRequest | None] = queue.SimpleQueue()
         requests.put(pb.WatchRequest(create_request=pb.WatchCreateRequest(key=key)))
         stub = pb_grpc.WatchStub(channel)
-        call = stub.Watch(iter(requests.get, None), timeout=CALL_S, metadata=metadata)
-        answer = next(call)
-        assert answer.created
-        assert answer.canceled == bool(reason)
-        assert reason in answer.cancel_reason
+        call = stub.Watch(iter(requests.get, None), timeout=TIMEOUT_S, metadata=metadata)
+        response = next(call)
+        assert response.created
+        assert response.canceled == bool(reason)
+        assert reason in response.cancel_reason
         requests.put(None)
         call.cancel()
 
 
-def test_leases_locks_and_elections_are_in_the_caller_s_name(channel: grpc.Channel) -> None:
+def test_leases_locks_and_elections_use_the_callers_permissions(channel: grpc.Channel) -> None:
     ann, root = token(channel, "ann", "ann"), token(channel, "root", "pw")
     locks = lock_pb2_grpc.LockStub(channel)
-    held = locks.Lock(lock_pb2.LockRequest(name=b"a/lock"), timeout=CALL_S, metadata=ann)
-    assert held.key.startswith(b"a/lock/")
+    lock = locks.Lock(lock_pb2.LockRequest(name=b"a/lock"), timeout=TIMEOUT_S, metadata=ann)
+    assert lock.key.startswith(b"a/lock/")
     denied = (grpc.StatusCode.PERMISSION_DENIED, "etcdserver: permission denied")
-    assert refusal(locks.Lock, lock_pb2.LockRequest(name=b"other"), ann) == denied
+    assert rpc_error(locks.Lock, lock_pb2.LockRequest(name=b"other"), ann) == denied
     elections = election_pb2_grpc.ElectionStub(channel)
     request = election_pb2.CampaignRequest(name=b"a/office", value=b"ann")
-    elections.Campaign(request, timeout=CALL_S, metadata=ann)
-    assert refusal(elections.Leader, election_pb2.LeaderRequest(name=b"x"), ann) == denied
+    elections.Campaign(request, timeout=TIMEOUT_S, metadata=ann)
+    assert rpc_error(elections.Leader, election_pb2.LeaderRequest(name=b"x"), ann) == denied
     leases = pb_grpc.LeaseStub(channel)
-    lease = leases.LeaseGrant(pb.LeaseGrantRequest(TTL=60), timeout=CALL_S, metadata=root).ID
+    lease = leases.LeaseGrant(pb.LeaseGrantRequest(TTL=60), timeout=TIMEOUT_S, metadata=root).ID
     put = pb.PutRequest(key=b"secret", value=b"v", lease=lease)
-    pb_grpc.KVStub(channel).Put(put, timeout=CALL_S, metadata=root)
-    assert refusal(leases.LeaseRevoke, pb.LeaseRevokeRequest(ID=lease), ann) == denied
-    assert refusal(leases.LeaseLeases, pb.LeaseLeasesRequest(), ann) == denied
-    found = leases.LeaseLeases(pb.LeaseLeasesRequest(), timeout=CALL_S, metadata=root)
+    pb_grpc.KVStub(channel).Put(put, timeout=TIMEOUT_S, metadata=root)
+    assert rpc_error(leases.LeaseRevoke, pb.LeaseRevokeRequest(ID=lease), ann) == denied
+    assert rpc_error(leases.LeaseLeases, pb.LeaseLeasesRequest(), ann) == denied
+    found = leases.LeaseLeases(pb.LeaseLeasesRequest(), timeout=TIMEOUT_S, metadata=root)
     assert lease in {one.ID for one in found.leases}
 
 
-def test_only_root_sees_the_whole(channel: grpc.Channel) -> None:
+def test_maintenance_and_auth_rpcs_require_root(channel: grpc.Channel) -> None:
     ann, root = token(channel, "ann", "ann"), token(channel, "root", "pw")
     maintenance, auth = pb_grpc.MaintenanceStub(channel), ap_grpc.AuthStub(channel)
     for call, request in (
@@ -193,17 +193,17 @@ def test_only_root_sees_the_whole(channel: grpc.Channel) -> None:
         (auth.AuthStatus, ap.AuthStatusRequest()),
         (auth.AuthDisable, ap.AuthDisableRequest()),
     ):
-        assert refusal(call, request, ann)[1] == "etcdserver: permission denied"
-        assert refusal(call, request)[1] == "etcdserver: user name is empty"
+        assert rpc_error(call, request, ann)[1] == "etcdserver: permission denied"
+        assert rpc_error(call, request)[1] == "etcdserver: user name is empty"
     with pytest.raises(grpc.RpcError):
-        next(maintenance.Snapshot(pb.SnapshotRequest(), timeout=CALL_S, metadata=ann))
-    assert next(maintenance.Snapshot(pb.SnapshotRequest(), timeout=CALL_S, metadata=root)).blob
-    status = auth.AuthStatus(ap.AuthStatusRequest(), timeout=CALL_S, metadata=root)
+        next(maintenance.Snapshot(pb.SnapshotRequest(), timeout=TIMEOUT_S, metadata=ann))
+    assert next(maintenance.Snapshot(pb.SnapshotRequest(), timeout=TIMEOUT_S, metadata=root)).blob
+    status = auth.AuthStatus(ap.AuthStatusRequest(), timeout=TIMEOUT_S, metadata=root)
     assert (status.enabled, status.authRevision) == (True, 8)
-    assert maintenance.Status(pb.StatusRequest(), timeout=CALL_S).version
+    assert maintenance.Status(pb.StatusRequest(), timeout=TIMEOUT_S).version
 
 
-def test_a_certificate_says_who_calls_unless_a_token_does(tmp_path: Path) -> None:
+def test_client_certificate_authenticates_unless_a_token_is_sent(tmp_path: Path) -> None:
     with local_store(tmp_path, certificates=issuer(tmp_path / "pki")) as store:
         store.etcdctl("put", "b", "v")
         for command in (

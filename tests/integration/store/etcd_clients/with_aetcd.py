@@ -31,22 +31,22 @@ async def read_and_write(client: aetcd.Client) -> None:
 
 
 async def run_transactions(client: aetcd.Client) -> None:
-    do = client.transactions
-    compare = [do.version(b"py/txn") == 0, do.create(b"py/txn") == 0, do.value(b"py/a") != b"x"]
-    success = [do.put(b"py/txn", b"made"), do.get(b"py/a")]
-    failure = [do.get(b"py/txn"), do.delete(b"py/txn")]
-    succeeded, answers = await client.transaction(compare, success, failure)
+    ops = client.transactions
+    compare = [ops.version(b"py/txn") == 0, ops.create(b"py/txn") == 0, ops.value(b"py/a") != b"x"]
+    success = [ops.put(b"py/txn", b"made"), ops.get(b"py/a")]
+    failure = [ops.get(b"py/txn"), ops.delete(b"py/txn")]
+    succeeded, responses = await client.transaction(compare, success, failure)
     assert succeeded
-    assert answers[1][0][0] == b"3"
-    succeeded, answers = await client.transaction(compare, success, failure)
+    assert responses[1][0][0] == b"3"
+    succeeded, responses = await client.transaction(compare, success, failure)
     assert not succeeded
-    assert answers[0][0][0] == b"made"
-    assert answers[1].response_delete_range.deleted == 1
+    assert responses[0][0][0] == b"made"
+    assert responses[1].response_delete_range.deleted == 1
 
 
 async def watch(client: aetcd.Client) -> None:
     start = (await client.put(b"py/w/0", b"0")).header.revision
-    watching = await client.watch_prefix(b"py/w/", start_revision=start, prev_kv=True)
+    events = await client.watch_prefix(b"py/w/", start_revision=start, prev_kv=True)
     only_deletes = await client.watch(b"py/w/0", kind=aetcd.EventKind.DELETE)
 
     async def write() -> None:
@@ -56,17 +56,17 @@ async def watch(client: aetcd.Client) -> None:
 
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(write())
-        seen = []
-        async for event in watching:
-            seen.append((event.kv.key, event.kv.value))
-            if len(seen) == 4:
+        received = []
+        async for event in events:
+            received.append((event.kv.key, event.kv.value))
+            if len(received) == 4:
                 break
         async for event in only_deletes:
             assert (event.kind, event.kv.key) == (aetcd.EventKind.DELETE, b"py/w/0")
             break
-    assert [key for key, _ in seen] == [b"py/w/0"] * 3 + [b"py/w/1"]
-    assert [value for _, value in seen] == [b"0", b"1", b"", b"2"]
-    await watching.cancel()
+    assert [key for key, _ in received] == [b"py/w/0"] * 3 + [b"py/w/1"]
+    assert [value for _, value in received] == [b"0", b"1", b"", b"2"]
+    await events.cancel()
     await only_deletes.cancel()
 
 
@@ -80,17 +80,17 @@ async def lease_and_lock(client: aetcd.Client) -> None:
     assert await client.get(b"py/leased") is None
     short = await client.lease(2)
     await client.put(b"py/short", b"v", lease=short)
-    gone = await client.watch_once(b"py/short", timeout=10, kind=aetcd.EventKind.DELETE)
-    assert gone.kv.key == b"py/short"
-    held, waiting = client.lock(b"py/lock", ttl=30), client.lock(b"py/lock", ttl=30)
-    assert await held.acquire()
-    assert not await waiting.acquire(timeout=1)
-    assert await held.is_acquired()
+    deletion = await client.watch_once(b"py/short", timeout=10, kind=aetcd.EventKind.DELETE)
+    assert deletion.kv.key == b"py/short"
+    holder, waiter = client.lock(b"py/lock", ttl=30), client.lock(b"py/lock", ttl=30)
+    assert await holder.acquire()
+    assert not await waiter.acquire(timeout=1)
+    assert await holder.is_acquired()
     async with asyncio.TaskGroup() as tasks:
-        next_one = tasks.create_task(waiting.acquire(timeout=10))
-        await held.release()
-    assert next_one.result()
-    await waiting.release()
+        acquisition = tasks.create_task(waiter.acquire(timeout=10))
+        await holder.release()
+    assert acquisition.result()
+    await waiter.release()
 
 
 async def administer(client: aetcd.Client) -> None:

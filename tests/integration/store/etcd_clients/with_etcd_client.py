@@ -38,37 +38,42 @@ async def read_and_write(etcd: Communicator) -> None:
 
 
 async def run_transactions(etcd: Communicator) -> None:
-    made = [Compare.version(b"rs/txn", CompareOp.EQUAL, 0)]
-    txn = Txn().when(made).and_then([TxnOp.put(b"rs/txn", b"v")]).or_else([TxnOp.delete(b"rs/txn")])
+    is_absent = [Compare.version(b"rs/txn", CompareOp.EQUAL, 0)]
+    txn = (
+        Txn()
+        .when(is_absent)
+        .and_then([TxnOp.put(b"rs/txn", b"v")])
+        .or_else([TxnOp.delete(b"rs/txn")])
+    )
     assert (await etcd.txn(txn)).succeeded()
     assert not (await etcd.txn(txn)).succeeded()
     assert await etcd.get(b"rs/txn") is None
-    twice = Txn().and_then([TxnOp.put(b"rs/x", b"1"), TxnOp.put(b"rs/x", b"2")])
-    with pytest.raises(GRPCStatusError) as refused:
-        await etcd.txn(twice)
-    assert refused.value.args[0]["code"] == GRPCStatusCode.InvalidArgument
+    duplicate_key = Txn().and_then([TxnOp.put(b"rs/x", b"1"), TxnOp.put(b"rs/x", b"2")])
+    with pytest.raises(GRPCStatusError) as raised:
+        await etcd.txn(duplicate_key)
+    assert raised.value.args[0]["code"] == GRPCStatusCode.InvalidArgument
 
 
 async def watch(etcd: Communicator) -> None:
     ready = CondVar()
 
     async def observe() -> list[tuple[object, bytes, bytes]]:
-        seen: list[tuple[object, bytes, bytes]] = []
+        received: list[tuple[object, bytes, bytes]] = []
         async for event in etcd.watch_prefix(b"rs/w/", ready_event=ready):
-            seen.append((event.event, text(event.key), text(event.value)))
-            if len(seen) == 3:
+            received.append((event.event, text(event.key), text(event.value)))
+            if len(received) == 3:
                 break
-        return seen
+        return received
 
     async with asyncio.TaskGroup() as tasks:
-        observing = tasks.create_task(observe())
+        observer = tasks.create_task(observe())
         await ready.wait()
         await etcd.put(b"rs/w/a", b"1")
         await etcd.put(b"rs/w/b", b"2")
         await etcd.delete(b"rs/w/a")
     kinds = [(WatchEventType.PUT, b"rs/w/a"), (WatchEventType.PUT, b"rs/w/b")]
     kinds.append((WatchEventType.DELETE, b"rs/w/a"))
-    assert [(kind, key) for kind, key, _ in observing.result()] == kinds
+    assert [(kind, key) for kind, key, _ in observer.result()] == kinds
 
 
 async def lock(client: Client) -> None:

@@ -9,7 +9,7 @@ import grpc
 import pyetcd
 import pytest
 
-EVENT_S = 10
+EVENT_TIMEOUT_S = 10
 
 
 def read_and_write(client: pyetcd.Etcd3Client) -> None:
@@ -33,35 +33,35 @@ def read_and_write(client: pyetcd.Etcd3Client) -> None:
 
 
 def run_transactions(client: pyetcd.Etcd3Client) -> None:
-    do = client.transactions
-    compare = [do.version("sdk/txn") == 0, do.mod("sdk/a") > 0]
-    success, failure = [do.put("sdk/txn", "made"), do.get("sdk/a")], [do.get("sdk/txn")]
-    succeeded, answers = client.transaction(compare, success, failure)
+    ops = client.transactions
+    compare = [ops.version("sdk/txn") == 0, ops.mod("sdk/a") > 0]
+    success, failure = [ops.put("sdk/txn", "made"), ops.get("sdk/a")], [ops.get("sdk/txn")]
+    succeeded, responses = client.transaction(compare, success, failure)
     assert succeeded
-    assert answers[1][0][0] == b"3"
-    succeeded, answers = client.transaction(compare, success, failure)
+    assert responses[1][0][0] == b"3"
+    succeeded, responses = client.transaction(compare, success, failure)
     assert not succeeded
-    assert answers[0][0][0] == b"made"
-    made, delete = [do.value("sdk/txn") == "made"], [do.delete("sdk/txn")]
-    assert client.transaction([], [do.txn(compare=made, success=delete, failure=[])], [])[0]
+    assert responses[0][0][0] == b"made"
+    was_created, delete = [ops.value("sdk/txn") == "made"], [ops.delete("sdk/txn")]
+    assert client.transaction([], [ops.txn(compare=was_created, success=delete, failure=[])], [])[0]
     assert client.get("sdk/txn") == (None, None)
 
 
 def watch(client: pyetcd.Etcd3Client) -> None:
-    seen: queue.SimpleQueue[tuple[str, bytes]] = queue.SimpleQueue()
+    received: queue.SimpleQueue[tuple[str, bytes]] = queue.SimpleQueue()
 
-    def note(response: pyetcd.watch.WatchResponse) -> None:
+    def on_response(response: pyetcd.watch.WatchResponse) -> None:
         for event in response.events:
-            seen.put((type(event).__name__, event.key))
+            received.put((type(event).__name__, event.key))
 
     start = client.put("sdk/w/a", "0").header.revision
     watches = [
-        client.add_watch_prefix_callback("sdk/w/", note, start_revision=start),
-        client.add_watch_callback("sdk/w/b", note),
+        client.add_watch_prefix_callback("sdk/w/", on_response, start_revision=start),
+        client.add_watch_callback("sdk/w/b", on_response),
     ]
     client.put("sdk/w/b", "1")
     client.delete("sdk/w/a")
-    found = sorted(seen.get(timeout=EVENT_S) for _ in range(4))
+    found = sorted(received.get(timeout=EVENT_TIMEOUT_S) for _ in range(4))
     puts = [("PutEvent", b"sdk/w/a"), ("PutEvent", b"sdk/w/b"), ("PutEvent", b"sdk/w/b")]
     assert found == [("DeleteEvent", b"sdk/w/a"), *puts]
     for id in watches:
@@ -80,13 +80,13 @@ def lease_and_lock(client: pyetcd.Etcd3Client) -> None:
     assert lease.granted_ttl == 60
     lease.revoke()
     assert client.get("sdk/leased") == (None, None)
-    held, waiting = client.lock("sdk/lock", ttl=30), client.lock("sdk/lock", ttl=30)
-    assert held.acquire()
-    assert not waiting.acquire(timeout=1)
-    threading.Timer(0.2, held.release).start()
-    assert waiting.acquire(timeout=EVENT_S)
-    assert waiting.is_acquired()
-    assert waiting.release()
+    holder, waiter = client.lock("sdk/lock", ttl=30), client.lock("sdk/lock", ttl=30)
+    assert holder.acquire()
+    assert not waiter.acquire(timeout=1)
+    threading.Timer(0.2, holder.release).start()
+    assert waiter.acquire(timeout=EVENT_TIMEOUT_S)
+    assert waiter.is_acquired()
+    assert waiter.release()
 
 
 def administer(client: pyetcd.Etcd3Client) -> None:
