@@ -20,13 +20,13 @@ MANIFEST = ROOT / "examples" / "guestbook.yaml"
 
 pytestmark = pytest.mark.timeout(240)
 on_one_runtime = pytest.mark.parametrize("cluster", ["process"], indirect=True)
-"""For tests of the control plane, to which the runtime makes no difference."""
+"""For control plane tests, which do not depend on the runtime."""
 
 
 @pytest.fixture
 def guestbook(cluster: LocalCluster) -> LocalCluster:
-    """The guestbook as the example has it, whatever an earlier test did to it."""
-    # Reading the OpenAPI documents takes kubectl four times as long as the rest.
+    """The guestbook example, reapplied to undo the changes of earlier tests."""
+    # Fetching the OpenAPI documents takes kubectl four times as long as the apply itself.
     cluster.kubectl("apply", "-f", str(MANIFEST), "--validate=false", "--openapi-patch=false")
     for name in ("statefulset/guestbook-db", "deployment/guestbook"):
         cluster.kubectl("rollout", "status", name, "--timeout=90s")
@@ -51,14 +51,16 @@ def service_url(cluster: LocalCluster) -> str:
 
 
 def node_url(cluster: LocalCluster, path: str) -> str:
-    """Return the address at its node: other clusters may have the same port at 127.0.0.1."""
+    """Return the NodePort URL on the node IP, because other clusters may use the port on
+    127.0.0.1.
+    """
     return f"http://{cluster.spec.node_ip(1)}:30080/{path}"
 
 
 def ingress_ports(cluster: LocalCluster) -> dict[int, int]:
     """Return the Ingress controller's ports on 127.0.0.1, once it serves the guestbook."""
     cluster.kubectl("wait", "ingress/guestbook", "--for=jsonpath={.status.loadBalancer.ingress}")
-    cluster.settle("proxy")  # the status may be from before its restart
+    cluster.settle("proxy")  # the status may predate a restart of the proxy
     service = cluster.kubectl_json("get", "service", "pybernetes-ingress", "-n", "kube-system")
     pairs = service["metadata"]["annotations"]["pybernetes.io/localhost-ports"].split(",")
     return {int(port): int(local) for port, local in (each.split("=") for each in pairs)}
@@ -79,7 +81,7 @@ def get(url: str) -> bytes:
 
 
 def process_of(pod: str) -> int:
-    """Return the pid, as this machine knows it, of the program that runs in a pod."""
+    """Return the host PID of a pod's process."""
     wanted = f"POD_NAME={pod}".encode()
     for environ in Path("/proc").glob("[0-9]*/environ"):
         try:
@@ -259,7 +261,7 @@ def test_deleting_a_namespace_deletes_what_is_in_it(cluster: LocalCluster) -> No
 
 @on_one_runtime
 def test_a_namespace_keeps_all_else_until_its_pods_are_gone(cluster: LocalCluster) -> None:
-    """As Kubernetes' conformance suite: "namespace deletion should delete pod first"."""
+    """Mirrors the conformance test "namespace deletion should delete pod first"."""
     held = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -288,7 +290,7 @@ def test_a_namespace_keeps_all_else_until_its_pods_are_gone(cluster: LocalCluste
 
 
 def store_leader(cluster: LocalCluster) -> str:
-    """Ask every member for its status with etcdctl; return the leader's process."""
+    """Return the process name of the Raft leader, found with `etcdctl endpoint status`."""
     require("etcdctl")
     spec = json.loads((cluster.data_dir / "cluster.json").read_text())
     pki = cluster.data_dir / "pki" / "etcd"
@@ -309,7 +311,7 @@ def store_leader(cluster: LocalCluster) -> str:
 @on_one_runtime
 @pytest.mark.parametrize("victim", ["store", "apiserver", "scheduler", "controller", "proxy"])
 def test_writes_and_rollouts_go_on_when_one_is_killed(guestbook: LocalCluster, victim: str) -> None:
-    """Acknowledged writes are all there, a rollout goes on, running pods are not disturbed."""
+    """No acknowledged write is lost, the rollout continues, and running pods are not restarted."""
     db = pods(guestbook, "guestbook-db")[0]
     process = store_leader(guestbook) if victim == "store" else victim
     written = []
@@ -326,7 +328,7 @@ def test_writes_and_rollouts_go_on_when_one_is_killed(guestbook: LocalCluster, v
             written.append(f"configmap/{victim}-{number}")
         rolled_out(guestbook)
         traffic.wait_for(50)
-    if victim != "proxy":  # nobody else is between clients and pods
+    if victim != "proxy":  # only the proxy is on the data path
         assert traffic.failures == []
     first_s = min(
         at_s
@@ -347,13 +349,13 @@ def test_writes_and_rollouts_go_on_when_one_is_killed(guestbook: LocalCluster, v
 
 
 WITHIN_S = 5.0
-"""How long writes and rollouts may stand still after one process was killed."""
+"""The maximum stall of writes and rollouts after one process is killed."""
 POD_START_S = 3.0
-"""A pod's start, its first readiness probe that passes, and the way into the routing table."""
+"""The time for a pod to start, pass its first readiness probe and reach the routing table."""
 
 
 def create_until_done(cluster: LocalCluster, name: str, *flags: str) -> None:
-    """Create a ConfigMap, as a user who tries again would; it must succeed within WITHIN_S."""
+    """Create a ConfigMap, retrying for at most `WITHIN_S`."""
     deadline_s = time.monotonic() + WITHIN_S
     while True:
         done = subprocess.run(
@@ -375,7 +377,8 @@ def test_a_dead_node_is_replaced_and_adopts_its_pods_when_it_returns(
     guestbook.kubectl("rollout", "status", "deployment/sleeper", "--timeout=60s")
     guestbook.kubectl("wait", "pod/pinned", "--for=condition=Ready", "--timeout=60s")
     pinned = guestbook.kubectl_json("get", "pod", "pinned")
-    guestbook.kubectl("cordon", "node-1")  # whatever rollouts before us have left where
+    # force a pod onto node-2, wherever earlier rollouts placed them
+    guestbook.kubectl("cordon", "node-1")
     guestbook.kubectl("delete", "pod", pods(guestbook)[0]["metadata"]["name"])
     guestbook.kubectl("wait", "pod", "-l=app=guestbook", "--for=condition=Ready", "--timeout=60s")
     guestbook.kubectl("uncordon", "node-1")

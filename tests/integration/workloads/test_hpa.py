@@ -1,4 +1,4 @@
-"""Workloads that are sized by what they use, on real pods."""
+"""HPA and VPA with real pods."""
 
 import asyncio
 import json
@@ -25,7 +25,7 @@ while os.path.exists("{busy}"):
     pass
 time.sleep(0 if is_busy else 900)
 """
-"""It ends with its work, and its next run rests: that one has used nothing yet."""
+"""Exits when the busy file is removed. The restarted container is idle and has no CPU usage yet."""
 WEB = """
 apiVersion: apps/v1
 kind: Deployment
@@ -58,7 +58,9 @@ spec:
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    """All but autoscaling, which the tests run themselves: they are in a hurry."""
+    """A cluster without the autoscaling controllers, which the tests run with short sync
+    periods.
+    """
     others = ["*", *(f"-{name}" for name in AUTOSCALING)]
     with pyb_factory(controllers=others) as up:
         yield up
@@ -70,7 +72,7 @@ class _Done(Exception):
 
 @pytest.fixture
 async def hurried(cluster: Cluster) -> AsyncIterator[None]:
-    """Autoscaling that looks twice a second."""
+    """Run the HPA and VPA controllers with a sync period of 0.5 s."""
     assert cluster.spec is not None
     config = _config(cluster.spec)
     try:

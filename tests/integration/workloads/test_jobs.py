@@ -1,4 +1,4 @@
-"""Jobs whose pods are processes: what they come to is counted, and nothing is left behind."""
+"""Jobs on the process runtime: status counts, policies and cleanup."""
 
 import json
 import subprocess

@@ -1,4 +1,6 @@
-"""The same clusters, the same pods: kube-scheduler and ours must decide alike, for like reasons."""
+"""Given the same nodes and pods, our scheduler decides as kube-scheduler does, with the same
+reasons.
+"""
 
 from collections.abc import Iterator
 from random import Random
@@ -28,7 +30,7 @@ KIND = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerCo
 
 
 def changed() -> Any:
-    """Return a file that changes what can be: every plugin's arguments, weights and order."""
+    """Return a KubeSchedulerConfiguration that overrides plugin arguments, weights and order."""
     term = {"matchExpressions": [{"key": generated.ZONE, "operator": "NotIn", "values": ["c"]}]}
     affinity = {
         "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]},
@@ -55,7 +57,7 @@ def changed() -> Any:
 
 
 class World:
-    """A cluster of an API server, and what our scheduler would know of it."""
+    """A cluster in an API server, mirrored into our scheduler's cache."""
 
     def __init__(
         self, api: ApiServerProcess, kube_scheduler: KubeScheduler, rng: Random, file: Any
@@ -76,7 +78,7 @@ class World:
     def add_nodes(self, count: int) -> None:
         for tree in generated.nodes(self.rng, count):
             made = self.ask("POST", "/api/v1/nodes", tree)
-            taints = made["spec"]["taints"]  # a controller would see that the node is ready
+            taints = made["spec"]["taints"]  # a controller would remove the not-ready taint
             made["spec"]["taints"] = [each for each in taints if "not-ready" not in each["key"]]
             made = self.ask("PUT", f"/api/v1/nodes/{made['metadata']['name']}", made)
             self.cluster.set_node(msgspec.convert(made, Node))
@@ -92,7 +94,7 @@ class World:
         return msgspec.convert(self.ask("POST", path, tree), Pod)
 
     def seen(self, pod: Pod) -> Pod:
-        """Return a pod as it is now, and have our cluster know its node."""
+        """Fetch a pod and, if it is bound, add it to our scheduler's cache."""
         meta = pod.metadata
         found = self.ask("GET", f"/api/v1/namespaces/{meta.namespace}/pods/{meta.name}")
         now = msgspec.convert(found, Pod)
@@ -218,7 +220,8 @@ def test_the_same_pods_make_room_for_more_important_ones(world: World) -> None:
         preempting.pdbs[f"default/{app}"] = msgspec.convert(made, PodDisruptionBudget)
     placed: dict[str, Pod] = {}
     preemptions = 0
-    for number in world.rng.sample(range(PODS), PODS):  # among equals Kubernetes' order is open
+    # distinct priorities: Kubernetes leaves the order of ties unspecified
+    for number in world.rng.sample(range(PODS), PODS):
         tree = generated.simple_pod(world.rng, f"pod-{number}", f"class-{number}")
         pod = world.add_pod(tree)
         info, name = PodInfo.of(pod), f"default/{pod.metadata.name}"
@@ -235,12 +238,13 @@ def test_the_same_pods_make_room_for_more_important_ones(world: World) -> None:
             world.remove(pod)
             continue
         preemptions += 1
-        while not theirs.node:  # it is tried again with each of its victims that is gone
+        while not theirs.node:  # the pod is retried after each victim is deleted
             theirs = world.kube_scheduler.decision(name)
         left = {each["metadata"]["uid"] for each in world.ask("GET", "/api/v1/pods")["items"]}
         gone = {uid for uid in placed if uid not in left}
         same = next(each for each in ours if each.node == theirs.node)
-        # Kubernetes may evict others, too: it tries again before all of the first are gone.
+        # kube-scheduler may evict more pods, because it retries before all first victims are
+        # deleted.
         assert {each.uid for each in same.victims} <= gone
         assert same.cost == min(each.cost for each in ours)
         for uid in gone:

@@ -1,4 +1,4 @@
-"""Budgets of real pods: what evictions may take, and what `kubectl drain` does."""
+"""PDBs with the Eviction API and `kubectl drain`."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -27,7 +27,7 @@ def space(two_nodes: Cluster) -> Iterator[Pyb]:
 def deploy(
     pyb: Pyb, replicas: int, share: dict[str, Any], *, app: str = "web", host_port: int = 0
 ) -> PodDisruptionBudget:
-    """A Deployment whose pods run, under a budget that has counted them."""
+    """Create a Deployment and its PDB, and wait until the PDB counts all pods as healthy."""
     selector = {"matchLabels": {"app": app}}
     ports = [{"containerPort": 80, "hostPort": host_port}]
     container = {"name": "c", "image": "web", "ports": ports if host_port else []}

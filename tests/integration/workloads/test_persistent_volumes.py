@@ -1,4 +1,4 @@
-"""Claims, volumes and classes in a whole cluster."""
+"""PVCs, PVs and StorageClasses in a full cluster."""
 
 import json
 from collections.abc import Iterator
@@ -136,7 +136,7 @@ def test_a_volume_deleted_before_its_claim_does_with_its_data_as_it_says(
         "reclaimPolicy": policy,
     }
     pyb.apply(directories, claim("data", storageClassName=name))
-    has = pyb.wait(PersistentVolumeClaim, "data", is_bound).spec.volume_name  # without any pod
+    has = pyb.wait(PersistentVolumeClaim, "data", is_bound).spec.volume_name  # binds without a pod
     pyb.apply(pod("web", "data"))
     pyb.wait(Pod, "web", "Ready")
     local = pyb.get(PersistentVolume, has).spec.local
@@ -201,7 +201,8 @@ def test_what_somebody_else_is_to_make_is_waited_for_in_peace(pyb: Pyb) -> None:
     node = asked["volume.kubernetes.io/selected-node"]
     ref = {"kind": "PersistentVolumeClaim", "namespace": pyb.namespace, "name": "data"}
     ref["uid"] = data.metadata.uid
-    pyb.apply(volume(name, storageClassName=name, claimRef=ref))  # as its driver would
+    # as the external provisioner would
+    pyb.apply(volume(name, storageClassName=name, claimRef=ref))
     assert pyb.wait(Pod, "web", "Ready").spec.node_name == node
 
 
@@ -232,7 +233,7 @@ def test_data_outlives_its_pod_and_the_whole_cluster(tmp_path: Path, kubectl: No
         counts["spec"]["initContainers"] = [first]
 
         def starts(name: str) -> tuple[str, list[str]]:
-            """Run the pod; return its node, and what it finds."""
+            """Run the pod and return its node and the lines in the volume's log file."""
             first["env"] = [{"name": "NAME", "value": name}]
             up.kubectl("apply", "-f", "-", stdin=json.dumps(counts))
             up.kubectl("wait", "pod/web-0", "--for=condition=Ready", "--timeout=30s")

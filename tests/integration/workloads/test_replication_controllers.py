@@ -1,4 +1,4 @@
-"""ReplicationControllers, and pods that the server refuses: who wanted them says so."""
+"""ReplicationControllers, and the ReplicaFailure condition when pod creation is rejected."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -24,7 +24,7 @@ def pyb(cluster: Cluster) -> Iterator[Pyb]:
 
 
 def workload(kind: str, api_version: str, selector: Json) -> Json:
-    """Two pods that run as an account that is not there yet."""
+    """Return a workload of two pods whose ServiceAccount does not exist yet."""
     spec = {"serviceAccountName": "late", "containers": [{"name": "main", "image": "any"}]}
     template = {"metadata": {"labels": {"app": "web"}}, "spec": spec}
     return {

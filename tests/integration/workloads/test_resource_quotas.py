@@ -1,4 +1,4 @@
-"""Quotas and limits of a namespace, as its users meet them."""
+"""ResourceQuotas and LimitRanges in a full cluster."""
 
 import asyncio
 from collections import Counter
@@ -25,7 +25,7 @@ def space(one_node: Cluster) -> Iterator[Pyb]:
 
 
 def limit(pyb: Pyb, hard: dict[str, str], **spec: Any) -> None:
-    """Make a quota, and wait until it is in force."""
+    """Create a ResourceQuota and wait until it is enforced."""
     metadata = {"name": "small"}
     tree = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata}
     pyb.apply({**tree, "spec": {"hard": hard, **spec}})
@@ -57,7 +57,7 @@ def test_a_pod_is_charged_before_it_is_there_and_released_after(space: Pyb) -> N
 
 
 def test_nobody_gets_more_however_many_ask_at_once(space: Pyb) -> None:
-    limit(space, {"count/configmaps": "20"})  # one is there already
+    limit(space, {"count/configmaps": "20"})  # one ConfigMap already exists
 
     async def ask() -> Counter[str]:
         client = (await space.cluster.access()).client

@@ -1,4 +1,4 @@
-"""Where pods go in a whole cluster: near others, away from them, evenly, and by importance."""
+"""Scheduling in a full cluster: affinity, anti-affinity, topology spread and preemption."""
 
 import asyncio
 from collections.abc import Iterator

@@ -1,4 +1,4 @@
-"""StatefulSets with stock kubectl, and with programs of which no two may run."""
+"""StatefulSets with stock kubectl, and the at-most-one-pod-per-ordinal guarantee."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -33,7 +33,7 @@ def db(image: str = "v1", **spec: Any) -> dict[str, Any]:
 
 @pytest.fixture(scope="module")
 def cluster_of_idle_pods(pyb_factory: Clusters, kubectl: None) -> Iterator[Cluster]:
-    """A cluster whose pods all run, and do nothing."""
+    """A cluster on the fake runtime, whose pods run no programs."""
     with pyb_factory(runtime="fake") as cluster:
         yield cluster
 
@@ -83,7 +83,9 @@ def test_kubectl_updates_undoes_scales_and_hands_over(quick: Pyb) -> None:
 
 
 def test_a_pod_that_its_node_refuses_is_made_again_until_it_runs(quick: Pyb) -> None:
-    """As the official suite has it: both pods want one port of the node that they name."""
+    """As in the conformance suite: two pods need the same hostPort on the node in their
+    nodeName.
+    """
     port = {"hostPort": 21017, "containerPort": 21017}
     tree = db(replicas=1)
     template = tree["spec"]["template"]["spec"]
@@ -132,7 +134,7 @@ mkdir "/place/$POD_NAME" || echo "$POD_NAME" >> /place/twice
 trap 'sleep 0.2; rmdir "/place/$POD_NAME"; exit 0' TERM
 while :; do sleep 0.1; done
 """
-"""A program that tells if another one of its name still runs, and takes a while to end."""
+"""A script that records whether another pod with its name is still running, and exits slowly."""
 
 
 def test_no_ordinal_runs_twice_while_the_controller_is_killed(

@@ -1,4 +1,4 @@
-"""Pods on nodes that are tainted, as the official suite and kubectl see them."""
+"""Pods on tainted nodes, as exercised by the conformance suite and kubectl."""
 
 from collections.abc import Iterator
 from typing import Any

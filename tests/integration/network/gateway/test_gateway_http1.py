@@ -128,7 +128,7 @@ async def test_bad_responses_are_502_or_visibly_incomplete(lab: Lab) -> None:
         assert await client.status() == 502
     client.send(GET)
     wire, _, _ = await backend.request()
-    wire.send(OK + OK.replace(b"200", b"418"))  # the second must not become another client's
+    wire.send(OK + OK.replace(b"200", b"418"))  # the second response must not reach another client
     assert await client.status() == 200
     client.send(GET)
     wire, _, _ = await backend.request()
