@@ -71,21 +71,21 @@ def through_ingress(cluster: LocalCluster) -> Traffic:
     return Traffic(url, host="guestbook.localhost")
 
 
-def who(url: str, times: int = 40) -> set[str]:
+def responding_pods(url: str, times: int = 40) -> set[str]:
     return {json.loads(get(url))["pod"] for _ in range(times)}
 
 
 def get(url: str) -> bytes:
-    with urllib.request.urlopen(url, timeout=10) as answer:
-        return answer.read()
+    with urllib.request.urlopen(url, timeout=10) as response:
+        return response.read()
 
 
 def process_of(pod: str) -> int:
     """Return the host PID of a pod's process."""
-    wanted = f"POD_NAME={pod}".encode()
+    variable = f"POD_NAME={pod}".encode()
     for environ in Path("/proc").glob("[0-9]*/environ"):
         try:
-            found = wanted in environ.read_bytes().split(b"\0")
+            found = variable in environ.read_bytes().split(b"\0")
         except (FileNotFoundError, ProcessLookupError, PermissionError):
             continue
         if found:
@@ -101,22 +101,22 @@ def set_version(cluster: LocalCluster, version: str, *more: str) -> None:
     cluster.kubectl("set", "env", "deployment/guestbook", f"VERSION={version}", *more)
 
 
-def rolled_out(cluster: LocalCluster) -> None:
+def wait_for_rollout(cluster: LocalCluster) -> None:
     cluster.kubectl("rollout", "status", "deployment/guestbook", "--timeout=90s")
 
 
-def test_all_three_pods_answer_through_cluster_ip_and_node_port(guestbook: LocalCluster) -> None:
+def test_all_pods_are_reachable_through_cluster_ip_and_node_port(guestbook: LocalCluster) -> None:
     expected = names(guestbook)
     assert len(expected) == 3
-    assert who(service_url(guestbook)) == expected
-    assert who(node_url(guestbook, "whoami")) == expected
-    answer = json.loads(get(node_url(guestbook, "whoami")))
-    assert answer["title"] == "The Pybernetes guestbook"
-    assert answer["secret"] == len("correct horse battery staple")
+    assert responding_pods(service_url(guestbook)) == expected
+    assert responding_pods(node_url(guestbook, "whoami")) == expected
+    response = json.loads(get(node_url(guestbook, "whoami")))
+    assert response["title"] == "The Pybernetes guestbook"
+    assert response["secret"] == len("correct horse battery staple")
 
 
 @pytest.mark.needs("root")
-def test_pods_find_services_by_name(guestbook: LocalCluster) -> None:
+def test_pods_resolve_services_through_cluster_dns(guestbook: LocalCluster) -> None:
     entries = node_url(guestbook, "entries")
     urllib.request.urlopen(urllib.request.Request(entries, data=b"signed"), timeout=10).close()
     assert "signed" in json.loads(get(entries))
@@ -125,8 +125,8 @@ def test_pods_find_services_by_name(guestbook: LocalCluster) -> None:
         "import json, urllib.request as u; print(sorted({json.load(u.urlopen("
         "'http://guestbook.default.svc.cluster.local/whoami'))['pod'] for _ in range(40)}))"
     )
-    said = guestbook.kubectl("exec", pod, "--", "python3", "-c", code)
-    assert set(re.findall(r"guestbook-[a-z0-9-]+", said)) == names(guestbook)
+    output = guestbook.kubectl("exec", pod, "--", "python3", "-c", code)
+    assert set(re.findall(r"guestbook-[a-z0-9-]+", output)) == names(guestbook)
 
 
 @on_one_runtime
@@ -156,7 +156,7 @@ def test_a_deleted_pod_is_replaced_and_no_request_fails(guestbook: LocalCluster)
     with Traffic(service_url(guestbook)) as traffic:
         traffic.wait_for(50)
         guestbook.kubectl("delete", "pod", victim)
-        rolled_out(guestbook)
+        wait_for_rollout(guestbook)
         traffic.wait_for(50)
     assert traffic.failures == []
     after = names(guestbook)
@@ -166,8 +166,8 @@ def test_a_deleted_pod_is_replaced_and_no_request_fails(guestbook: LocalCluster)
 
 def test_the_database_keeps_its_entries_when_its_pod_is_replaced(guestbook: LocalCluster) -> None:
     url = service_url(guestbook).replace("/whoami", "/entries")
-    with urllib.request.urlopen(url, data=b"kept", timeout=10) as answer:
-        assert answer.status == 201
+    with urllib.request.urlopen(url, data=b"kept", timeout=10) as response:
+        assert response.status == 201
     before = pods(guestbook, "guestbook-db")[0]["metadata"]["uid"]
     guestbook.kubectl("delete", "pod", "guestbook-db-0")
     guestbook.kubectl("rollout", "status", "statefulset/guestbook-db", "--timeout=60s")
@@ -179,7 +179,7 @@ def test_the_database_keeps_its_entries_when_its_pod_is_replaced(guestbook: Loca
 def test_a_new_version_rolls_out_with_no_failed_request(guestbook: LocalCluster) -> None:
     with Traffic(service_url(guestbook)) as traffic, through_ingress(guestbook) as routed:
         set_version(guestbook, "2")
-        rolled_out(guestbook)
+        wait_for_rollout(guestbook)
         traffic.wait_for(100)
     assert traffic.failures == routed.failures == []
     assert versions(traffic) == versions(routed) == {"1", "2"}
@@ -187,7 +187,7 @@ def test_a_new_version_rolls_out_with_no_failed_request(guestbook: LocalCluster)
 
 
 @on_one_runtime
-def test_a_broken_version_stalls_without_hurting_and_is_undone(guestbook: LocalCluster) -> None:
+def test_broken_rollout_stalls_without_downtime_and_is_rolled_back(guestbook: LocalCluster) -> None:
     good = names(guestbook)
     with Traffic(service_url(guestbook)) as traffic:
         set_version(guestbook, "3", "BROKEN=yes")
@@ -196,7 +196,7 @@ def test_a_broken_version_stalls_without_hurting_and_is_undone(guestbook: LocalC
         traffic.wait_for(200)
         assert good <= names(guestbook)
         guestbook.kubectl("rollout", "undo", "deployment/guestbook")
-        rolled_out(guestbook)
+        wait_for_rollout(guestbook)
         traffic.wait_for(50)
     assert traffic.failures == []
     assert versions(traffic) == {"1"}
@@ -206,17 +206,17 @@ def test_a_broken_version_stalls_without_hurting_and_is_undone(guestbook: LocalC
 
 def test_scaling_to_twenty_and_back(guestbook: LocalCluster) -> None:
     guestbook.kubectl("scale", "deployment/guestbook", "--replicas=20")
-    rolled_out(guestbook)
+    wait_for_rollout(guestbook)
     guestbook.settle("controller", "proxy")
     assert len(names(guestbook)) == 20
-    assert who(service_url(guestbook), times=300) == names(guestbook)
+    assert responding_pods(service_url(guestbook), times=300) == names(guestbook)
     guestbook.kubectl("scale", "deployment/guestbook", "--replicas=3")
     guestbook.kubectl("wait", "deployment/guestbook", "--for=jsonpath={.status.replicas}=3")
     assert len(names(guestbook)) == 3
 
 
 @on_one_runtime
-def test_kubectl_shows_what_it_shows_of_kubernetes(guestbook: LocalCluster) -> None:
+def test_kubectl_output_matches_kubernetes(guestbook: LocalCluster) -> None:
     pod = sorted(names(guestbook))[0]
     wide = guestbook.kubectl("get", "pods", "-l", "app=guestbook", "-o", "wide")
     header = "NAME READY STATUS RESTARTS AGE IP NODE NOMINATED NODE READINESS GATES"
@@ -243,14 +243,14 @@ def run_failing(cluster: LocalCluster, *arguments: str) -> int:
 
 @on_one_runtime
 def test_every_component_is_healthy(cluster: LocalCluster) -> None:
-    told = cluster.kubectl("get", "componentstatuses", "--no-headers")
-    lines = [line.split() for line in told.splitlines()]
+    output = cluster.kubectl("get", "componentstatuses", "--no-headers")
+    lines = [line.split() for line in output.splitlines()]
     names = ["controller-manager", "etcd-0", "etcd-1", "etcd-2", "scheduler"]
     assert lines == [[name, "Healthy", "ok"] for name in names]
 
 
 @on_one_runtime
-def test_deleting_a_namespace_deletes_what_is_in_it(cluster: LocalCluster) -> None:
+def test_deleting_a_namespace_deletes_its_contents(cluster: LocalCluster) -> None:
     cluster.kubectl("create", "namespace", "passing")
     cluster.kubectl("apply", "-n", "passing", "-f", str(MANIFEST.with_name("sleeper.yaml")))
     cluster.kubectl("rollout", "status", "-n", "passing", "deployment/sleeper", "--timeout=60s")
@@ -260,9 +260,9 @@ def test_deleting_a_namespace_deletes_what_is_in_it(cluster: LocalCluster) -> No
 
 
 @on_one_runtime
-def test_a_namespace_keeps_all_else_until_its_pods_are_gone(cluster: LocalCluster) -> None:
+def test_namespace_deletion_removes_pods_before_other_objects(cluster: LocalCluster) -> None:
     """Mirrors the conformance test "namespace deletion should delete pod first"."""
-    held = {
+    finalized_pod = {
         "apiVersion": "v1",
         "kind": "Pod",
         "metadata": {"name": "held", "finalizers": ["example.com/held"]},
@@ -273,14 +273,14 @@ def test_a_namespace_keeps_all_else_until_its_pods_are_gone(cluster: LocalCluste
     }
     cluster.kubectl("create", "namespace", "ordered")
     cluster.kubectl("create", "configmap", "kept", "-n", "ordered")
-    cluster.kubectl("create", "-n", "ordered", "-f", "-", stdin=json.dumps(held))
+    cluster.kubectl("create", "-n", "ordered", "-f", "-", stdin=json.dumps(finalized_pod))
     cluster.kubectl("delete", "namespace", "ordered", "--wait=false")
-    told = "--for=condition=NamespaceFinalizersRemaining"
-    cluster.kubectl("wait", "namespace/ordered", told, "--timeout=60s")
+    condition = "--for=condition=NamespaceFinalizersRemaining"
+    cluster.kubectl("wait", "namespace/ordered", condition, "--timeout=60s")
     conditions = cluster.kubectl_json("get", "namespace", "ordered")["status"]["conditions"]
-    said = {each["type"]: each["message"] for each in conditions}
-    assert said["NamespaceContentRemaining"].endswith(": pods. has 1 resource instances")
-    assert said["NamespaceFinalizersRemaining"].endswith(
+    messages = {each["type"]: each["message"] for each in conditions}
+    assert messages["NamespaceContentRemaining"].endswith(": pods. has 1 resource instances")
+    assert messages["NamespaceFinalizersRemaining"].endswith(
         ": example.com/held in 1 resource instances"
     )
     cluster.kubectl("get", "configmap", "kept", "-n", "ordered")
@@ -295,22 +295,22 @@ def store_leader(cluster: LocalCluster) -> str:
     spec = json.loads((cluster.data_dir / "cluster.json").read_text())
     pki = cluster.data_dir / "pki" / "etcd"
     endpoints = {f"127.0.0.1:{spec['ports'][f'store-{i}']}": f"store-{i}" for i in (1, 2, 3)}
-    said = run(
+    output = run(
         *("etcdctl", f"--endpoints={','.join(endpoints)}", "endpoint", "status", "-w", "json"),
         *(f"--cacert={pki}/ca.crt", f"--cert={pki}/healthcheck-client.crt"),
         f"--key={pki}/healthcheck-client.key",
         env={**os.environ, "ETCDCTL_API": "3"},
     )
-    for member in json.loads(said):
+    for member in json.loads(output):
         status = member["Status"]
         if status["header"]["member_id"] == status["leader"]:
             return endpoints[member["Endpoint"]]
-    raise AssertionError(f"no leader among {said}")
+    raise AssertionError(f"no leader among {output}")
 
 
 @on_one_runtime
 @pytest.mark.parametrize("victim", ["store", "apiserver", "scheduler", "controller", "proxy"])
-def test_writes_and_rollouts_go_on_when_one_is_killed(guestbook: LocalCluster, victim: str) -> None:
+def test_writes_and_rollouts_survive_a_component_kill(guestbook: LocalCluster, victim: str) -> None:
     """No acknowledged write is lost, the rollout continues, and running pods are not restarted."""
     db = pods(guestbook, "guestbook-db")[0]
     process = store_leader(guestbook) if victim == "store" else victim
@@ -324,9 +324,9 @@ def test_writes_and_rollouts_go_on_when_one_is_killed(guestbook: LocalCluster, v
         guestbook.kill(process, signal.SIGKILL)
         killed_s = time.monotonic()
         for number in range(5, 10):
-            create_until_done(guestbook, f"{victim}-{number}", "--request-timeout=5s")
+            create_with_retries(guestbook, f"{victim}-{number}", "--request-timeout=5s")
             written.append(f"configmap/{victim}-{number}")
-        rolled_out(guestbook)
+        wait_for_rollout(guestbook)
         traffic.wait_for(50)
     if victim != "proxy":  # only the proxy is on the data path
         assert traffic.failures == []
@@ -336,8 +336,8 @@ def test_writes_and_rollouts_go_on_when_one_is_killed(guestbook: LocalCluster, v
         if json.loads(body)["version"] == f"after-{victim}"
     )
     assert first_s - killed_s < WITHIN_S + POD_START_S
-    there = guestbook.kubectl("get", "configmaps", "-o", "name").split()
-    assert set(written) <= set(there)
+    existing = guestbook.kubectl("get", "configmaps", "-o", "name").split()
+    assert set(written) <= set(existing)
     assert json.loads(get(service_url(guestbook)))["version"] == f"after-{victim}"
     with through_ingress(guestbook) as routed:
         routed.wait_for(5)
@@ -354,23 +354,23 @@ POD_START_S = 3.0
 """The time for a pod to start, pass its first readiness probe and reach the routing table."""
 
 
-def create_until_done(cluster: LocalCluster, name: str, *flags: str) -> None:
+def create_with_retries(cluster: LocalCluster, name: str, *flags: str) -> None:
     """Create a ConfigMap, retrying for at most `WITHIN_S`."""
     deadline_s = time.monotonic() + WITHIN_S
     while True:
-        done = subprocess.run(
+        result = subprocess.run(
             ["kubectl", "create", "configmap", name, *flags],
             env=cluster.environment,
             capture_output=True,
             text=True,
             check=False,
         )
-        if done.returncode == 0 or "already exists" in done.stderr:
+        if result.returncode == 0 or "already exists" in result.stderr:
             return
-        assert time.monotonic() < deadline_s, done.stderr
+        assert time.monotonic() < deadline_s, result.stderr
 
 
-def test_a_dead_node_is_replaced_and_adopts_its_pods_when_it_returns(
+def test_pods_fail_over_from_a_dead_node_which_adopts_the_rest_on_return(
     guestbook: LocalCluster,
 ) -> None:
     guestbook.kubectl("apply", "-f", str(MANIFEST.with_name("sleeper.yaml")))
@@ -391,16 +391,16 @@ def test_a_dead_node_is_replaced_and_adopts_its_pods_when_it_returns(
         for name in stranded:
             evicted = "--for=jsonpath={.metadata.deletionTimestamp}"
             guestbook.kubectl("wait", f"pod/{name}", evicted, "--timeout=60s")
-        rolled_out(guestbook)
+        wait_for_rollout(guestbook)
         ready = [pod for pod in pods(guestbook) if pod["spec"]["nodeName"] == "node-1"]
         assert len(ready) == 3
     finally:
         os.kill(pid, signal.SIGKILL)
     guestbook.kubectl("wait", "node/node-2", "--for=condition=Ready", "--timeout=60s")
-    again = guestbook.kubectl_json("get", "pod", pinned["metadata"]["name"])
-    assert again["metadata"]["uid"] == pinned["metadata"]["uid"]
+    after = guestbook.kubectl_json("get", "pod", pinned["metadata"]["name"])
+    assert after["metadata"]["uid"] == pinned["metadata"]["uid"]
     assert (
-        again["status"]["containerStatuses"][0]["containerID"]
+        after["status"]["containerStatuses"][0]["containerID"]
         == pinned["status"]["containerStatuses"][0]["containerID"]
     )
     guestbook.kubectl("delete", "-f", str(MANIFEST.with_name("sleeper.yaml")))

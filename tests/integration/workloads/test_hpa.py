@@ -61,9 +61,9 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
     """A cluster without the autoscaling controllers, which the tests run with short sync
     periods.
     """
-    others = ["*", *(f"-{name}" for name in AUTOSCALING)]
-    with pyb_factory(controllers=others) as up:
-        yield up
+    controllers = ["*", *(f"-{name}" for name in AUTOSCALING)]
+    with pyb_factory(controllers=controllers) as started:
+        yield started
 
 
 class _Done(Exception):
@@ -71,7 +71,7 @@ class _Done(Exception):
 
 
 @pytest.fixture
-async def hurried(cluster: Cluster) -> AsyncIterator[None]:
+async def fast_autoscalers(cluster: Cluster) -> AsyncIterator[None]:
     """Run the HPA and VPA controllers with a sync period of 0.5 s."""
     assert cluster.spec is not None
     config = _config(cluster.spec)
@@ -100,8 +100,8 @@ def _config(spec: ClusterSpec) -> Config:
     )
 
 
-@pytest.mark.usefixtures("hurried")
-async def test_a_busy_deployment_grows_and_shrinks_when_it_rests(
+@pytest.mark.usefixtures("fast_autoscalers")
+async def test_hpa_scales_up_under_load_and_down_when_idle(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     busy = tmp_path / "busy"
@@ -142,16 +142,18 @@ spec:
 """
 
 
-@pytest.mark.usefixtures("hurried")
-async def test_an_idle_pod_is_resized_while_it_runs_and_the_next_one_begins_so(
+@pytest.mark.usefixtures("fast_autoscalers")
+async def test_vpa_resizes_in_place_and_sets_the_requests_of_new_pods(
     cluster: Cluster,
 ) -> None:
-    needed = {"cpu": "25m", "memory": "100Mi"}
+    recommended = {"cpu": "25m", "memory": "100Mi"}
     with cluster.namespace() as pyb:
         await pyb.aio.apply(SLEEPER)
         await pyb.aio.wait(Deployment, "idle", "Available")
         (pod,) = await pyb.aio.list(Pod, "app=idle")
-        resized = await pyb.aio.wait(Pod, pod.metadata.name, lambda now: requests(now) == needed)
+        resized = await pyb.aio.wait(
+            Pod, pod.metadata.name, lambda now: requests(now) == recommended
+        )
         assert resized.metadata.uid == pod.metadata.uid
         (status,) = resized.status.container_statuses
         assert status.restart_count == 0
@@ -159,7 +161,7 @@ async def test_an_idle_pod_is_resized_while_it_runs_and_the_next_one_begins_so(
         await pyb.aio.settle()
         (other,) = await pyb.aio.list(Pod, "app=idle")
         assert other.metadata.uid != pod.metadata.uid
-        assert requests(other) == needed
+        assert requests(other) == recommended
         assert "vpaUpdates" in other.metadata.annotations
 
 

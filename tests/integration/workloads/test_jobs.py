@@ -12,7 +12,7 @@ from pybernetes.api.core_v1 import Pod, ReplicationController
 from pybernetes.pytest import Pyb
 
 ODD_FAILS = "exit $((JOB_COMPLETION_INDEX % 2))"
-FOR_EVER = "exec sleep 600"
+SLEEP = "exec sleep 600"
 
 
 def job(name: str, script: str, **spec: Any) -> dict[str, Any]:
@@ -31,7 +31,7 @@ def pods_of(pyb: Pyb, name: str) -> list[Pod]:
     return pyb.list(Pod, f"batch.kubernetes.io/job-name={name}")
 
 
-def change(pyb: Pyb, kind: str, name: str, metadata: dict[str, Any]) -> None:
+def patch_metadata(pyb: Pyb, kind: str, name: str, metadata: dict[str, Any]) -> None:
     text = json.dumps({"metadata": metadata})
     command = ["kubectl", f"--kubeconfig={pyb.kubeconfig}", "patch", kind, name]
     subprocess.run([*command, "--type=merge", "--patch", text], check=True, capture_output=True)
@@ -55,7 +55,7 @@ def test_a_job_completes(pyb: Pyb) -> None:
         assert pyb.logs(pod.metadata.name) == "42\n"
 
 
-def test_each_index_is_tried_whatever_becomes_of_the_others(pyb: Pyb) -> None:
+def test_backoff_limit_per_index_lets_other_indexes_finish(pyb: Pyb) -> None:
     spec = {"completionMode": "Indexed", "completions": 4, "parallelism": 4}
     pyb.apply(job("odd", ODD_FAILS, **spec, backoffLimit=9, backoffLimitPerIndex=0))
     failed = pyb.wait(Job, "odd", "Failed").status
@@ -65,8 +65,8 @@ def test_each_index_is_tried_whatever_becomes_of_the_others(pyb: Pyb) -> None:
     assert names == {"odd-0", "odd-1", "odd-2", "odd-3"}
 
 
-def test_some_indexes_may_be_enough(pyb: Pyb) -> None:
-    script = f'[ "$JOB_COMPLETION_INDEX" = 1 ] || {FOR_EVER}'
+def test_success_policy_completes_an_indexed_job_early(pyb: Pyb) -> None:
+    script = f'[ "$JOB_COMPLETION_INDEX" = 1 ] || {SLEEP}'
     spec = {"completionMode": "Indexed", "completions": 3, "parallelism": 2}
     policy = {"rules": [{"succeededIndexes": "1"}]}
     pyb.apply(job("leader", script, **spec, successPolicy=policy))
@@ -76,7 +76,7 @@ def test_some_indexes_may_be_enough(pyb: Pyb) -> None:
     assert (done.status.active, done.status.terminating) == (0, 0)
 
 
-def test_an_exit_code_can_end_the_job(pyb: Pyb) -> None:
+def test_pod_failure_policy_fails_the_job_on_an_exit_code(pyb: Pyb) -> None:
     rule = {"action": "FailJob", "onExitCodes": {"operator": "In", "values": [42]}}
     pyb.apply(job("fatal", "exit 42", podFailurePolicy={"rules": [rule]}, backoffLimit=6))
     failed = pyb.wait(Job, "fatal", "Failed")
@@ -91,8 +91,8 @@ def test_an_exit_code_can_end_the_job(pyb: Pyb) -> None:
     ]
 
 
-def test_a_job_that_takes_too_long_is_ended(pyb: Pyb) -> None:
-    pyb.apply(job("slow", FOR_EVER, activeDeadlineSeconds=1, parallelism=2, completions=2))
+def test_job_fails_after_active_deadline_seconds(pyb: Pyb) -> None:
+    pyb.apply(job("slow", SLEEP, activeDeadlineSeconds=1, parallelism=2, completions=2))
     failed = pyb.wait(Job, "slow", "Failed")
     assert conditions(failed)[1][1] == "DeadlineExceeded"
     assert (failed.status.failed, failed.status.active, failed.status.terminating) == (2, 0, 0)
@@ -100,14 +100,14 @@ def test_a_job_that_takes_too_long_is_ended(pyb: Pyb) -> None:
     assert pods_of(pyb, "slow") == []
 
 
-def test_a_job_can_rest_and_go_on(pyb: Pyb) -> None:
-    pyb.apply(job("work", FOR_EVER, suspend=True))
+def test_job_suspends_and_resumes(pyb: Pyb) -> None:
+    pyb.apply(job("work", SLEEP, suspend=True))
     pyb.wait(Job, "work", "Suspended")
     assert pods_of(pyb, "work") == []
-    pyb.apply(job("work", FOR_EVER, suspend=False))
-    going = pyb.wait(Job, "work", lambda found: found.status.ready == 1)
-    assert conditions(going) == [("Suspended", "JobResumed", "Job resumed")]
-    pyb.apply(job("work", FOR_EVER, suspend=True))
+    pyb.apply(job("work", SLEEP, suspend=False))
+    resumed = pyb.wait(Job, "work", lambda found: found.status.ready == 1)
+    assert conditions(resumed) == [("Suspended", "JobResumed", "Job resumed")]
+    pyb.apply(job("work", SLEEP, suspend=True))
     pyb.wait(Job, "work", "Suspended")
     pyb.settle()
     assert pods_of(pyb, "work") == []
@@ -116,23 +116,23 @@ def test_a_job_can_rest_and_go_on(pyb: Pyb) -> None:
 
 @pytest.mark.usefixtures("kubectl")
 def test_pods_are_adopted_and_released(pyb: Pyb) -> None:
-    pyb.apply(job("work", FOR_EVER))
+    pyb.apply(job("work", SLEEP))
     pyb.wait(Job, "work", lambda found: found.status.ready == 1)
     (pod,) = pods_of(pyb, "work")
     name = pod.metadata.name
-    change(pyb, "pod", name, {"ownerReferences": None})
+    patch_metadata(pyb, "pod", name, {"ownerReferences": None})
     pyb.settle()
     assert pyb.get(Pod, name).metadata.owner_references == pod.metadata.owner_references
     assert pyb.get(Pod, name).metadata.finalizers == pod.metadata.finalizers
-    change(pyb, "pod", name, {"labels": None})
+    patch_metadata(pyb, "pod", name, {"labels": None})
     pyb.settle()
     released = pyb.get(Pod, name).metadata
     assert (released.owner_references, released.finalizers) == ((), ())
     assert len(pods_of(pyb, "work")) == 1
 
 
-def test_a_job_goes_with_its_pods(pyb: Pyb) -> None:
-    pyb.apply(job("work", FOR_EVER, parallelism=2))
+def test_deleting_a_job_deletes_its_pods(pyb: Pyb) -> None:
+    pyb.apply(job("work", SLEEP, parallelism=2))
     pyb.wait(Job, "work", lambda found: found.status.ready == 2)
     pyb.delete("job", "work")
     pyb.settle()
@@ -141,7 +141,7 @@ def test_a_job_goes_with_its_pods(pyb: Pyb) -> None:
 
 @pytest.mark.parametrize("kind", [Job, ReplicationController])
 def test_deletion_without_a_propagation_policy_orphans_the_pods(pyb: Pyb, kind: Any) -> None:
-    owner = job("work", FOR_EVER)
+    owner = job("work", SLEEP)
     if kind is ReplicationController:
         pod = {**owner["spec"]["template"]["spec"], "restartPolicy": "Always"}
         template = {"metadata": {"labels": {"app": "work"}}, "spec": pod}
@@ -161,28 +161,28 @@ def test_deletion_without_a_propagation_policy_orphans_the_pods(pyb: Pyb, kind: 
     assert (after.owner_references, after.finalizers) == ((), ())
 
 
-def test_a_sidecar_runs_before_and_beside_and_ends_with_the_work(pyb: Pyb) -> None:
+def test_sidecar_starts_before_and_stops_after_the_main_container(pyb: Pyb) -> None:
     sidecar = {"name": "helper", "image": "sh", "restartPolicy": "Always"}
-    sidecar |= {"command": ["sh", "-c", FOR_EVER]}
+    sidecar |= {"command": ["sh", "-c", SLEEP]}
     pyb.apply(job("errand", "echo done", pod={"initContainers": [sidecar]}))
     pyb.wait(Job, "errand", "Complete")
     (pod,) = pods_of(pyb, "errand")
     (helper,), (work,) = pod.status.init_container_statuses, pod.status.container_statuses
-    beside, done = helper.state.terminated, work.state.terminated
-    assert beside is not None
+    sidecar_exit, done = helper.state.terminated, work.state.terminated
+    assert sidecar_exit is not None
     assert done is not None
-    assert beside.started_at <= done.started_at
-    assert beside.finished_at >= done.finished_at
+    assert sidecar_exit.started_at <= done.started_at
+    assert sidecar_exit.finished_at >= done.finished_at
 
 
-def test_a_job_removes_itself(pyb: Pyb) -> None:
+def test_ttl_seconds_after_finished_deletes_the_job(pyb: Pyb) -> None:
     pyb.apply(job("brief", "true", ttlSecondsAfterFinished=0))
     pyb.wait(Job, "brief", "delete")
     pyb.settle()
     assert pyb.list(Pod) == []
 
 
-def test_containers_that_do_not_heed_sigterm_share_one_grace_period(pyb: Pyb) -> None:
+def test_containers_ignoring_sigterm_share_one_grace_period(pyb: Pyb) -> None:
     script = "trap '' TERM; while :; do sleep 0.1; done"
     containers = [
         {"name": name, "image": "sh", "command": ["sh", "-c", script]} for name in ("a", "b")

@@ -29,7 +29,7 @@ PODS = 40
 KIND = {"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration"}
 
 
-def changed() -> Any:
+def custom_config() -> Any:
     """Return a KubeSchedulerConfiguration that overrides plugin arguments, weights and order."""
     term = {"matchExpressions": [{"key": generated.ZONE, "operator": "NotIn", "values": ["c"]}]}
     affinity = {
@@ -52,7 +52,7 @@ def changed() -> Any:
         "PodTopologySpread": {"defaultingType": "List", "defaultConstraints": [spread]},
     }
     plugins = {"score": {"enabled": [{"name": "InterPodAffinity", "weight": 7}]}}
-    config = [{"name": name, "args": said} for name, said in args.items()]
+    config = [{"name": name, "args": plugin_args} for name, plugin_args in args.items()]
     return {"profiles": [{"plugins": plugins, "pluginConfig": config}]}
 
 
@@ -67,40 +67,40 @@ class World:
         (settings,) = settings_of({**KIND, **file})[0].profiles
         self.profile = profile_of(self.cluster, settings)
         for name in generated.NAMESPACES:
-            labels = self.ask("GET", f"/api/v1/namespaces/{name}")["metadata"]["labels"]
+            labels = self.request("GET", f"/api/v1/namespaces/{name}")["metadata"]["labels"]
             self.cluster.counts.set_namespace(name, labels)
 
-    def ask(self, method: str, path: str, body: Any = None) -> Any:
-        status, answer = self.api.request(method, path, body)
-        assert status < 300, answer
-        return answer
+    def request(self, method: str, path: str, body: Any = None) -> Any:
+        status, response = self.api.request(method, path, body)
+        assert status < 300, response
+        return response
 
     def add_nodes(self, count: int) -> None:
-        for tree in generated.nodes(self.rng, count):
-            made = self.ask("POST", "/api/v1/nodes", tree)
-            taints = made["spec"]["taints"]  # a controller would remove the not-ready taint
-            made["spec"]["taints"] = [each for each in taints if "not-ready" not in each["key"]]
-            made = self.ask("PUT", f"/api/v1/nodes/{made['metadata']['name']}", made)
-            self.cluster.set_node(msgspec.convert(made, Node))
+        for manifest in generated.nodes(self.rng, count):
+            created = self.request("POST", "/api/v1/nodes", manifest)
+            taints = created["spec"]["taints"]  # a controller would remove the not-ready taint
+            created["spec"]["taints"] = [each for each in taints if "not-ready" not in each["key"]]
+            created = self.request("PUT", f"/api/v1/nodes/{created['metadata']['name']}", created)
+            self.cluster.set_node(msgspec.convert(created, Node))
 
     def add_services(self) -> None:
-        for tree in generated.services(self.rng):
-            namespace, name = tree["metadata"]["namespace"], tree["metadata"]["name"]
-            self.ask("POST", f"/api/v1/namespaces/{namespace}/services", tree)
-            self.cluster.owners.set_service(namespace, name, tree["spec"]["selector"])
+        for manifest in generated.services(self.rng):
+            namespace, name = manifest["metadata"]["namespace"], manifest["metadata"]["name"]
+            self.request("POST", f"/api/v1/namespaces/{namespace}/services", manifest)
+            self.cluster.owners.set_service(namespace, name, manifest["spec"]["selector"])
 
-    def add_pod(self, tree: Any) -> Pod:
-        path = f"/api/v1/namespaces/{tree['metadata']['namespace']}/pods"
-        return msgspec.convert(self.ask("POST", path, tree), Pod)
+    def add_pod(self, manifest: Any) -> Pod:
+        path = f"/api/v1/namespaces/{manifest['metadata']['namespace']}/pods"
+        return msgspec.convert(self.request("POST", path, manifest), Pod)
 
-    def seen(self, pod: Pod) -> Pod:
+    def sync_pod(self, pod: Pod) -> Pod:
         """Fetch a pod and, if it is bound, add it to our scheduler's cache."""
         meta = pod.metadata
-        found = self.ask("GET", f"/api/v1/namespaces/{meta.namespace}/pods/{meta.name}")
-        now = msgspec.convert(found, Pod)
-        if now.spec.node_name:
-            self.cluster.set_pod(now)
-        return now
+        found = self.request("GET", f"/api/v1/namespaces/{meta.namespace}/pods/{meta.name}")
+        current = msgspec.convert(found, Pod)
+        if current.spec.node_name:
+            self.cluster.set_pod(current)
+        return current
 
     def remove(self, pod: Pod) -> None:
         meta = pod.metadata
@@ -136,9 +136,9 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
             )
             assert status == 200
         for number in range(PODS):
-            tree = {"metadata": {"name": f"class-{number}"}, "value": number}
+            manifest = {"metadata": {"name": f"class-{number}"}, "value": number}
             path = "/apis/scheduling.k8s.io/v1/priorityclasses"
-            assert server.request("POST", path, tree)[0] == 201
+            assert server.request("POST", path, manifest)[0] == 201
         yield server
 
 
@@ -159,96 +159,100 @@ def world(api: ApiServerProcess, request: pytest.FixtureRequest) -> Iterator[Wor
 
 
 @pytest.mark.parametrize(
-    "world", [(1, {}), pytest.param((2, {}), marks=pytest.mark.long), (5, changed())], indirect=True
+    "world",
+    [(1, {}), pytest.param((2, {}), marks=pytest.mark.long), (5, custom_config())],
+    indirect=True,
 )
-def test_the_same_nodes_can_run_a_pod_and_have_the_same_scores(world: World) -> None:
+def test_feasible_nodes_and_scores_match_kube_scheduler(world: World) -> None:
     world.add_nodes(10)
     world.add_services()
     for number in range(PODS):
         pod = world.add_pod(generated.pod(world.rng, f"pod-{number}"))
         info = PodInfo.of(pod)
-        theirs = world.kube_scheduler.decision(f"{pod.metadata.namespace}/{pod.metadata.name}")
-        ours = schedule(info, world.cluster.snapshot(), world.profile, world.rng)
-        if isinstance(ours, Unschedulable):
-            assert theirs.message.startswith(ours.message), pod.spec
+        upstream = world.kube_scheduler.decision(f"{pod.metadata.namespace}/{pod.metadata.name}")
+        actual = schedule(info, world.cluster.snapshot(), world.profile, world.rng)
+        if isinstance(actual, Unschedulable):
+            assert upstream.message.startswith(actual.message), pod.spec
             world.remove(pod)
             continue
-        assert len(ours.totals) == theirs.feasible, (ours.totals, theirs.message, pod.spec)
-        assert theirs.node in ours.totals, pod.spec
-        if theirs.feasible > 1:
-            scores = world.scores(info, ours.totals)
-            assert without_zeros(scores) == without_zeros(theirs.scores), pod.spec
-        world.seen(pod)
+        assert len(actual.totals) == upstream.feasible, (actual.totals, upstream.message, pod.spec)
+        assert upstream.node in actual.totals, pod.spec
+        if upstream.feasible > 1:
+            scores = world.scores(info, actual.totals)
+            assert without_zeros(scores) == without_zeros(upstream.scores), pod.spec
+        world.sync_pod(pod)
 
 
 @pytest.mark.parametrize("world", [(6, {})], indirect=True)
-def test_many_nodes_have_the_same_scores_by_arithmetic(world: World) -> None:
+def test_columnar_scoring_of_many_nodes_matches_kube_scheduler(world: World) -> None:
     world.add_nodes(COLUMNS_MIN)
     nominations = Nominations(world.cluster)
     for number in range(PODS):
         pod = world.add_pod(generated.pod(world.rng, f"pod-{number}"))
-        theirs = world.kube_scheduler.decision(f"{pod.metadata.namespace}/{pod.metadata.name}")
-        ours = decide(PodInfo.of(pod), world.profile, world.cluster, nominations, world.rng)
-        if isinstance(ours, Unschedulable):
-            assert theirs.message.startswith(ours.message), pod.spec
+        upstream = world.kube_scheduler.decision(f"{pod.metadata.namespace}/{pod.metadata.name}")
+        actual = decide(PodInfo.of(pod), world.profile, world.cluster, nominations, world.rng)
+        if isinstance(actual, Unschedulable):
+            assert upstream.message.startswith(actual.message), pod.spec
             world.remove(pod)
             continue
-        assert theirs.node in ours.totals, pod.spec
-        if theirs.feasible > 1:
-            totals = {node: sum(scores.values()) for node, scores in theirs.scores.items()}
-            assert dict(ours.totals) == totals, pod.spec
-        world.seen(pod)
+        assert upstream.node in actual.totals, pod.spec
+        if upstream.feasible > 1:
+            totals = {node: sum(scores.values()) for node, scores in upstream.scores.items()}
+            assert dict(actual.totals) == totals, pod.spec
+        world.sync_pod(pod)
 
 
 @pytest.mark.parametrize(
     "world", [(3, {}), pytest.param((4, {}), marks=pytest.mark.long)], indirect=True
 )
-def test_the_same_pods_make_room_for_more_important_ones(world: World) -> None:
+def test_preemption_victims_match_kube_scheduler(world: World) -> None:
     world.add_nodes(5)
     nominations = Nominations(world.cluster)
-    preempting = PreemptionEvaluator(world.cluster, nominations, world.rng)
+    evaluator = PreemptionEvaluator(world.cluster, nominations, world.rng)
     for app in generated.APPS[:2]:
-        tree = {
+        manifest = {
             "metadata": {"name": app, "namespace": "default"},
             "spec": {"maxUnavailable": 1, "selector": {"matchLabels": {"app": app}}},
         }
         path = "/apis/policy/v1/namespaces/default/poddisruptionbudgets"
-        made = world.ask("POST", path, tree)
+        created = world.request("POST", path, manifest)
         status = {"disruptionsAllowed": 1, "observedGeneration": 1, "expectedPods": 9}
-        made["status"] = status | {"currentHealthy": 9, "desiredHealthy": 8}
-        made = world.ask("PUT", f"{path}/{app}/status", made)
-        preempting.pdbs[f"default/{app}"] = msgspec.convert(made, PodDisruptionBudget)
+        created["status"] = status | {"currentHealthy": 9, "desiredHealthy": 8}
+        created = world.request("PUT", f"{path}/{app}/status", created)
+        evaluator.pdbs[f"default/{app}"] = msgspec.convert(created, PodDisruptionBudget)
     placed: dict[str, Pod] = {}
     preemptions = 0
     # distinct priorities: Kubernetes leaves the order of ties unspecified
     for number in world.rng.sample(range(PODS), PODS):
-        tree = generated.simple_pod(world.rng, f"pod-{number}", f"class-{number}")
-        pod = world.add_pod(tree)
+        manifest = generated.simple_pod(world.rng, f"pod-{number}", f"class-{number}")
+        pod = world.add_pod(manifest)
         info, name = PodInfo.of(pod), f"default/{pod.metadata.name}"
-        theirs = world.kube_scheduler.decision(name)
-        why = schedule(info, world.cluster.snapshot(), world.profile, world.rng)
-        if isinstance(why, Assigned):
-            assert theirs.node in why.totals
-            placed[pod.metadata.uid] = world.seen(pod)
+        upstream = world.kube_scheduler.decision(name)
+        outcome = schedule(info, world.cluster.snapshot(), world.profile, world.rng)
+        if isinstance(outcome, Assigned):
+            assert upstream.node in outcome.totals
+            placed[pod.metadata.uid] = world.sync_pod(pod)
             continue
-        assert theirs.message.startswith(why.message)
-        ours = preempting.candidates(info, why, world.profile)
-        if isinstance(ours, Declined):
-            assert theirs.message.endswith(ours.message)
+        assert upstream.message.startswith(outcome.message)
+        actual = evaluator.candidates(info, outcome, world.profile)
+        if isinstance(actual, Declined):
+            assert upstream.message.endswith(actual.message)
             world.remove(pod)
             continue
         preemptions += 1
-        while not theirs.node:  # the pod is retried after each victim is deleted
-            theirs = world.kube_scheduler.decision(name)
-        left = {each["metadata"]["uid"] for each in world.ask("GET", "/api/v1/pods")["items"]}
-        gone = {uid for uid in placed if uid not in left}
-        same = next(each for each in ours if each.node == theirs.node)
+        while not upstream.node:  # the pod is retried after each victim is deleted
+            upstream = world.kube_scheduler.decision(name)
+        remaining = {
+            each["metadata"]["uid"] for each in world.request("GET", "/api/v1/pods")["items"]
+        }
+        evicted = {uid for uid in placed if uid not in remaining}
+        candidate = next(each for each in actual if each.node == upstream.node)
         # kube-scheduler may evict more pods, because it retries before all first victims are
         # deleted.
-        assert {each.uid for each in same.victims} <= gone
-        assert same.cost == min(each.cost for each in ours)
-        for uid in gone:
+        assert {each.uid for each in candidate.victims} <= evicted
+        assert candidate.cost == min(each.cost for each in actual)
+        for uid in evicted:
             del placed[uid]
             world.cluster.remove_pod(uid)
-        placed[pod.metadata.uid] = world.seen(pod)
+        placed[pod.metadata.uid] = world.sync_pod(pod)
     assert preemptions > 3

@@ -16,8 +16,8 @@ from tests.support.local_cluster import LocalCluster
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(nodes=2, runtime="fake") as up:
-        yield up
+    with pyb_factory(nodes=2, runtime="fake") as started:
+        yield started
 
 
 @pytest.fixture
@@ -27,17 +27,17 @@ def pyb(cluster: Cluster) -> Iterator[Pyb]:
 
 
 def claim(name: str, size: str = "1Gi", **spec: Any) -> Json:
-    wanted = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
+    defaults = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": size}}}
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
         "metadata": {"name": name},
-        "spec": wanted | spec,
+        "spec": defaults | spec,
     }
 
 
 def volume(name: str, size: str = "1Gi", **spec: Any) -> Json:
-    wanted = {
+    defaults = {
         "accessModes": ["ReadWriteOnce"],
         "capacity": {"storage": size},
         "hostPath": {"path": f"/tmp/{name}"},
@@ -46,7 +46,7 @@ def volume(name: str, size: str = "1Gi", **spec: Any) -> Json:
         "apiVersion": "v1",
         "kind": "PersistentVolume",
         "metadata": {"name": name},
-        "spec": wanted | spec,
+        "spec": defaults | spec,
     }
 
 
@@ -54,7 +54,7 @@ def is_bound(found: PersistentVolumeClaim | PersistentVolume) -> bool:
     return found.status.phase == "Bound"
 
 
-def test_a_volume_with_data_goes_to_nobody_until_somebody_says_so(pyb: Pyb) -> None:
+def test_released_pv_is_not_rebound_until_its_claim_ref_is_cleared(pyb: Pyb) -> None:
     name = f"old-{pyb.namespace}"
     pyb.apply(volume(name, "2Gi"), claim("first", storageClassName="", volumeName=name))
     first = pyb.wait(PersistentVolumeClaim, "first", is_bound)
@@ -71,7 +71,7 @@ def test_a_volume_with_data_goes_to_nobody_until_somebody_says_so(pyb: Pyb) -> N
     pyb.kubectl("delete", "pvc/second", f"pv/{name}")
 
 
-def test_a_claim_without_a_class_gets_the_default_one_and_waits_for_a_pod(pyb: Pyb) -> None:
+def test_pvc_gets_the_default_class_and_waits_for_first_consumer(pyb: Pyb) -> None:
     pyb.apply(claim("data"))
     found = pyb.get(PersistentVolumeClaim, "data")
     assert found.spec.storage_class_name == "standard"
@@ -96,20 +96,22 @@ def pod(name: str, claim_name: str) -> Json:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
-def test_a_pod_gets_a_directory_of_its_node_which_goes_with_its_claim(pyb: Pyb) -> None:
+def test_local_path_pv_is_provisioned_and_deleted_with_its_pvc(pyb: Pyb) -> None:
     pyb.apply(claim("data"), pod("web", "data"))
     web = pyb.wait(Pod, "web", "Ready")
     data = pyb.get(PersistentVolumeClaim, "data")
-    has = pyb.get(PersistentVolume, data.spec.volume_name)
+    pv = pyb.get(PersistentVolume, data.spec.volume_name)
     assert data.metadata.annotations["volume.kubernetes.io/selected-node"] == web.spec.node_name
-    assert has.spec.local is not None
-    path = Path(has.spec.local.path)
+    assert pv.spec.local is not None
+    path = Path(pv.spec.local.path)
     assert path.is_dir()
     scratch = pyb.get(PersistentVolumeClaim, "web-scratch")
     assert is_bound(scratch)
 
     pyb.apply(claim("data", "2Gi"))
-    pyb.wait(PersistentVolumeClaim, "data", lambda it: it.status.capacity == {"storage": "2Gi"})
+    pyb.wait(
+        PersistentVolumeClaim, "data", lambda current: current.status.capacity == {"storage": "2Gi"}
+    )
 
     pyb.delete("pvc", "data")
     pyb.settle()
@@ -117,59 +119,63 @@ def test_a_pod_gets_a_directory_of_its_node_which_goes_with_its_claim(pyb: Pyb) 
     assert path.is_dir()  # the pod still uses it
     pyb.delete("pod", "web")
     pyb.settle()
-    for kind, name in (("pvc", "data"), ("pvc", "web-scratch"), ("pv", has.metadata.name)):
+    for kind, name in (("pvc", "data"), ("pvc", "web-scratch"), ("pv", pv.metadata.name)):
         with pytest.raises(NotFound):
             pyb.get(kind, name)
     assert not path.exists()
 
 
 @pytest.mark.parametrize("policy", ["Retain", "Delete"])
-def test_a_volume_deleted_before_its_claim_does_with_its_data_as_it_says(
-    pyb: Pyb, policy: str
-) -> None:
+def test_pv_deleted_before_its_pvc_honors_the_reclaim_policy(pyb: Pyb, policy: str) -> None:
     name = f"{policy.lower()}-{pyb.namespace}"
-    directories = {
+    storage_class = {
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
         "metadata": {"name": name},
         "provisioner": "pybernetes.io/local-path",
         "reclaimPolicy": policy,
     }
-    pyb.apply(directories, claim("data", storageClassName=name))
-    has = pyb.wait(PersistentVolumeClaim, "data", is_bound).spec.volume_name  # binds without a pod
+    pyb.apply(storage_class, claim("data", storageClassName=name))
+    pv_name = pyb.wait(
+        PersistentVolumeClaim, "data", is_bound
+    ).spec.volume_name  # binds without a pod
     pyb.apply(pod("web", "data"))
     pyb.wait(Pod, "web", "Ready")
-    local = pyb.get(PersistentVolume, has).spec.local
+    local = pyb.get(PersistentVolume, pv_name).spec.local
     assert local is not None
-    pyb.delete("pv", has)
+    pyb.delete("pv", pv_name)
     pyb.settle()
-    assert is_bound(pyb.get(PersistentVolume, has))
+    assert is_bound(pyb.get(PersistentVolume, pv_name))
     pyb.delete("pod", "web")
     pyb.delete("pvc", "data")
     pyb.settle()
     with pytest.raises(NotFound):
-        pyb.get("pv", has)
+        pyb.get("pv", pv_name)
     assert Path(local.path).exists() == (policy == "Retain")
 
 
-def test_a_pod_without_its_claim_says_so_and_starts_once_there_is_one(pyb: Pyb) -> None:
+def test_pod_is_unschedulable_until_its_pvc_exists(pyb: Pyb) -> None:
     pyb.apply(pod("early", "late"))
-    why = (
+    message = (
         '0/2 nodes are available: persistentvolumeclaim "late" not found. '
         "no new claims to deallocate, preemption: "
         "0/2 nodes are available: 2 Preemption is not helpful for scheduling."
     )
-    pyb.wait(Pod, "early", lambda it: any(each.message == why for each in it.status.conditions))
+    pyb.wait(
+        Pod,
+        "early",
+        lambda current: any(each.message == message for each in current.status.conditions),
+    )
     pyb.apply(claim("late"))
     pyb.wait(Pod, "early", "Ready")
 
 
-def test_a_pod_follows_a_volume_that_only_one_node_has(pyb: Pyb, tmp_path: Path) -> None:
+def test_pod_is_scheduled_by_the_node_affinity_of_its_pv(pyb: Pyb, tmp_path: Path) -> None:
     name = f"local-{pyb.namespace}"
-    here = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
+    on_node_2 = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node-2"]}
     local = volume(name, storageClassName=name, local={"path": str(tmp_path)})
     local["spec"]["nodeAffinity"] = {
-        "required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}
+        "required": {"nodeSelectorTerms": [{"matchExpressions": [on_node_2]}]}
     }
     del local["spec"]["hostPath"]
     manual = {
@@ -184,21 +190,21 @@ def test_a_pod_follows_a_volume_that_only_one_node_has(pyb: Pyb, tmp_path: Path)
     assert pyb.get(PersistentVolumeClaim, "data").spec.volume_name == name
 
 
-def test_what_somebody_else_is_to_make_is_waited_for_in_peace(pyb: Pyb) -> None:
+def test_pvc_waits_for_an_external_provisioner(pyb: Pyb) -> None:
     name = f"disk-{pyb.namespace}"
-    theirs = {
+    storage_class = {
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
         "metadata": {"name": name},
         "provisioner": "disk.example.com",
         "volumeBindingMode": "WaitForFirstConsumer",
     }
-    pyb.apply(theirs, claim("data", storageClassName=name), pod("web", "data"))
+    pyb.apply(storage_class, claim("data", storageClassName=name), pod("web", "data"))
     pyb.settle()
     data = pyb.get(PersistentVolumeClaim, "data")
-    asked = data.metadata.annotations
-    assert asked["volume.kubernetes.io/storage-provisioner"] == "disk.example.com"
-    node = asked["volume.kubernetes.io/selected-node"]
+    annotations = data.metadata.annotations
+    assert annotations["volume.kubernetes.io/storage-provisioner"] == "disk.example.com"
+    node = annotations["volume.kubernetes.io/selected-node"]
     ref = {"kind": "PersistentVolumeClaim", "namespace": pyb.namespace, "name": "data"}
     ref["uid"] = data.metadata.uid
     # as the external provisioner would
@@ -206,16 +212,16 @@ def test_what_somebody_else_is_to_make_is_waited_for_in_peace(pyb: Pyb) -> None:
     assert pyb.wait(Pod, "web", "Ready").spec.node_name == node
 
 
-def test_a_volume_of_a_missing_configmap_is_waited_for(pyb: Pyb) -> None:
+def test_pod_waits_for_a_missing_configmap_volume(pyb: Pyb) -> None:
     early = pod("early", "data")
     early["spec"]["volumes"] = [{"name": "data", "configMap": {"name": "late"}}]
     pyb.apply(early)
 
-    def waits(it: Pod) -> bool:
-        states = [each.state.waiting for each in it.status.container_statuses]
+    def is_waiting(current: Pod) -> bool:
+        states = [each.state.waiting for each in current.status.container_statuses]
         return any(each is not None and "not found" in each.message for each in states)
 
-    (status,) = pyb.wait(Pod, "early", waits).status.container_statuses
+    (status,) = pyb.wait(Pod, "early", is_waiting).status.container_statuses
     assert status.state.waiting is not None
     assert status.state.waiting.reason == "ContainerCreating"
     pyb.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "late"}})
@@ -223,32 +229,32 @@ def test_a_volume_of_a_missing_configmap_is_waited_for(pyb: Pyb) -> None:
 
 
 @pytest.mark.needs("root")
-def test_data_outlives_its_pod_and_the_whole_cluster(tmp_path: Path, kubectl: None) -> None:
-    up = LocalCluster(tmp_path / "c", nodes=2)
-    up.up()
+def test_pv_data_survives_pod_deletion_and_a_cluster_restart(tmp_path: Path, kubectl: None) -> None:
+    local = LocalCluster(tmp_path / "c", nodes=2)
+    local.up()
     try:
-        counts = pod("web-0", "data-web-0")
+        manifest = pod("web-0", "data-web-0")
         program = ["sh", "-c", "echo $NAME >> /data/log; cat /data/log"]
-        first = counts["spec"]["containers"][0] | {"name": "first", "command": program}
-        counts["spec"]["initContainers"] = [first]
+        first = manifest["spec"]["containers"][0] | {"name": "first", "command": program}
+        manifest["spec"]["initContainers"] = [first]
 
-        def starts(name: str) -> tuple[str, list[str]]:
+        def run_pod(name: str) -> tuple[str, list[str]]:
             """Run the pod and return its node and the lines in the volume's log file."""
             first["env"] = [{"name": "NAME", "value": name}]
-            up.kubectl("apply", "-f", "-", stdin=json.dumps(counts))
-            up.kubectl("wait", "pod/web-0", "--for=condition=Ready", "--timeout=30s")
-            found = up.kubectl_json("get", "pod", "web-0")
-            return found["spec"]["nodeName"], up.kubectl("logs", "web-0", "-c", "first").split()
+            local.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
+            local.kubectl("wait", "pod/web-0", "--for=condition=Ready", "--timeout=30s")
+            found = local.kubectl_json("get", "pod", "web-0")
+            return found["spec"]["nodeName"], local.kubectl("logs", "web-0", "-c", "first").split()
 
-        up.kubectl("apply", "-f", "-", stdin=json.dumps(claim("data-web-0")))
-        node, log = starts("one")
+        local.kubectl("apply", "-f", "-", stdin=json.dumps(claim("data-web-0")))
+        node, log = run_pod("one")
         assert log == ["one"]
-        up.kubectl("delete", "pod", "web-0")
-        assert starts("two") == (node, ["one", "two"])
-        up.kubectl("delete", "pod", "web-0")
-        up.down()
-        up.up()
-        assert starts("three") == (node, ["one", "two", "three"])
+        local.kubectl("delete", "pod", "web-0")
+        assert run_pod("two") == (node, ["one", "two"])
+        local.kubectl("delete", "pod", "web-0")
+        local.down()
+        local.up()
+        assert run_pod("three") == (node, ["one", "two", "three"])
     finally:
-        up.down(purge=True)
-    assert not up.data_dir.exists()
+        local.down(purge=True)
+    assert not local.data_dir.exists()

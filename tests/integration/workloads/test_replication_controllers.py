@@ -13,8 +13,8 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(runtime="fake") as up:
-        yield up
+    with pyb_factory(runtime="fake") as started:
+        yield started
 
 
 @pytest.fixture
@@ -36,27 +36,29 @@ def workload(kind: str, api_version: str, selector: Json) -> Json:
 
 
 def failure(found: Any) -> Any:
-    said = (each for each in found.status.conditions if each.type == "ReplicaFailure")
-    return next(said, None)
+    matching = (each for each in found.status.conditions if each.type == "ReplicaFailure")
+    return next(matching, None)
 
 
 @pytest.mark.parametrize(
     ("kind", "selector"),
     [(Deployment, {"matchLabels": {"app": "web"}}), (ReplicationController, {"app": "web"})],
 )
-def test_a_refusal_is_a_condition_until_it_is_over(pyb: Pyb, kind: Any, selector: Json) -> None:
+def test_replica_failure_is_set_until_pods_can_be_created(
+    pyb: Pyb, kind: Any, selector: Json
+) -> None:
     resource = kind.resource
     pyb.apply(workload(resource.kind, resource.api_version, selector))
-    told = failure(pyb.wait(kind, "web", failure))
-    assert (told.status, told.reason) == ("True", "FailedCreate")
-    assert 'serviceaccount "late" not found' in told.message
+    condition = failure(pyb.wait(kind, "web", failure))
+    assert (condition.status, condition.reason) == ("True", "FailedCreate")
+    assert 'serviceaccount "late" not found' in condition.message
     pyb.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "late"}})
     web = pyb.wait(kind, "web", lambda found: found.status.ready_replicas == 2)
     assert failure(pyb.wait(kind, "web", lambda found: not failure(found))) is None
     assert web.status.replicas == 2
 
 
-def test_a_replicationcontroller_adopts_scales_releases_and_goes(pyb: Pyb) -> None:
+def test_replicationcontroller_adopts_scales_releases_and_cascades(pyb: Pyb) -> None:
     label = {"app": "web"}
     spec = {"containers": [{"name": "main", "image": "any"}]}
     stray = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "stray", "labels": label}}

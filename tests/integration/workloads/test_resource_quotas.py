@@ -19,16 +19,16 @@ def one_node(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def space(one_node: Cluster) -> Iterator[Pyb]:
+def namespace(one_node: Cluster) -> Iterator[Pyb]:
     with one_node.namespace() as pyb:
         yield pyb
 
 
-def limit(pyb: Pyb, hard: dict[str, str], **spec: Any) -> None:
+def create_quota(pyb: Pyb, hard: dict[str, str], **spec: Any) -> None:
     """Create a ResourceQuota and wait until it is enforced."""
     metadata = {"name": "small"}
-    tree = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata}
-    pyb.apply({**tree, "spec": {"hard": hard, **spec}})
+    manifest = {"apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata}
+    pyb.apply({**manifest, "spec": {"hard": hard, **spec}})
     pyb.wait(ResourceQuota, "small", lambda found: found.status.hard == hard)
 
 
@@ -43,47 +43,50 @@ def pod(name: str, **spec: Any) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
-def test_a_pod_is_charged_before_it_is_there_and_released_after(space: Pyb) -> None:
-    limit(space, {"pods": "1", "requests.cpu": "1"})
-    space.apply(pod("first", resources={"requests": {"cpu": "600m"}}))
-    assert space.get(ResourceQuota, "small").status.used == {"pods": "1", "requests.cpu": "600m"}
+def test_pod_is_charged_at_admission_and_released_on_deletion(namespace: Pyb) -> None:
+    create_quota(namespace, {"pods": "1", "requests.cpu": "1"})
+    namespace.apply(pod("first", resources={"requests": {"cpu": "600m"}}))
+    assert namespace.get(ResourceQuota, "small").status.used == {
+        "pods": "1",
+        "requests.cpu": "600m",
+    }
     text = "exceeded quota: small, requested: pods=1, used: pods=1, limited: pods=1"
     with pytest.raises(Forbidden, match=text):
-        space.apply(pod("second", resources={"requests": {"cpu": "100m"}}))
+        namespace.apply(pod("second", resources={"requests": {"cpu": "100m"}}))
     with pytest.raises(Forbidden, match="must specify requests.cpu for: c"):
-        space.apply(pod("second"))
-    space.delete("pod", "first")
-    assert used(space) == {"pods": "0", "requests.cpu": "0"}
+        namespace.apply(pod("second"))
+    namespace.delete("pod", "first")
+    assert used(namespace) == {"pods": "0", "requests.cpu": "0"}
 
 
-def test_nobody_gets_more_however_many_ask_at_once(space: Pyb) -> None:
-    limit(space, {"count/configmaps": "20"})  # one ConfigMap already exists
+def test_concurrent_creates_cannot_exceed_the_quota(namespace: Pyb) -> None:
+    create_quota(namespace, {"count/configmaps": "20"})  # one ConfigMap already exists
 
-    async def ask() -> Counter[str]:
-        client = (await space.cluster.access()).client
+    async def create_all() -> Counter[str]:
+        client = (await namespace.cluster.access()).client
 
-        async def one(number: int) -> str:
+        async def create_one(number: int) -> str:
             try:
                 await client.create(
-                    ConfigMap, {"metadata": {"name": f"m{number}"}}, space.namespace
+                    ConfigMap, {"metadata": {"name": f"m{number}"}}, namespace.namespace
                 )
             except Forbidden as error:
                 return error.message.partition("exceeded ")[2]
             return ""
 
         async with asyncio.TaskGroup() as tasks:
-            asked = [tasks.create_task(one(number)) for number in range(60)]
-        return Counter(task.result() for task in asked)
+            creates = [tasks.create_task(create_one(number)) for number in range(60)]
+        return Counter(task.result() for task in creates)
 
-    before = int(used(space)["count/configmaps"])
-    refusal = "quota: small, requested: count/configmaps=1, used: count/configmaps=20, limited: "
-    answers = space.cluster.run(ask())
-    assert answers == {"": 20 - before, f"{refusal}count/configmaps=20": 40 + before}
-    assert len(space.list("configmaps")) == 20
-    assert used(space) == {"count/configmaps": "20"}
+    before = int(used(namespace)["count/configmaps"])
+    message = "quota: small, requested: count/configmaps=1, used: count/configmaps=20, limited: "
+    results = namespace.cluster.run(create_all())
+    assert results == {"": 20 - before, f"{message}count/configmaps=20": 40 + before}
+    assert len(namespace.list("configmaps")) == 20
+    assert used(namespace) == {"count/configmaps": "20"}
 
 
-def test_objects_of_any_kind_are_counted(space: Pyb) -> None:
+def test_object_count_quotas_cover_any_resource(namespace: Pyb) -> None:
     hard = {
         "count/deployments.apps": "2",
         "count/replicasets.apps": "2",
@@ -95,31 +98,31 @@ def test_objects_of_any_kind_are_counted(space: Pyb) -> None:
         "services.nodeports": "1",
         "count/widgets.example.com": "1",
     }
-    limit(space, hard)
-    space.kubectl("create", "deployment", "web", "--image=web")
-    space.kubectl("create", "secret", "generic", "key")
-    space.kubectl("create", "service", "nodeport", "web", "--tcp=80")
+    create_quota(namespace, hard)
+    namespace.kubectl("create", "deployment", "web", "--image=web")
+    namespace.kubectl("create", "secret", "generic", "key")
+    namespace.kubectl("create", "service", "nodeport", "web", "--tcp=80")
     template = {"metadata": {"labels": {"a": "b"}}, "spec": pod("")["spec"]}
     spec = {"replicas": 0, "selector": {"a": "b"}, "template": template}
     old = {"apiVersion": "v1", "kind": "ReplicationController", "metadata": {"name": "old"}}
-    space.apply({**old, "spec": spec})
-    balanced = {"type": "LoadBalancer", "ports": [{"port": 80}]}
+    namespace.apply({**old, "spec": spec})
+    load_balancer = {"type": "LoadBalancer", "ports": [{"port": 80}]}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "balanced"}}
     with pytest.raises(Forbidden, match=r"requested: services\.nodeports=1"):
-        space.apply({**service, "spec": balanced})
+        namespace.apply({**service, "spec": load_balancer})
     counts = {name: "1" for name in hard if "widgets" not in name}
-    assert used(space) == {**counts, "services.loadbalancers": "0"}
+    assert used(namespace) == {**counts, "services.loadbalancers": "0"}
     for kind, name in (
         *(("deployment", "web"), ("secret", "key"), ("service", "web")),
         ("replicationcontroller", "old"),
     ):
-        space.delete(kind, name)
-    assert used(space) == {**dict.fromkeys(counts, "0"), "resourcequotas": "1"}
+        namespace.delete(kind, name)
+    assert used(namespace) == {**dict.fromkeys(counts, "0"), "resourcequotas": "1"}
 
 
-def test_storage_is_charged_to_its_class(space: Pyb) -> None:
+def test_storage_requests_are_charged_to_their_storage_class(namespace: Pyb) -> None:
     gold = "gold.storageclass.storage.k8s.io/requests.storage"
-    limit(space, {"requests.storage": "5Gi", gold: "1Gi"})
+    create_quota(namespace, {"requests.storage": "5Gi", gold: "1Gi"})
 
     def claim(name: str, size: str) -> dict[str, Any]:
         resources = {"requests": {"storage": size}}
@@ -133,53 +136,53 @@ def test_storage_is_charged_to_its_class(space: Pyb) -> None:
             "spec": spec,
         }
 
-    space.apply(claim("small", "600Mi"))
+    namespace.apply(claim("small", "600Mi"))
     with pytest.raises(Forbidden, match="exceeded quota: small"):
-        space.apply(claim("large", "600Mi"))
-    assert used(space) == {"requests.storage": "600Mi", gold: "600Mi"}
+        namespace.apply(claim("large", "600Mi"))
+    assert used(namespace) == {"requests.storage": "600Mi", gold: "600Mi"}
 
 
-def test_a_status_says_what_the_spec_does_whoever_writes_it(space: Pyb) -> None:
-    limit(space, {"cpu": "1"})
+def test_status_hard_is_reconciled_to_spec_hard(namespace: Pyb) -> None:
+    create_quota(namespace, {"cpu": "1"})
     wrong = '-p={"status":{"hard":{"cpu":"2"}}}'
-    space.kubectl("patch", "quota/small", "--subresource=status", "--type=merge", wrong)
-    space.settle()
-    assert space.get(ResourceQuota, "small").status.hard == {"cpu": "1"}
-    space.kubectl("patch", "quota/small", "--type=merge", '-p={"spec":{"hard":{"cpu":"3"}}}')
-    space.settle()
-    assert space.get(ResourceQuota, "small").status.hard == {"cpu": "3"}
+    namespace.kubectl("patch", "quota/small", "--subresource=status", "--type=merge", wrong)
+    namespace.settle()
+    assert namespace.get(ResourceQuota, "small").status.hard == {"cpu": "1"}
+    namespace.kubectl("patch", "quota/small", "--type=merge", '-p={"spec":{"hard":{"cpu":"3"}}}')
+    namespace.settle()
+    assert namespace.get(ResourceQuota, "small").status.hard == {"cpu": "3"}
 
 
-def test_pods_that_may_run_for_a_while_are_counted_apart(space: Pyb) -> None:
-    limit(space, {"pods": "1"}, scopes=["Terminating"])
-    space.apply(pod("endless"))
-    space.apply(pod("short", activeDeadlineSeconds=3600))
+def test_terminating_scope_counts_only_pods_with_a_deadline(namespace: Pyb) -> None:
+    create_quota(namespace, {"pods": "1"}, scopes=["Terminating"])
+    namespace.apply(pod("endless"))
+    namespace.apply(pod("short", activeDeadlineSeconds=3600))
     with pytest.raises(Forbidden, match="exceeded quota: small"):
-        space.apply(pod("another", activeDeadlineSeconds=3600))
-    assert used(space) == {"pods": "1"}
+        namespace.apply(pod("another", activeDeadlineSeconds=3600))
+    assert used(namespace) == {"pods": "1"}
 
 
-def test_a_scope_counts_its_pods_only(space: Pyb) -> None:
-    limit(space, {"pods": "1"}, scopes=["BestEffort"])
-    space.apply(pod("burstable", resources={"requests": {"cpu": "1"}}))
-    space.apply(pod("besteffort"))
+def test_best_effort_scope_counts_only_best_effort_pods(namespace: Pyb) -> None:
+    create_quota(namespace, {"pods": "1"}, scopes=["BestEffort"])
+    namespace.apply(pod("burstable", resources={"requests": {"cpu": "1"}}))
+    namespace.apply(pod("besteffort"))
     with pytest.raises(Forbidden, match="exceeded quota: small"):
-        space.apply(pod("another"))
-    assert used(space) == {"pods": "1"}
+        namespace.apply(pod("another"))
+    assert used(namespace) == {"pods": "1"}
 
 
-def test_a_limit_range_completes_and_refuses(space: Pyb) -> None:
+def test_limit_range_applies_defaults_and_enforces_the_maximum(namespace: Pyb) -> None:
     limits = [{"type": "Container", "default": {"cpu": "200m"}, "max": {"cpu": "1"}}]
     metadata = {"name": "usual"}
-    space.apply(
+    namespace.apply(
         {"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": {"limits": limits}}
     )
-    limit(space, {"limits.cpu": "300m"})
-    space.apply(pod("silent"))
-    [container] = space.get(Pod, "silent").spec.containers
+    create_quota(namespace, {"limits.cpu": "300m"})
+    namespace.apply(pod("silent"))
+    [container] = namespace.get(Pod, "silent").spec.containers
     assert container.resources.limits == container.resources.requests == {"cpu": "200m"}
     text = "maximum cpu usage per Container is 1, but limit is 2"
     with pytest.raises(Forbidden, match=text):
-        space.apply(pod("large", resources={"limits": {"cpu": "2"}}))
+        namespace.apply(pod("large", resources={"limits": {"cpu": "2"}}))
     with pytest.raises(Forbidden, match=r"requested: limits\.cpu=200m, used: limits\.cpu=200m"):
-        space.apply(pod("another"))
+        namespace.apply(pod("another"))

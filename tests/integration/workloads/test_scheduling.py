@@ -25,8 +25,8 @@ REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(runtime="fake", nodes=3) as up:
-        yield up
+    with pyb_factory(runtime="fake", nodes=3) as started:
+        yield started
 
 
 @pytest.fixture
@@ -47,26 +47,26 @@ def priority(name: str, value: int) -> Json:
     return {**kind, "metadata": {"name": name}, "value": value}
 
 
-def to_pods(app: str, kind: str) -> Json:
+def affinity_to(app: str, kind: str) -> Json:
     term = {"labelSelector": {"matchLabels": {"app": app}}, "topologyKey": HOST}
     return {kind: {REQUIRED: [term]}}
 
 
-def places(pyb: Pyb, app: str) -> list[str]:
+def node_names(pyb: Pyb, app: str) -> list[str]:
     pyb.settle()
     return sorted(each.spec.node_name for each in pyb.list(Pod, f"app={app}"))
 
 
-def test_pods_stay_apart_and_their_companions_go_with_them(pyb: Pyb) -> None:
-    alone = to_pods("db", "podAntiAffinity")
-    pyb.apply(*(pod(f"db-{number}", "db", affinity=alone) for number in range(4)))
-    assert places(pyb, "db") == ["", "node-1", "node-2", "node-3"]
-    beside = to_pods("db", "podAffinity") | to_pods("cache", "podAntiAffinity")
-    pyb.apply(*(pod(f"cache-{number}", "cache", affinity=beside) for number in range(3)))
-    assert places(pyb, "cache") == ["node-1", "node-2", "node-3"]
+def test_pod_affinity_and_anti_affinity_are_honored(pyb: Pyb) -> None:
+    anti_affinity = affinity_to("db", "podAntiAffinity")
+    pyb.apply(*(pod(f"db-{number}", "db", affinity=anti_affinity) for number in range(4)))
+    assert node_names(pyb, "db") == ["", "node-1", "node-2", "node-3"]
+    colocated = affinity_to("db", "podAffinity") | affinity_to("cache", "podAntiAffinity")
+    pyb.apply(*(pod(f"cache-{number}", "cache", affinity=colocated) for number in range(3)))
+    assert node_names(pyb, "cache") == ["node-1", "node-2", "node-3"]
 
 
-def test_pods_are_spread_evenly(pyb: Pyb) -> None:
+def test_topology_spread_constraint_spreads_pods_evenly(pyb: Pyb) -> None:
     spread = {
         "maxSkew": 1,
         "topologyKey": HOST,
@@ -76,29 +76,31 @@ def test_pods_are_spread_evenly(pyb: Pyb) -> None:
     }
     pods = [pod(f"web-{number}", "web", topologySpreadConstraints=[spread]) for number in range(6)]
     pyb.apply(*pods)
-    assert places(pyb, "web") == [f"node-{number}" for number in (1, 1, 2, 2, 3, 3)]
+    assert node_names(pyb, "web") == [f"node-{number}" for number in (1, 1, 2, 2, 3, 3)]
 
 
-def test_an_important_pod_takes_the_place_of_another(pyb: Pyb) -> None:
-    room = {node.metadata.name: node.status.allocatable["cpu"] for node in pyb.list(Node)}
-    full = {"cpu": room["node-1"]}
-    there = {"nodeSelector": {HOST: "node-1"}}
-    pyb.apply(priority(pyb.namespace, 1000), pod("old", "old", full, **there))
+def test_higher_priority_pod_preempts_a_lower_priority_pod(pyb: Pyb) -> None:
+    allocatable_cpu = {
+        node.metadata.name: node.status.allocatable["cpu"] for node in pyb.list(Node)
+    }
+    full = {"cpu": allocatable_cpu["node-1"]}
+    on_node = {"nodeSelector": {HOST: "node-1"}}
+    pyb.apply(priority(pyb.namespace, 1000), pod("old", "old", full, **on_node))
     pyb.wait(Pod, "old", "Ready")
-    pyb.apply(pod("new", "new", full, priorityClassName=pyb.namespace, **there))
+    pyb.apply(pod("new", "new", full, priorityClassName=pyb.namespace, **on_node))
     pyb.wait(Pod, "new", "Ready")
     pyb.settle()
     assert [each.metadata.name for each in pyb.list(Pod)] == ["new"]
     assert pyb.get(Pod, "new").status.nominated_node_name == ""
-    told = [each.message for each in pyb.list(Event) if each.reason == "Preempted"]
-    assert told == [f"Preempted by pod {pyb.get(Pod, 'new').metadata.uid} on node node-1"]
+    messages = [each.message for each in pyb.list(Event) if each.reason == "Preempted"]
+    assert messages == [f"Preempted by pod {pyb.get(Pod, 'new').metadata.uid} on node node-1"]
     pyb.delete("priorityclass", pyb.namespace)
 
 
-def test_a_pod_is_explained(cluster: Cluster, pyb: Pyb) -> None:
+def test_explain_describes_the_scheduling_of_a_pod(cluster: Cluster, pyb: Pyb) -> None:
     assert cluster.spec is not None
-    there = {"nodeSelector": {HOST: "node-2"}}
-    pyb.apply(pod("web", "web", **there), pod("big", "big", {"cpu": "500"}, **there))
+    on_node = {"nodeSelector": {HOST: "node-2"}}
+    pyb.apply(pod("web", "web", **on_node), pod("big", "big", {"cpu": "500"}, **on_node))
     pyb.settle()
     found = explain(cluster.spec, pyb.namespace, "web").splitlines()
     assert found[0].startswith(f"{pyb.namespace}/web is on node-2, since 20")
@@ -106,28 +108,30 @@ def test_a_pod_is_explained(cluster: Cluster, pyb: Pyb) -> None:
     found = explain(cluster.spec, pyb.namespace, "big").splitlines()
     assert "is unschedulable because of NodeAffinity, NodeResourcesFit" in found[0]
     assert found[4].startswith("2       NodeAffinity       node(s) didn't match Pod's node")
-    told = explain(cluster.spec, pyb.namespace, "web", "node-1")
-    assert told.endswith("node(s) didn't match Pod's node affinity/selector (NodeAffinity)")
-    told = explain(cluster.spec, pyb.namespace, "web", "node-2")
-    assert told.startswith(f"node-2 could run {pyb.namespace}/web; it ranks 1 of 1.")
+    explanation = explain(cluster.spec, pyb.namespace, "web", "node-1")
+    assert explanation.endswith("node(s) didn't match Pod's node affinity/selector (NodeAffinity)")
+    explanation = explain(cluster.spec, pyb.namespace, "web", "node-2")
+    assert explanation.startswith(f"node-2 could run {pyb.namespace}/web; it ranks 1 of 1.")
     with pytest.raises(ClusterError, match='pods "none" not found'):
         explain(cluster.spec, pyb.namespace, "none")
 
 
-def test_only_who_may_list_pods_and_nodes_is_told(cluster: Cluster) -> None:
+def test_explain_requires_permission_to_list_pods_and_nodes(cluster: Cluster) -> None:
     spec = cluster.spec
     assert spec is not None
 
-    async def ask(who: str) -> str:
-        files = TlsFiles(*(spec.pki / name for name in ("ca.crt", f"{who}.crt", f"{who}.key")))
+    async def explain_as(identity: str) -> str:
+        files = TlsFiles(
+            *(spec.pki / name for name in ("ca.crt", f"{identity}.crt", f"{identity}.key"))
+        )
         async with dial(f"127.0.0.1:{spec.ports['scheduler']}", files) as channel:
-            with pytest.raises(grpc.aio.AioRpcError) as refused:
+            with pytest.raises(grpc.aio.AioRpcError) as raised:
                 await SchedulingStub(channel).Explain(ExplainRequest(name="none"), timeout=10)
-            return str(refused.value.details())
+            return str(raised.value.details())
 
-    assert asyncio.run(ask("controller")) == 'pods "none" not found'
-    told = 'User "system:node:node-1" cannot list resource "pods" in the whole cluster'
-    assert asyncio.run(ask("node-1")) == told
+    assert asyncio.run(explain_as("controller")) == 'pods "none" not found'
+    denial = 'User "system:node:node-1" cannot list resource "pods" in the whole cluster'
+    assert asyncio.run(explain_as("node-1")) == denial
 
 
 def test_replica_sets_of_higher_priority_get_their_pods_first(pyb: Pyb) -> None:
@@ -136,8 +140,8 @@ def test_replica_sets_of_higher_priority_get_their_pods_first(pyb: Pyb) -> None:
     for value, replicas in ((1, 2), (2, 1), (3, 1)):
         name = f"{pyb.namespace}-{value}"
         spec = {"nodeSelector": {HOST: "node-2"}, "priorityClassName": name}
-        made = pod("any", name, half, **spec)
-        template = {"metadata": {"labels": {"app": name}}, "spec": made["spec"]}
+        manifest = pod("any", name, half, **spec)
+        template = {"metadata": {"labels": {"app": name}}, "spec": manifest["spec"]}
         selector = {"matchLabels": {"app": name}}
         replica_set = {
             "apiVersion": "apps/v1",

@@ -39,7 +39,7 @@ def cluster_of_idle_pods(pyb_factory: Clusters, kubectl: None) -> Iterator[Clust
 
 
 @pytest.fixture
-def quick(cluster_of_idle_pods: Cluster) -> Iterator[Pyb]:
+def fake_pyb(cluster_of_idle_pods: Cluster) -> Iterator[Pyb]:
     with cluster_of_idle_pods.namespace() as pyb:
         yield pyb
 
@@ -48,62 +48,62 @@ def images(pyb: Pyb) -> dict[str, str]:
     return {pod.metadata.name: pod.spec.containers[0].image for pod in pyb.list(Pod)}
 
 
-def test_kubectl_updates_undoes_scales_and_hands_over(quick: Pyb) -> None:
-    quick.apply(db())
-    quick.kubectl("rollout", "status", "sts/db", "--timeout=20s")
-    assert images(quick) == {"db-0": "v1", "db-1": "v1"}
-    first = quick.get(StatefulSet, "db").status.current_revision
+def test_kubectl_rollout_undo_orphan_adoption_and_scale(fake_pyb: Pyb) -> None:
+    fake_pyb.apply(db())
+    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=20s")
+    assert images(fake_pyb) == {"db-0": "v1", "db-1": "v1"}
+    first = fake_pyb.get(StatefulSet, "db").status.current_revision
 
-    quick.kubectl("set", "image", "sts/db", "db=v2")
-    quick.kubectl("rollout", "status", "sts/db", "--timeout=20s")
-    assert images(quick) == {"db-0": "v2", "db-1": "v2"}
-    assert "v1" in quick.kubectl("rollout", "history", "sts/db", "--revision=1")
+    fake_pyb.kubectl("set", "image", "sts/db", "db=v2")
+    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=20s")
+    assert images(fake_pyb) == {"db-0": "v2", "db-1": "v2"}
+    assert "v1" in fake_pyb.kubectl("rollout", "history", "sts/db", "--revision=1")
 
-    quick.kubectl("rollout", "undo", "sts/db")
-    quick.kubectl("rollout", "status", "sts/db", "--timeout=20s")
-    assert images(quick) == {"db-0": "v1", "db-1": "v1"}
-    assert quick.get(StatefulSet, "db").status.current_revision == first
-    history = quick.kubectl("rollout", "history", "sts/db").split()
+    fake_pyb.kubectl("rollout", "undo", "sts/db")
+    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=20s")
+    assert images(fake_pyb) == {"db-0": "v1", "db-1": "v1"}
+    assert fake_pyb.get(StatefulSet, "db").status.current_revision == first
+    history = fake_pyb.kubectl("rollout", "history", "sts/db").split()
     assert history[-4:] == ["2", "<none>", "3", "<none>"]
 
-    quick.kubectl("delete", "sts", "db", "--cascade=orphan")
-    quick.settle()
-    before = {pod.metadata.uid for pod in quick.list(Pod) if not pod.metadata.owner_references}
+    fake_pyb.kubectl("delete", "sts", "db", "--cascade=orphan")
+    fake_pyb.settle()
+    before = {pod.metadata.uid for pod in fake_pyb.list(Pod) if not pod.metadata.owner_references}
     assert len(before) == 2
-    quick.apply(db(replicas=3))
-    quick.kubectl("rollout", "status", "sts/db", "--timeout=20s")
-    after = {pod.metadata.uid for pod in quick.list(Pod) if pod.metadata.owner_references}
+    fake_pyb.apply(db(replicas=3))
+    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=20s")
+    after = {pod.metadata.uid for pod in fake_pyb.list(Pod) if pod.metadata.owner_references}
     assert before < after
-    assert len(quick.list(ControllerRevision)) == 2
+    assert len(fake_pyb.list(ControllerRevision)) == 2
 
-    quick.kubectl("scale", "sts/db", "--replicas=0")
-    quick.settle()
-    assert images(quick) == {}
-    assert quick.get(StatefulSet, "db").status.replicas == 0
+    fake_pyb.kubectl("scale", "sts/db", "--replicas=0")
+    fake_pyb.settle()
+    assert images(fake_pyb) == {}
+    assert fake_pyb.get(StatefulSet, "db").status.replicas == 0
 
 
-def test_a_pod_that_its_node_refuses_is_made_again_until_it_runs(quick: Pyb) -> None:
+def test_pod_rejected_by_its_node_is_recreated_until_it_runs(fake_pyb: Pyb) -> None:
     """As in the conformance suite: two pods need the same hostPort on the node in their
     nodeName.
     """
     port = {"hostPort": 21017, "containerPort": 21017}
-    tree = db(replicas=1)
-    template = tree["spec"]["template"]["spec"]
+    manifest = db(replicas=1)
+    template = manifest["spec"]["template"]["spec"]
     template["nodeName"] = "node-1"
     template["containers"][0]["ports"] = [port]
-    quick.apply(
+    fake_pyb.apply(
         {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "first"}, "spec": template}
     )
-    quick.wait(Pod, "first", "Ready")
-    quick.apply(tree)
-    refused = quick.wait(Pod, "db-0", lambda pod: pod.status.phase == "Failed")
-    assert refused.status.reason == "NodePorts"
-    quick.wait(Pod, "db-0", lambda pod: pod.metadata.uid != refused.metadata.uid)
-    quick.delete(Pod, "first")
-    quick.wait(Pod, "db-0", "Ready")
+    fake_pyb.wait(Pod, "first", "Ready")
+    fake_pyb.apply(manifest)
+    rejected = fake_pyb.wait(Pod, "db-0", lambda pod: pod.status.phase == "Failed")
+    assert rejected.status.reason == "NodePorts"
+    fake_pyb.wait(Pod, "db-0", lambda pod: pod.metadata.uid != rejected.metadata.uid)
+    fake_pyb.delete(Pod, "first")
+    fake_pyb.wait(Pod, "db-0", "Ready")
 
 
-def test_claims_go_with_the_pods_and_the_set_that_had_them(pyb_factory: Clusters) -> None:
+def test_pvc_retention_policy_deletes_pvcs_on_scale_down_and_delete(pyb_factory: Clusters) -> None:
     claim = {
         "metadata": {"name": "data"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
@@ -151,12 +151,12 @@ def test_no_ordinal_runs_twice_while_the_controller_is_killed(
     }
     for version in ("1", "2", "3"):
         env = [name, {"name": "VERSION", "value": version}]
-        tree = db(podManagementPolicy="Parallel")
-        tree["spec"]["template"]["spec"] |= {
+        manifest = db(podManagementPolicy="Parallel")
+        manifest["spec"]["template"]["spec"] |= {
             "containers": [container | {"env": env}],
             "volumes": [{"name": "place", "hostPath": {"path": str(tmp_path)}}],
         }
-        pyb.apply(tree)
+        pyb.apply(manifest)
         processes.kill("controller")
         pyb.wait(StatefulSet, "db", is_updated)
     assert sorted(each.name for each in tmp_path.iterdir()) == ["db-0", "db-1"]

@@ -12,8 +12,8 @@ from pybernetes.pytest import Cluster, Clusters, Pyb
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(runtime="fake", nodes=2) as up:
-        yield up
+    with pyb_factory(runtime="fake", nodes=2) as started:
+        yield started
 
 
 @pytest.fixture
@@ -42,7 +42,7 @@ def taint(pyb: Pyb, change: str) -> None:
     pyb.kubectl("taint", "node", "node-1", change)
 
 
-def test_only_pods_that_tolerate_a_taint_stay(pyb: Pyb) -> None:
+def test_no_execute_taint_evicts_pods_without_a_toleration(pyb: Pyb) -> None:
     pyb.apply(pod("stays", toleration()), pod("goes"), pod("lingers", toleration(1)))
     pyb.settle()
     taint(pyb, "ill=yes:NoExecute")
@@ -51,17 +51,17 @@ def test_only_pods_that_tolerate_a_taint_stay(pyb: Pyb) -> None:
     assert [found.metadata.name for found in pyb.list(Pod)] == ["stays"]
 
 
-def test_an_evicted_pod_says_that_it_was_disrupted(pyb: Pyb) -> None:
+def test_taint_eviction_sets_the_disruption_target_condition(pyb: Pyb) -> None:
     pyb.apply(pod("held", finalizers=["example.com/hold"]))
     pyb.wait(Pod, "held", "Ready")
     taint(pyb, "ill=yes:NoExecute")
     held = pyb.wait(Pod, "held", lambda found: found.metadata.deletion_timestamp)
-    said = {each.type: each.reason for each in held.status.conditions}
-    assert said["DisruptionTarget"] == "DeletionByTaintManager"
+    reasons = {each.type: each.reason for each in held.status.conditions}
+    assert reasons["DisruptionTarget"] == "DeletionByTaintManager"
     pyb.kubectl("patch", "pod", "held", "--type=merge", '-p={"metadata": {"finalizers": null}}')
 
 
-def test_a_taint_that_is_lifted_in_time_evicts_nobody(pyb: Pyb) -> None:
+def test_removing_a_taint_in_time_cancels_the_eviction(pyb: Pyb) -> None:
     pyb.apply(pod("patient", toleration(600)))
     pyb.wait(Pod, "patient", "Ready")
     taint(pyb, "ill=yes:NoExecute")
@@ -73,7 +73,7 @@ def test_a_taint_that_is_lifted_in_time_evicts_nobody(pyb: Pyb) -> None:
     assert pyb.get(Pod, "patient").metadata.deletion_timestamp is None
 
 
-def test_nodes_say_how_long_their_agents_may_trust_caches(pyb: Pyb) -> None:
+def test_nodes_get_the_cache_ttl_annotation(pyb: Pyb) -> None:
     pyb.settle()
     annotations = [node.metadata.annotations for node in pyb.list(Node)]
     assert [each["node.alpha.kubernetes.io/ttl"] for each in annotations] == ["0", "0"]

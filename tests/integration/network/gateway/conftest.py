@@ -16,6 +16,6 @@ def pytest_asyncio_loop_factories() -> dict[str, Callable[[], asyncio.AbstractEv
 @pytest.fixture
 async def lab() -> AsyncIterator[Lab]:
     """A gateway that sends every request to the Service `web`."""
-    async with gateway_lab() as made:
-        made.serve(rule())
-        yield made
+    async with gateway_lab() as gateway:
+        gateway.serve(rule())
+        yield gateway

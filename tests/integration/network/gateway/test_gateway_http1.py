@@ -79,7 +79,7 @@ async def test_a_long_pipeline_is_served_completely(lab: Lab) -> None:
     assert (await client.rest()).count(b"HTTP/1.1 404") == 3_001
 
 
-async def test_bodies_that_end_with_the_connection(lab: Lab) -> None:
+async def test_close_delimited_response_bodies_are_forwarded(lab: Lab) -> None:
     backend = await lab.backend()
     for request, expected in (
         (GET, b"HTTP/1.1 200 OK\r\n" + CHUNKED + b"2\r\nhi\r\n0\r\n\r\n"),
@@ -109,7 +109,7 @@ async def test_malformed_requests_get_an_error_and_never_reach_a_backend(lab: La
     assert backend.accepted.empty()
 
 
-async def test_a_bad_chunk_later_in_the_body_cuts_off_the_backend(lab: Lab) -> None:
+async def test_malformed_later_chunk_closes_the_backend_connection(lab: Lab) -> None:
     backend = await lab.backend()
     client = await lab.client(POST + CHUNKED + b"1\r\na\r\n")
     wire = await backend.accepted.get()
@@ -168,7 +168,7 @@ async def fill(wire: Wire) -> int:
     raise AssertionError("the gateway buffers without a limit")
 
 
-async def test_a_slow_reader_stops_the_sender_in_both_directions(lab: Lab) -> None:
+async def test_backpressure_applies_in_both_directions(lab: Lab) -> None:
     backend = await lab.backend()
     length = b"Content-Length: %d\r\n\r\n" % (1 << 40)
     client = await lab.client(POST + length)
@@ -183,7 +183,7 @@ async def test_a_slow_reader_stops_the_sender_in_both_directions(lab: Lab) -> No
     assert await wire.rest() == b""
 
 
-async def test_a_client_that_leaves_is_noticed_while_it_is_not_read(lab: Lab) -> None:
+async def test_client_disconnect_is_detected_while_reading_is_paused(lab: Lab) -> None:
     backend = await lab.backend()
     client = await lab.client(GET + bytes(70_000))
     wire, _, _ = await backend.request()
@@ -235,13 +235,13 @@ async def test_filters_and_fixed_responses(lab: Lab) -> None:
 
 
 @pytest.mark.parametrize("timeout", ["request_timeout_s", "read_timeout_s"])
-async def test_a_silent_backend_is_504(lab: Lab, timeout: str) -> None:
+async def test_unresponsive_backend_causes_a_504(lab: Lab, timeout: str) -> None:
     lab.serve(rule(**{timeout: 0.05}))
     await lab.backend()
     assert await (await lab.client(GET)).status() == 504
 
 
-async def test_a_backend_that_does_not_read_is_504(lab: Lab) -> None:
+async def test_backend_that_stops_reading_causes_a_504(lab: Lab) -> None:
     lab.serve(rule(send_timeout_s=0.05))
     await lab.backend()
     client = await lab.client(POST + b"Content-Length: %d\r\n\r\n" % (1 << 40) + MEGABYTE * 32)
