@@ -1,4 +1,4 @@
-"""No combination of objects makes the diagnosis raise: one tenant's must not break everyone's."""
+"""Fuzz the diagnosis: it must never raise, or one tenant's objects would break it for all."""
 
 import random
 from functools import cache

@@ -1,4 +1,4 @@
-"""The causes that a pod's status and events show, and the healthy pods that resemble them."""
+"""Pod diagnoses from status and events, and similar healthy pods that must get no finding."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Valid but unusual workloads: no false findings, no wrong culprit, no step that loses data."""
+"""Valid but unusual workloads must get no false finding, wrong cause or destructive advice."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""The cluster that kind's config asks for."""
+"""Converting a kind config into cluster settings."""
 
 import socket
 

@@ -84,7 +84,7 @@ HISTORIES = [
 
 @pytest.mark.needs("prometheus")
 def test_alerts_fire_on_lasting_faults_only(tmp_path: Path) -> None:
-    """Each history has its name in the labels that its alert keeps."""
+    """Each history is identified by its name in the labels that its alert preserves."""
     inputs = [
         {"series": labelled(key, f"{alert}: {name}"), "values": values}
         for alert, name, _, series in HISTORIES

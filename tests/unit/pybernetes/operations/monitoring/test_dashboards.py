@@ -1,4 +1,4 @@
-"""The dashboards against Grafana's schema, as the type annotations of its SDK state it."""
+"""Validate the dashboards against Grafana's schema, using the type annotations of its SDK."""
 
 import json
 import re
