@@ -31,7 +31,7 @@ class HttpRoute(GatewayRoute, frozen=True):
     resource = Resource(GATEWAY_GROUP, "v1", "HTTPRoute", "httproutes", True)
 
 
-def drawn(model: Model, search: str = "", namespace: str = "") -> Json:
+def map_of(model: Model, search: str = "", namespace: str = "") -> Json:
     return cluster_map(model, namespace, search, [])
 
 
@@ -40,15 +40,15 @@ def fields(cards: list[Json], *names: str) -> list[Any]:
     return found if names[1:] else [each[0] for each in found]
 
 
-def test_an_ingress_leads_through_its_service_to_pods_and_nodes() -> None:
+def test_an_ingress_is_linked_through_its_service_to_pods_and_nodes() -> None:
     model = model_of(node("node-1"), ingress("shop", "web"), *application("web"))
 
     def card(resource: str, kind: str, name: str, detail: str) -> Json:
         return Ref(resource, kind, "default", name)._asdict() | {"state": "ok", "detail": detail}
 
-    one = {"name": "web-1-0", "node": "node-1", "state": "ok", "status": "Running"}
-    pods = {"pods": [one | {"outdated": False}], "morePods": 0}
-    assert drawn(model) == {
+    pod_entry = {"name": "web-1-0", "node": "node-1", "state": "ok", "status": "Running"}
+    pods = {"pods": [pod_entry | {"outdated": False}], "morePods": 0}
+    assert map_of(model) == {
         "routes": [
             card("ingresses.networking.k8s.io", "Ingress", "shop", "shop.test") | {"to": [0]}
         ],
@@ -60,8 +60,10 @@ def test_an_ingress_leads_through_its_service_to_pods_and_nodes() -> None:
         "nodes": [("node-1", "ok", 1, 0, 25, 12)],
         "unreadable": [],
     }
-    elsewhere = drawn(model, namespace="other")
-    assert [len(elsewhere[it]) for it in ("routes", "services", "workloads", "nodes")] == [
+    other_namespace = map_of(model, namespace="other")
+    assert [
+        len(other_namespace[item]) for item in ("routes", "services", "workloads", "nodes")
+    ] == [
         0,
         0,
         0,
@@ -74,24 +76,24 @@ def test_a_rollout_shows_both_revisions_in_proportion() -> None:
     old, new = replica_set(deployment, 9), replica_set(deployment, 10)
     pods = [pod(f"web-{number:03}", old if number < 150 else new) for number in range(200)]
     starting = pod("web-new", new, waiting="ContainerCreating")
-    (found,) = drawn(model_of(deployment, old, new, *pods, starting))["workloads"]
-    shown = fields(found["pods"], "state", "outdated")
-    assert shown == [("ok", True)] * 44 + [("ok", False)] * 15 + [("busy", False)]
+    (found,) = map_of(model_of(deployment, old, new, *pods, starting))["workloads"]
+    pod_states = fields(found["pods"], "state", "outdated")
+    assert pod_states == [("ok", True)] * 44 + [("ok", False)] * 15 + [("busy", False)]
     assert (found["state"], found["morePods"]) == ("busy", 201 - PODS_MAX)
 
 
-def test_many_workloads_share_the_pods_that_a_map_has_room_for() -> None:
+def test_the_pod_limit_is_shared_evenly_between_workloads() -> None:
     objects = [each for number in range(20) for each in application(f"web-{number}", 40)]
-    workloads = drawn(model_of(*objects))["workloads"]
+    workloads = map_of(model_of(*objects))["workloads"]
     assert [(len(each["pods"]), each["morePods"]) for each in workloads] == [(30, 10)] * 20
 
 
 def test_an_update_of_a_pod_does_not_change_which_pods_are_shown() -> None:
     objects = list(application("web", 2 * PODS_MAX))
     model = model_of(*objects)
-    before = drawn(model)
+    before = map_of(model)
     put(model, objects[3])
-    assert drawn(model) == before
+    assert map_of(model) == before
 
 
 def test_stateful_sets_and_daemon_sets_mark_pods_of_other_revisions() -> None:
@@ -102,7 +104,9 @@ def test_stateful_sets_and_daemon_sets_mark_pods_of_other_revisions() -> None:
     for each in "12":
         put(model, pod(f"db-{each}", database, labels={"controller-revision-hash": f"db-{each}"}))
         put(model, pod(f"agent-{each}", agent, labels={"pod-template-generation": each}))
-    found = [(it["state"], fields(it["pods"], "outdated")) for it in drawn(model)["workloads"]]
+    found = [
+        (item["state"], fields(item["pods"], "outdated")) for item in map_of(model)["workloads"]
+    ]
     assert found == [("busy", [True, False])] * 2
 
 
@@ -110,12 +114,15 @@ def test_every_pod_belongs_to_one_workload() -> None:
     cron = tree("CronJob", "a", spec={"schedule": "@daily"})
     complete = [{"type": "Complete", "status": "True"}]
     job, rollout = workload("Job", "a-1", owner=cron, conditions=complete), tree("Rollout", "d")
-    bare, of_rollout = workload("ReplicaSet", "b"), workload("ReplicaSet", "d-1", owner=rollout)
-    owners = [job, bare, tree("Shop", "c"), of_rollout, None, node("node-1")]
+    bare, rollout_replica_set = (
+        workload("ReplicaSet", "b"),
+        workload("ReplicaSet", "d-1", owner=rollout),
+    )
+    owners = [job, bare, tree("Shop", "c"), rollout_replica_set, None, node("node-1")]
     pods = [pod(f"pod-{index}", owner) for index, owner in enumerate(owners)]
-    model = model_of(*pods, cron, job, bare, of_rollout)
+    model = model_of(*pods, cron, job, bare, rollout_replica_set)
     model.add_resources([Resource("example.com", "v1", "Shop", "shops", True)])
-    found = drawn(model)["workloads"]
+    found = map_of(model)["workloads"]
     assert fields(found, "resource", "name", "state", "detail") == [
         ("cronjobs.batch", "a", "idle", "@daily"),
         ("replicasets.apps", "b", "ok", "1/1 ready"),
@@ -124,20 +131,22 @@ def test_every_pod_belongs_to_one_workload() -> None:
         ("pods", "pod-4", "ok", "Running"),
         ("pods", "pod-5", "ok", "Running"),
     ]
-    assert [fields(each["pods"], "name") for each in found] == [[f"pod-{it}"] for it in range(6)]
+    assert [fields(each["pods"], "name") for each in found] == [
+        [f"pod-{item}"] for item in range(6)
+    ]
 
 
-def test_workloads_that_own_each_other_are_drawn_separately() -> None:
+def test_workloads_with_an_owner_cycle_are_shown_separately() -> None:
     first = workload("ReplicaSet", "a", owner=workload("ReplicaSet", "b"))
     second = workload("ReplicaSet", "b", owner=first)
-    assert fields(drawn(model_of(first, second))["workloads"], "name") == ["a", "b"]
+    assert fields(map_of(model_of(first, second))["workloads"], "name") == ["a", "b"]
 
 
 def test_a_service_takes_the_state_of_its_workloads_while_no_pod_is_ready() -> None:
     failing = pod("c", waiting="CrashLoopBackOff", labels={"app": "c"})
     model = model_of(*map(service, "abcd"), workload("Deployment", "a", 0), failing)
     put(model, workload("Deployment", "b", readyReplicas=0))
-    assert fields(drawn(model)["services"], "state", "to") == [
+    assert fields(map_of(model)["services"], "state", "to") == [
         ("idle", [0]),
         ("busy", [1]),
         ("error", [2]),
@@ -146,17 +155,19 @@ def test_a_service_takes_the_state_of_its_workloads_while_no_pod_is_ready() -> N
 
 
 def test_nodes_are_in_natural_order_with_the_totals_of_their_running_pods() -> None:
-    done = pod("done", node="node-2") | {"status": {"phase": "Succeeded"}}
-    model = model_of(pod("a", node="node-2"), pod("b", node="node-2", waiting="ErrImagePull"), done)
+    succeeded = pod("done", node="node-2") | {"status": {"phase": "Succeeded"}}
+    model = model_of(
+        pod("a", node="node-2"), pod("b", node="node-2", waiting="ErrImagePull"), succeeded
+    )
     put(model, node("node-10", "Unknown"), node("node-2"), node("node-9", unschedulable=True))
-    assert drawn(model)["nodes"] == [
+    assert map_of(model)["nodes"] == [
         ("node-2", "ok", 2, 1, 50, 25),
         ("node-9", "idle", 0, 0, 0, 0),
         ("node-10", "error", 0, 0, 0, 0),
     ]
 
 
-def test_findings_override_states_and_mark_the_pods_that_are_stuck_alike() -> None:
+def test_findings_override_states_and_mark_similarly_stuck_pods() -> None:
     deployment = workload("Deployment", "web", 3, readyReplicas=1)
     owner = replica_set(deployment, 1)
     pods = [pod(name, owner, waiting="ContainerCreating") for name in "ab"]
@@ -173,11 +184,11 @@ def test_beyond_the_limits_unhealthy_and_linked_cards_are_kept() -> None:
         owner = workload("Deployment", name)
         put(model, owner, pod(name, owner, labels={"app": name}))
         put(model, service(f"to-{99 - number:02}", name), ingress(name, f"to-{99 - number:02}"))
-    value = drawn(model)
+    value = map_of(model)
     assert fields(value["workloads"], "name")[-2:] == ["app-48", "z"]
-    assert fields(value["services"], "to") == [[48 - it] for it in range(49)] + [[]]
-    assert fields(value["routes"], "to") == [[48 - it] for it in range(49)] + [[]]
-    assert [value[f"more{it}"] for it in ("Routes", "Services", "Workloads")] == [50, 51, 51]
+    assert fields(value["services"], "to") == [[48 - item] for item in range(49)] + [[]]
+    assert fields(value["routes"], "to") == [[48 - item] for item in range(49)] + [[]]
+    assert [value[f"more{item}"] for item in ("Routes", "Services", "Workloads")] == [50, 51, 51]
 
 
 @pytest.mark.parametrize(
@@ -191,14 +202,14 @@ def test_beyond_the_limits_unhealthy_and_linked_cards_are_kept() -> None:
         ("web db", [[], [], []]),
     ],
 )
-def test_a_search_keeps_the_paths_that_have_all_words(search: str, expected: Any) -> None:
+def test_a_search_keeps_the_paths_that_match_all_words(search: str, expected: Any) -> None:
     model = model_of(*application("web"), *application("db"), service("front", "web"))
     put(model, ingress("shop", "front"), ingress("dangling", "missing"))
-    value = drawn(model, search)
+    value = map_of(model, search)
     assert [fields(value[each], "name") for each in ("routes", "services", "workloads")] == expected
 
 
-def test_gateway_routes_of_any_shape_are_drawn() -> None:
+def test_malformed_gateway_routes_are_tolerated() -> None:
     model = model_of(service("web"))
     refs = [
         {"name": "web"},
@@ -213,7 +224,7 @@ def test_gateway_routes_of_any_shape_are_drawn() -> None:
         tree("HTTPRoute", "c", spec=[], status="no"),
     ):
         model.apply(None, msgspec.convert(route, HttpRoute))
-    assert fields(drawn(model)["routes"], "state", "detail", "to") == [
+    assert fields(map_of(model)["routes"], "state", "detail", "to") == [
         ("ok", "x, y +1", [0]),
         ("error", "*", []),
         ("ok", "*", []),
@@ -225,6 +236,6 @@ def test_a_user_who_may_list_only_pods_sees_them_by_owner() -> None:
     for kind in (Deployment, ReplicaSet, Event):
         model.set_readable(kind, [])
     model.set_readable(Pod, ["default"])
-    value = drawn(model, namespace=model.scope("", "default"))
+    value = map_of(model, namespace=model.scope("", "default"))
     assert fields(value["workloads"], "kind", "detail") == [("ReplicaSet", "2/2 ready")]
     assert value["unreadable"] == ["deployments.apps", "replicasets.apps"]

@@ -33,14 +33,14 @@ RUNNING = {"running": {"startedAt": CREATED}}
 
 
 def unready(*containers: Json, since: str = CREATED, init: Json | None = None, **more: Any) -> Json:
-    made = pod("a", initContainers=[{"name": "init"}] if init else [])
-    made["status"] = {
+    manifest = pod("a", initContainers=[{"name": "init"}] if init else [])
+    manifest["status"] = {
         "phase": "Running",
         "conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": since}],
         "containerStatuses": list(containers),
         "initContainerStatuses": [{"name": "init", "state": init}] if init else [],
     } | more
-    return made
+    return manifest
 
 
 def pending(reason: str) -> Json:
@@ -73,7 +73,9 @@ def pending(reason: str) -> Json:
         ),
     ],
 )
-def test_a_pod_has_a_state_and_the_status_of_kubectl(given: Json, state: str, status: str) -> None:
+def test_a_pod_has_a_state_and_the_same_status_as_in_kubectl(
+    given: Json, state: str, status: str
+) -> None:
     assert (pod_states.state(typed(given)), pod_states.status(typed(given))) == (state, status)
     assert pod_columns.status(given) == status
 
@@ -107,13 +109,13 @@ def test_a_workload_is_busy_until_it_is_ready_or_fails(given: Json, pods: Any, s
     assert states.of_workload(typed(given), pods).state == state
 
 
-def test_a_heartbeat_is_no_change() -> None:
+def test_a_node_heartbeat_does_not_count_as_a_change() -> None:
     first = node("node-1")
-    model, beat = model_of(first), copy.deepcopy(first)
-    beat["metadata"]["resourceVersion"] = "2"
-    beat["status"]["conditions"][0]["lastHeartbeatTime"] = LATER
-    assert not model.apply(typed(first), typed(beat))
-    assert model.apply(typed(beat), typed(node("node-1", "False")))
+    model, heartbeat = model_of(first), copy.deepcopy(first)
+    heartbeat["metadata"]["resourceVersion"] = "2"
+    heartbeat["status"]["conditions"][0]["lastHeartbeatTime"] = LATER
+    assert not model.apply(typed(first), typed(heartbeat))
+    assert model.apply(typed(heartbeat), typed(node("node-1", "False")))
 
 
 def random_object(rng: random.Random) -> Json:
@@ -135,7 +137,7 @@ def random_object(rng: random.Random) -> Json:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_any_history_gives_the_values_of_a_new_model_and_leaves_nothing(seed: int) -> None:
+def test_incremental_updates_match_a_rebuilt_model_and_leak_nothing(seed: int) -> None:
     rng, model = random.Random(seed), model_of()
     present: dict[str, Json] = {}
     for _ in range(150):
@@ -154,7 +156,7 @@ def test_any_history_gives_the_values_of_a_new_model_and_leaves_nothing(seed: in
     assert (model.pod_states(""), model.routes, model.nodes.rows()) == ({}, {}, [])
 
 
-def test_health_counts_what_is_ready_or_idle_and_has_no_finding() -> None:
+def test_ready_or_idle_objects_without_findings_count_as_healthy() -> None:
     model = model_of(node("a"), node("b", "False"), node("c", unschedulable=True))
     put(model, *application("web", 2), pod("new", waiting="ContainerCreating"))
     finding = Finding("error", "WrongTargetPort", "", (Ref.of(typed(service("web"))),))
@@ -169,7 +171,7 @@ def test_health_counts_what_is_ready_or_idle_and_has_no_finding() -> None:
     assert health(model, "other", [])["counts"]["pods"] == {"total": 0, "healthy": 0}
 
 
-def test_health_does_not_count_what_is_unreadable() -> None:
+def test_health_omits_counts_of_unreadable_kinds() -> None:
     model = model_of()
     model.set_readable(Node, [])
     model.set_readable(Service, ["other"])

@@ -47,14 +47,14 @@ def shop() -> Model:
     deployment["spec"]["template"]["spec"] = SPEC
     owner = replica_set(deployment, 1)
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
-    claim = {"claimRef": {"namespace": "default", "name": "data"}}
+    pv_spec = {"claimRef": {"namespace": "default", "name": "data"}}
     model = model_of(deployment, owner, pod("web-0", owner, labels={"app": "web"}, **SPEC))
     put(model, node("node-1"), service("web"), ingress("shop", "web"), tree("Namespace", "default"))
     put(
         model,
         tree("HorizontalPodAutoscaler", "web", spec={"scaleTargetRef": target}),
         tree("PersistentVolumeClaim", "data", spec={"volumeName": "pv", "storageClassName": "ssd"}),
-        tree("PersistentVolume", "pv", spec=claim),
+        tree("PersistentVolume", "pv", spec=pv_spec),
         tree("NetworkPolicy", "all", spec={"podSelector": {}}),
     )
     model.add_resources(
@@ -106,7 +106,7 @@ def test_each_kind_has_its_related_objects(given: str, expected: str) -> None:
     assert names(related(shop(), *given.split())) == expected
 
 
-def test_a_custom_resource_has_its_owners_and_what_it_owns() -> None:
+def test_a_custom_resource_is_related_to_its_owners_and_dependents() -> None:
     model = shop()
     put(model, pod("extra", SHOP))
     metadata = msgspec.convert(tree("Shop", "shop", tree("Mall", "mall")), ConfigMap)
@@ -124,12 +124,12 @@ def test_an_object_is_missing_only_if_its_kind_was_read() -> None:
 def test_a_stateful_set_has_the_pvcs_of_its_templates() -> None:
     database = workload("StatefulSet", "db")
     database["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}}]
-    claims = [tree("PersistentVolumeClaim", name) for name in ("data-db-0", "data-db-old-0")]
-    value = related(model_of(database, *claims), "StatefulSet", "db", "apps")
+    pvcs = [tree("PersistentVolumeClaim", name) for name in ("data-db-0", "data-db-old-0")]
+    value = related(model_of(database, *pvcs), "StatefulSet", "db", "apps")
     assert names(value) == "ServiceAccount/default PersistentVolumeClaim/data-db-0"
 
 
-def test_a_cycle_of_owners_ends() -> None:
+def test_an_owner_cycle_terminates() -> None:
     first = workload("ReplicaSet", "a", owner=workload("ReplicaSet", "b"))
     model = model_of(first, workload("ReplicaSet", "b", owner=first))
     assert names(related(model, "ReplicaSet", "a", "apps")) == "ReplicaSet/b ServiceAccount/default"

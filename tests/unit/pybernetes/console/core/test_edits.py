@@ -33,7 +33,7 @@ def test_only_the_users_changes_are_sent_for_the_current_version() -> None:
 
 
 @pytest.mark.parametrize(
-    ("mine", "theirs", "expected"),
+    ("edited", "current", "expected"),
     [
         ("a1 b c", "a b2 c", "a1 b2 c"),
         ("a x b c", "a b c y", "a x b c y"),
@@ -43,12 +43,12 @@ def test_only_the_users_changes_are_sent_for_the_current_version() -> None:
         ("a1 b c", "a1 c", "a1 c"),
     ],
 )
-def test_changes_to_different_items_are_merged(mine: str, theirs: str, expected: str) -> None:
-    assert merged(env("a b c"), env(mine), env(theirs)) == env(expected)
+def test_changes_to_different_items_are_merged(edited: str, current: str, expected: str) -> None:
+    assert merged(env("a b c"), env(edited), env(current)) == env(expected)
 
 
 @pytest.mark.parametrize(
-    ("mine", "theirs", "field"),
+    ("edited", "current", "field"),
     [
         ("a1 b c", "a2 b c", "spec.env[a].value"),
         ("b c", "a2 b c", "spec.env[a]"),
@@ -57,14 +57,14 @@ def test_changes_to_different_items_are_merged(mine: str, theirs: str, expected:
         ("a a b c", "a b", "spec.env"),
     ],
 )
-def test_changes_to_the_same_field_conflict(mine: str, theirs: str, field: str) -> None:
+def test_changes_to_the_same_field_conflict(edited: str, current: str, field: str) -> None:
     with pytest.raises(Conflict) as raised:
-        edits.patch(env("a b c"), env(mine), env(theirs))
+        edits.patch(env("a b c"), env(edited), env(current))
     assert raised.value.message.startswith(f"{field} was changed by someone else")
 
 
 @given(st.text(st.sampled_from("a #:-'\"\t\n\r\x85\u2028\ufeff\0é😀")) | st.text())
-def test_the_source_keeps_any_text(text: str) -> None:
+def test_any_text_round_trips_through_the_yaml_source(text: str) -> None:
     assert parse(edits.source(obj(text=text)))["spec"] == {"text": text}
 
 
@@ -77,7 +77,7 @@ def test_the_source_keeps_any_text(text: str) -> None:
         TEXT.replace("name: a", "<<: &m {name:\ta}"),
     ],
 )
-def test_other_spellings_of_yaml_mean_the_same(text: str) -> None:
+def test_equivalent_yaml_spellings_parse_the_same(text: str) -> None:
     assert parse(text) == parse(TEXT)
 
 
@@ -94,6 +94,6 @@ def test_other_spellings_of_yaml_mean_the_same(text: str) -> None:
         ("metadata: 1", "expected an object"),
     ],
 )
-def test_bad_yaml_is_refused_with_its_place(text: str, message: str) -> None:
+def test_invalid_yaml_is_refused_with_its_line_number(text: str, message: str) -> None:
     with pytest.raises(BadRequest, match=message):
         parse(text)

@@ -4,9 +4,13 @@ from pybernetes.console.core.log_lines import CUT, LINE_BYTES_MAX, Lines
 
 
 @pytest.mark.parametrize("size", [1, 1000, LINE_BYTES_MAX, 10 * LINE_BYTES_MAX])
-def test_lines_do_not_depend_on_the_chunks(size: int) -> None:
+def test_line_splitting_is_independent_of_chunk_size(size: int) -> None:
     longest = "x" * LINE_BYTES_MAX
     log = f"é\r\n\n{longest}\n{longest * 2}\n".encode() + b"\xff last"
     lines = Lines()
-    found = [line for at in range(0, len(log), size) for line in lines.feed(log[at : at + size])]
+    found = [
+        line
+        for offset in range(0, len(log), size)
+        for line in lines.feed(log[offset : offset + size])
+    ]
     assert found + lines.end() == ["é", "", longest, longest + CUT, "\ufffd last"]

@@ -11,10 +11,10 @@ def row(namespace: str, name: str, cell: object = "", created: str = "") -> Tabl
     return TableRow(msgspec.Raw(msgspec.json.encode({"metadata": metadata})), [name, cell])
 
 
-def rows_of(column: Column, *given: TableRow) -> Rows:
+def rows_of(column: Column, *table_rows: TableRow) -> Rows:
     rows = Rows()
     rows.set_columns((Column("Name", format="name"), column))
-    for each in given:
+    for each in table_rows:
         rows.put(each)
     return rows
 
@@ -32,13 +32,13 @@ def listed(rows: Rows, sort: str, field: str = "name") -> list:
     ],
 )
 def test_cells_sort_by_their_value(column: Column, cells: list[str]) -> None:
-    rows = rows_of(column, *(row("n", str(-at), cell) for at, cell in enumerate(cells)))
+    rows = rows_of(column, *(row("n", str(-index), cell) for index, cell in enumerate(cells)))
     assert listed(rows, column.name, "cells") == [(cell,) for cell in cells]
 
 
-def test_every_order_follows_changes() -> None:
-    given = [("b", "p-10", 1, "2026"), ("b", "p-9", 2, "2024"), ("a", "q", 3, "2025")]
-    rows = rows_of(Column("N"), *(row(*each) for each in given))
+def test_every_sort_order_is_updated_on_changes() -> None:
+    table_rows = [("b", "p-10", 1, "2026"), ("b", "p-9", 2, "2024"), ("a", "q", 3, "2025")]
+    rows = rows_of(Column("N"), *(row(*each) for each in table_rows))
     assert listed(rows, "Name") == ["p-9", "p-10", "q"]
     assert listed(rows, "") == ["q", "p-9", "p-10"]
     assert listed(rows, "Age") == ["p-10", "q", "p-9"]
@@ -48,12 +48,12 @@ def test_every_order_follows_changes() -> None:
     assert [listed(rows, sort) for sort in ("N", "", "Name")] == [["p-9", "p-10"]] * 3
 
 
-def test_restarts_lose_the_time_that_would_become_stale() -> None:
+def test_the_restarts_cell_omits_the_relative_time() -> None:
     rows = rows_of(Column("Restarts"), row("n", "p", "3 (5m2s ago)"))
     assert listed(rows, "", "cells") == [("3",)]
 
 
-def test_a_list_that_is_no_table_has_rows_without_cells() -> None:
+def test_a_plain_list_gives_rows_without_cells() -> None:
     rows = Rows()
     for each in parse(b'{"items": [{"metadata": {"name": "a"}}]}', is_list=True).rows:
         rows.put(each)

@@ -44,7 +44,7 @@ def test_an_unbound_pvc_and_its_pod_are_one_finding(spec, phase, reason, root):
     ("unreadable", "reason"),
     [((), "PersistentVolumeClaimNotFound"), (("PersistentVolumeClaim",), "Unschedulable")],
 )
-def test_a_pvc_is_missing_only_if_it_could_have_been_seen(unreadable, reason):
+def test_a_pvc_is_reported_missing_only_if_pvcs_are_readable(unreadable, reason):
     scene = Scene(*unreadable)
     scene.pending("db", UNSCHEDULABLE, spec=MOUNTS)
     assert [each.reason for each in scene.everything()] == [reason]
@@ -53,24 +53,24 @@ def test_a_pvc_is_missing_only_if_it_could_have_been_seen(unreadable, reason):
 def test_a_pvc_that_waits_for_its_first_consumer_is_healthy():
     scene = Scene()
     scene.add("StorageClass", "local", volumeBindingMode="WaitForFirstConsumer")
-    claim = scene.add("PersistentVolumeClaim", "data", spec={"storageClassName": "local"})
-    assert scene.everything() == scene.explain(claim) == []
+    pvc = scene.add("PersistentVolumeClaim", "data", spec={"storageClassName": "local"})
+    assert scene.everything() == scene.explain(pvc) == []
     scene.pending("db", UNSCHEDULABLE, spec=MOUNTS)
     assert brief(scene.everything()) == ["error Unschedulable Pod/db"]
 
 
-def test_without_storage_classes_only_an_event_shows_that_one_is_missing():
+def test_a_missing_storage_class_is_found_from_events_if_unreadable():
     scene = Scene("StorageClass")
-    claim = scene.add("PersistentVolumeClaim", "data", spec={"storageClassName": "ssd"})
+    pvc = scene.add("PersistentVolumeClaim", "data", spec={"storageClassName": "ssd"})
     assert scene.everything() == []
-    scene.event(claim, "ProvisioningFailed", 'storageclass.storage.k8s.io "ssd" not found')
+    scene.event(pvc, "ProvisioningFailed", 'storageclass.storage.k8s.io "ssd" not found')
     assert [each.reason for each in scene.everything()] == ["StorageClassNotFound"]
 
 
-def test_the_pods_of_a_failed_node_fold_into_one_finding():
+def test_the_pods_of_a_failed_node_are_merged_into_one_finding():
     scene = Scene()
     scene.node("node-1", DOWN)
-    top, owner = scene.deployment("web", 3)
+    deployment, owner = scene.deployment("web", 3)
     scene.pod("web-a", {"state": running()}, owner=owner)
     scene.pod("web-b", owner=owner, meta=deleted(600))
     scene.pending("web-c", UNSCHEDULABLE, owner=owner)
@@ -78,7 +78,7 @@ def test_the_pods_of_a_failed_node_fold_into_one_finding():
     assert brief([found]) == ["error NodeNotReady Node/node-1"]
     assert found.evidence[1:] == ("It has 2 pods.", "It also affects Deployment shop/web.")
     expected = ["error NodeNotReady Deployment/web ReplicaSet/web-1 Pod/web-a Node/node-1"]
-    assert brief(scene.explain(top)) == brief(scene.everything("shop")) == expected
+    assert brief(scene.explain(deployment)) == brief(scene.everything("shop")) == expected
     assert scene.everything("other") == []
 
 
@@ -103,7 +103,7 @@ def test_a_stuck_finalizer_comes_with_a_command_that_removes_only_it():
     ]
 
 
-def test_a_pod_is_held_first_by_its_node_and_then_by_its_finalizer():
+def test_a_terminating_pod_blames_its_node_first_and_then_its_finalizer():
     scene = Scene()
     pod = scene.pod("web", meta=deleted(-20, "a.io/b") | {"deletionGracePeriodSeconds": 30})
     assert scene.everything() == []
@@ -122,14 +122,14 @@ def test_a_deleted_pvc_names_the_pods_that_still_use_it():
     scene = Scene()
     scene.add("PersistentVolumeClaim", "data", meta=deleted(20, "kubernetes.io/pvc-protection"))
     scene.pod("db", spec=MOUNTS)
-    assert [(it.reason, it.evidence) for it in scene.everything()] == [
+    assert [(item.reason, item.evidence) for item in scene.everything()] == [
         ("PersistentVolumeClaimInUse", ("It is used by db.",))
     ]
     scene.pod("db", spec=MOUNTS, meta=deleted(-10))
     assert scene.everything() == []
 
 
-def test_a_terminating_namespace_leads_to_the_object_that_holds_it():
+def test_a_terminating_namespace_points_to_the_blocking_object():
     def terminating(*conditions):
         fields = {"spec": {"finalizers": ["kubernetes"]}, "status": {"conditions": conditions}}
         return scene.add("Namespace", "shop", meta=deleted(20), **fields)
@@ -160,27 +160,29 @@ def test_a_terminating_namespace_leads_to_the_object_that_holds_it():
         ({"metadata": deleted(60, "a.io/b")}, ["warning StuckFinalizer"]),
     ],
 )
-def test_an_object_of_another_kind_is_judged_by_its_metadata_and_conditions(obj, expected):
+def test_an_unknown_kind_is_diagnosed_from_metadata_and_conditions(obj, expected):
     found = diagnose.explain_other(Scene().snapshot, WIDGET, obj, NOW)
     assert brief(found) == [f"{each} Widget/w" for each in expected]
     assert all("widgets.example.com/w" in each.next for each in found)
 
 
 @pytest.mark.parametrize(("age", "expected"), [(10, ["warning Broken Widget/w"]), (900, [])])
-def test_only_recent_warnings_count_for_an_object_of_another_kind(age, expected):
+def test_only_recent_warning_events_count_for_an_unknown_kind(age, expected):
     scene = Scene()
-    about = {"kind": "Widget", "namespace": "shop", "name": "w"}
-    scene.add("Event", "e", involvedObject=about, type="Warning", reason="Broken", age=age)
+    involved_object = {"kind": "Widget", "namespace": "shop", "name": "w"}
+    scene.add(
+        "Event", "e", involvedObject=involved_object, type="Warning", reason="Broken", age=age
+    )
     assert brief(diagnose.explain_other(scene.snapshot, WIDGET, {}, NOW)) == expected
 
 
-def test_an_object_of_another_kind_leads_to_the_faults_of_what_it_owns():
+def test_an_unknown_kind_points_to_the_faults_of_its_dependents():
     scene = Scene()
     owner = {"apiVersion": "example.com/v1", "kind": "Widget", "name": "w", "uid": "w-1"}
     scene.pod("owned", crashing(), meta={"ownerReferences": [owner]})
     scene.pod("unrelated", crashing())
     found = diagnose.explain_other(scene.snapshot, WIDGET, {"metadata": {"uid": "w-1"}}, NOW)
-    assert [[it.name for it in each.chain] for each in found] == [["w", "owned"]]
+    assert [[item.name for item in each.chain] for each in found] == [["w", "owned"]]
 
 
 def test_findings_are_sorted_worst_first():
@@ -193,7 +195,7 @@ def test_findings_are_sorted_worst_first():
     assert [each.chain[0].name for each in scene.everything()] == ["z", "c", "b", "a"]
 
 
-def test_objects_that_own_each_other_are_diagnosed():
+def test_objects_with_an_owner_cycle_are_diagnosed():
     scene = Scene()
     first = scene.add("ReplicaSet", "a", owner=scene.add("ReplicaSet", "b"))
     scene.add("ReplicaSet", "b", owner=first)
@@ -215,7 +217,7 @@ def test_the_indexes_follow_replacements_and_removals():
     assert [*snapshot.list(Pod), *snapshot.list(Pod, "shop"), *snapshot.pods_on("node-2")] == []
 
 
-def test_a_finding_as_json_and_as_text_that_is_safe_for_a_terminal():
+def test_a_finding_is_formatted_as_json_and_as_terminal_safe_text():
     scene = Scene()
     scene.pod("web", crashing())
     found = replace(scene.everything()[0], log=("\x1b[2Jgone\nERROR forged",))

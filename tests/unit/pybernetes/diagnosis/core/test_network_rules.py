@@ -14,7 +14,7 @@ GATEWAY = {
 }
 
 
-def test_a_selector_that_matches_nothing_names_the_nearest_labels():
+def test_a_selector_without_matches_suggests_similar_labels():
     scene = Scene()
     for name in ("catalog", "cart"):
         scene.deployment(name, 1, 1)
@@ -53,13 +53,13 @@ def test_services_that_need_no_pods_are_healthy():
 
 
 @pytest.mark.parametrize("unreadable", ["Pod", "Deployment"])
-def test_a_selector_is_not_judged_without_the_pods_and_workloads(unreadable):
+def test_a_selector_is_not_checked_if_pods_or_workloads_are_unreadable(unreadable):
     scene = Scene(unreadable)
     scene.service("web")
     assert scene.everything() == []
 
 
-def test_a_service_without_pods_leads_to_the_workload_that_cannot_create_them():
+def test_a_service_without_pods_points_to_the_failing_workload():
     scene = Scene()
     scene.deployment("web", 1, 0, condition("ReplicaFailure", "True", "FailedCreate", "no"))
     service = scene.service("web")
@@ -95,7 +95,7 @@ def test_a_target_port_is_compared_with_the_pods_and_the_proxy(target, container
     assert brief(scene.everything()) == [f"{expected} Service/web"] * bool(expected)
 
 
-def test_a_privileged_port_of_a_rootless_cluster_is_reported_only_if_it_cuts_off_pods():
+def test_a_rootless_privileged_port_is_reported_only_if_pods_are_unreachable():
     scene = Scene()
     scene.pod("web", container=HTTP)
     scene.service("web")
@@ -109,7 +109,7 @@ def test_a_privileged_port_of_a_rootless_cluster_is_reported_only_if_it_cuts_off
     assert scene.everything() == []
 
 
-def test_an_undeclared_port_beside_the_declared_ones_is_no_fault():
+def test_an_undeclared_port_next_to_declared_ones_is_not_reported():
     scene = Scene()
     scene.pod("web", container=HTTP)
     scene.service("web", ports=[{"port": each, "protocol": "TCP"} for each in (8080, 9090)])
@@ -150,7 +150,9 @@ def test_an_ingress_its_service_and_their_crashing_pods_are_one_finding():
         ("web", 80, {"ingressClassName": "x"}, ("IngressClass",), ""),
     ],
 )
-def test_what_an_ingress_refers_to_must_exist(service, port, spec, unreadable, expected):
+def test_missing_services_ports_and_classes_of_an_ingress_are_reported(
+    service, port, spec, unreadable, expected
+):
     scene = Scene(*unreadable)
     scene.pod("web")
     scene.service("web")
@@ -179,7 +181,7 @@ def isolated(rules, types=("Ingress",)):
         ([{"ports": [{"port": 8080}]}], False, False),
     ],
 )
-def test_a_policy_is_a_fault_if_it_admits_nobody_or_not_the_gateway(
+def test_a_policy_that_denies_all_clients_or_the_gateway_is_reported(
     rules, cuts_service, cuts_ingress
 ):
     scene = isolated(rules)
@@ -190,7 +192,7 @@ def test_a_policy_is_a_fault_if_it_admits_nobody_or_not_the_gateway(
     assert brief(scene.everything()) == expected * cuts_ingress
 
 
-def test_an_egress_policy_cuts_off_no_service():
+def test_an_egress_policy_does_not_block_a_service():
     assert isolated([], ["Egress"]).everything() == []
 
 

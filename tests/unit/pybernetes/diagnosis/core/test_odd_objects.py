@@ -42,14 +42,14 @@ REQUIRED = {"cidr", "key", "operator"}
 info = cache(inspect.type_info)
 
 
-def generate(rng, shape, field=""):
-    match shape:
+def generate(rng, type_info, field=""):
+    match type_info:
         case inspect.StructType(fields=fields):
-            chosen = (it for it in fields if it.name in REQUIRED or rng.random() < 0.7)
-            names = ((it.encode_name, it.type) for it in chosen)
-            return {name: generate(rng, it, name) for name, it in names if name not in SKIPPED}
+            chosen = (each for each in fields if each.name in REQUIRED or rng.random() < 0.7)
+            names = ((each.encode_name, each.type) for each in chosen)
+            return {name: generate(rng, each, name) for name, each in names if name not in SKIPPED}
         case inspect.UnionType(types=types):
-            types = [it for it in types if not isinstance(it, inspect.NoneType)]
+            types = [each for each in types if not isinstance(each, inspect.NoneType)]
             return generate(rng, rng.choice(types), field)
         case inspect.VarTupleType(item_type=item) | inspect.ListType(item_type=item):
             count = 1 if field == "volumes" else rng.randint(1, 2)
@@ -68,7 +68,7 @@ def generate(rng, shape, field=""):
 @pytest.mark.parametrize("seed", range(20))
 def test_the_diagnosis_never_raises(seed):
     rng = random.Random(seed)
-    scene, objects = Scene(*(it.resource.kind for it in KINDS if rng.random() < 0.1)), []
+    scene, objects = Scene(*(item.resource.kind for item in KINDS if rng.random() < 0.1)), []
     for kind, name in ((kind, name) for kind in KINDS for name in NAMES):
         tree = generate(rng, info(kind))
         owner, owner_name = rng.choice(WORKLOADS).resource, rng.choice(NAMES)  # cycles, too
@@ -89,4 +89,4 @@ def test_the_diagnosis_never_raises(seed):
             scene.snapshot, Ref.of(each), msgspec.to_builtins(each), NOW
         )
     assert found
-    assert all(line.isprintable() for it in found for line in findings.format(it).split("\n"))
+    assert all(line.isprintable() for item in found for line in findings.format(item).split("\n"))

@@ -41,7 +41,7 @@ def test_a_crash_loop_is_the_same_finding_in_each_of_its_phases(status, previous
     ],
     ids=["recovered", "restarted once", "node restarts", "first exit", "recovered from OOM"],
 )
-def test_restarts_that_are_no_loop_are_not_reported(status, has_backed_off):
+def test_restarts_that_are_not_a_crash_loop_are_not_reported(status, has_backed_off):
     scene = Scene()
     pod = scene.pod("web", status)
     if has_backed_off:
@@ -77,10 +77,10 @@ def test_restarts_that_are_no_loop_are_not_reported(status, has_backed_off):
         ),
     ],
 )
-def test_the_summary_says_why_a_container_does_not_run(status, container, reason, summary):
+def test_the_summary_explains_why_a_container_is_not_running(status, container, reason, summary):
     scene = Scene()
     scene.pod("web", status, container=container)
-    assert [(it.reason, it.summary) for it in scene.everything()] == [
+    assert [(item.reason, item.summary) for item in scene.everything()] == [
         (reason, f'Container "main" {summary}')
     ]
 
@@ -100,7 +100,7 @@ def test_a_restriction_of_the_host_is_reported_with_its_fix():
         f'exec: "{format_waiting("volumes", APPARMOR)}',
     ],
 )
-def test_text_from_a_pod_is_not_taken_for_a_restriction(message):
+def test_text_from_a_pod_is_not_mistaken_for_a_host_restriction(message):
     scene = Scene()
     scene.pod("web", {"state": held("CreateContainerError", message)})
     [found] = scene.everything()
@@ -124,7 +124,7 @@ def test_text_from_a_pod_is_not_taken_for_a_restriction(message):
         ('MountVolume.SetUp failed for volume "v" : it is not a directory', "FailedMount Pod/web"),
     ],
 )
-def test_missing_configuration_is_the_root_after_a_grace_period(message, expected):
+def test_missing_configuration_is_the_root_cause_after_a_grace_period(message, expected):
     scene = Scene()
     source = {"configMap": {"name": "files", "items": [{"key": "k"}]}}
     volumes = [{"name": "v", "projected": {"sources": [source]}}]
@@ -151,14 +151,14 @@ def with_init(scene, status, age=3600):
     )
 
 
-def test_a_crashing_init_container_is_named():
+def test_a_crashing_init_container_is_reported():
     scene = Scene()
     with_init(scene, crashing(3))
     [found] = scene.everything()
     assert found.summary == 'Init container "migrate" keeps exiting with code 3.'
 
 
-def test_an_init_container_that_succeeded_after_failures_is_no_fault():
+def test_an_init_container_that_succeeded_after_failures_is_not_reported():
     scene = Scene()
     with_init(
         scene, {"state": exited(0), "lastState": exited(1), "restartCount": 3, "ready": True}, 9
@@ -166,11 +166,11 @@ def test_an_init_container_that_succeeded_after_failures_is_no_fault():
     assert scene.everything() == []
 
 
-def test_a_running_init_container_is_awaited_and_reported_only_after_minutes():
+def test_a_running_init_container_is_reported_only_after_minutes():
     scene = Scene()
     pod = with_init(scene, {"state": running(20)}, age=20)
     assert scene.everything() == []
-    assert [(it.reason, it.summary) for it in scene.explain(pod)] == [
+    assert [(item.reason, item.summary) for item in scene.explain(pod)] == [
         ("Waiting", 'Init container "migrate" has not finished yet.')
     ]
     assert brief(scene.everything(later=300)) == ["warning StuckStarting Pod/web"]
@@ -188,7 +188,7 @@ def test_a_readiness_probe_is_reported_after_its_delay_and_a_grace_period():
     assert found.evidence == ("Probe: GET /healthz on port 8080", "Readiness probe failed: 503")
 
 
-def test_a_slow_start_within_the_startup_probe_is_no_fault():
+def test_a_slow_start_within_the_startup_probe_is_not_reported():
     scene = Scene()
     container = {"startupProbe": PROBE | {"failureThreshold": 600}, "readinessProbe": PROBE}
     pod = scene.pod("web", {"state": running(900), "started": False}, container=container)
@@ -198,7 +198,7 @@ def test_a_slow_start_within_the_startup_probe_is_no_fault():
 
 
 @pytest.mark.parametrize("kind", ["Liveness", "Startup"])
-def test_a_probe_that_kills_a_container_is_the_cause_of_its_loop(kind):
+def test_a_probe_that_kills_a_container_is_the_cause_of_its_crash_loop(kind):
     scene = Scene()
     pod = scene.pod("web", crashing(137, lasted=6), container={f"{kind.lower()}Probe": PROBE})
     scene.event(pod, "Unhealthy", f"{kind} probe failed: 500")
@@ -212,7 +212,7 @@ def test_a_container_that_exits_before_its_probe_could_kill_it_is_a_crash_loop()
     assert brief(scene.everything()) == ["error CrashLoopBackOff Pod/web"]
 
 
-def test_without_events_a_probe_is_only_named_as_a_possibility():
+def test_without_events_a_probe_is_only_a_possible_cause():
     scene = Scene("Event")
     scene.pod("web", crashing(137, lasted=6), container={"livenessProbe": PROBE})
     [found] = scene.everything()
@@ -230,7 +230,7 @@ def test_liveness_failures_of_a_running_container_count_only_if_consecutive(firs
     assert [each.reason for each in scene.everything()] == expected
 
 
-def test_old_events_of_a_recovered_pod_are_no_evidence():
+def test_old_events_of_a_recovered_pod_are_ignored():
     scene = Scene()
     pod = scene.pod("web", container={"readinessProbe": PROBE, "livenessProbe": PROBE})
     scene.event(pod, "Unhealthy", "Liveness probe failed: 500", first=304, last=300)
@@ -254,7 +254,7 @@ def test_unschedulable_pods_are_one_finding_although_their_counts_differ():
     assert (found.count, found.evidence) == (2, (NO_CPU + PREEMPTION,))
 
 
-def test_a_pod_may_wait_for_the_room_of_a_terminating_pod_of_its_workload():
+def test_a_pod_waiting_for_a_terminating_replica_is_not_reported():
     scene = Scene()
     _, owner = scene.deployment("web")
     scene.pod("web-old", owner=owner, meta={"deletionTimestamp": ago(-10)})
@@ -272,7 +272,7 @@ def test_a_pod_may_wait_for_the_room_of_a_terminating_pod_of_its_workload():
         ({"schedulerName": "default-scheduler"}, []),
     ],
 )
-def test_a_pod_that_no_scheduler_has_tried(spec, expected):
+def test_a_gated_pod_or_one_with_an_absent_scheduler_is_reported(spec, expected):
     scene = Scene()
     scene.pending("web", spec=spec, age=15)
     assert brief(scene.everything()) == expected
@@ -282,12 +282,12 @@ def test_a_sandbox_failure_is_taken_from_events():
     scene = Scene()
     pod = scene.pod("web", {"state": held("ContainerCreating")}, pod_status={"phase": "Pending"})
     scene.event(pod, "FailedCreatePodSandBox", "(combined from similar events): no addresses")
-    assert [(it.reason, it.evidence) for it in scene.everything()] == [
+    assert [(item.reason, item.evidence) for item in scene.everything()] == [
         ("FailedCreatePodSandBox", ("no addresses",))
     ]
 
 
-def test_a_readiness_gate_is_named():
+def test_an_unmet_readiness_gate_is_reported():
     scene = Scene()
     gate = condition("Ready", "False", "ReadinessGatesNotReady", "gate a.io/b does not exist")
     scene.pod("web", pod_status={"conditions": [gate]})
@@ -299,14 +299,14 @@ def test_failed_bare_pods_are_reported_and_succeeded_ones_are_not():
     scene.pod("a", {"state": exited(137)}, pod_status={"phase": "Failed", "reason": "Evicted"})
     scene.pod("b", {"state": exited(6)}, pod_status={"phase": "Failed"})
     scene.pod("c", {"state": exited(0)}, pod_status={"phase": "Succeeded"})
-    assert [(it.reason, it.summary) for it in scene.everything()] == [
+    assert [(item.reason, item.summary) for item in scene.everything()] == [
         ("Evicted", 'Pod "a" was evicted.'),
         ("ContainerFailed", 'Container "main" exited with code 6.'),
     ]
 
 
 @pytest.mark.parametrize(("available", "age", "count"), [(1, 5, 0), (0, 900, 0), (0, 5, 1)])
-def test_an_evicted_replica_matters_only_while_it_is_not_replaced(available, age, count):
+def test_an_evicted_replica_is_reported_only_until_it_is_replaced(available, age, count):
     scene = Scene()
     _, owner = scene.deployment("web", 1, available)
     evicted = {"phase": "Failed", "reason": "Evicted"}

@@ -15,7 +15,7 @@ def ports(number, name=""):
     return {"ports": [{"name": name, "containerPort": number, "protocol": "TCP"}]}
 
 
-def test_a_readiness_probe_has_its_delay_after_a_slow_start():
+def test_the_readiness_probe_delay_counts_from_the_end_of_a_slow_start():
     scene = Scene()
     container = {"startupProbe": SLOW, "readinessProbe": PROBE | {"initialDelaySeconds": 20}}
     scene.pod("web", {"state": running(900), "started": True}, container=container)
@@ -36,7 +36,7 @@ def test_the_sidecar_of_a_failed_pod_is_not_blamed_for_being_stopped():
     scene = Scene()
     status = {"phase": "Failed", "initContainerStatuses": [{"name": "proxy", "state": exited(143)}]}
     scene.pod("web", {"state": exited(4)}, spec={"initContainers": [SIDECAR]}, pod_status=status)
-    assert [it.summary for it in scene.everything()] == ['Container "main" exited with code 4.']
+    assert [item.summary for item in scene.everything()] == ['Container "main" exited with code 4.']
 
 
 def test_a_container_that_never_restarts_is_reported_while_others_run():
@@ -53,7 +53,7 @@ def test_a_container_that_never_restarts_is_reported_while_others_run():
         {"state": running(5), "lastState": exited(1, age=5, lasted=DAY_S), "ready": True},
     ],
 )
-def test_a_crash_after_a_day_is_neither_a_loop_nor_due_to_old_probe_failures(status):
+def test_a_crash_after_a_day_of_running_is_not_a_crash_loop(status):
     scene = Scene()
     pod = scene.pod("web", status | {"restartCount": 2}, container={"livenessProbe": PROBE})
     scene.event(pod, "Unhealthy", "Liveness probe failed: 500", first=9000, last=3000)
@@ -67,17 +67,17 @@ def test_only_a_rolling_update_waits_for_an_outdated_pod(strategy, deletes):
     spec = {"updateStrategy": {"type": strategy}}
     owner = scene.workload("StatefulSet", "db", {"replicas": 1, "updateRevision": "2"}, spec)
     scene.pod("db-0", crashing(), owner=owner)
-    assert ["delete" in it.next for it in scene.everything()] == [deletes]
+    assert ["delete" in item.next for item in scene.everything()] == [deletes]
 
 
-def test_the_port_of_a_sidecar_does_not_make_an_undeclared_port_suspect():
+def test_a_sidecar_port_does_not_make_an_undeclared_target_port_suspect():
     scene = Scene()
     scene.pod("web", spec={"initContainers": [SIDECAR | ports(15090)]})
     scene.service("web", 8080)
     assert scene.everything() == []
 
 
-def test_a_port_that_another_service_uses_is_not_left_unused():
+def test_a_port_used_by_another_service_does_not_suggest_a_wrong_target_port():
     scene = Scene()
     scene.pod("web", container=ports(9090))
     scene.service("web", 8080)
@@ -87,12 +87,12 @@ def test_a_port_that_another_service_uses_is_not_left_unused():
 
 def test_a_port_name_that_only_the_new_pods_of_a_rollout_have_is_found():
     scene = Scene()
-    top, old = scene.deployment("web", 1, 1)
+    deployment, old = scene.deployment("web", 1, 1)
     for number in range(2 * PODS_SAMPLED):
         scene.pod(f"web-{number}", owner=old)
     scene.service("web", "http")
     assert brief(scene.everything()) == ["error WrongTargetPort Service/web"]
-    new = scene.workload("ReplicaSet", "web-2", {"availableReplicas": 1}, owner=top)
+    new = scene.workload("ReplicaSet", "web-2", {"availableReplicas": 1}, owner=deployment)
     scene.pod("web-new", container=ports(8080, "http"), owner=new)
     assert scene.everything() == []
 
@@ -104,14 +104,14 @@ def test_a_service_may_select_a_workload_that_the_user_cannot_list(unreadable):
     assert scene.everything() == []
 
 
-def test_an_ingress_that_another_controller_serves_needs_no_class_object():
+def test_an_ingress_served_by_another_controller_needs_no_ingress_class():
     scene = Scene()
     status = {"loadBalancer": {"ingress": [{"hostname": "lb.example.com"}]}}
     scene.add("Ingress", "front", spec={"ingressClassName": "other"}, status=status)
     assert scene.everything() == []
 
 
-def deleted_claim(scene, **pod_meta):
+def add_deleted_pvc(scene, **pod_meta):
     meta = {"deletionTimestamp": ago(300), "finalizers": ["kubernetes.io/pvc-protection"]}
     scene.add("PersistentVolumeClaim", "data", meta=meta, status={"phase": "Bound"})
     volumes = [{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]
@@ -120,13 +120,13 @@ def deleted_claim(scene, **pod_meta):
 
 def test_a_deleted_pvc_waits_for_a_pod_with_a_long_grace_period():
     scene = Scene()
-    deleted_claim(scene, deletionTimestamp=ago(-3000), deletionGracePeriodSeconds=3300)
+    add_deleted_pvc(scene, deletionTimestamp=ago(-3000), deletionGracePeriodSeconds=3300)
     assert scene.everything() == []
 
 
 def test_no_suggested_command_deletes_data():
     scene = Scene()
-    deleted_claim(scene)
+    add_deleted_pvc(scene)
     scene.add("PersistentVolumeClaim", "lost", status={"phase": "Lost"})
     scene.pod("web", {"state": exited(137)}, pod_status={"phase": "Failed", "reason": "Evicted"})
     verbs = [each.next.rpartition(": ")[2].split()[3] for each in scene.everything()]

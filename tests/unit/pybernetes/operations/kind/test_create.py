@@ -11,16 +11,16 @@ from pybernetes.operations.kind import config, create
     ("protocol", "kind"), [("TCP", socket.SOCK_STREAM), ("UDP", socket.SOCK_DGRAM)]
 )
 def test_a_host_port_that_is_in_use_gets_a_warning(protocol: str, kind: int) -> None:
-    said: list[str] = []
-    with socket.socket(type=kind) as taken:
-        taken.bind(("127.0.0.1", 0))
-        port = taken.getsockname()[1]
+    messages: list[str] = []
+    with socket.socket(type=kind) as listener:
+        listener.bind(("127.0.0.1", 0))
+        port = listener.getsockname()[1]
         text = f"""
 kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 nodes: [{{extraPortMappings: [{{containerPort: 53, hostPort: {port}, protocol: {protocol}}}]}}]
 """
-        create.shape("a", config.parse(text.encode()), said.append)
-    assert said == [
+        create.shape("a", config.parse(text.encode()), messages.append)
+    assert messages == [
         f"WARNING: hostPort {port} is in use or needs root: a-control-plane cannot listen there"
     ]

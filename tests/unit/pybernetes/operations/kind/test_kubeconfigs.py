@@ -11,21 +11,21 @@ def entries(name: str, **more: object) -> dict:
     return {"apiVersion": "v1", "kind": "Config", **sections, "current-context": name}
 
 
-def test_other_entries_the_mode_and_a_link_stay(tmp_path: Path) -> None:
+def test_add_and_remove_preserve_other_entries_the_mode_and_symlinks(tmp_path: Path) -> None:
     real, link = tmp_path / "real", tmp_path / "link"
-    theirs = entries("y", values=["1e3", "0o7", "12:30", 6443, 1.5, True, None])
-    kubeconfigs.add(real, theirs)
+    existing = entries("y", values=["1e3", "0o7", "12:30", 6443, 1.5, True, None])
+    kubeconfigs.add(real, existing)
     assert real.stat().st_mode & 0o777 == 0o600
     real.chmod(0o640)
     link.symlink_to(real)
     for server in ("old", "new"):
         kubeconfigs.add(link, entries("kind-a", server=server))
     found = kubeconfigs.read(real)
-    assert found["clusters"] == [*theirs["clusters"], {"name": "kind-a", "server": "new"}]
+    assert found["clusters"] == [*existing["clusters"], {"name": "kind-a", "server": "new"}]
     assert found["current-context"] == "kind-a"
     kubeconfigs.remove(link, "kind-a")
-    del theirs["current-context"]
-    assert kubeconfigs.read(real) == theirs
+    del existing["current-context"]
+    assert kubeconfigs.read(real) == existing
     assert (link.is_symlink(), real.stat().st_mode & 0o777) == (True, 0o640)
     assert sorted(tmp_path.iterdir()) == [link, real]
 

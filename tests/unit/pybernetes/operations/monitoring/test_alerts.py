@@ -98,7 +98,11 @@ def test_alerts_fire_on_lasting_faults_only(tmp_path: Path) -> None:
         }
         for alert, name, fires, _ in HISTORIES
     ]
-    rules = [rule for alert, rule in alert_rules().items() if alert in {it[0] for it in HISTORIES}]
+    rules = [
+        rule
+        for alert, rule in alert_rules().items()
+        if alert in {history[0] for history in HISTORIES}
+    ]
     test = {"interval": "15s", "input_series": inputs, "promql_expr_test": checks}
     suite = {"rule_files": ["alerts.yaml"], "evaluation_interval": "15s", "tests": [test]}
     (tmp_path / "alerts.yaml").write_text(yaml.dump({"groups": [{"name": "a", "rules": rules}]}))
@@ -108,9 +112,11 @@ def test_alerts_fire_on_lasting_faults_only(tmp_path: Path) -> None:
 
 def labelled(series: str, name: str) -> str:
     metric, _, labels = series.removesuffix("}").partition("{")
-    return f"{metric}{{{''.join(f'{it}={name!r},' for it in SUBJECTS)}{labels}}}"
+    return f"{metric}{{{''.join(f'{label}={name!r},' for label in SUBJECTS)}{labels}}}"
 
 
 def fired(alert: str, name: str) -> str:
     firing = f'alertname="{alert}",alertstate="firing"'
-    return " or ".join(f"last_over_time(ALERTS{{{firing},{it}={name!r}}}[20m])" for it in SUBJECTS)
+    return " or ".join(
+        f"last_over_time(ALERTS{{{firing},{label}={name!r}}}[20m])" for label in SUBJECTS
+    )

@@ -10,13 +10,13 @@ from tests.support.prometheus import alert_rules, dashboards
 APISERVER = Target("apiserver", "apiserver", "https", "127.0.0.1:6443")
 
 
-def written(name: str, flag: str = "") -> dict:
+def generated_file(name: str, flag: str = "") -> dict:
     return yaml.safe_load(configuration.files(Path("/m"), APISERVER, 9090, flag)[name])
 
 
 def test_the_token_is_never_sent_over_plain_http() -> None:
-    pools = written("prometheus.yml")["scrape_configs"]
-    found = [(it["relabel_configs"][0]["regex"], "authorization" in it) for it in pools]
+    pools = generated_file("prometheus.yml")["scrape_configs"]
+    found = [(item["relabel_configs"][0]["regex"], "authorization" in item) for item in pools]
     assert found == [("https", True), ("http", False)]
 
 
@@ -28,7 +28,9 @@ def test_every_alert_has_a_severity_a_summary_and_a_command() -> None:
 
 
 def test_a_data_directory_is_a_string_constant_in_the_templates_of_alerts() -> None:
-    first = written(configuration.ALERTS, """--data-dir='/{{ "a" }}\\1'""")["groups"][0]["rules"][0]
+    first = generated_file(configuration.ALERTS, """--data-dir='/{{ "a" }}\\1'""")["groups"][0][
+        "rules"
+    ][0]
     quoted = r"""`pybernetes status {{ "--data-dir='/{{ \"a\" }}\\1'" }}`"""
     assert quoted in first["annotations"]["description"]
 
@@ -38,6 +40,6 @@ def test_grafana_reads_no_configuration_file_of_the_system() -> None:
 
 
 def test_dashboards_use_the_provisioned_data_source() -> None:
-    (source,) = written("grafana/provisioning/datasources/pybernetes.yaml")["datasources"]
-    chosen = {it["templating"]["list"][0]["current"]["value"] for it in dashboards().values()}
+    (source,) = generated_file("grafana/provisioning/datasources/pybernetes.yaml")["datasources"]
+    chosen = {item["templating"]["list"][0]["current"]["value"] for item in dashboards().values()}
     assert chosen == {source["uid"]}

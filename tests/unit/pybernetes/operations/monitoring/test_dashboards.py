@@ -28,7 +28,7 @@ def mistyped(value: Any, hint: Any, path: str) -> Iterator[str]:
     origin, arguments = get_origin(hint), get_args(hint)
     if origin in (Union, UnionType):
         found = [list(mistyped(value, each, path)) for each in arguments]
-        yield from max(found, key=lambda it: (not it, it != [path]))
+        yield from max(found, key=lambda item: (not item, item != [path]))
     elif origin is list and isinstance(value, list):
         for index, each in enumerate(value):
             yield from mistyped(each, arguments[0], f"{path}.{index}")
@@ -55,17 +55,19 @@ def problems(dashboard: dict) -> list[str]:
     areas = [cells(**panel["gridPos"]) for panel in panels]
     if not all(first.isdisjoint(second) for first, second in combinations(areas, 2)):
         found.append("an overlap")
-    return found + [it for panel in panels if panel["type"] != "row" for it in of_panel(panel)]
+    return found + [
+        item for panel in panels if panel["type"] != "row" for item in panel_problems(panel)
+    ]
 
 
 def cells(x: int, y: int, w: int, h: int) -> set[tuple[int, int]]:
     return {(column, row) for column in range(x, x + w) for row in range(y, y + h)}
 
 
-def of_panel(panel: dict) -> Iterator[str]:
+def panel_problems(panel: dict) -> Iterator[str]:
     fields, queries = panel["fieldConfig"], panel["targets"]
-    overrides = [it for each in fields["overrides"] for it in each["properties"]]
-    used = {it["value"] for it in overrides if it["id"] == "unit"}
+    overrides = [item for each in fields["overrides"] for item in each["properties"]]
+    used = {item["value"] for item in overrides if item["id"] == "unit"}
     if not {fields["defaults"].get("unit", "none"), *used} <= UNITS:
         yield "an unknown unit"
     if panelcfg_config(panel["type"]) is None:
@@ -102,7 +104,7 @@ def test_a_dashboard_is_valid(name: str) -> None:
 )
 def test_a_planted_mistake_is_found(path: str, value: object, problem: str) -> None:
     dashboard = dashboards()["cluster"]
-    *parents, last = (int(it) if it.isdigit() else it for it in path.split("."))
+    *parents, last = (int(item) if item.isdigit() else item for item in path.split("."))
     tree = dashboard["panels"][1]
     for each in parents:
         tree = tree[each]

@@ -14,7 +14,7 @@ def write(path: Path, content: bytes) -> list[Path]:
     return directory.write(files, private="token")
 
 
-def test_a_second_run_replaces_its_own_files_and_keeps_edited_and_other_ones(
+def test_a_second_run_replaces_only_its_own_unedited_files(
     tmp_path: Path,
 ) -> None:
     write(tmp_path, b"1")
@@ -22,7 +22,10 @@ def test_a_second_run_replaces_its_own_files_and_keeps_edited_and_other_ones(
     (tmp_path / "rules/mine.yml").write_bytes(b"mine")
     for content in (b"2", b"3"):
         assert write(tmp_path, content) == [tmp_path / "rules/a.yml"]
-    found = [(tmp_path / it).read_bytes() for it in ("token", "rules/a.yml", "rules/mine.yml")]
+    found = [
+        (tmp_path / relative_path).read_bytes()
+        for relative_path in ("token", "rules/a.yml", "rules/mine.yml")
+    ]
     assert found == [b"3", b"edited", b"mine"]
     (tmp_path / "rules/a.yml").unlink()
     assert write(tmp_path, b"4") == []
@@ -45,18 +48,20 @@ def test_a_run_that_failed_halfway_can_be_repeated(tmp_path: Path) -> None:
     (tmp_path / "rules/a.yml.partial").rmdir()
     (tmp_path / "token.partial").touch(0o644)
     assert write(tmp_path, b"3") == []
-    assert [(tmp_path / it).read_bytes() for it in ("token", "rules/a.yml")] == [b"3", b"3"]
+    assert [
+        (tmp_path / relative_path).read_bytes() for relative_path in ("token", "rules/a.yml")
+    ] == [b"3", b"3"]
     assert stat.S_IMODE((tmp_path / "token").stat().st_mode) == 0o600
 
 
-def test_a_damaged_record_is_named(tmp_path: Path) -> None:
+def test_a_damaged_record_is_reported(tmp_path: Path) -> None:
     (tmp_path / RECORD).write_text("[]")
     with pytest.raises(ClusterError, match="is damaged"):
         Directory(tmp_path)
 
 
 @pytest.mark.parametrize("character", [*"$*?[\\\n\x1b", "\udcff"], ids=ascii)
-def test_a_path_that_would_be_misread_is_refused_in_printable_text(character: str) -> None:
+def test_a_path_with_special_characters_is_refused_with_a_printable_error(character: str) -> None:
     with pytest.raises(ClusterError, match="must not contain") as refused:
         check_path(Path(f"/a{character}b/c"))
     assert str(refused.value).isprintable()

@@ -8,7 +8,7 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.systemd.unit import format_unit
 
 
-def test_paths_stay_text() -> None:
+def test_special_characters_in_paths_are_escaped() -> None:
     lines = format_unit("/my env/%n/python", Path('/a b/%h$HOME"\\')).splitlines()
     assert (
         'ExecStart=":/my env/%%n/python" -P -m pybernetes supervise --systemd'
