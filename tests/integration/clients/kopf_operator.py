@@ -1,4 +1,4 @@
-"""An operator on built-in kinds and on one of its own, as users of kopf write them."""
+"""A typical kopf operator for built-in kinds and for one custom resource."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""Backups: saved by etcdctl or by our own program, and restored into a new cluster."""
+"""Backups: saved by etcdctl or `pybernetes-store snapshot`, and restored into a new cluster."""
 
 import json
 from collections.abc import Iterator
@@ -24,7 +24,7 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalStore]:
 
 
 def program(*arguments: str, code: int = 0) -> str:
-    """Run `pybernetes-store snapshot`; return what it says."""
+    """Run `pybernetes-store snapshot` and return its output."""
     with NamedTemporaryFile() as log:
         process = Forked("pybernetes-store", ("snapshot", *arguments), Path(log.name))
         ended = process.wait(60)

@@ -1,4 +1,4 @@
-"""The store of a cluster answers the API server and its probe, and no other certificate."""
+"""A cluster's store accepts only the certificates of the API server and the health check."""
 
 import json
 import shutil
@@ -23,7 +23,7 @@ def cluster(tmp_path: Path) -> Iterator[LocalCluster]:
 
 
 def read(cluster: LocalCluster, directory: str, name: str) -> grpc.StatusCode:
-    """Read from the store with a certificate of the cluster; return what became of it."""
+    """Read from the store with one of the cluster's certificates; return the status code."""
     pki = cluster.data_dir / "pki"
     files = TlsFiles(
         pki / "etcd" / "ca.crt", pki / directory / f"{name}.crt", pki / directory / f"{name}.key"

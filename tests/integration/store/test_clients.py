@@ -1,4 +1,4 @@
-"""Clients that others wrote, on other gRPC libraries than ours, use our store as they use etcd."""
+"""Third-party etcd clients, built on other gRPC libraries, work with our store."""
 
 import subprocess
 import sys
@@ -21,7 +21,7 @@ LONG = [pytest.param(each, marks=pytest.mark.long) for each in ("one member", "e
 def address(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[str]:
-    """Yield where a store listens; etcd is there to prove what the programs expect."""
+    """Yield a store's address; real etcd validates the programs' expectations."""
     directory = tmp_path_factory.mktemp("store")
     if request.param == "etcd":
         require("etcd")
@@ -46,7 +46,7 @@ def test_a_client_from_pypi_works(address: str, library: str) -> None:
 
 @pytest.mark.needs("etcd", "etcdctl")
 def test_stores_mirror_each_other(tmp_path: Path) -> None:
-    """Let etcdctl carry keys from ours to etcd and back: it lists, watches and writes."""
+    """Mirror keys from our store to etcd and back, which needs list, watch and put."""
     with local_store(tmp_path) as store, local_etcd(tmp_path) as members:
         ours, theirs = store.members[0].listen, members[0].listen
         mine, reference = Transcript([ours], tmp_path), Transcript([theirs], tmp_path)

@@ -1,4 +1,4 @@
-"""Stock etcdctl, and etcd's protocol spoken directly, against real members."""
+"""Stock etcdctl and raw etcd gRPC calls, against real members."""
 
 import json
 import queue
@@ -30,7 +30,7 @@ def store(
 
 @pytest.fixture
 def channel(store: LocalStore) -> Iterator[grpc.Channel]:
-    """To the last member: with three of them, mostly a follower."""
+    """A channel to the last member, usually a follower in a three-member cluster."""
     with grpc.insecure_channel(store.members[-1].listen) as channel:
         yield channel
 
@@ -140,7 +140,7 @@ def test_etcdctl_compacts_history(store: LocalStore) -> None:
         store.etcdctl("get", "old", f"--rev={first}")
 
 
-# What every etcd client relies on
+# Guarantees that etcd clients rely on
 
 
 def test_every_answer_names_cluster_member_revision_and_term(
@@ -176,7 +176,7 @@ def test_refusals_have_etcds_codes_and_texts(channel: grpc.Channel, kv: pb_grpc.
 def refusals(
     kv: pb_grpc.KVStub, lease: pb_grpc.LeaseStub, now: int
 ) -> list[tuple[object, object, grpc.StatusCode, str]]:
-    """Return what is refused, and how."""
+    """Return invalid requests with their expected status codes and messages."""
     code = grpc.StatusCode
     put_once = pb.RequestOp(request_put=pb.PutRequest(key=b"k", value=b"v"))
     read_once = pb.RequestOp(request_range=pb.RangeRequest(key=b"k"))
@@ -241,7 +241,7 @@ def refusals(
 
 @contextmanager
 def watching(channel: grpc.Channel, *requests: pb.WatchRequest) -> Iterator[Any]:
-    """Open a watch stream whose requesting half stays open."""
+    """Open a watch stream whose client side stays open."""
     waiting: queue.SimpleQueue[pb.WatchRequest | None] = queue.SimpleQueue()
     for request in requests:
         waiting.put(request)

@@ -1,4 +1,4 @@
-"""A store on a full disk refuses writes, serves reads, loses nothing and recovers by itself."""
+"""A store on a full disk rejects writes, serves reads, loses no data and recovers automatically."""
 
 import subprocess
 import time
@@ -43,7 +43,7 @@ def fill(junk: Path) -> None:
 
 
 def put(member: Member, key: str) -> str:
-    """Return why a write failed; "" if it was acknowledged."""
+    """Return the error of a failed write, or "" if it was acknowledged."""
     with member.channel() as channel:
         try:
             KVStub(channel).Put(pb.PutRequest(key=key.encode(), value=VALUE), timeout=WAIT_S)

@@ -1,8 +1,8 @@
-"""Members are killed under load: what was acknowledged is there, once, and in order.
+"""Members are killed under load: acknowledged writes survive, exactly once and in order.
 
-Each writer counts up in a key of its own with guarded transactions, and keeps what it was told.
-A counter that jumps back has lost a write; one that jumps ahead without a lost answer was
-written twice.
+Each writer increments its own key with guarded transactions and records the acknowledgements. A
+counter that decreases has lost a write; one that jumps ahead without a lost response was written
+twice.
 """
 
 import shutil
@@ -33,21 +33,21 @@ UNKNOWN = (
 
 @dataclass(slots=True)
 class Writer:
-    """Puts 1, 2, 3 … into a key, one after the other, at one member after the other."""
+    """Writes 1, 2, 3 … to a key in sequence, moving to the next member on failure."""
 
     key: bytes
     members: list[Member]
     acknowledged: int = 0
-    """The highest number that was surely written."""
+    """The highest acknowledged number."""
     revision: int = 0
     sent: int = 0
-    """The highest number that was ever sent; above `acknowledged`: nobody knows."""
+    """The highest number sent; the outcome of writes above `acknowledged` is unknown."""
     acknowledgements: int = 0
     longest_gap_s: float = 0.0
     faults: list[str] = field(default_factory=list)
 
     def run(self, stop: threading.Event) -> None:
-        """Write until told to stop."""
+        """Write until `stop` is set."""
         at, last = self.key[-1], time.monotonic()
         while not stop.is_set():
             with grpc.insecure_channel(self.members[at % len(self.members)].listen) as channel:
@@ -106,7 +106,7 @@ def load(store: LocalStore) -> Iterator[list[Writer]]:
 
 
 def write_for(seconds: float) -> None:
-    time.sleep(seconds)  # the load is the event
+    time.sleep(seconds)  # the writers run in the meantime
 
 
 def check(store: LocalStore, writers: list[Writer]) -> None:
@@ -125,7 +125,7 @@ def check(store: LocalStore, writers: list[Writer]) -> None:
 
 
 def hash_of(member: Member) -> tuple[int, int, int]:
-    """Ask what a member's state adds up to, once it has everything."""
+    """Return a member's revision, compact revision and KV hash, once it has caught up."""
     with grpc.insecure_channel(member.listen) as channel:
         pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"x"), timeout=CALL_S)
         answer = pb_grpc.MaintenanceStub(channel).HashKV(pb.HashKVRequest(), timeout=CALL_S)

@@ -1,4 +1,4 @@
-"""etcd's Lock and Election services, by grpc clients; and etcdctl's own locks and elections."""
+"""etcd's Lock and Election services over gRPC, and etcdctl's lock and elect commands."""
 
 import subprocess
 from collections.abc import Callable, Iterator

@@ -31,7 +31,7 @@ def statuses(store: LocalStore) -> list[pb.StatusResponse]:
 
 
 def fill(store: LocalStore) -> None:
-    """Write one key again and again, as often as there is space, and once more."""
+    """Overwrite one key until the quota is reached, and check that the next write fails."""
     put = pb.PutRequest(key=b"filler", value=b"x" * 10_000)
     with store.members[0].channel() as channel:
         kv = pb_grpc.KVStub(channel)

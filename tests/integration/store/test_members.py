@@ -1,4 +1,4 @@
-"""Members come and go while the store is at work."""
+"""Membership changes while the store is serving."""
 
 import json
 import shutil
@@ -38,7 +38,7 @@ def id_of(store: LocalStore, member: Member) -> str:
 
 
 def has(member: Member, key: bytes) -> bool:
-    """Say whether a member has a key itself, without asking others."""
+    """Return whether a member has a key locally, using a serializable read."""
     with member.channel() as channel:
         try:
             answer = pb_grpc.KVStub(channel).Range(
@@ -50,7 +50,7 @@ def has(member: Member, key: bytes) -> bool:
 
 
 def promoted(channel: grpc.Channel, id: int) -> bool:
-    """Promote a learner, unless it lacks too much."""
+    """Try to promote a learner; return False if it is not yet in sync with the leader."""
     request = pb.MemberPromoteRequest(ID=id)
     call = pb_grpc.ClusterStub(channel).MemberPromote.future(request, timeout=CALL_S)
     error = call.exception()
@@ -59,7 +59,7 @@ def promoted(channel: grpc.Channel, id: int) -> bool:
 
 @contextmanager
 def writing(member: Member) -> Iterator[list[int]]:
-    """Write one key after the other; yield the numbers that were acknowledged."""
+    """Write keys sequentially in the background; yield the acknowledged numbers."""
     acknowledged: list[int] = []
     stop = threading.Event()
 
@@ -144,7 +144,7 @@ def test_a_learner_counts_once_it_is_promoted(tmp_path: Path) -> None:
         learner.pause()
         with first.channel() as channel:
             put = pb.PutRequest(key=b"b")
-            pb_grpc.KVStub(channel).Put(put, timeout=CALL_S)  # nobody waits for a learner
+            pb_grpc.KVStub(channel).Put(put, timeout=CALL_S)  # commits do not wait for a learner
             learner.resume()
             until(lambda: has(learner, b"b"))
             until(lambda: promoted(channel, listed(store)["s2"].ID))
@@ -228,7 +228,7 @@ def test_changes_that_would_end_the_store_are_refused(tmp_path: Path) -> None:
 
 
 def test_a_member_whose_data_is_gone_must_be_added_again(tmp_path: Path) -> None:
-    """As an empty voter it could elect a leader that lacks what it once acknowledged."""
+    """As an empty voter it could elect a leader that lacks entries it once acknowledged."""
     with local_store(tmp_path, members=3) as store:
         store.etcdctl("put", "a", "1")
         member = store.members[2]

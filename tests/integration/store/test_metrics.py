@@ -1,4 +1,4 @@
-"""What monitoring asks of the store: metrics under etcd's names, health, readiness."""
+"""The store's monitoring endpoints: metrics with etcd's names, health and readiness."""
 
 import json
 import os
@@ -142,7 +142,7 @@ def test_a_member_alone_lives_but_is_not_ready(store: LocalStore) -> None:
     for member in store.members[1:]:
         member.kill()
     reason = ""
-    while reason != "RAFT NO LEADER":  # before it knows, a read times out at most
+    while reason != "RAFT NO LEADER":  # until it detects the lost leader, a read can only time out
         status, text = ask(store, 0, "/health")
         reason = json.loads(text)["reason"]
         assert (status == 503) == bool(reason)

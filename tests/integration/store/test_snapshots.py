@@ -1,4 +1,4 @@
-"""The log is kept short, and what it no longer says can be had from a snapshot."""
+"""The Raft log is truncated, and snapshots replace the truncated entries."""
 
 import time
 from pathlib import Path
@@ -13,15 +13,15 @@ from tests.support.local_store import LocalStore, Member, local_store
 CALL_S = 10.0
 VALUE = b"v" * (64 << 10)
 WRITES = 1_500
-"""Enough entries, and bytes, for the log to be cut."""
+"""Enough entries and bytes to trigger log truncation."""
 
 LOG_BYTES_MAX = 110 << 20
 SNAPSHOT_S = 30.0
-"""A snapshot leaves most of the time to others, so it takes some."""
+"""Taking a snapshot is slow, because it yields most of the time to other work."""
 
 
 def fill(member: Member, first: int, count: int) -> int:
-    """Write one key after the other; return the revision of the last."""
+    """Write keys sequentially; return the last revision."""
     revision = 0
     with grpc.insecure_channel(member.listen) as channel:
         kv = pb_grpc.KVStub(channel)
@@ -32,7 +32,7 @@ def fill(member: Member, first: int, count: int) -> int:
 
 
 def state_of(member: Member) -> tuple[int, int]:
-    """Return a member's revision, and what its state adds up to, once it has everything."""
+    """Return a member's revision and KV hash, once it has caught up."""
     with grpc.insecure_channel(member.listen) as channel:
         pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"x"), timeout=CALL_S)
         answer = pb_grpc.MaintenanceStub(channel).HashKV(pb.HashKVRequest(), timeout=CALL_S)
@@ -52,7 +52,7 @@ def log_bytes(member: Member) -> int:
 
 
 def snapshots(member: Member) -> list[Path]:
-    """Return a member's snapshots, without the one that a new cluster begins with."""
+    """Return a member's snapshots, excluding a new cluster's initial one."""
     return [
         path
         for path in member.directory.rglob("*.snap")
@@ -61,7 +61,7 @@ def snapshots(member: Member) -> list[Path]:
 
 
 def wait_snapshot(member: Member) -> Path:
-    """Return the snapshot of a member once there is one and the log before it is gone."""
+    """Wait until a member has a snapshot and has truncated its log; return the snapshot."""
     deadline = time.monotonic() + SNAPSHOT_S
     while not snapshots(member) or log_bytes(member) >= LOG_BYTES_MAX:
         assert time.monotonic() < deadline, member.log()[-2_000:]
@@ -82,13 +82,14 @@ def test_a_member_that_is_far_behind_gets_a_snapshot_and_all_restart_from_theirs
         behind = next(member for member in store.members if member is not leader)
         behind.kill()
         last = fill(leader, 0, WRITES)
-        for member in store.running():  # whoever leads when it comes back
+        for member in store.running():  # either may be the leader when the lagging member returns
             wait_snapshot(member)
         behind.start()
         store.leader()
         assert states(store) == {state_of(leader)}
         assert "snapshot installed" in behind.log()
-        assert value_at(behind, b"k0", last - WRITES + 1 + 500) == b"500"  # history came along
+        # the snapshot includes history
+        assert value_at(behind, b"k0", last - WRITES + 1 + 500) == b"500"
         fill(behind, WRITES, 50)
         before = state_of(leader)
         for member in store.members:

@@ -1,4 +1,4 @@
-"""Members and clients prove who they are with certificates."""
+"""Members and clients authenticate with certificates."""
 
 from pathlib import Path
 

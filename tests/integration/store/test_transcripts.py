@@ -1,4 +1,4 @@
-"""etcdctl reads, writes and watches our store as it does Debian's etcd: the same, word for word."""
+"""etcdctl's get, put, txn, lease and watch print the same for our store as for Debian's etcd."""
 
 from collections.abc import Iterator
 

@@ -1,4 +1,4 @@
-"""Send each argument to the database as a statement, once it answers; print the last one's rows."""
+"""Run each argument as a SQL statement once the database is up; print the last one's rows."""
 
 import os
 import sys

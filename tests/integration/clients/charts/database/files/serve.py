@@ -1,4 +1,4 @@
-"""A database: whoever knows the password sends one statement of SQL, and gets its rows."""
+"""A password-protected database that runs one SQL statement per request and returns its rows."""
 
 import json
 import os
