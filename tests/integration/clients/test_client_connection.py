@@ -33,7 +33,9 @@ def admin(api: ApiServerProcess) -> Path:
     return Path(api.environment()["KUBECONFIG"])
 
 
-def changed(admin: Path, directory: Path, user: dict | None = None, **cluster: object) -> Path:
+def modified_kubeconfig(
+    admin: Path, directory: Path, user: dict | None = None, **cluster: object
+) -> Path:
     tree = yaml.safe_load(admin.read_text())
     tree["clusters"][0]["cluster"] |= cluster
     if user is not None:
@@ -45,7 +47,7 @@ def changed(admin: Path, directory: Path, user: dict | None = None, **cluster: o
 @pytest.mark.parametrize("pair", ["h2", "grpcio"])
 async def test_a_token_authenticates_both_clients(admin, tmp_path, monkeypatch, pair) -> None:
     monkeypatch.setenv("PYBERNETES_TRANSPORT", pair)
-    path = changed(admin, tmp_path, {"token": BOB_TOKEN})
+    path = modified_kubeconfig(admin, tmp_path, {"token": BOB_TOKEN})
     async with connect(path) as client, open_connection(path) as connection:
         with pytest.raises(errors.Forbidden, match='User "bob"'):
             await client.list(ConfigMap)
@@ -56,10 +58,10 @@ async def test_a_token_authenticates_both_clients(admin, tmp_path, monkeypatch, 
         assert BOB_TOKEN not in repr(connection.access)
 
 
-async def test_a_token_file_is_read_again(admin, tmp_path, monkeypatch) -> None:
+async def test_token_file_is_reloaded(admin, tmp_path, monkeypatch) -> None:
     monkeypatch.setattr(tokens, "REREAD_S", 0)
     (file := tmp_path / "token").write_text("expired\n")
-    async with connect(changed(admin, tmp_path, {"tokenFile": "token"})) as client:
+    async with connect(modified_kubeconfig(admin, tmp_path, {"tokenFile": "token"})) as client:
         with pytest.raises(errors.Unauthorized):
             await client.list(ConfigMap)
         for text in (BOB_TOKEN, ""):
@@ -78,26 +80,28 @@ async def test_a_token_file_is_read_again(admin, tmp_path, monkeypatch) -> None:
         ({"tokenFile": "absent"}, "user.tokenFile: .*No such file"),
     ],
 )
-async def test_credentials_that_cannot_be_used_are_refused(admin, tmp_path, user, message) -> None:
+async def test_unusable_credentials_are_rejected(admin, tmp_path, user, message) -> None:
     with pytest.raises(KubeconfigError, match=message):
-        async with connect(changed(admin, tmp_path, user)):
+        async with connect(modified_kubeconfig(admin, tmp_path, user)):
             pass
 
 
 @pytest.mark.parametrize("server", ["https://host:port", "https://[::1", "host:443"])
-async def test_a_server_that_is_no_url_is_refused(admin, tmp_path, server) -> None:
+async def test_server_that_is_not_a_url_is_rejected(admin, tmp_path, server) -> None:
     with pytest.raises(KubeconfigError, match="server: not a URL"):
-        async with connect(changed(admin, tmp_path, server=server)):
+        async with connect(modified_kubeconfig(admin, tmp_path, server=server)):
             pass
 
 
-async def test_a_server_with_a_path_is_refused(admin, tmp_path) -> None:
+async def test_server_url_with_a_path_is_rejected(admin, tmp_path) -> None:
     with pytest.raises(KubeconfigError, match="server: a path is not supported"):
-        async with open_connection(changed(admin, tmp_path, server="https://127.0.0.1/clusters/a")):
+        async with open_connection(
+            modified_kubeconfig(admin, tmp_path, server="https://127.0.0.1/clusters/a")
+        ):
             pass
 
 
-async def test_the_files_in_the_variable_are_merged(admin, tmp_path, monkeypatch) -> None:
+async def test_files_in_kubeconfig_env_var_are_merged(admin, tmp_path, monkeypatch) -> None:
     tree = yaml.safe_load(admin.read_text())
     cluster, user = tree["clusters"][0]["cluster"], tree["users"][0]["name"]
     (other := tmp_path / "other").mkdir()
@@ -122,7 +126,7 @@ async def test_the_files_in_the_variable_are_merged(admin, tmp_path, monkeypatch
 
 async def test_only_connect_ignores_impersonation_beside_a_certificate(admin, tmp_path) -> None:
     user = yaml.safe_load(admin.read_text())["users"][0]["user"] | {"as": "eve"}
-    path = changed(admin, tmp_path, user)
+    path = modified_kubeconfig(admin, tmp_path, user)
     async with connect(path) as client:
         await client.list(ConfigMap)
     with pytest.raises(KubeconfigError, match=r"user\.as: not supported"):
@@ -143,14 +147,14 @@ async def test_rest_writes_streams_and_reports_warnings(admin) -> None:
 
 
 async def test_a_server_that_is_down_is_unavailable(admin, tmp_path) -> None:
-    path = changed(admin, tmp_path, server=f"https://127.0.0.1:{free_port()}")
+    path = modified_kubeconfig(admin, tmp_path, server=f"https://127.0.0.1:{free_port()}")
     async with open_connection(path) as connection:
         with pytest.raises(errors.Unavailable):
             await connection.rest.get(CONFIG_MAPS)
 
 
 @pytest.mark.parametrize("name", ["..", "a/b"])
-def test_a_name_cannot_leave_its_collection(name: str) -> None:
+def test_path_traversal_in_a_name_is_rejected(name: str) -> None:
     with pytest.raises(errors.BadRequest):
         path_of(ConfigMap.resource, "default", name)
 

@@ -34,9 +34,13 @@ def partial_deployment(name: str, **spec: Any) -> dict[str, Any]:
 
 
 def apply(
-    kube: ApiServerProcess, tree: dict[str, Any], manager: str, query: str = "", below: str = ""
+    kube: ApiServerProcess,
+    tree: dict[str, Any],
+    manager: str,
+    query: str = "",
+    subresource: str = "",
 ) -> tuple[int, Any]:
-    path = f"{DEPLOYMENTS}/{tree['metadata']['name']}{below}?fieldManager={manager}{query}"
+    path = f"{DEPLOYMENTS}/{tree['metadata']['name']}{subresource}?fieldManager={manager}{query}"
     return kube.request("PATCH", path, tree, headers=APPLY)
 
 
@@ -301,7 +305,7 @@ def test_apply_to_scale_conflicts_with_the_owner_of_replicas(kube: ApiServerProc
     apply(kube, deployment("scaled"), "a")
     kube.kubectl("scale", "deployment/scaled", "--replicas=4")
     tree = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "scaled"}}
-    status, error = apply(kube, {**tree, "spec": {"replicas": 5}}, "b", below="/scale")
+    status, error = apply(kube, {**tree, "spec": {"replicas": 5}}, "b", subresource="/scale")
     assert (status, error["message"]) == (
         409,
         'Apply failed with 1 conflict: conflict with "kubectl" with subresource "scale" using '

@@ -345,7 +345,7 @@ def test_ephemeral_containers_cannot_be_changed_or_removed(cluster: LocalCluster
         "--timeout=20s",
     )
     assert cluster.kubectl("logs", "kept", "-c", "once") == "said\n"
-    for patch, output in (
+    for patch, message in (
         ([{"op": "remove", "path": "/spec/ephemeralContainers/0"}], "may not be removed"),
         (
             [{"op": "replace", "path": "/spec/ephemeralContainers/0/image", "value": "b"}],
@@ -358,7 +358,7 @@ def test_ephemeral_containers_cannot_be_changed_or_removed(cluster: LocalCluster
             *("-p", json.dumps(patch)),
         )
         assert code == 1
-        assert output in err
+        assert message in err
     cluster.kubectl("delete", "pod", "kept", "--now")
 
 
@@ -414,7 +414,7 @@ def test_logs_support_tail_since_limit_bytes_and_stream(cluster: LocalCluster) -
     assert cluster.kubectl("logs", "talker", "--insecure-skip-tls-verify-backend") != ""
     path = f"{API}/pods/talker/log?stream="
     assert cluster.kubectl("get", "--raw", f"{path}Stderr") == "four\n"
-    for query, output in (
+    for query, message in (
         ("tailLines=-1", "must be greater than or equal to 0"),
         ("limitBytes=0", "must be greater than 0"),
         ("sinceSeconds=1&sinceTime=2026-01-01T00:00:00Z", "at most one of"),
@@ -422,7 +422,7 @@ def test_logs_support_tail_since_limit_bytes_and_stream(cluster: LocalCluster) -
     ):
         code, _, err = kubectl(cluster, "get", "--raw", f"{API}/pods/talker/log?{query}")
         assert code == 1
-        assert output in err
+        assert message in err
     cluster.kubectl("delete", "pod", "talker", "--now")
 
 

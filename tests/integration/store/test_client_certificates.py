@@ -13,7 +13,7 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_cluster import LocalCluster, running
 
-CALL_S = 5.0
+TIMEOUT_S = 5.0
 
 
 @pytest.fixture
@@ -31,20 +31,20 @@ def read(cluster: LocalCluster, directory: str, name: str) -> grpc.StatusCode:
     port = json.loads((cluster.data_dir / "cluster.json").read_text())["ports"]["store-1"]
     with grpc.secure_channel(f"127.0.0.1:{port}", channel_credentials(files)) as channel:
         try:
-            pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"a"), timeout=CALL_S)
-        except grpc.RpcError as refused:
-            return refused.code()
+            pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"a"), timeout=TIMEOUT_S)
+        except grpc.RpcError as error:
+            return error.code()
     return grpc.StatusCode.OK
 
 
-def test_nodes_and_administrators_do_not_reach_the_store(cluster: LocalCluster) -> None:
+def test_node_and_admin_certificates_are_rejected_by_the_store(cluster: LocalCluster) -> None:
     for name in ("apiserver-etcd-client", "healthcheck-client"):
         assert read(cluster, "etcd", name) is grpc.StatusCode.OK
     for name in ("node-1", "admin", "scheduler", "apiserver"):
         assert read(cluster, "", name) is grpc.StatusCode.UNAVAILABLE
 
 
-def test_a_cluster_from_before_gets_the_authority_and_keeps_its_objects(
+def test_cluster_without_an_etcd_ca_gets_one_and_keeps_its_objects(
     cluster: LocalCluster,
 ) -> None:
     cluster.kubectl("create", "configmap", "kept", "--from-literal=a=b")

@@ -13,7 +13,7 @@ from tests.support.local_store import local_store
 from tests.support.requirements import require
 
 PROGRAMS = Path(__file__).with_name("etcd_clients")
-CLIENT_S = 50
+CLIENT_TIMEOUT_S = 50
 LONG = [pytest.param(each, marks=pytest.mark.long) for each in ("one member", "etcd")]
 
 
@@ -34,33 +34,36 @@ def address(
 
 @pytest.mark.parametrize("library", ["aetcd", "pyetcd", "etcd_client"])
 def test_a_client_from_pypi_works(address: str, library: str) -> None:
-    done = subprocess.run(
+    result = subprocess.run(
         (sys.executable, PROGRAMS / f"with_{library}.py", *address.split(":")),
         capture_output=True,
         text=True,
-        timeout=CLIENT_S,
+        timeout=CLIENT_TIMEOUT_S,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
+    assert result.returncode == 0, result.stderr
 
 
 @pytest.mark.needs("etcd", "etcdctl")
-def test_stores_mirror_each_other(tmp_path: Path) -> None:
+def test_make_mirror_copies_keys_to_etcd_and_back(tmp_path: Path) -> None:
     """Mirror keys from our store to etcd and back, which needs list, watch and put."""
     with local_store(tmp_path) as store, local_etcd(tmp_path) as members:
-        ours, theirs = store.members[0].listen, members[0].listen
-        mine, reference = Transcript([ours], tmp_path), Transcript([theirs], tmp_path)
+        store_address, etcd_address = store.members[0].listen, members[0].listen
+        store_ctl, etcd_ctl = (
+            Transcript([store_address], tmp_path),
+            Transcript([etcd_address], tmp_path),
+        )
         for number in range(50):
-            mine.run("put", f"a/{number:02}", str(number))
-        there = ("make-mirror", theirs, "--prefix=a/", "--dest-prefix=b/")
-        back = ("make-mirror", ours, "--prefix=b/", "--dest-prefix=c/")
+            store_ctl.run("put", f"a/{number:02}", str(number))
+        to_etcd = ("make-mirror", etcd_address, "--prefix=a/", "--dest-prefix=b/")
+        from_etcd = ("make-mirror", store_address, "--prefix=b/", "--dest-prefix=c/")
         with (
-            mine.background(*there),
-            reference.background(*back),
-            mine.background("watch", "c/live") as arrived,
+            store_ctl.background(*to_etcd),
+            etcd_ctl.background(*from_etcd),
+            store_ctl.background("watch", "c/live") as watch,
         ):
-            mine.run("put", "a/live", "now")
-            arrived.lines(3)
-        wanted = [f"{number}" for number in range(50)] + ["now"]
-        copied = mine.run("get", "c/", "--prefix", "--print-value-only").split()
-        assert copied == wanted
+            store_ctl.run("put", "a/live", "now")
+            watch.lines(3)
+        expected = [f"{number}" for number in range(50)] + ["now"]
+        copied = store_ctl.run("get", "c/", "--prefix", "--print-value-only").split()
+        assert copied == expected

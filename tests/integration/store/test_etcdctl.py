@@ -16,7 +16,7 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_store import LocalStore, Member, local_store
 
-CALL_S = 10.0
+TIMEOUT_S = 10.0
 
 
 @pytest.fixture(scope="module", params=[1, 3], ids=["one member", "three members"])
@@ -40,15 +40,15 @@ def kv(channel: grpc.Channel) -> pb_grpc.KVStub:
     return pb_grpc.KVStub(channel)
 
 
-def refusal(call: object, request: object) -> tuple[grpc.StatusCode, str]:
-    with pytest.raises(grpc.RpcError) as refused:
-        call(request, timeout=CALL_S)  # type: ignore[operator]
-    return refused.value.code(), refused.value.details()
+def rpc_error(call: object, request: object) -> tuple[grpc.StatusCode, str]:
+    with pytest.raises(grpc.RpcError) as raised:
+        call(request, timeout=TIMEOUT_S)  # type: ignore[operator]
+    return raised.value.code(), raised.value.details()
 
 
 def put(kv: pb_grpc.KVStub, key: bytes, value: bytes = b"v", **options: int) -> int:
     request = pb.PutRequest(key=key, value=value, **options)
-    return int(kv.Put(request, timeout=CALL_S).header.revision)
+    return int(kv.Put(request, timeout=TIMEOUT_S).header.revision)
 
 
 # etcdctl
@@ -143,10 +143,10 @@ def test_etcdctl_compacts_history(store: LocalStore) -> None:
 # Guarantees that etcd clients rely on
 
 
-def test_every_answer_names_cluster_member_revision_and_term(
+def test_response_header_has_cluster_member_revision_and_term(
     store: LocalStore, kv: pb_grpc.KVStub
 ) -> None:
-    header = kv.Put(pb.PutRequest(key=b"h", value=b"v"), timeout=CALL_S).header
+    header = kv.Put(pb.PutRequest(key=b"h", value=b"v"), timeout=TIMEOUT_S).header
     status = store.members[-1].status()
     assert status is not None
     assert header.cluster_id == status.header.cluster_id != 0
@@ -155,33 +155,35 @@ def test_every_answer_names_cluster_member_revision_and_term(
     assert put(kv, b"h") == header.revision + 1
 
 
-def test_a_write_at_one_member_is_read_at_all_others(store: LocalStore) -> None:
+def test_write_on_one_member_is_visible_on_all(store: LocalStore) -> None:
     channels = [grpc.insecure_channel(member.listen) for member in store.members]
     stubs = [pb_grpc.KVStub(channel) for channel in channels]
     for number in range(30):
         value = b"%d" % number
         put(stubs[number % len(stubs)], b"shared", value)
         for stub in stubs:
-            answer = stub.Range(pb.RangeRequest(key=b"shared"), timeout=CALL_S)
-            assert answer.kvs[0].value == value
+            response = stub.Range(pb.RangeRequest(key=b"shared"), timeout=TIMEOUT_S)
+            assert response.kvs[0].value == value
     for channel in channels:
         channel.close()
 
 
-def test_refusals_have_etcds_codes_and_texts(channel: grpc.Channel, kv: pb_grpc.KVStub) -> None:
-    for call, request, status, text in refusals(kv, pb_grpc.LeaseStub(channel), put(kv, b"r")):
-        assert refusal(call, request) == (status, f"etcdserver: {text}"), request
+def test_errors_have_etcds_codes_and_messages(channel: grpc.Channel, kv: pb_grpc.KVStub) -> None:
+    for call, request, status, text in invalid_requests(
+        kv, pb_grpc.LeaseStub(channel), put(kv, b"r")
+    ):
+        assert rpc_error(call, request) == (status, f"etcdserver: {text}"), request
 
 
-def refusals(
-    kv: pb_grpc.KVStub, lease: pb_grpc.LeaseStub, now: int
+def invalid_requests(
+    kv: pb_grpc.KVStub, lease: pb_grpc.LeaseStub, revision: int
 ) -> list[tuple[object, object, grpc.StatusCode, str]]:
     """Return invalid requests with their expected status codes and messages."""
     code = grpc.StatusCode
     put_once = pb.RequestOp(request_put=pb.PutRequest(key=b"k", value=b"v"))
     read_once = pb.RequestOp(request_range=pb.RangeRequest(key=b"k"))
     twice, many = [put_once] * 2, [read_once] * 129
-    too_late = pb.RangeRequest(key=b"r", revision=now + 1_000)
+    future_read = pb.RangeRequest(key=b"r", revision=revision + 1_000)
     future = "mvcc: required revision is a future revision"
     return [
         (kv.Put, pb.PutRequest(value=b"v"), code.INVALID_ARGUMENT, "key is not provided"),
@@ -222,8 +224,8 @@ def refusals(
             code.INVALID_ARGUMENT,
             "too many operations in txn request",
         ),
-        (kv.Range, too_late, code.OUT_OF_RANGE, future),
-        (kv.Compact, pb.CompactionRequest(revision=now + 1_000), code.OUT_OF_RANGE, future),
+        (kv.Range, future_read, code.OUT_OF_RANGE, future),
+        (kv.Compact, pb.CompactionRequest(revision=revision + 1_000), code.OUT_OF_RANGE, future),
         (
             lease.LeaseRevoke,
             pb.LeaseRevokeRequest(ID=99),
@@ -240,26 +242,24 @@ def refusals(
 
 
 @contextmanager
-def watching(channel: grpc.Channel, *requests: pb.WatchRequest) -> Iterator[Any]:
+def watch_stream(channel: grpc.Channel, *requests: pb.WatchRequest) -> Iterator[Any]:
     """Open a watch stream whose client side stays open."""
-    waiting: queue.SimpleQueue[pb.WatchRequest | None] = queue.SimpleQueue()
+    pending: queue.SimpleQueue[pb.WatchRequest | None] = queue.SimpleQueue()
     for request in requests:
-        waiting.put(request)
-    watch = pb_grpc.WatchStub(channel).Watch(iter(waiting.get, None), timeout=CALL_S)
+        pending.put(request)
+    watch = pb_grpc.WatchStub(channel).Watch(iter(pending.get, None), timeout=TIMEOUT_S)
     try:
         yield watch
     finally:
         watch.cancel()
-        waiting.put(None)
+        pending.put(None)
 
 
-def test_a_lease_that_nobody_renews_takes_its_keys_along(
-    channel: grpc.Channel, kv: pb_grpc.KVStub
-) -> None:
+def test_expired_lease_deletes_its_keys(channel: grpc.Channel, kv: pb_grpc.KVStub) -> None:
     started = time.monotonic()
-    lease = pb_grpc.LeaseStub(channel).LeaseGrant(pb.LeaseGrantRequest(TTL=2), timeout=CALL_S)
+    lease = pb_grpc.LeaseStub(channel).LeaseGrant(pb.LeaseGrantRequest(TTL=2), timeout=TIMEOUT_S)
     revision = put(kv, b"mortal", lease=lease.ID)
-    with watching(channel, watch_from(b"mortal", revision + 1)) as watch:
+    with watch_stream(channel, watch_from(b"mortal", revision + 1)) as watch:
         assert next(watch).created
         (event,) = next(watch).events
     assert (event.type, event.kv.key) == (1, b"mortal")
@@ -280,24 +280,24 @@ def test_a_watcher_gets_every_revision_once_and_in_order(
     first = put(kv, b"seq/0")
     for number in range(1, 300):
         put(kv, b"seq/%d" % number)
-    seen: list[int] = []
+    received: list[int] = []
     with (
-        watching(channel, watch_from(b"seq/", first, b"seq0")) as watch,
+        watch_stream(channel, watch_from(b"seq/", first, b"seq0")) as watch,
         grpc.insecure_channel(store.members[0].listen) as other,
     ):
         writer = pb_grpc.KVStub(other)
         for number in range(100):
             put(writer, b"seq/x%d" % number)
         last = put(writer, b"seq/last")
-        while not seen or seen[-1] < last:
-            seen += [event.kv.mod_revision for event in next(watch).events]
-    assert seen == list(range(first, last + 1))
+        while not received or received[-1] < last:
+            received += [event.kv.mod_revision for event in next(watch).events]
+    assert received == list(range(first, last + 1))
 
 
-def test_a_watch_goes_on_when_its_client_has_nothing_more_to_ask(
+def test_watch_continues_after_the_client_half_closes(
     channel: grpc.Channel, kv: pb_grpc.KVStub
 ) -> None:
-    watch = pb_grpc.WatchStub(channel).Watch(iter([watch_from(b"half", 0)]), timeout=CALL_S)
+    watch = pb_grpc.WatchStub(channel).Watch(iter([watch_from(b"half", 0)]), timeout=TIMEOUT_S)
     assert next(watch).created
     put(kv, b"half")
     assert next(watch).events[0].kv.key == b"half"
@@ -312,35 +312,37 @@ def test_one_stream_carries_many_watchers_with_filters_and_progress(
         watch_from(b"many/a", 0, watch_id=5),
         watch_from(b"many/", 0, b"many0", watch_id=6, filters=no_puts, prev_kv=True),
     ]
-    seen: dict[int, list[tuple[int, bytes]]] = {5: [], 6: []}
-    with watching(channel, *requests) as watch:
+    received: dict[int, list[tuple[int, bytes]]] = {5: [], 6: []}
+    with watch_stream(channel, *requests) as watch:
         assert {next(watch).watch_id, next(watch).watch_id} == {5, 6}
         put(kv, b"many/a", b"old")
-        kv.DeleteRange(pb.DeleteRangeRequest(key=b"many/a"), timeout=CALL_S)
-        while sum(map(len, seen.values())) < 3:
-            answer = next(watch)
-            seen[answer.watch_id] += [(event.type, event.prev_kv.value) for event in answer.events]
-    assert seen == {5: [(0, b""), (1, b"")], 6: [(1, b"old")]}
+        kv.DeleteRange(pb.DeleteRangeRequest(key=b"many/a"), timeout=TIMEOUT_S)
+        while sum(map(len, received.values())) < 3:
+            response = next(watch)
+            received[response.watch_id] += [
+                (event.type, event.prev_kv.value) for event in response.events
+            ]
+    assert received == {5: [(0, b""), (1, b"")], 6: [(1, b"old")]}
 
 
-def test_a_watch_of_forgotten_history_is_cancelled_with_the_revision_to_begin_at(
+def test_watch_of_a_compacted_revision_is_cancelled_with_compact_revision(
     channel: grpc.Channel, kv: pb_grpc.KVStub
 ) -> None:
     put(kv, b"forgotten")
-    now = put(kv, b"forgotten")
-    kv.Compact(pb.CompactionRequest(revision=now), timeout=CALL_S)
-    with watching(channel, watch_from(b"forgotten", now - 1)) as watch:
-        answers = [next(watch)]
-        while not answers[-1].canceled:
-            answers.append(next(watch))
-    assert answers[-1].compact_revision == now
+    revision = put(kv, b"forgotten")
+    kv.Compact(pb.CompactionRequest(revision=revision), timeout=TIMEOUT_S)
+    with watch_stream(channel, watch_from(b"forgotten", revision - 1)) as watch:
+        responses = [next(watch)]
+        while not responses[-1].canceled:
+            responses.append(next(watch))
+    assert responses[-1].compact_revision == revision
 
 
 # Starting and stopping
 
 
 @pytest.mark.needs("etcdctl")
-def test_a_member_stops_when_told_and_finds_everything_again(tmp_path: Path) -> None:
+def test_member_stops_gracefully_and_restarts_with_its_data(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         store.etcdctl("put", "kept", "v")
         (member,) = store.members
@@ -349,7 +351,7 @@ def test_a_member_stops_when_told_and_finds_everything_again(tmp_path: Path) -> 
         assert store.etcdctl("get", "kept") == "kept\nv\n"
 
 
-def started_wrongly(member: Member) -> tuple[int, str]:
+def start_and_expect_exit(member: Member) -> tuple[int, str]:
     before = len(member.log())
     member.start()
     assert member.process is not None
@@ -359,23 +361,23 @@ def started_wrongly(member: Member) -> tuple[int, str]:
 
 
 @pytest.mark.needs("etcdctl")
-def test_a_data_directory_is_not_taken_for_another_members(tmp_path: Path) -> None:
+def test_data_directory_of_another_member_is_rejected(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         store.etcdctl("put", "kept", "v")
         (member,) = store.members
         member.stop()
         flags = member.flags
         member.flags = ("--name=s2", f"--initial-cluster=s2={member.peer_listen}")
-        code, said = started_wrongly(member)
+        code, log = start_and_expect_exit(member)
         assert code != 0
-        assert f"{member.directory}/member.json: the data belongs to member s1, not s2" in said
+        assert f"{member.directory}/member.json: the data belongs to member s1, not s2" in log
         member.flags = flags
         store.start()
         assert store.etcdctl("get", "kept") == "kept\nv\n"
 
 
 @pytest.mark.needs("etcdctl")
-def test_a_changed_log_is_refused_and_not_overwritten(tmp_path: Path) -> None:
+def test_corrupt_wal_is_rejected_and_not_overwritten(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         for number in range(5):
             store.etcdctl("put", "kept", "v" * 2_000 + str(number))
@@ -383,10 +385,10 @@ def test_a_changed_log_is_refused_and_not_overwritten(tmp_path: Path) -> None:
         member.kill()
         segment = max(member.directory.rglob("*.wal"))
         data = bytearray(segment.read_bytes())
-        at = data.find(b"v" * 2_000)
-        data[at + 100] ^= 1
+        offset = data.find(b"v" * 2_000)
+        data[offset + 100] ^= 1
         segment.write_bytes(data)
-        code, said = started_wrongly(member)
+        code, log = start_and_expect_exit(member)
         assert code != 0
-        assert "checksum" in said
+        assert "checksum" in log
         assert segment.read_bytes() == data

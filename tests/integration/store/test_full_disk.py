@@ -34,12 +34,12 @@ def small_disk(path: Path) -> Iterator[Path]:
 def fill(junk: Path) -> None:
     with junk.open("ab", buffering=0) as file:
 
-        def write_for_ever() -> None:
+        def write_forever() -> None:
             while True:
                 file.write(bytes(1 << 20))
 
         with pytest.raises(OSError, match="No space left"):
-            write_for_ever()
+            write_forever()
 
 
 def put(member: Member, key: str) -> str:
@@ -54,8 +54,8 @@ def put(member: Member, key: str) -> str:
 
 def put_eventually(member: Member, key: str) -> None:
     deadline = time.monotonic() + WAIT_S
-    while refusal := put(member, key):
-        assert time.monotonic() < deadline, refusal
+    while failure := put(member, key):
+        assert time.monotonic() < deadline, failure
         time.sleep(0.05)
 
 
@@ -72,18 +72,18 @@ def keys(member: Member) -> set[str]:
 
 
 @pytest.mark.parametrize("members", [1, 3])
-def test_a_full_disk_refuses_writes_until_there_is_space(tmp_path: Path, members: int) -> None:
+def test_full_disk_rejects_writes_until_space_is_freed(tmp_path: Path, members: int) -> None:
     with small_disk(tmp_path / "disk") as junk, local_store(junk.parent, members=members) as store:
         member, acknowledged = store.members[0], {"kept", "k-deleted"}
         for key in acknowledged:
             put_eventually(member, key)
         fill(junk)
         for number in count():
-            refusal = put(member, f"k{number}")
-            if "no space left on device" in refusal:
+            failure = put(member, f"k{number}")
+            if "no space left on device" in failure:
                 break
-            acknowledged |= set() if refusal else {f"k{number}"}
-        assert refusal.startswith("RESOURCE_EXHAUSTED")
+            acknowledged |= set() if failure else {f"k{number}"}
+        assert failure.startswith("RESOURCE_EXHAUSTED")
         assert keys(member) >= acknowledged
         with member.channel() as channel:
             with pytest.raises(grpc.RpcError, match="no space left on device"):
@@ -105,7 +105,7 @@ def test_a_full_disk_refuses_writes_until_there_is_space(tmp_path: Path, members
             assert keys(each) >= acknowledged
 
 
-def test_the_others_go_on_while_one_members_disk_is_full(tmp_path: Path) -> None:
+def test_cluster_stays_writable_while_one_members_disk_is_full(tmp_path: Path) -> None:
     with small_disk(tmp_path / "s1") as junk, local_store(tmp_path, members=3) as store:
         full, other, _ = store.members
         fill(junk)

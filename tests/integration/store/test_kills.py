@@ -22,8 +22,8 @@ from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_store import LocalStore, Member, local_store
 
 WRITERS = 6
-CALL_S = 8.0
-UNKNOWN = (
+TIMEOUT_S = 8.0
+UNKNOWN_OUTCOME_CODES = (
     grpc.StatusCode.UNAVAILABLE,
     grpc.StatusCode.DEADLINE_EXCEEDED,
     grpc.StatusCode.CANCELLED,
@@ -48,9 +48,9 @@ class Writer:
 
     def run(self, stop: threading.Event) -> None:
         """Write until `stop` is set."""
-        at, last = self.key[-1], time.monotonic()
+        index, last = self.key[-1], time.monotonic()
         while not stop.is_set():
-            with grpc.insecure_channel(self.members[at % len(self.members)].listen) as channel:
+            with grpc.insecure_channel(self.members[index % len(self.members)].listen) as channel:
                 kv = pb_grpc.KVStub(channel)
                 try:
                     while not stop.is_set():
@@ -59,14 +59,14 @@ class Writer:
                         self.longest_gap_s = max(self.longest_gap_s, now - last)
                         last = now
                 except grpc.RpcError as error:
-                    if error.code() not in UNKNOWN:
+                    if error.code() not in UNKNOWN_OUTCOME_CODES:
                         self.faults.append(f"{error.code()}: {error.details()}")
                         return
-            at += 1
+            index += 1
             stop.wait(0.05)
 
     def write_one(self, kv: pb_grpc.KVStub) -> None:
-        found = kv.Range(pb.RangeRequest(key=self.key), timeout=CALL_S).kvs
+        found = kv.Range(pb.RangeRequest(key=self.key), timeout=TIMEOUT_S).kvs
         number = int(found[0].value) if found else 0
         self.expect(self.acknowledged <= number <= self.sent, f"read {number}")
         self.sent = number + 1
@@ -74,19 +74,19 @@ class Writer:
             target=pb.Compare.MOD, key=self.key, mod_revision=found[0].mod_revision if found else 0
         )
         write = pb.PutRequest(key=self.key, value=b"%d" % (number + 1))
-        answer = kv.Txn(
+        response = kv.Txn(
             pb.TxnRequest(compare=[guard], success=[pb.RequestOp(request_put=write)]),
-            timeout=CALL_S,
+            timeout=TIMEOUT_S,
         )
-        if answer.succeeded:
-            self.expect(answer.header.revision > self.revision, "the revision went back")
-            self.acknowledged, self.revision = number + 1, answer.header.revision
+        if response.succeeded:
+            self.expect(response.header.revision > self.revision, "the revision went back")
+            self.acknowledged, self.revision = number + 1, response.header.revision
             self.acknowledgements += 1
 
-    def expect(self, is_true: bool, what: str) -> None:
-        if not is_true:
+    def expect(self, condition: bool, message: str) -> None:
+        if not condition:
             self.faults.append(
-                f"{self.key!r}: {what}; acknowledged {self.acknowledged}, sent {self.sent}"
+                f"{self.key!r}: {message}; acknowledged {self.acknowledged}, sent {self.sent}"
             )
 
 
@@ -117,7 +117,7 @@ def check(store: LocalStore, writers: list[Writer]) -> None:
         with grpc.insecure_channel(member.listen) as channel:
             kv = pb_grpc.KVStub(channel)
             for writer in writers:
-                found = kv.Range(pb.RangeRequest(key=writer.key), timeout=CALL_S).kvs
+                found = kv.Range(pb.RangeRequest(key=writer.key), timeout=TIMEOUT_S).kvs
                 number = int(found[0].value)
                 assert writer.acknowledged <= number <= writer.sent
                 assert found[0].version == number, "a write happened twice"
@@ -127,12 +127,12 @@ def check(store: LocalStore, writers: list[Writer]) -> None:
 def hash_of(member: Member) -> tuple[int, int, int]:
     """Return a member's revision, compact revision and KV hash, once it has caught up."""
     with grpc.insecure_channel(member.listen) as channel:
-        pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"x"), timeout=CALL_S)
-        answer = pb_grpc.MaintenanceStub(channel).HashKV(pb.HashKVRequest(), timeout=CALL_S)
-        return answer.header.revision, answer.compact_revision, answer.hash
+        pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"x"), timeout=TIMEOUT_S)
+        response = pb_grpc.MaintenanceStub(channel).HashKV(pb.HashKVRequest(), timeout=TIMEOUT_S)
+        return response.header.revision, response.compact_revision, response.hash
 
 
-def test_one_member_killed_again_and_again_loses_nothing(tmp_path: Path) -> None:
+def test_single_member_killed_repeatedly_loses_no_writes(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         (member,) = store.members
         with load(store) as writers:
@@ -144,7 +144,7 @@ def test_one_member_killed_again_and_again_loses_nothing(tmp_path: Path) -> None
         check(store, writers)
 
 
-def test_leaders_killed_under_load_lose_nothing_and_are_replaced_at_once(tmp_path: Path) -> None:
+def test_leader_killed_under_load_is_replaced_without_data_loss(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         with load(store) as writers:
             for _ in range(3):
@@ -175,7 +175,7 @@ def test_all_members_killed_at_once_lose_nothing(tmp_path: Path) -> None:
         check(store, writers)
 
 
-def test_a_frozen_leader_is_replaced_and_serves_nothing_stale_when_it_wakes(tmp_path: Path) -> None:
+def test_frozen_leader_is_replaced_and_serves_no_stale_reads(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         with load(store) as writers:
             for _ in range(2):
@@ -191,7 +191,7 @@ def test_a_frozen_leader_is_replaced_and_serves_nothing_stale_when_it_wakes(tmp_
 
 
 @pytest.mark.needs("etcdctl")
-def test_a_member_whose_data_is_gone_learns_everything_when_it_is_added_again(
+def test_member_with_lost_data_catches_up_when_added_again(
     tmp_path: Path,
 ) -> None:
     with local_store(tmp_path, members=3) as store:
@@ -213,30 +213,30 @@ def test_a_member_whose_data_is_gone_learns_everything_when_it_is_added_again(
         check(store, writers)
 
 
-def test_a_new_leader_ends_no_lease_early_and_all_leases_in_the_end(tmp_path: Path) -> None:
+def test_leases_expire_after_a_leader_change_but_not_early(tmp_path: Path) -> None:
     ttl_s = 3
     with local_store(tmp_path, members=3) as store:
         leader = store.leader()
         with grpc.insecure_channel(leader.listen) as channel:
             grant = pb.LeaseGrantRequest(TTL=ttl_s)
             granted_s = time.monotonic()
-            lease = pb_grpc.LeaseStub(channel).LeaseGrant(grant, timeout=CALL_S)
+            lease = pb_grpc.LeaseStub(channel).LeaseGrant(grant, timeout=TIMEOUT_S)
             request = pb.PutRequest(key=b"mortal", value=b"v", lease=lease.ID)
-            pb_grpc.KVStub(channel).Put(request, timeout=CALL_S)
+            pb_grpc.KVStub(channel).Put(request, timeout=TIMEOUT_S)
         write_for(ttl_s - 1.5)
         leader.kill()
         killed_s = time.monotonic()
         follower = store.leader()
         with grpc.insecure_channel(follower.listen) as channel:
             kv = pb_grpc.KVStub(channel)
-            while kv.Range(pb.RangeRequest(key=b"mortal"), timeout=CALL_S).kvs:
+            while kv.Range(pb.RangeRequest(key=b"mortal"), timeout=TIMEOUT_S).kvs:
                 assert time.monotonic() - killed_s < ttl_s + 5
                 time.sleep(0.05)
         assert time.monotonic() - granted_s > ttl_s
 
 
 @pytest.mark.needs("etcdctl")
-def test_without_a_majority_nothing_is_written_or_read(tmp_path: Path) -> None:
+def test_writes_and_linearizable_reads_fail_without_quorum(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         store.etcdctl("put", "kept", "v")
         first, second, third = store.members
@@ -248,17 +248,17 @@ def test_without_a_majority_nothing_is_written_or_read(tmp_path: Path) -> None:
                 (kv.Put, pb.PutRequest(key=b"kept", value=b"lost")),
                 (kv.Range, pb.RangeRequest(key=b"kept")),
             ):
-                with pytest.raises(grpc.RpcError) as refused:
+                with pytest.raises(grpc.RpcError) as raised:
                     call(request, timeout=20)
-                assert refused.value.code() in (
+                assert raised.value.code() in (
                     grpc.StatusCode.UNAVAILABLE,
                     grpc.StatusCode.DEADLINE_EXCEEDED,
                 )
-                assert refused.value.details() in (
+                assert raised.value.details() in (
                     "etcdserver: no leader",
                     "etcdserver: request timed out",
                 )
-            stale = kv.Range(pb.RangeRequest(key=b"kept", serializable=True), timeout=CALL_S)
+            stale = kv.Range(pb.RangeRequest(key=b"kept", serializable=True), timeout=TIMEOUT_S)
             assert stale.kvs[0].value == b"v"
         store.start()
         assert store.etcdctl("get", "kept") in ("kept\nv\n", "kept\nlost\n")

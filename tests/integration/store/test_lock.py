@@ -14,7 +14,7 @@ from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_store import LocalStore, local_store
 from tests.support.waiting import until
 
-CALL_S = 10.0
+TIMEOUT_S = 10.0
 
 
 @pytest.fixture(scope="module")
@@ -41,105 +41,111 @@ def elections(channel: grpc.Channel) -> election_pb2_grpc.ElectionStub:
 
 def lease(channel: grpc.Channel, ttl_s: int = 60) -> int:
     stub = pb_grpc.LeaseStub(channel)
-    return int(stub.LeaseGrant(pb.LeaseGrantRequest(TTL=ttl_s), timeout=CALL_S).ID)
+    return int(stub.LeaseGrant(pb.LeaseGrantRequest(TTL=ttl_s), timeout=TIMEOUT_S).ID)
 
 
 def revoke(channel: grpc.Channel, id: int) -> None:
-    pb_grpc.LeaseStub(channel).LeaseRevoke(pb.LeaseRevokeRequest(ID=id), timeout=CALL_S)
+    pb_grpc.LeaseStub(channel).LeaseRevoke(pb.LeaseRevokeRequest(ID=id), timeout=TIMEOUT_S)
 
 
 def keys(channel: grpc.Channel, prefix: bytes) -> list[bytes]:
     request = pb.RangeRequest(key=prefix, range_end=prefix[:-1] + bytes((prefix[-1] + 1,)))
-    return [kv.key for kv in pb_grpc.KVStub(channel).Range(request, timeout=CALL_S).kvs]
+    return [kv.key for kv in pb_grpc.KVStub(channel).Range(request, timeout=TIMEOUT_S).kvs]
 
 
-def refusal(call: Callable[[], object]) -> str:
-    with pytest.raises(grpc.RpcError) as refused:
+def error_details(call: Callable[[], object]) -> str:
+    with pytest.raises(grpc.RpcError) as raised:
         call()
-    return str(refused.value.details())
+    return str(raised.value.details())
 
 
 # Locks
 
 
-def test_a_lock_has_one_holder_and_goes_on_in_order(
+def test_lock_is_exclusive_and_granted_in_fifo_order(
     channel: grpc.Channel, locks: lock_pb2_grpc.LockStub
 ) -> None:
     leases = [lease(channel) for _ in range(4)]
-    first = locks.Lock(lp.LockRequest(name=b"order", lease=leases[0]), timeout=CALL_S)
+    first = locks.Lock(lp.LockRequest(name=b"order", lease=leases[0]), timeout=TIMEOUT_S)
     assert first.key == b"order/%x" % leases[0]
-    waiting = []
+    pending = []
     for number, id in enumerate(leases[1:], 2):
         request = lp.LockRequest(name=b"order", lease=id)
-        waiting.append(locks.Lock.future(request, timeout=CALL_S))
+        pending.append(locks.Lock.future(request, timeout=TIMEOUT_S))
         until(lambda: len(keys(channel, b"order/")) == number)  # noqa: B023 - called at once
-    held = first.key
-    for call, id in zip(waiting, leases[1:], strict=True):
+    held_key = first.key
+    for call, id in zip(pending, leases[1:], strict=True):
         assert not call.done()
-        locks.Unlock(lp.UnlockRequest(key=held), timeout=CALL_S)
-        answer = call.result()
-        assert answer.header.revision > first.header.revision
-        held = answer.key
-        assert held == b"order/%x" % id
-    assert keys(channel, b"order/") == [held]
+        locks.Unlock(lp.UnlockRequest(key=held_key), timeout=TIMEOUT_S)
+        response = call.result()
+        assert response.header.revision > first.header.revision
+        held_key = response.key
+        assert held_key == b"order/%x" % id
+    assert keys(channel, b"order/") == [held_key]
 
 
-def test_a_lock_that_is_ours_is_ours_again(
+def test_lock_is_reentrant_for_the_same_lease(
     channel: grpc.Channel, locks: lock_pb2_grpc.LockStub
 ) -> None:
     request = lp.LockRequest(name=b"again", lease=lease(channel))
-    assert locks.Lock(request, timeout=CALL_S).key == locks.Lock(request, timeout=CALL_S).key
+    assert locks.Lock(request, timeout=TIMEOUT_S).key == locks.Lock(request, timeout=TIMEOUT_S).key
 
 
-def test_a_lock_without_a_lease_gets_one_of_a_minute(
+def test_lock_without_a_lease_gets_a_60_second_lease(
     channel: grpc.Channel, locks: lock_pb2_grpc.LockStub
 ) -> None:
-    key = locks.Lock(lp.LockRequest(name=b"own"), timeout=CALL_S).key
+    key = locks.Lock(lp.LockRequest(name=b"own"), timeout=TIMEOUT_S).key
     id = int(key.rpartition(b"/")[2], 16)
     stub = pb_grpc.LeaseStub(channel)
-    left = stub.LeaseTimeToLive(pb.LeaseTimeToLiveRequest(ID=id, keys=True), timeout=CALL_S)
-    assert (left.grantedTTL, list(left.keys)) == (60, [key])
+    lease_info = stub.LeaseTimeToLive(
+        pb.LeaseTimeToLiveRequest(ID=id, keys=True), timeout=TIMEOUT_S
+    )
+    assert (lease_info.grantedTTL, list(lease_info.keys)) == (60, [key])
 
 
-def test_a_lock_goes_with_its_lease(channel: grpc.Channel, locks: lock_pb2_grpc.LockStub) -> None:
+def test_lock_is_released_when_its_lease_is_revoked(
+    channel: grpc.Channel, locks: lock_pb2_grpc.LockStub
+) -> None:
     holder = lease(channel)
-    locks.Lock(lp.LockRequest(name=b"gone", lease=holder), timeout=CALL_S)
-    waiting = locks.Lock.future(lp.LockRequest(name=b"gone", lease=lease(channel)), timeout=CALL_S)
+    locks.Lock(lp.LockRequest(name=b"gone", lease=holder), timeout=TIMEOUT_S)
+    pending = locks.Lock.future(
+        lp.LockRequest(name=b"gone", lease=lease(channel)), timeout=TIMEOUT_S
+    )
     until(lambda: len(keys(channel, b"gone/")) == 2)
     revoke(channel, holder)
-    assert waiting.result().key
+    assert pending.result().key
 
 
-def test_whoever_loses_its_lease_while_it_waits_is_told(
+def test_waiter_fails_when_its_lease_is_revoked(
     channel: grpc.Channel, locks: lock_pb2_grpc.LockStub
 ) -> None:
-    first = locks.Lock(lp.LockRequest(name=b"lost", lease=lease(channel)), timeout=CALL_S)
-    doomed = lease(channel)
-    waiting = locks.Lock.future(lp.LockRequest(name=b"lost", lease=doomed), timeout=CALL_S)
+    first = locks.Lock(lp.LockRequest(name=b"lost", lease=lease(channel)), timeout=TIMEOUT_S)
+    waiter_lease = lease(channel)
+    pending = locks.Lock.future(lp.LockRequest(name=b"lost", lease=waiter_lease), timeout=TIMEOUT_S)
     until(lambda: len(keys(channel, b"lost/")) == 2)
-    revoke(channel, doomed)
-    locks.Unlock(lp.UnlockRequest(key=first.key), timeout=CALL_S)
-    assert refusal(waiting.result) == "mutex: session is expired"
+    revoke(channel, waiter_lease)
+    locks.Unlock(lp.UnlockRequest(key=first.key), timeout=TIMEOUT_S)
+    assert error_details(pending.result) == "mutex: session is expired"
 
 
-def test_whoever_stops_waiting_is_no_more_in_the_queue(
+def test_cancelled_waiter_leaves_the_queue(
     channel: grpc.Channel, locks: lock_pb2_grpc.LockStub
 ) -> None:
-    first = locks.Lock(lp.LockRequest(name=b"queue", lease=lease(channel)), timeout=CALL_S)
+    first = locks.Lock(lp.LockRequest(name=b"queue", lease=lease(channel)), timeout=TIMEOUT_S)
     late = lp.LockRequest(name=b"queue", lease=lease(channel))
-    with pytest.raises(grpc.RpcError) as ended:
+    with pytest.raises(grpc.RpcError) as raised:
         locks.Lock(late, timeout=0.5)
-    assert ended.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
+    assert raised.value.code() is grpc.StatusCode.DEADLINE_EXCEEDED
     until(lambda: keys(channel, b"queue/") == [first.key])
-    cancelled = locks.Lock.future(late, timeout=CALL_S)
+    cancelled = locks.Lock.future(late, timeout=TIMEOUT_S)
     until(lambda: len(keys(channel, b"queue/")) == 2)
     cancelled.cancel()
     until(lambda: keys(channel, b"queue/") == [first.key])
 
 
-def test_a_lock_with_a_lease_that_is_not_there_is_refused(locks: lock_pb2_grpc.LockStub) -> None:
+def test_lock_with_an_unknown_lease_is_rejected(locks: lock_pb2_grpc.LockStub) -> None:
     request = lp.LockRequest(name=b"none", lease=123456)
-    text = refusal(lambda: locks.Lock(request, timeout=CALL_S))
+    text = error_details(lambda: locks.Lock(request, timeout=TIMEOUT_S))
     assert text == "etcdserver: requested lease not found"
 
 
@@ -150,71 +156,76 @@ def campaign(
     elections: election_pb2_grpc.ElectionStub, channel: grpc.Channel, name: bytes, value: bytes
 ) -> ep.LeaderKey:
     request = ep.CampaignRequest(name=name, lease=lease(channel), value=value)
-    answer = elections.Campaign(request, timeout=CALL_S)
-    return answer.leader
+    response = elections.Campaign(request, timeout=TIMEOUT_S)
+    return response.leader
 
 
-def test_a_leader_leads_until_it_resigns(
+def test_leader_keeps_leadership_until_it_resigns(
     channel: grpc.Channel, elections: election_pb2_grpc.ElectionStub
 ) -> None:
-    who = ep.LeaderRequest(name=b"e1")
-    assert refusal(lambda: elections.Leader(who, timeout=CALL_S)) == "election: no leader"
+    leader_request = ep.LeaderRequest(name=b"e1")
+    assert (
+        error_details(lambda: elections.Leader(leader_request, timeout=TIMEOUT_S))
+        == "election: no leader"
+    )
     first = campaign(elections, channel, b"e1", b"one")
     assert first.key == b"e1/%x" % first.lease
     second = ep.CampaignRequest(name=b"e1", lease=lease(channel), value=b"two")
-    waiting = elections.Campaign.future(second, timeout=CALL_S)
+    pending = elections.Campaign.future(second, timeout=TIMEOUT_S)
     until(lambda: len(keys(channel, b"e1/")) == 2)
-    answer = elections.Leader(who, timeout=CALL_S)
-    assert (answer.kv.key, answer.kv.value) == (first.key, b"one")
-    assert answer.kv.create_revision == first.rev
-    elections.Proclaim(ep.ProclaimRequest(leader=first, value=b"uno"), timeout=CALL_S)
-    assert elections.Leader(who, timeout=CALL_S).kv.value == b"uno"
-    assert not waiting.done()
-    elections.Resign(ep.ResignRequest(leader=first), timeout=CALL_S)
-    assert waiting.result().leader.lease == second.lease
-    assert elections.Leader(who, timeout=CALL_S).kv.value == b"two"
+    response = elections.Leader(leader_request, timeout=TIMEOUT_S)
+    assert (response.kv.key, response.kv.value) == (first.key, b"one")
+    assert response.kv.create_revision == first.rev
+    elections.Proclaim(ep.ProclaimRequest(leader=first, value=b"uno"), timeout=TIMEOUT_S)
+    assert elections.Leader(leader_request, timeout=TIMEOUT_S).kv.value == b"uno"
+    assert not pending.done()
+    elections.Resign(ep.ResignRequest(leader=first), timeout=TIMEOUT_S)
+    assert pending.result().leader.lease == second.lease
+    assert elections.Leader(leader_request, timeout=TIMEOUT_S).kv.value == b"two"
     late = ep.ProclaimRequest(leader=first, value=b"?")
-    assert refusal(lambda: elections.Proclaim(late, timeout=CALL_S)) == "election: not leader"
-    elections.Resign(ep.ResignRequest(leader=first), timeout=CALL_S)
-    assert elections.Leader(who, timeout=CALL_S).kv.value == b"two"
+    assert (
+        error_details(lambda: elections.Proclaim(late, timeout=TIMEOUT_S)) == "election: not leader"
+    )
+    elections.Resign(ep.ResignRequest(leader=first), timeout=TIMEOUT_S)
+    assert elections.Leader(leader_request, timeout=TIMEOUT_S).kv.value == b"two"
 
 
-def test_standing_again_with_another_value_proclaims_it(
+def test_campaigning_again_with_another_value_proclaims_it(
     channel: grpc.Channel, elections: election_pb2_grpc.ElectionStub
 ) -> None:
     first = campaign(elections, channel, b"e2", b"one")
     again = ep.CampaignRequest(name=b"e2", lease=first.lease, value=b"more")
-    assert elections.Campaign(again, timeout=CALL_S).leader == first
-    answer = elections.Leader(ep.LeaderRequest(name=b"e2"), timeout=CALL_S)
-    assert (answer.kv.value, answer.kv.version) == (b"more", 2)
+    assert elections.Campaign(again, timeout=TIMEOUT_S).leader == first
+    response = elections.Leader(ep.LeaderRequest(name=b"e2"), timeout=TIMEOUT_S)
+    assert (response.kv.value, response.kv.version) == (b"more", 2)
 
 
-def test_observers_see_every_leader_and_what_it_proclaims(
+def test_observe_streams_every_leader_and_proclaimed_value(
     channel: grpc.Channel, elections: election_pb2_grpc.ElectionStub
 ) -> None:
-    observed = elections.Observe(ep.LeaderRequest(name=b"e3"), timeout=CALL_S)
+    observed = elections.Observe(ep.LeaderRequest(name=b"e3"), timeout=TIMEOUT_S)
 
-    def told() -> bytes:
-        answer = next(observed)
-        assert answer.header.revision >= answer.kv.mod_revision
-        return bytes(answer.kv.value)
+    def next_value() -> bytes:
+        response = next(observed)
+        assert response.header.revision >= response.kv.mod_revision
+        return bytes(response.kv.value)
 
     first = campaign(elections, channel, b"e3", b"one")
-    assert told() == b"one"
-    elections.Proclaim(ep.ProclaimRequest(leader=first, value=b"uno"), timeout=CALL_S)
-    assert told() == b"uno"
+    assert next_value() == b"one"
+    elections.Proclaim(ep.ProclaimRequest(leader=first, value=b"uno"), timeout=TIMEOUT_S)
+    assert next_value() == b"uno"
     second = ep.CampaignRequest(name=b"e3", lease=lease(channel), value=b"two")
-    waiting = elections.Campaign.future(second, timeout=CALL_S)
+    pending = elections.Campaign.future(second, timeout=TIMEOUT_S)
     until(lambda: len(keys(channel, b"e3/")) == 2)
     revoke(channel, first.lease)
-    assert told() == b"two"
-    leader = waiting.result().leader
-    elections.Proclaim(ep.ProclaimRequest(leader=leader, value=b"dos"), timeout=CALL_S)
-    assert told() == b"dos"
+    assert next_value() == b"two"
+    leader = pending.result().leader
+    elections.Proclaim(ep.ProclaimRequest(leader=leader, value=b"dos"), timeout=TIMEOUT_S)
+    assert next_value() == b"dos"
     observed.cancel()
 
 
-def test_whoever_stops_campaigning_is_not_elected(
+def test_cancelled_campaign_is_withdrawn(
     channel: grpc.Channel, elections: election_pb2_grpc.ElectionStub
 ) -> None:
     first = campaign(elections, channel, b"e4", b"one")
@@ -224,10 +235,17 @@ def test_whoever_stops_campaigning_is_not_elected(
     until(lambda: keys(channel, b"e4/") == [first.key])
 
 
-def test_a_leader_must_be_named(elections: election_pb2_grpc.ElectionStub) -> None:
-    wanted = '"leader" field must be provided'
-    assert refusal(lambda: elections.Resign(ep.ResignRequest(), timeout=CALL_S)) == wanted
-    assert refusal(lambda: elections.Proclaim(ep.ProclaimRequest(), timeout=CALL_S)) == wanted
+def test_resign_and_proclaim_require_the_leader_field(
+    elections: election_pb2_grpc.ElectionStub,
+) -> None:
+    expected = '"leader" field must be provided'
+    assert (
+        error_details(lambda: elections.Resign(ep.ResignRequest(), timeout=TIMEOUT_S)) == expected
+    )
+    assert (
+        error_details(lambda: elections.Proclaim(ep.ProclaimRequest(), timeout=TIMEOUT_S))
+        == expected
+    )
 
 
 # etcdctl
@@ -245,10 +263,10 @@ def test_etcdctl_locks(store: LocalStore) -> None:
     with etcdctl(store, "lock", "ctl") as holder:
         assert holder.stdout is not None
         assert holder.stdout.readline().startswith("ctl/")
-        with etcdctl(store, "lock", "ctl", "echo", "mine") as waiting:
-            assert waiting.stdout is not None
+        with etcdctl(store, "lock", "ctl", "echo", "mine") as pending:
+            assert pending.stdout is not None
             holder.terminate()
-            assert waiting.stdout.readline() == "mine\n"
+            assert pending.stdout.readline() == "mine\n"
 
 
 @pytest.mark.needs("etcdctl")

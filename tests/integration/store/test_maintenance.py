@@ -14,7 +14,7 @@ from tests.support.local_store import LocalStore, local_store
 
 pytestmark = pytest.mark.needs("etcdctl")
 
-CALL_S = 10.0
+TIMEOUT_S = 10.0
 QUOTA_BYTES = 200_000
 
 
@@ -36,27 +36,27 @@ def fill(store: LocalStore) -> None:
     with store.members[0].channel() as channel:
         kv = pb_grpc.KVStub(channel)
         for _ in range(QUOTA_BYTES // 10_100):
-            kv.Put(put, timeout=CALL_S)
-        with pytest.raises(grpc.RpcError) as refused:
-            kv.Put(put, timeout=CALL_S)
-    assert refused.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
-    assert refused.value.details() == "etcdserver: mvcc: database space exceeded"
+            kv.Put(put, timeout=TIMEOUT_S)
+        with pytest.raises(grpc.RpcError) as error:
+            kv.Put(put, timeout=TIMEOUT_S)
+    assert error.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+    assert error.value.details() == "etcdserver: mvcc: database space exceeded"
 
 
 def test_a_full_store_raises_an_alarm_and_recovers_as_etcd_does(store: LocalStore) -> None:
     lease = store.etcdctl("lease", "grant", "600").split()[1]
     store.etcdctl("put", "old", "v")
     fill(store)
-    raised = store.etcdctl("alarm", "list")
-    assert raised.startswith("memberID:")
-    assert raised.endswith("alarm:NOSPACE \n")
+    alarms = store.etcdctl("alarm", "list")
+    assert alarms.startswith("memberID:")
+    assert alarms.endswith("alarm:NOSPACE \n")
     for member in store.members:
         with member.channel() as channel:
             leases = pb_grpc.LeaseStub(channel)
-            with pytest.raises(grpc.RpcError) as refused:
-                leases.LeaseGrant(pb.LeaseGrantRequest(TTL=60), timeout=CALL_S)
-        assert refused.value.details() == "etcdserver: mvcc: database space exceeded"
-    assert {tuple(status.errors) for status in statuses(store)} == {(raised.strip() + " ",)}
+            with pytest.raises(grpc.RpcError) as error:
+                leases.LeaseGrant(pb.LeaseGrantRequest(TTL=60), timeout=TIMEOUT_S)
+        assert error.value.details() == "etcdserver: mvcc: database space exceeded"
+    assert {tuple(status.errors) for status in statuses(store)} == {(alarms.strip() + " ",)}
     assert store.etcdctl("get", "old", "--print-value-only") == "v\n"
     assert "keepalived" in store.etcdctl("lease", "keep-alive", "--once", lease)
     assert store.etcdctl("del", "old") == "1\n"
@@ -64,13 +64,13 @@ def test_a_full_store_raises_an_alarm_and_recovers_as_etcd_does(store: LocalStor
     revision = statuses(store)[0].header.revision
     store.etcdctl("compaction", "--physical", str(revision))
     assert "Finished defragmenting" in store.etcdctl("defrag")
-    assert store.etcdctl("alarm", "disarm") == raised
+    assert store.etcdctl("alarm", "disarm") == alarms
     assert store.etcdctl("alarm", "list") == ""
     assert store.etcdctl("put", "new", "v") == "OK\n"
     assert max(status.dbSize for status in statuses(store)) < QUOTA_BYTES / 2
 
 
-def test_an_alarm_survives_restarts_and_is_raised_again_while_it_is_true(
+def test_nospace_alarm_survives_restarts_and_is_raised_again_if_full(
     store: LocalStore,
 ) -> None:
     fill(store)
@@ -92,43 +92,43 @@ def test_every_member_has_the_same_hash_at_a_revision(store: LocalStore) -> None
     store.members[2].kill()
     store.members[2].start()
     store.wait_for_leader(store.members)
-    answers = json.loads(store.etcdctl("endpoint", "hashkv", "--rev=15", "-w", "json"))
-    assert len(answers) == 3
-    assert len({answer["HashKV"]["hash"] for answer in answers}) == 1
-    assert {answer["HashKV"]["compact_revision"] for answer in answers} == {12}
+    responses = json.loads(store.etcdctl("endpoint", "hashkv", "--rev=15", "-w", "json"))
+    assert len(responses) == 3
+    assert len({response["HashKV"]["hash"] for response in responses}) == 1
+    assert {response["HashKV"]["compact_revision"] for response in responses} == {12}
     with store.members[0].channel() as channel:
         stub = pb_grpc.MaintenanceStub(channel)
         for revision, text in ((11, "compacted"), (10_000, "a future revision")):
-            with pytest.raises(grpc.RpcError) as refused:
-                stub.HashKV(pb.HashKVRequest(revision=revision), timeout=CALL_S)
-            assert refused.value.code() is grpc.StatusCode.OUT_OF_RANGE
-            assert refused.value.details().startswith("etcdserver: mvcc: required revision")
-            assert refused.value.details().endswith(text)
-        assert stub.Hash(pb.HashRequest(), timeout=CALL_S).hash
+            with pytest.raises(grpc.RpcError) as error:
+                stub.HashKV(pb.HashKVRequest(revision=revision), timeout=TIMEOUT_S)
+            assert error.value.code() is grpc.StatusCode.OUT_OF_RANGE
+            assert error.value.details().startswith("etcdserver: mvcc: required revision")
+            assert error.value.details().endswith(text)
+        assert stub.Hash(pb.HashRequest(), timeout=TIMEOUT_S).hash
 
 
-def test_etcdctl_saves_a_backup_that_is_whole(store: LocalStore, tmp_path: Path) -> None:
+def test_etcdctl_saves_a_complete_backup(store: LocalStore, tmp_path: Path) -> None:
     store.etcdctl("put", "a", "1")
     saved = tmp_path / "backup.db"
     LocalStore([store.members[1]]).etcdctl("snapshot", "save", str(saved))
     assert saved.stat().st_size % 512 == 32
 
 
-def test_history_goes_by_itself_after_its_time(tmp_path: Path) -> None:
+def test_auto_compaction_removes_history_after_the_retention(tmp_path: Path) -> None:
     with (
         local_store(tmp_path, "--auto-compaction-retention=1s") as store,
         store.members[0].channel() as channel,
     ):
         kv = pb_grpc.KVStub(channel)
         put = pb.PutRequest(key=b"k", value=b"v")
-        first = kv.Put(put, timeout=CALL_S).header.revision
-        deadline = time.monotonic() + CALL_S
-        refusals: set[str | None] = set()
-        while not refusals:
+        first = kv.Put(put, timeout=TIMEOUT_S).header.revision
+        deadline = time.monotonic() + TIMEOUT_S
+        messages: set[str | None] = set()
+        while not messages:
             assert time.monotonic() < deadline
-            kv.Put(put, timeout=CALL_S)
+            kv.Put(put, timeout=TIMEOUT_S)
             try:
-                kv.Range(pb.RangeRequest(key=b"k", revision=first), timeout=CALL_S)
-            except grpc.RpcError as refused:
-                refusals.add(refused.details())
-    assert refusals == {"etcdserver: mvcc: required revision has been compacted"}
+                kv.Range(pb.RangeRequest(key=b"k", revision=first), timeout=TIMEOUT_S)
+            except grpc.RpcError as error:
+                messages.add(error.details())
+    assert messages == {"etcdserver: mvcc: required revision has been compacted"}

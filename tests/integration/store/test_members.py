@@ -19,46 +19,46 @@ from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs("etcdctl")
 
-CALL_S = 10.0
-WITHIN_S = 20.0
+TIMEOUT_S = 10.0
+EXIT_TIMEOUT_S = 20.0
 
 
-def listed(store: LocalStore, by: Member | None = None) -> dict[str, pb.Member]:
+def members_by_name(store: LocalStore, by: Member | None = None) -> dict[str, pb.Member]:
     """Return the members as the store, or one member, lists them, by name."""
     member = by or store.running()[0]
     with member.channel() as channel:
-        answer = pb_grpc.ClusterStub(channel).MemberList(
-            pb.MemberListRequest(linearizable=True), timeout=CALL_S
+        response = pb_grpc.ClusterStub(channel).MemberList(
+            pb.MemberListRequest(linearizable=True), timeout=TIMEOUT_S
         )
-    return {it.name: it for it in answer.members}
+    return {each.name: each for each in response.members}
 
 
 def id_of(store: LocalStore, member: Member) -> str:
-    return f"{listed(store)[member.name].ID:x}"
+    return f"{members_by_name(store)[member.name].ID:x}"
 
 
-def has(member: Member, key: bytes) -> bool:
+def has_key(member: Member, key: bytes) -> bool:
     """Return whether a member has a key locally, using a serializable read."""
     with member.channel() as channel:
         try:
-            answer = pb_grpc.KVStub(channel).Range(
+            response = pb_grpc.KVStub(channel).Range(
                 pb.RangeRequest(key=key, serializable=True), timeout=2
             )
         except grpc.RpcError:
             return False
-    return bool(answer.count)
+    return bool(response.count)
 
 
-def promoted(channel: grpc.Channel, id: int) -> bool:
+def try_promote(channel: grpc.Channel, id: int) -> bool:
     """Try to promote a learner; return False if it is not yet in sync with the leader."""
     request = pb.MemberPromoteRequest(ID=id)
-    call = pb_grpc.ClusterStub(channel).MemberPromote.future(request, timeout=CALL_S)
+    call = pb_grpc.ClusterStub(channel).MemberPromote.future(request, timeout=TIMEOUT_S)
     error = call.exception()
     return error is None or "in sync with leader" not in str(error)
 
 
 @contextmanager
-def writing(member: Member) -> Iterator[list[int]]:
+def background_writes(member: Member) -> Iterator[list[int]]:
     """Write keys sequentially in the background; yield the acknowledged numbers."""
     acknowledged: list[int] = []
     stop = threading.Event()
@@ -69,7 +69,7 @@ def writing(member: Member) -> Iterator[list[int]]:
             number = 0
             while not stop.is_set():
                 try:
-                    kv.Put(pb.PutRequest(key=b"w/%d" % number), timeout=CALL_S)
+                    kv.Put(pb.PutRequest(key=b"w/%d" % number), timeout=TIMEOUT_S)
                 except grpc.RpcError:
                     time.sleep(0.02)
                 else:
@@ -85,76 +85,76 @@ def writing(member: Member) -> Iterator[list[int]]:
         thread.join()
 
 
-def test_one_member_becomes_three_and_one_again_and_loses_nothing(tmp_path: Path) -> None:
+def test_growing_to_three_members_and_back_loses_no_writes(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         first = store.members[0]
-        with writing(first) as acknowledged:
+        with background_writes(first) as acknowledged:
             until(lambda: len(acknowledged) > 50)
             for size, name in enumerate(("s2", "s3"), 2):
                 member = store.join(name)
                 store.wait_for_leader(store.members)
-                until(lambda joined=member: has(joined, b"w/0"))
-                assert len(listed(store)) == size
-            grown = len(acknowledged)
-            until(lambda: len(acknowledged) > grown + 50)
+                until(lambda joined=member: has_key(joined, b"w/0"))
+                assert len(members_by_name(store)) == size
+            count_at_three = len(acknowledged)
+            until(lambda: len(acknowledged) > count_at_three + 50)
             for member in store.members[1:]:
-                gone = pb.MemberRemoveRequest(ID=listed(store)[member.name].ID)
+                remove = pb.MemberRemoveRequest(ID=members_by_name(store)[member.name].ID)
                 with first.channel() as channel:
-                    pb_grpc.ClusterStub(channel).MemberRemove(gone, timeout=CALL_S)
+                    pb_grpc.ClusterStub(channel).MemberRemove(remove, timeout=TIMEOUT_S)
                 assert member.process is not None
-                assert member.process.wait(WITHIN_S) == 1
+                assert member.process.wait(EXIT_TIMEOUT_S) == 1
                 assert "was removed from its cluster" in member.log()
                 member.process = None
-            alone = len(acknowledged)
-            until(lambda: len(acknowledged) > alone + 50)
-        assert list(listed(store)) == [first.name]
-        lost = [number for number in acknowledged if not has(first, b"w/%d" % number)]
+            count_at_one = len(acknowledged)
+            until(lambda: len(acknowledged) > count_at_one + 50)
+        assert list(members_by_name(store)) == [first.name]
+        lost = [number for number in acknowledged if not has_key(first, b"w/%d" % number)]
         assert lost == []
         first.kill()
         first.start()
         store.wait_for_leader([first])
-        assert all(has(first, b"w/%d" % number) for number in acknowledged)
+        assert all(has_key(first, b"w/%d" % number) for number in acknowledged)
 
 
-def test_the_leader_of_two_is_let_go_and_the_other_goes_on(tmp_path: Path) -> None:
+def test_removing_the_leader_of_two_leaves_a_working_member(tmp_path: Path) -> None:
     with local_store(tmp_path, members=2) as store:
         leader = store.leader()
         other = next(member for member in store.members if member is not leader)
         store.etcdctl("--endpoints", leader.listen, "member", "remove", id_of(store, leader))
         assert leader.process is not None
-        assert leader.process.wait(WITHIN_S) == 1
+        assert leader.process.wait(EXIT_TIMEOUT_S) == 1
         leader.process = None
         store.wait_for_leader([other])
         with other.channel() as channel:
-            pb_grpc.KVStub(channel).Put(pb.PutRequest(key=b"a"), timeout=CALL_S)
+            pb_grpc.KVStub(channel).Put(pb.PutRequest(key=b"a"), timeout=TIMEOUT_S)
 
 
-def test_a_learner_counts_once_it_is_promoted(tmp_path: Path) -> None:
+def test_learner_counts_for_quorum_only_after_promotion(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         (first,) = store.members
         store.etcdctl("put", "a", "1")
         learner = store.join("s2", is_learner=True)
-        until(lambda: has(learner, b"a"))
+        until(lambda: has_key(learner, b"a"))
         with learner.channel() as channel:
-            with pytest.raises(grpc.RpcError) as refused:
-                pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"a"), timeout=CALL_S)
-            assert refused.value.details() == "etcdserver: rpc not supported for learner"
-        until(lambda: "s2" in listed(store))
-        assert listed(store)["s2"].isLearner
+            with pytest.raises(grpc.RpcError) as raised:
+                pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"a"), timeout=TIMEOUT_S)
+            assert raised.value.details() == "etcdserver: rpc not supported for learner"
+        until(lambda: "s2" in members_by_name(store))
+        assert members_by_name(store)["s2"].isLearner
         learner.pause()
         with first.channel() as channel:
             put = pb.PutRequest(key=b"b")
-            pb_grpc.KVStub(channel).Put(put, timeout=CALL_S)  # commits do not wait for a learner
+            pb_grpc.KVStub(channel).Put(put, timeout=TIMEOUT_S)  # commits do not wait for a learner
             learner.resume()
-            until(lambda: has(learner, b"b"))
-            until(lambda: promoted(channel, listed(store)["s2"].ID))
-        assert not listed(store)["s2"].isLearner
+            until(lambda: has_key(learner, b"b"))
+            until(lambda: try_promote(channel, members_by_name(store)["s2"].ID))
+        assert not members_by_name(store)["s2"].isLearner
         store.wait_for_leader(store.members)
         with learner.channel() as channel:
-            pb_grpc.KVStub(channel).Put(pb.PutRequest(key=b"c"), timeout=CALL_S)
+            pb_grpc.KVStub(channel).Put(pb.PutRequest(key=b"c"), timeout=TIMEOUT_S)
 
 
-def test_leadership_moves_where_it_is_told_to(tmp_path: Path) -> None:
+def test_move_leader_transfers_leadership_to_the_target(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         leader = store.leader()
         other = next(member for member in store.members if member is not leader)
@@ -165,7 +165,7 @@ def test_leadership_moves_where_it_is_told_to(tmp_path: Path) -> None:
         assert "leadership transferred" in other.log()
 
 
-def test_a_member_can_be_reached_elsewhere_after_an_update(tmp_path: Path) -> None:
+def test_member_update_changes_the_peer_url(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         leader = store.leader()
         follower = next(member for member in store.members if member is not leader)
@@ -173,14 +173,16 @@ def test_a_member_can_be_reached_elsewhere_after_an_update(tmp_path: Path) -> No
         follower.kill()
         follower.peer_listen = f"127.0.0.1:{free_port()}"
         store.etcdctl("member", "update", id, f"--peer-urls=http://{follower.peer_listen}")
-        assert listed(store, leader)[follower.name].peerURLs == [f"http://{follower.peer_listen}"]
+        assert members_by_name(store, leader)[follower.name].peerURLs == [
+            f"http://{follower.peer_listen}"
+        ]
         follower.start()
         store.wait_for_leader(store.members)
-        answer = json.loads(store.etcdctl("member", "list", "-w", "json"))
-        assert len(answer["members"]) == 3
+        response = json.loads(store.etcdctl("member", "list", "-w", "json"))
+        assert len(response["members"]) == 3
 
 
-def test_changes_that_would_end_the_store_are_refused(tmp_path: Path) -> None:
+def test_invalid_and_quorum_breaking_changes_are_rejected(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         leader = store.leader()
         others = [member for member in store.members if member is not leader]
@@ -189,45 +191,54 @@ def test_changes_that_would_end_the_store_are_refused(tmp_path: Path) -> None:
         with leader.channel() as channel:
             cluster = pb_grpc.ClusterStub(channel)
 
-            def refusal(call: Callable[..., object], request: object) -> str:
-                with pytest.raises(grpc.RpcError) as refused:
-                    call(request, timeout=CALL_S)
-                return str(refused.value.details())
+            def error_details(call: Callable[..., object], request: object) -> str:
+                with pytest.raises(grpc.RpcError) as raised:
+                    call(request, timeout=TIMEOUT_S)
+                return str(raised.value.details())
 
             until(
                 lambda: (
-                    refusal(cluster.MemberRemove, pb.MemberRemoveRequest(ID=ids[1]))
+                    error_details(cluster.MemberRemove, pb.MemberRemoveRequest(ID=ids[1]))
                     == "etcdserver: unhealthy cluster"
                 )
             )
             url = "http://127.0.0.1:9"
             add = pb.MemberAddRequest(peerURLs=[url])
-            assert refusal(cluster.MemberAdd, add) == "etcdserver: unhealthy cluster"
-            taken = pb.MemberAddRequest(peerURLs=[f"http://{leader.peer_listen}"], isLearner=True)
-            assert refusal(cluster.MemberAdd, taken) == "etcdserver: Peer URLs already exists"
+            assert error_details(cluster.MemberAdd, add) == "etcdserver: unhealthy cluster"
+            duplicate_url = pb.MemberAddRequest(
+                peerURLs=[f"http://{leader.peer_listen}"], isLearner=True
+            )
+            assert (
+                error_details(cluster.MemberAdd, duplicate_url)
+                == "etcdserver: Peer URLs already exists"
+            )
             bad = pb.MemberAddRequest(peerURLs=["nowhere"])
-            assert refusal(cluster.MemberAdd, bad) == "etcdserver: given member URLs are invalid"
+            assert (
+                error_details(cluster.MemberAdd, bad) == "etcdserver: given member URLs are invalid"
+            )
             unknown = pb.MemberRemoveRequest(ID=7)
-            assert refusal(cluster.MemberRemove, unknown) == "etcdserver: member not found"
+            assert error_details(cluster.MemberRemove, unknown) == "etcdserver: member not found"
             promote = pb.MemberPromoteRequest(ID=ids[1])
             assert (
-                refusal(cluster.MemberPromote, promote)
+                error_details(cluster.MemberPromote, promote)
                 == "etcdserver: can only promote a learner member"
             )
-            cluster.MemberRemove(pb.MemberRemoveRequest(ID=ids[0]), timeout=CALL_S)  # the dead one
-        assert len(listed(store)) == 2
+            cluster.MemberRemove(
+                pb.MemberRemoveRequest(ID=ids[0]), timeout=TIMEOUT_S
+            )  # the dead one
+        assert len(members_by_name(store)) == 2
         others[0].start()
         assert others[0].process is not None
-        assert others[0].process.wait(WITHIN_S) == 1
+        assert others[0].process.wait(EXIT_TIMEOUT_S) == 1
         others[0].process = None
         others[0].start()
         assert others[0].process is not None
-        assert others[0].process.wait(WITHIN_S) == 1
+        assert others[0].process.wait(EXIT_TIMEOUT_S) == 1
         others[0].process = None
         assert "was removed from its cluster permanently" in others[0].log()
 
 
-def test_a_member_whose_data_is_gone_must_be_added_again(tmp_path: Path) -> None:
+def test_member_with_lost_data_must_be_added_again(tmp_path: Path) -> None:
     """As an empty voter it could elect a leader that lacks entries it once acknowledged."""
     with local_store(tmp_path, members=3) as store:
         store.etcdctl("put", "a", "1")
@@ -237,10 +248,10 @@ def test_a_member_whose_data_is_gone_must_be_added_again(tmp_path: Path) -> None
         shutil.rmtree(member.directory)
         member.start()
         assert member.process is not None
-        assert member.process.wait(WITHIN_S) == 1
+        assert member.process.wait(EXIT_TIMEOUT_S) == 1
         member.process = None
         assert f"etcdctl member remove {id}, and add it again" in member.log()
         store.leader()
         store.etcdctl("member", "remove", id)
-        again = store.join("s4")
-        until(lambda: has(again, b"a"))
+        replacement = store.join("s4")
+        until(lambda: has_key(replacement, b"a"))

@@ -10,13 +10,13 @@ from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.services.store.raft.journal import FIRST_INDEX
 from tests.support.local_store import LocalStore, Member, local_store
 
-CALL_S = 10.0
+TIMEOUT_S = 10.0
 VALUE = b"v" * (64 << 10)
 WRITES = 1_500
 """Enough entries and bytes to trigger log truncation."""
 
 LOG_BYTES_MAX = 110 << 20
-SNAPSHOT_S = 30.0
+SNAPSHOT_TIMEOUT_S = 30.0
 """Taking a snapshot is slow, because it yields most of the time to other work."""
 
 
@@ -27,24 +27,24 @@ def fill(member: Member, first: int, count: int) -> int:
         kv = pb_grpc.KVStub(channel)
         for number in range(first, first + count):
             request = pb.PutRequest(key=b"k%d" % (number % 100), value=b"%d " % number + VALUE)
-            revision = kv.Put(request, timeout=CALL_S).header.revision
+            revision = kv.Put(request, timeout=TIMEOUT_S).header.revision
     return int(revision)
 
 
 def state_of(member: Member) -> tuple[int, int]:
     """Return a member's revision and KV hash, once it has caught up."""
     with grpc.insecure_channel(member.listen) as channel:
-        pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"x"), timeout=CALL_S)
-        answer = pb_grpc.MaintenanceStub(channel).HashKV(pb.HashKVRequest(), timeout=CALL_S)
-        return answer.header.revision, answer.hash
+        pb_grpc.KVStub(channel).Range(pb.RangeRequest(key=b"x"), timeout=TIMEOUT_S)
+        response = pb_grpc.MaintenanceStub(channel).HashKV(pb.HashKVRequest(), timeout=TIMEOUT_S)
+        return response.header.revision, response.hash
 
 
 def value_at(member: Member, key: bytes, revision: int) -> bytes:
     with grpc.insecure_channel(member.listen) as channel:
-        answer = pb_grpc.KVStub(channel).Range(
-            pb.RangeRequest(key=key, revision=revision), timeout=CALL_S
+        response = pb_grpc.KVStub(channel).Range(
+            pb.RangeRequest(key=key, revision=revision), timeout=TIMEOUT_S
         )
-        return bytes(answer.kvs[0].value.split(b" ")[0])
+        return bytes(response.kvs[0].value.split(b" ")[0])
 
 
 def log_bytes(member: Member) -> int:
@@ -62,7 +62,7 @@ def snapshots(member: Member) -> list[Path]:
 
 def wait_snapshot(member: Member) -> Path:
     """Wait until a member has a snapshot and has truncated its log; return the snapshot."""
-    deadline = time.monotonic() + SNAPSHOT_S
+    deadline = time.monotonic() + SNAPSHOT_TIMEOUT_S
     while not snapshots(member) or log_bytes(member) >= LOG_BYTES_MAX:
         assert time.monotonic() < deadline, member.log()[-2_000:]
         time.sleep(0.05)
@@ -74,23 +74,23 @@ def states(store: LocalStore) -> set[tuple[int, int]]:
     return {state_of(member) for member in store.running()}
 
 
-def test_a_member_that_is_far_behind_gets_a_snapshot_and_all_restart_from_theirs(
+def test_lagging_member_gets_a_snapshot_and_all_restart_from_snapshots(
     tmp_path: Path,
 ) -> None:
     with local_store(tmp_path, members=3) as store:
         leader = store.leader()
-        behind = next(member for member in store.members if member is not leader)
-        behind.kill()
+        lagging = next(member for member in store.members if member is not leader)
+        lagging.kill()
         last = fill(leader, 0, WRITES)
         for member in store.running():  # either may be the leader when the lagging member returns
             wait_snapshot(member)
-        behind.start()
+        lagging.start()
         store.leader()
         assert states(store) == {state_of(leader)}
-        assert "snapshot installed" in behind.log()
+        assert "snapshot installed" in lagging.log()
         # the snapshot includes history
-        assert value_at(behind, b"k0", last - WRITES + 1 + 500) == b"500"
-        fill(behind, WRITES, 50)
+        assert value_at(lagging, b"k0", last - WRITES + 1 + 500) == b"500"
+        fill(lagging, WRITES, 50)
         before = state_of(leader)
         for member in store.members:
             member.kill()
@@ -111,7 +111,7 @@ def test_a_member_killed_while_it_takes_snapshots_loses_nothing(tmp_path: Path) 
         assert value_at(member, b"k99", 0) == b"2799"
 
 
-def test_a_broken_snapshot_is_refused_with_an_explanation(tmp_path: Path) -> None:
+def test_corrupt_snapshot_is_rejected_with_a_checksum_error(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         (member,) = store.members
         fill(member, 0, WRITES)

@@ -22,8 +22,8 @@ def compare(
         yield compare
 
 
-def test_keys_are_read(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_get_matches_etcd(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         for key, value in (("b", "1"), ("a", "3"), ("c", "2"), ("ca", "4"), ("b", "5")):
             ctl.run("put", f"get/{key}", value)
         read = ("get", "get/", "--prefix")
@@ -40,11 +40,11 @@ def test_keys_are_read(compare: Compare) -> None:
         ctl.run(*read, "--consistency=s", "--limit=1")
         ctl.run("get", "get/c", "--from-key", "--limit=2")
         ctl.run("--hex", "get", "get/c")
-        now = ctl.run_json("get", "get/b")["header"]["revision"]
+        revision = ctl.run_json("get", "get/b")["header"]["revision"]
         for back in range(6):
-            ctl.run(*read, f"--rev={now - back}", "-w", "fields")
-        ctl.run("get", "get/a", f"--rev={now + 1_000}")
-        for wrong in (
+            ctl.run(*read, f"--rev={revision - back}", "-w", "fields")
+        ctl.run("get", "get/a", f"--rev={revision + 1_000}")
+        for invalid in (
             ("get",),
             ("get", "a", "b", "c"),
             ("get", ""),
@@ -53,13 +53,13 @@ def test_keys_are_read(compare: Compare) -> None:
             ("get", "a", "--order=UP"),
             ("get", "a", "--consistency=x"),
         ):
-            ctl.run(*wrong)
+            ctl.run(*invalid)
 
-    compare(story)
+    compare(scenario)
 
 
-def test_keys_are_written(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_put_matches_etcd(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         ctl.run("put", "put/a", "1")
         ctl.run("put", "put/a", "2", "--prev-kv")
         ctl.run("put", "put/a", "3", "--prev-kv", "-w", "json")
@@ -77,7 +77,7 @@ def test_keys_are_written(compare: Compare) -> None:
         ctl.run("get", "put/a", "-w", "json")
         ctl.run("put", "put/a", "free")
         ctl.run("get", "put/a", "-w", "json")
-        for wrong in (
+        for invalid in (
             ("put",),
             ("put", "", "v"),
             ("put", "put/none", "--ignore-value"),
@@ -87,16 +87,16 @@ def test_keys_are_written(compare: Compare) -> None:
             ("put", "put/a", "v", "--lease=nonsense"),
             ("put", "put/a", "b", "c"),
         ):
-            ctl.run(*wrong)
+            ctl.run(*invalid)
         ctl.run("put", "put/large", stdin="x" * (2 << 20))
         ctl.run("lease", "revoke", lease)
         ctl.run("get", "put/", "--prefix")
 
-    compare(story)
+    compare(scenario)
 
 
-def test_keys_are_deleted(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_del_matches_etcd(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         for key in "abcdef":
             ctl.run("put", f"del/{key}", key)
         ctl.run("del", "del/a")
@@ -109,20 +109,34 @@ def test_keys_are_deleted(compare: Compare) -> None:
         ctl.run("del", "del/", "--prefix", "-w", "json")
         ctl.run("put", "zzz", "last")
         ctl.run("del", "zzz", "--from-key", "--prev-kv")
-        for wrong in (("del",), ("del", ""), ("del", "a", "b", "--prefix"), ("del", "a", "b", "c")):
-            ctl.run(*wrong)
+        for invalid in (
+            ("del",),
+            ("del", ""),
+            ("del", "a", "b", "--prefix"),
+            ("del", "a", "b", "c"),
+        ):
+            ctl.run(*invalid)
 
-    compare(story)
+    compare(scenario)
 
 
-def test_transactions_are_run(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_txn_matches_etcd(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         ctl.run("put", "txn/a", "1")
         ctl.run("put", "txn/a", "2")
-        made = ctl.run_json("get", "txn/a")["kvs"][0]["create_revision"]
+        create_revision = ctl.run_json("get", "txn/a")["kvs"][0]["create_revision"]
         put, get = "put txn/b yes", "get txn/a\nget txn/ --prefix --limit=1"
-        tests = {"val": 2, "value": 2, "ver": 2, "version": 2, "c": made, "create": made}
-        for target, value in (tests | {"m": made + 1, "mod": made + 1}).items():
+        tests = {
+            "val": 2,
+            "value": 2,
+            "ver": 2,
+            "version": 2,
+            "c": create_revision,
+            "create": create_revision,
+        }
+        for target, value in (
+            tests | {"m": create_revision + 1, "mod": create_revision + 1}
+        ).items():
             for result in "=<>!":
                 compares = f'{target}("txn/a") {result}{"=" if result == "!" else ""} "{value}"'
                 ctl.run("txn", stdin=f"{compares}\n\n{put}\n\n{get}\n\n")
@@ -135,7 +149,7 @@ def test_transactions_are_run(compare: Compare) -> None:
         ctl.run("txn", stdin="\nput txn/always 1\n\nput txn/never 1\n\n")
         ctl.run("txn", stdin="\n\n\n")
         ctl.run("get", "txn/", "--prefix", "-w", "json")
-        for wrong in (
+        for invalid in (
             "nonsense\n\n\n\n",
             'mod("txn/a") = "x"\n\n\n\n',
             "\nput a\n\n\n",
@@ -148,41 +162,41 @@ def test_transactions_are_run(compare: Compare) -> None:
             "\nput txn/none --ignore-value\n\n\n",
             "\n" + "get a\n" * 129 + "\n\n",
         ):
-            ctl.run("txn", stdin=wrong)
+            ctl.run("txn", stdin=invalid)
         ctl.run("get", "txn/", "--prefix", "-w", "json")
 
-    compare(story)
+    compare(scenario)
 
 
-def test_history_is_forgotten(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_compaction_matches_etcd(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         for number in range(6):
             ctl.run("put", "past/a", str(number))
         ctl.run("put", "past/b", "gone")
         ctl.run("del", "past/b")
-        now = ctl.run_json("get", "past/a")["header"]["revision"]
-        ctl.run("compaction", str(now - 4))
-        ctl.run("get", "past/a", f"--rev={now - 5}")
-        ctl.run("get", "past/a", f"--rev={now - 4}")
-        ctl.run("compaction", str(now - 4))
-        ctl.run("compaction", str(now - 5), "--physical")
-        ctl.run("compaction", str(now + 1))
-        ctl.run("compaction", str(now), "--physical")
+        revision = ctl.run_json("get", "past/a")["header"]["revision"]
+        ctl.run("compaction", str(revision - 4))
+        ctl.run("get", "past/a", f"--rev={revision - 5}")
+        ctl.run("get", "past/a", f"--rev={revision - 4}")
+        ctl.run("compaction", str(revision - 4))
+        ctl.run("compaction", str(revision - 5), "--physical")
+        ctl.run("compaction", str(revision + 1))
+        ctl.run("compaction", str(revision), "--physical")
         ctl.run("compaction", "0")
         ctl.run("compaction", "-1")
         ctl.run("compaction", "x")
         ctl.run("compaction")
-        ctl.run("get", "past/", "--prefix", f"--rev={now - 1}")
-        ctl.run("get", "past/", "--prefix", f"--rev={now}", "-w", "json")
-        ctl.run("txn", stdin=f"\nget past/a --rev={now - 1}\n\n\n")
+        ctl.run("get", "past/", "--prefix", f"--rev={revision - 1}")
+        ctl.run("get", "past/", "--prefix", f"--rev={revision}", "-w", "json")
+        ctl.run("txn", stdin=f"\nget past/a --rev={revision - 1}\n\n\n")
         ctl.run("endpoint", "hashkv", "--rev=1")
-        ctl.run("watch", "past/a", f"--rev={now - 2}")
+        ctl.run("watch", "past/a", f"--rev={revision - 2}")
 
-    compare(story)
+    compare(scenario)
 
 
-def test_leases_are_granted_kept_and_revoked(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_lease_commands_match_etcd(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         first = ctl.run("lease", "grant", "600").split()[1]
         ctl.run("lease", "list")
         ctl.run("put", "lease/a", "v", f"--lease={first}")
@@ -192,8 +206,8 @@ def test_leases_are_granted_kept_and_revoked(compare: Compare) -> None:
         ctl.run("lease", "timetolive", first, "--keys", "-w", "fields")
         ctl.run("lease", "keep-alive", "--once", first)
         ctl.run("lease", "keep-alive", "--once", first, "-w", "json")
-        with ctl.background("lease", "keep-alive", first) as kept:
-            kept.lines(1)
+        with ctl.background("lease", "keep-alive", first) as keep_alive:
+            keep_alive.lines(1)
         second = ctl.run("lease", "grant", "600").split()[1]
         ctl.run("put", "lease/b", "v", f"--lease={first}")
         ctl.run("put", "lease/b", "v", f"--lease={second}")
@@ -201,8 +215,8 @@ def test_leases_are_granted_kept_and_revoked(compare: Compare) -> None:
         ctl.run("put", "lease/c", "v")
         ctl.run("lease", "timetolive", first, "--keys")
         ctl.run("get", "lease/", "--prefix", "-w", "json")
-        with ctl.background("lease", "keep-alive", second) as kept:
-            kept.lines(1)
+        with ctl.background("lease", "keep-alive", second) as keep_alive:
+            keep_alive.lines(1)
             ctl.run("lease", "revoke", first)
         ctl.run("get", "lease/", "--prefix", "--keys-only")
         ctl.run("lease", "revoke", first)
@@ -214,14 +228,14 @@ def test_leases_are_granted_kept_and_revoked(compare: Compare) -> None:
         ctl.run("lease", "revoke", second, "-w", "json")
         ctl.run("get", "lease/", "--prefix", "--keys-only")
         ctl.run("lease", "list")
-        for wrong in (("grant",), ("grant", "x"), ("grant", "9000000001"), ("revoke", "zz")):
-            ctl.run("lease", *wrong)
+        for invalid in (("grant",), ("grant", "x"), ("grant", "9000000001"), ("revoke", "zz")):
+            ctl.run("lease", *invalid)
 
-    compare(story)
+    compare(scenario)
 
 
-def test_changes_are_watched(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
+def test_watch_matches_etcd(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
         ctl.run("put", "watch/a", "before")
         first = ctl.run_json("get", "watch/a")["kvs"][0]["mod_revision"]
         with (
@@ -250,21 +264,21 @@ def test_changes_are_watched(compare: Compare) -> None:
             range_.lines(1)
             fields.lines(11)
 
-    compare(story)
+    compare(scenario)
 
 
-def test_watches_are_typed_and_run_commands(compare: Compare) -> None:
-    def story(ctl: Transcript) -> None:
-        now = ctl.run_json("get", "x")["header"]["revision"]
-        with ctl.background("watch", "--interactive") as typed:
-            typed.write_stdin("watch typed/a\n")
-            typed.write_stdin("nonsense\n")
-            typed.lines(1)
-            typed.write_stdin(f"watch typed/ --prefix --rev={now} --prev-kv\n")
-            typed.write_stdin("progress\n")
-            typed.lines(2)
+def test_interactive_watch_and_watch_exec_match_etcd(compare: Compare) -> None:
+    def scenario(ctl: Transcript) -> None:
+        revision = ctl.run_json("get", "x")["header"]["revision"]
+        with ctl.background("watch", "--interactive") as interactive:
+            interactive.write_stdin("watch typed/a\n")
+            interactive.write_stdin("nonsense\n")
+            interactive.lines(1)
+            interactive.write_stdin(f"watch typed/ --prefix --rev={revision} --prev-kv\n")
+            interactive.write_stdin("progress\n")
+            interactive.lines(2)
             ctl.run("put", "typed/z", "1")
-            typed.lines(3)
+            interactive.lines(3)
         variables = 'env | grep ^ETCD_WATCH | sort; printf "end\\n"'
         first = ctl.run_json("get", "x")["header"]["revision"] + 1
         ctl.run("put", "exec/a", "1")
@@ -274,7 +288,7 @@ def test_watches_are_typed_and_run_commands(compare: Compare) -> None:
             running.lines(15)
             ctl.run("put", "exec/b", "2")
             running.lines(8)
-        for wrong in (("watch",), ("watch", "a", "--prefix", "--rev=x")):
-            ctl.run(*wrong)
+        for invalid in (("watch",), ("watch", "a", "--prefix", "--rev=x")):
+            ctl.run(*invalid)
 
-    compare(story)
+    compare(scenario)

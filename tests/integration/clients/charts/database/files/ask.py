@@ -7,14 +7,14 @@ import urllib.request
 from urllib.error import HTTPError
 
 
-def ask(statement: str) -> str:
+def execute(statement: str) -> str:
     """Return the rows, as JSON."""
     headers = {"Authorization": os.environ["PASSWORD"]}
     request = urllib.request.Request(os.environ["DATABASE"], statement.encode(), headers)
     while True:
         try:
-            with urllib.request.urlopen(request, timeout=5) as answer:
-                return str(answer.read().decode())
+            with urllib.request.urlopen(request, timeout=5) as response:
+                return str(response.read().decode())
         except HTTPError:
             raise
         except OSError:
@@ -22,4 +22,4 @@ def ask(statement: str) -> str:
 
 
 if __name__ == "__main__":
-    print([ask(statement) for statement in sys.argv[1:]][-1])
+    print([execute(statement) for statement in sys.argv[1:]][-1])

@@ -14,13 +14,13 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         statement = self.rfile.read(int(self.headers["Content-Length"])).decode()
         if self.headers["Authorization"] != os.environ["PASSWORD"]:
-            self._answer(401, b"wrong password")
+            self._respond(401, b"wrong password")
             return
         with database:
             rows = database.execute(statement).fetchall()
-        self._answer(200, json.dumps(rows).encode())
+        self._respond(200, json.dumps(rows).encode())
 
-    def _answer(self, code: int, body: bytes) -> None:
+    def _respond(self, code: int, body: bytes) -> None:
         self.send_response(code)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
