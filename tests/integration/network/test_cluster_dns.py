@@ -1,4 +1,4 @@
-"""Cluster DNS of a real cluster: the kube-dns ConfigMap, and the same queries to CoreDNS."""
+"""Cluster DNS in a real cluster: the kube-dns ConfigMap, and parity with CoreDNS."""
 
 import json
 import signal
@@ -32,7 +32,7 @@ PORTS = [{"name": "http", "port": 80}, {"name": "dns", "port": 53, "protocol": "
 
 
 class Resolver:
-    """Answers with its own address, or passes the query on to another server."""
+    """A DNS resolver that responds with its own address or forwards to another server."""
 
     def __init__(self, address: str, forward_to: str = "") -> None:
         self.address, self.forward_to = address, forward_to
@@ -117,11 +117,15 @@ def test_the_configmap_chooses_servers_and_bad_content_changes_nothing(
 
         cluster.kubectl("delete", "configmap/kube-dns", "-n=kube-system")
         until(lambda: not (cluster.data_dir / "proxy" / "dns.json").exists())
-        assert answered_by("db.corp") == []  # this namespace does not reach the host's servers
+        # this network namespace cannot reach the host's DNS servers
+        assert answered_by("db.corp") == []
 
 
 def service_with(name: str, addresses: list[str], **spec: Any) -> list[dict[str, Any]]:
-    """Return a Service and its slice: a pod with a hostname, a pod that is not ready, others."""
+    """Return an EndpointSlice and its Service.
+
+    The first endpoint has a hostname, the second is not ready.
+    """
     endpoints: list[dict[str, Any]] = [{"addresses": [each]} for each in addresses]
     endpoints[0]["hostname"] = "named"
     endpoints[1] |= {"hostname": "unready", "conditions": {"ready": False}}
@@ -137,7 +141,9 @@ def service_with(name: str, addresses: list[str], **spec: Any) -> list[dict[str,
 
 
 def content(response: dnslib.DNSRecord) -> object:
-    """Return what must be equal; the order of records, and which fit into a datagram, is free."""
+    """Return the comparable parts of a response, ignoring record order and which records survive
+    truncation.
+    """
     if response.header.tc:
         return "truncated", bool(response.rr)
     records = sorted(each.toZone().lower() for each in response.rr)

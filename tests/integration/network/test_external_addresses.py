@@ -1,6 +1,6 @@
-"""Addresses outside a root cluster's networks: load balancers, externalIPs, further ServiceCIDRs.
+"""Addresses outside a root cluster's CIDRs: load balancers, externalIPs and extra ServiceCIDRs.
 
-One network namespace is the cluster's machine, and another the outside world.
+One network namespace is the cluster's host, and another is the external network.
 """
 
 import json
@@ -102,7 +102,7 @@ def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_pa
         said = lab.kubectl("exec", "client", "--", "python3", "-c", SEEN_AS, *targets)
         assert said.split() == [client] * 4
         assert seen_as(host, *targets) == [node] * 4
-        # An external IP takes only its own port, and a ServiceCIDR does not take the LAN.
+        # An external IP captures only its Service port, and a ServiceCIDR does not capture the LAN.
         assert seen_as(host, f"tcp:{outside.address}:8000") == [host.address]
         assert (
             outside.run(sys.executable, "-c", PROBE_SCRIPT, "0.5", f"{FURTHER_IP}:80").split() == []
@@ -110,7 +110,7 @@ def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_pa
 
         processes = json.loads(lab.pybernetes("status", "--json"))["processes"]
         pids = {each["name"]: each["pid"] for each in processes}
-        pause_marker(lab.directory / "run", "proxy").touch()  # or it is restarted in 5 s
+        pause_marker(lab.directory / "run", "proxy").touch()  # otherwise it is restarted after 5 s
         host.kill(pids["proxy"], signal.SIGSTOP)
         change = {"spec": {"externalIPs": ["198.51.100.7"]}}
         lab.kubectl("patch", "service/neighbor", "--patch", json.dumps(change))

@@ -1,4 +1,4 @@
-"""A root cluster beside firewalls, VPNs, kind and a local resolver, on the machines of a lab."""
+"""A root cluster coexisting with firewalls, VPNs, kind and a local resolver, on lab machines."""
 
 import json
 import socket
@@ -144,7 +144,8 @@ def test_legacy_iptables_and_docker_28_let_other_machines_reach_an_open_cluster(
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
     host.run("iptables-legacy-restore", stdin=LIKE_UFW)
     before = host.run("iptables-legacy", "-S")
-    host.run("iptables-legacy", "-A", "FORWARD", "-d", "10.244.0.0/16", "-j", "ACCEPT")  # as of old
+    # a rule left by an older version
+    host.run("iptables-legacy", "-A", "FORWARD", "-d", "10.244.0.0/16", "-j", "ACCEPT")
     with cluster(host, outside, f"--api-address={host.address}") as pods:
         pods.wait()
         docker = f"""*filter

@@ -1,4 +1,4 @@
-"""Ports of nodes that lead to pods: several nodes on one machine, as `up` makes them."""
+"""hostPorts with several nodes on one machine, as `pybernetes up` creates them."""
 
 import socket
 from collections.abc import Iterator
@@ -63,7 +63,7 @@ def pod(name: str, node: str, program: list[str], **port: object) -> Json:
 
 
 def ask(address: str, port: int) -> str:
-    """Return who answers; nothing: nobody."""
+    """Return the name of the pod that responds, or "" if the connection fails."""
     with suppress(OSError):
         connection = HTTPConnection(address, port, timeout=ANSWER_S)
         connection.request("GET", "/")
@@ -103,7 +103,7 @@ def test_one_port_of_a_node_leads_elsewhere_by_address_and_protocol(pyb: Pyb) ->
     assert (ask("127.0.0.1", port), ask(node, port)) == ("local", "node")
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         client.settimeout(0.1)
-        for _ in range(int(ANSWER_S / 0.1)):  # it may not have begun to listen
+        for _ in range(int(ANSWER_S / 0.1)):  # the server may not be listening yet
             client.sendto(b"!", (node, port))
             with suppress(TimeoutError):
                 assert client.recv(100) == b"datagrams!"

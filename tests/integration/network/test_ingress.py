@@ -205,7 +205,7 @@ def test_a_change_marks_only_the_objects_that_read_it(shop: Pyb) -> None:
             informers.start()
             await informers.wait_synced()
             for reader, name in ((first, "new"), (second, "new"), (second, "web")):
-                with lookups.reading(reader):  # forgets what the reader read before
+                with lookups.reading(reader):  # resets the reader's recorded dependencies
                     lookups.service(shop.namespace, name)
             await client.create(Service, service("new", 80)[0], shop.namespace)
             while lookups.services.get(shop.namespace, "new") is None:

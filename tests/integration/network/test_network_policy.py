@@ -27,7 +27,9 @@ pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.tim
 
 WAIT_S = 60
 DROPPED_S = 0.2
-"""The kernel completes a handshake at once, however busy the server is."""
+"""A connect that takes longer was dropped: the kernel completes a handshake at once, even for a
+busy server.
+"""
 NODE_PORT, HOST_PORT = 30080, 8080
 SERVER = """
 import socket
@@ -269,7 +271,8 @@ def test_the_table_is_removed_if_the_last_policy_went_while_the_proxy_was_down(w
     while "policy" in run("nft", "list", "tables"):
         pass
     world.settle()
-    assert world.answer("guest", "svc/vault") in ("vault", "late")  # both have its label
+    # both pods match the Service's selector
+    assert world.answer("guest", "svc/vault") in ("vault", "late")
     annotations = json.loads(
         world.kubectl("get", "node/node-1", "-o=jsonpath={.metadata.annotations}")
     )

@@ -1,7 +1,7 @@
-"""The kernel enforces what the pure verdicts say.
+"""The nftables table enforces the same verdicts as the pure policy evaluation.
 
-Packets are written to a TUN device in a private network namespace. Those that the table lets pass
-are routed straight back to it.
+Packets are written to a TUN device in a private network namespace. Accepted packets are routed
+straight back to the device.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""Which names a program in a pod can use, and whom it asks: in a whole cluster, on each runtime."""
+"""DNS resolution and resolver configuration in pods, in a full cluster on each runtime."""
 
 import json
 import urllib.request
@@ -53,7 +53,7 @@ def container(*command: str, **more: Any) -> dict[str, Any]:
 
 
 def said(cluster: LocalCluster, name: str, *command: str, **spec: Any) -> str:
-    """Run a program in a pod to its end; return what it said."""
+    """Run a Python program in a pod to completion and return its logs."""
     put(cluster, "Pod", name, restartPolicy="Never", containers=[container(*command)], **spec)
     until = "--for=jsonpath={.status.phase}=Succeeded"
     cluster.kubectl("wait", f"pod/{name}", until, "--timeout=60s")

@@ -1,6 +1,6 @@
-"""Pods reach other machines, and servers see the right source address.
+"""Pod egress, and the source addresses that servers see.
 
-One network namespace is the cluster's machine, and another the outside world.
+One network namespace is the cluster's host, and another is the external network.
 """
 
 import json
@@ -21,7 +21,7 @@ __all__ = ["machines"]
 pytestmark = pytest.mark.needs("root", "ip", "iptables", "nft", "kubectl")
 
 ROUTED = "198.51.100.7"
-"""A second address of the outside world, which has a route back to the pods."""
+"""A second external address, with a route back to the pods."""
 SERVER = """
 import socket, socketserver, threading
 class Tcp(socketserver.BaseRequestHandler):
@@ -128,7 +128,8 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
             pass
         processes = json.loads(host.run(pybernetes, "status", data, "--json"))["processes"]
         proxy = next(each["pid"] for each in processes if each["name"] == "proxy")
-        pause_marker(tmp_path / "cluster" / "run", "proxy").touch()  # or it is restarted in 5 s
+        # otherwise it is restarted after 5 s
+        pause_marker(tmp_path / "cluster" / "run", "proxy").touch()
         host.kill(proxy, signal.SIGSTOP)
         try:  # egress does not pass through the proxy
             assert seen_as("client", f"tcp:{outside.address}:8000") == [host.address]

@@ -28,7 +28,7 @@ FRAME = bytes(16_384)
 
 
 class Http2:
-    """One end of an HTTP/2 connection that sends whatever it is told to."""
+    """One end of an HTTP/2 connection that does not validate outgoing headers."""
 
     def __init__(self, wire: Wire, *, is_client: bool = True) -> None:
         self.wire = wire

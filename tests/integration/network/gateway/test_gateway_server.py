@@ -202,7 +202,7 @@ async def test_only_safe_requests_are_sent_again_when_a_pooled_connection_closes
     wire, _, _ = await backend.request()
     wire.send(OK)
     assert await client.status() == 200
-    client.send(POST)  # the gateway gets this first, and sends it before it sees the close
+    client.send(POST)  # the gateway forwards this before it notices the close
     with wire.writer.get_extra_info("socket").dup() as sock:
         sock.shutdown(socket.SHUT_RDWR)
     wire, _, body = await backend.request()
@@ -271,7 +271,7 @@ async def test_a_rollout_under_load_fails_no_request(lab: Lab) -> None:
             backends.append(await lab.backend(""))
             running.append(tasks.create_task(pod(backends[-1])))
             await lab.endpoints("web", backends[-2].port, backends[-1].port)
-            running[-2].cancel()  # it exits before the gateway hears of it
+            running[-2].cancel()  # the pod exits before its endpoint is removed
             await eventually(lambda: len(statuses) > step * 100)  # noqa: B023
             await lab.endpoints("web", backends[-1].port)
         for task in (*clients, *running):
