@@ -64,61 +64,63 @@ def dns_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalClust
             yield cluster
 
 
-def ask(server: str, name: str, qtype: str = "A", *, tcp: bool = False) -> dnslib.DNSRecord:
+def lookup(server: str, name: str, qtype: str = "A", *, tcp: bool = False) -> dnslib.DNSRecord:
     query = dnslib.DNSRecord.question(name, qtype)
     return dnslib.DNSRecord.parse(query.send(server, tcp=tcp, timeout=10))
 
 
 def apply(cluster: LocalCluster, *objects: dict[str, Any]) -> None:
     items = [{"apiVersion": "v1", **each} for each in objects]
-    listed = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
-    cluster.kubectl("apply", "-f", "-", stdin=listed)
+    manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
+    cluster.kubectl("apply", "-f", "-", stdin=manifest)
 
 
-def test_the_configmap_chooses_servers_and_bad_content_changes_nothing(
+def test_configmap_sets_stub_domains_and_invalid_content_is_ignored(
     dns_cluster: LocalCluster,
 ) -> None:
-    cluster, ours = dns_cluster, dns_cluster.spec.dns_address
+    cluster, cluster_dns = dns_cluster, dns_cluster.spec.dns_address
 
     def configure(stubs: object, *more: dict[str, Any]) -> None:
         data = {"stubDomains": json.dumps(stubs), "upstreamNameservers": f'["{UPSTREAM}"]'}
         metadata = {"name": "kube-dns", "namespace": "kube-system"}
         apply(cluster, *more, {"kind": "ConfigMap", "metadata": metadata, "data": data})
 
-    def answered_by(name: str, *, tcp: bool = False) -> list[str]:
-        return [str(each.rdata) for each in ask(ours, name, tcp=tcp).rr][-1:]
+    def resolve_last(name: str, *, tcp: bool = False) -> list[str]:
+        return [str(each.rdata) for each in lookup(cluster_dns, name, tcp=tcp).rr][-1:]
 
     def warning(reason: str) -> str:
         events = ("get", "events", "-n=kube-system", f"--field-selector=reason={reason}")
         until(lambda: cluster.kubectl(*events, "-o=name"))
         return cluster.kubectl(*events, "-o=jsonpath={.items[0].message}")
 
-    with ExitStack() as held:
-        held.enter_context(serving(Resolver(STUB), 8600))
-        held.enter_context(serving(Resolver(STUB), 8600, tcp=True))
-        held.enter_context(serving(Resolver(UPSTREAM)))
-        held.enter_context(serving(Resolver(LOOP, forward_to=ours)))
+    with ExitStack() as stack:
+        stack.enter_context(serving(Resolver(STUB), 8600))
+        stack.enter_context(serving(Resolver(STUB), 8600, tcp=True))
+        stack.enter_context(serving(Resolver(UPSTREAM)))
+        stack.enter_context(serving(Resolver(LOOP, forward_to=cluster_dns)))
         alias = {"type": "ExternalName", "externalName": "db.corp"}
         service = {"kind": "Service", "metadata": {"name": "alias"}, "spec": alias}
         configure({"corp": ["127.0.0.9", f"{STUB}:8600"], "loop": [LOOP]}, service)
-        until(lambda: answered_by("alias.default.svc.cluster.local") == [STUB], ignoring=(OSError,))
-        assert answered_by("db.corp") == answered_by("db.corp", tcp=True) == [STUB]
-        assert answered_by("example.org") == [UPSTREAM]
+        until(
+            lambda: resolve_last("alias.default.svc.cluster.local") == [STUB], ignoring=(OSError,)
+        )
+        assert resolve_last("db.corp") == resolve_last("db.corp", tcp=True) == [STUB]
+        assert resolve_last("example.org") == [UPSTREAM]
         assert warning("DNSForwardingLoop") == (
             f"{LOOP} port 53 forwards queries for loop back to cluster DNS"
         )
-        assert dnslib.RCODE[ask(ours, "a.loop").header.rcode] == "SERVFAIL"
+        assert dnslib.RCODE[lookup(cluster_dns, "a.loop").header.rcode] == "SERVFAIL"
 
         configure({"corp": ["nowhere"]})
         assert "stubDomains[corp]: 'nowhere' is not an IP address" in warning("InvalidDNSConfig")
-        assert answered_by("db.corp") == [STUB]
+        assert resolve_last("db.corp") == [STUB]
         cluster.kill("proxy", signal.SIGKILL)
-        until(lambda: answered_by("db.corp", tcp=True) == [STUB], ignoring=(OSError,))
+        until(lambda: resolve_last("db.corp", tcp=True) == [STUB], ignoring=(OSError,))
 
         cluster.kubectl("delete", "configmap/kube-dns", "-n=kube-system")
         until(lambda: not (cluster.data_dir / "proxy" / "dns.json").exists())
         # this network namespace cannot reach the host's DNS servers
-        assert answered_by("db.corp") == []
+        assert resolve_last("db.corp") == []
 
 
 def service_with(name: str, addresses: list[str], **spec: Any) -> list[dict[str, Any]]:
@@ -130,14 +132,14 @@ def service_with(name: str, addresses: list[str], **spec: Any) -> list[dict[str,
     endpoints[0]["hostname"] = "named"
     endpoints[1] |= {"hostname": "unready", "conditions": {"ready": False}}
     spec = {"ports": PORTS, **spec}
-    part = {
+    endpoint_slice = {
         **{"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice"},
         "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
         "addressType": f"IPv{ip_address(addresses[0]).version}",
         "endpoints": endpoints,
         "ports": spec["ports"],
     }
-    return [part, {"kind": "Service", "metadata": {"name": name}, "spec": spec}]
+    return [endpoint_slice, {"kind": "Service", "metadata": {"name": name}, "spec": spec}]
 
 
 def content(response: dnslib.DNSRecord) -> object:
@@ -151,8 +153,8 @@ def content(response: dnslib.DNSRecord) -> object:
 
 
 @pytest.mark.needs("coredns")
-def test_coredns_gives_the_same_answers(dns_cluster: LocalCluster, tmp_path: Path) -> None:
-    cluster, ours = dns_cluster, dns_cluster.spec.dns_address
+def test_responses_match_coredns(dns_cluster: LocalCluster, tmp_path: Path) -> None:
+    cluster, cluster_dns = dns_cluster, dns_cluster.spec.dns_address
     pods = {
         name: [f"198.18.{index}.{number}" for number in range(1, 100 if name == "large" else 4)]
         for index, name in enumerate(("web", "db", "portless", "large"))
@@ -174,15 +176,17 @@ def test_coredns_gives_the_same_answers(dns_cluster: LocalCluster, tmp_path: Pat
     addresses = [cluster_ip, *(each[index] for each in pods.values() for index in (0, 2))]
     queries += [(ip_address(each).reverse_pointer, "PTR") for each in addresses]
     (tmp_path / "Corefile").write_text(COREFILE.format(address=COREDNS, spec=cluster.spec))
-    with ExitStack() as held:
+    with ExitStack() as stack:
         command = ["coredns", "-quiet", "-conf", tmp_path / "Corefile"]
-        held.callback(held.enter_context(subprocess.Popen(command)).kill)
-        for server in (ours, COREDNS):
+        stack.callback(stack.enter_context(subprocess.Popen(command)).kill)
+        for server in (cluster_dns, COREDNS):
             until(
-                lambda s=server: ask(s, "six.default.svc.cluster.local", "AAAA", tcp=True).rr,
+                lambda s=server: lookup(s, "six.default.svc.cluster.local", "AAAA", tcp=True).rr,
                 ignoring=(OSError,),
             )
         for name, qtype in queries:
             for tcp in (False, True):
-                found = [content(ask(each, name, qtype, tcp=tcp)) for each in (ours, COREDNS)]
+                found = [
+                    content(lookup(each, name, qtype, tcp=tcp)) for each in (cluster_dns, COREDNS)
+                ]
                 assert found[0] == found[1], (name, qtype, tcp)

@@ -15,7 +15,7 @@ import yaml
 from pybernetes.cluster.run_dir import pause_marker
 
 from ..machines.test_bootstrap_kubeconfig import PROBE_SCRIPT, WAIT_SCRIPT, machines
-from .test_pod_egress import SEEN_AS, SERVER, pod
+from .test_pod_egress import PRINT_SOURCE_IPS, SERVER, pod
 
 __all__ = ["machines"]
 
@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.needs("root", "ip", "iptables", "kubectl"), pytest.mar
 
 POOL, BALANCER = "192.0.2.64/32", "192.0.2.64"
 """On the LAN, so the machine must answer ARP for it."""
-FURTHER, FURTHER_IP = "10.196.0.0/24", "10.196.0.9"
+EXTRA_CIDR, EXTRA_IP = "10.196.0.0/24", "10.196.0.9"
 
 
 def service(name, **spec):
@@ -61,11 +61,11 @@ class Lab:
             pass
 
 
-def seen_as(machine, *targets):
-    return machine.run(sys.executable, "-c", SEEN_AS, *targets).split()
+def source_ips(machine, *targets):
+    return machine.run(sys.executable, "-c", PRINT_SOURCE_IPS, *targets).split()
 
 
-def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_path):
+def test_external_addresses_are_served_and_cleaned_up(machines, tmp_path):
     host, outside = machines
     lab = Lab(host, tmp_path / "cluster")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
@@ -73,12 +73,12 @@ def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_pa
     with pytest.raises(AssertionError, match=r"overlaps 192.0.2.11/32 \(this machine or another"):
         lab.pybernetes("up", "--load-balancer-cidr=192.0.2.0/24")
 
-    with ExitStack() as held:
-        world = outside.start(sys.executable, "-c", SERVER, stdout=subprocess.PIPE)
-        assert held.enter_context(world.stdout).readline() == "listening\n"
-        held.callback(lab.pybernetes, "down")
+    with ExitStack() as stack:
+        external_server = outside.start(sys.executable, "-c", SERVER, stdout=subprocess.PIPE)
+        assert stack.enter_context(external_server.stdout).readline() == "listening\n"
+        stack.callback(lab.pybernetes, "down")
         lab.pybernetes("up", "--runtime=process", "--images=never", f"--load-balancer-cidr={POOL}")
-        lab.create(service_cidr("more", FURTHER), service_cidr("lan", "192.0.2.0/24"))
+        lab.create(service_cidr("more", EXTRA_CIDR), service_cidr("lan", "192.0.2.0/24"))
         lab.create(pod("client", "node-1"), pod("server", "node-1"))
         lab.kubectl(
             "wait", "pods/client", "pods/server", "servicecidr/more", "--for=condition=Ready"
@@ -86,26 +86,26 @@ def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_pa
         ranges = [f"{outside.address}/32"]
         lab.create(
             service("front", type="LoadBalancer", loadBalancerSourceRanges=ranges),
-            service("neighbor", externalIPs=[outside.address], clusterIP=FURTHER_IP),
+            service("neighbor", externalIPs=[outside.address], clusterIP=EXTRA_IP),
         )
         outside.run(sys.executable, "-c", WAIT_SCRIPT, BALANCER)
         host.run(sys.executable, "-c", WAIT_SCRIPT, outside.address)
 
-        assert seen_as(outside, f"tcp:{BALANCER}:80", f"udp:{BALANCER}:80") == [outside.address] * 2
+        assert (
+            source_ips(outside, f"tcp:{BALANCER}:80", f"udp:{BALANCER}:80") == [outside.address] * 2
+        )
         with pytest.raises(AssertionError, match="ConnectionResetError"):
-            seen_as(host, f"tcp:{BALANCER}:80")
-        targets = [
-            f"{kind}:{x}:80" for x in (outside.address, FURTHER_IP) for kind in ("tcp", "udp")
-        ]
+            source_ips(host, f"tcp:{BALANCER}:80")
+        targets = [f"{kind}:{x}:80" for x in (outside.address, EXTRA_IP) for kind in ("tcp", "udp")]
         status = json.loads(lab.kubectl("get", "pod/client", "-o=json"))["status"]
         client, node = status["podIP"], status["hostIP"]
-        said = lab.kubectl("exec", "client", "--", "python3", "-c", SEEN_AS, *targets)
-        assert said.split() == [client] * 4
-        assert seen_as(host, *targets) == [node] * 4
+        output = lab.kubectl("exec", "client", "--", "python3", "-c", PRINT_SOURCE_IPS, *targets)
+        assert output.split() == [client] * 4
+        assert source_ips(host, *targets) == [node] * 4
         # An external IP captures only its Service port, and a ServiceCIDR does not capture the LAN.
-        assert seen_as(host, f"tcp:{outside.address}:8000") == [host.address]
+        assert source_ips(host, f"tcp:{outside.address}:8000") == [host.address]
         assert (
-            outside.run(sys.executable, "-c", PROBE_SCRIPT, "0.5", f"{FURTHER_IP}:80").split() == []
+            outside.run(sys.executable, "-c", PROBE_SCRIPT, "0.5", f"{EXTRA_IP}:80").split() == []
         )
 
         processes = json.loads(lab.pybernetes("status", "--json"))["processes"]
@@ -118,6 +118,6 @@ def test_external_addresses_are_served_and_leave_nothing_behind(machines, tmp_pa
         for name in ("proxy", "controller"):
             host.kill(pids[name], signal.SIGKILL)
         lab.wait_without(f"to {outside.address}")
-        assert seen_as(host, "tcp:198.51.100.7:80") == [node]
-        assert seen_as(outside, f"tcp:{BALANCER}:80") == [outside.address]
+        assert source_ips(host, "tcp:198.51.100.7:80") == [node]
+        assert source_ips(outside, f"tcp:{BALANCER}:80") == [outside.address]
     assert lab.routing() == before

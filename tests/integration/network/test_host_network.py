@@ -70,19 +70,19 @@ def cluster(host, outside, *flags):
     agent, pods = host.data_dir / "nodes/node-1", host.kubectl_json("get", "pods")["items"]
     client, server = (Endpoint.of_pod(host, agent, each) for each in pods)
     service = host.kubectl("get", "service/server", "-o=jsonpath={.spec.clusterIP}")
-    world = Endpoint.of_machine(outside)
+    external = Endpoint.of_machine(outside)
 
-    def wait_until_all_is_reached():
-        for address in (server.address, service, EXTERNAL_IP, world.address):
+    def wait_for_connectivity():
+        for address in (server.address, service, EXTERNAL_IP, external.address):
             until(lambda address=address: client.reaches(address))
         query = wire.build_query(b"id", wire.encode_name("server.default.svc.cluster.local"), 1)
         response = client.exchange(host.spec.dns_address, 53, query, socket.SOCK_DGRAM)
         assert socket.inet_aton(service) in response
         assert client.exchange(host.spec.kubernetes_address, 443, b"", socket.SOCK_STREAM) == b""
 
-    with server.serving(), world.serving():
+    with server.serving(), external.serving():
         yield SimpleNamespace(
-            client=client, server=server, service=service, wait=wait_until_all_is_reached
+            client=client, server=server, service=service, wait=wait_for_connectivity
         )
 
 
@@ -101,7 +101,7 @@ def connects(endpoint, address, port):
         return client.connect_ex((address, port)) == 0
 
 
-def test_firewalls_that_deny_by_default_are_opened_for_the_cluster_only(lab):
+def test_default_deny_firewalls_are_opened_only_for_the_cluster(lab):
     host, outside = lab.add("host"), lab.add("outside")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
     host.run("iptables-restore", stdin=LIKE_UFW)
@@ -139,7 +139,7 @@ def test_firewalls_that_deny_by_default_are_opened_for_the_cluster_only(lab):
     assert "pybernetes" not in host.run("nft", "list", "ruleset")
 
 
-def test_legacy_iptables_and_docker_28_let_other_machines_reach_an_open_cluster(lab):
+def test_pods_are_reachable_with_legacy_iptables_and_docker_28(lab):
     host, outside = lab.add("host"), lab.add("outside")
     outside.run("ip", "route", "add", "10.0.0.0/8", "via", host.address)
     host.run("iptables-legacy-restore", stdin=LIKE_UFW)
@@ -164,7 +164,7 @@ def test_legacy_iptables_and_docker_28_let_other_machines_reach_an_open_cluster(
 
 
 @pytest.mark.parametrize("subnet", [0, 1], ids=["direct", "vxlan"])
-def test_machines_behind_firewalls_need_only_allow_each_other(lab, subnet):
+def test_firewalled_nodes_only_need_to_allow_each_other(lab, subnet):
     one, two = lab.add("one"), lab.add("two", subnet)
     for machine, peer in ((one, two), (two, one)):
         rule = f"add rule inet host input ip saddr {peer.address} accept\n"
@@ -185,7 +185,7 @@ def test_machines_behind_firewalls_need_only_allow_each_other(lab, subnet):
     one.call(socket.create_connection, kubelet, timeout=60).close()
 
 
-def test_a_cluster_works_beside_a_vpn_networkd_and_a_loopback_resolver(lab):
+def test_cluster_coexists_with_a_vpn_networkd_and_a_loopback_resolver(lab):
     host, outside = lab.add("host"), lab.add("outside")
     host.path("/etc/resolv.conf").write_text("nameserver 127.0.1.1\n")
     rules = host.run("ip", "rule")
@@ -220,7 +220,7 @@ def test_a_cluster_works_beside_a_vpn_networkd_and_a_loopback_resolver(lab):
     assert host.run("nft", "list", "tables") == ""
 
 
-def test_another_bridge_can_carry_the_same_pod_network(lab):
+def test_another_bridge_can_use_the_same_pod_cidr(lab):
     host = lab.add("host")
     host.run("sh", "-c", "echo 1 > /proc/sys/net/bridge/bridge-nf-call-iptables")
     host.pybernetes("up", *RUNTIME)
@@ -238,7 +238,10 @@ def test_another_bridge_can_carry_the_same_pod_network(lab):
     def node(number):
         @contextmanager
         def network():
-            with host.path(f"/run/netns/node{number}").open() as it, entered(it.fileno(), "net"):
+            with (
+                host.path(f"/run/netns/node{number}").open() as netns,
+                entered(netns.fileno(), "net"),
+            ):
                 yield
 
         return Endpoint("kind", f"10.244.{number}.5", network)

@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.testing.ports import free_port
 
-ANSWER_S = 5.0
+TIMEOUT_S = 5.0
 WEB = [
     "import http.server as h, os, sys",
     "class Web(h.BaseHTTPRequestHandler):",
@@ -33,8 +33,8 @@ ECHO = [
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(nodes=2) as up:
-        yield up
+    with pyb_factory(nodes=2) as started:
+        yield started
 
 
 @pytest.fixture
@@ -44,28 +44,28 @@ def pyb(cluster: Cluster) -> Iterator[Pyb]:
 
 
 def pod(name: str, node: str, program: list[str], **port: object) -> Json:
-    inside = free_port()
-    own = {"POD_IP": "status.podIP", "NAME": "metadata.name"}
+    container_port = free_port()
+    field_paths = {"POD_IP": "status.podIP", "NAME": "metadata.name"}
     container = {
         "name": "main",
         "image": "python:3",
-        "command": ["python3", "-c", "\n".join(program), str(inside)],
+        "command": ["python3", "-c", "\n".join(program), str(container_port)],
         "env": [
             {"name": key, "valueFrom": {"fieldRef": {"fieldPath": path}}}
-            for key, path in own.items()
+            for key, path in field_paths.items()
         ],
-        "ports": [{"containerPort": inside} | port],
+        "ports": [{"containerPort": container_port} | port],
     }
     if program is WEB:
-        container["readinessProbe"] = {"tcpSocket": {"port": inside}, "periodSeconds": 1}
+        container["readinessProbe"] = {"tcpSocket": {"port": container_port}, "periodSeconds": 1}
     spec = {"nodeName": node, "terminationGracePeriodSeconds": 1, "containers": [container]}
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
-def ask(address: str, port: int) -> str:
+def responding_pod(address: str, port: int) -> str:
     """Return the name of the pod that responds, or "" if the connection fails."""
     with suppress(OSError):
-        connection = HTTPConnection(address, port, timeout=ANSWER_S)
+        connection = HTTPConnection(address, port, timeout=TIMEOUT_S)
         connection.request("GET", "/")
         return connection.getresponse().read().decode()
     return ""
@@ -78,21 +78,25 @@ def node_ips(pyb: Pyb) -> list[str]:
     ]
 
 
-def test_nodes_on_one_machine_have_the_same_port_each_at_its_own_address(pyb: Pyb) -> None:
+def test_nodes_on_one_machine_can_use_the_same_host_port(pyb: Pyb) -> None:
     port, (one, two) = free_port(), node_ips(pyb)
     for name, node in (("first", "node-1"), ("second", "node-2")):
         pyb.apply(pod(name, node, WEB, hostPort=port))
     for name in ("first", "second"):
         pyb.wait(Pod, name, "Ready")
     pyb.settle()
-    assert (ask(one, port), ask(two, port)) == ("first", "second")
-    assert ask("127.0.0.1", port) in ("first", "second")
+    assert (responding_pod(one, port), responding_pod(two, port)) == ("first", "second")
+    assert responding_pod("127.0.0.1", port) in ("first", "second")
     pyb.delete(Pod, "first")
     pyb.settle()
-    assert (ask(one, port), ask(two, port), ask("127.0.0.1", port)) == ("", "second", "second")
+    assert (
+        responding_pod(one, port),
+        responding_pod(two, port),
+        responding_pod("127.0.0.1", port),
+    ) == ("", "second", "second")
 
 
-def test_one_port_of_a_node_leads_elsewhere_by_address_and_protocol(pyb: Pyb) -> None:
+def test_host_port_is_routed_by_host_ip_and_protocol(pyb: Pyb) -> None:
     port, (node, _) = free_port(), node_ips(pyb)
     pyb.apply(pod("local", "node-1", WEB, hostPort=port, hostIP="127.0.0.1"))
     pyb.apply(pod("node", "node-1", WEB, hostPort=port, hostIP=node))
@@ -100,10 +104,10 @@ def test_one_port_of_a_node_leads_elsewhere_by_address_and_protocol(pyb: Pyb) ->
     for name in ("local", "node"):
         pyb.wait(Pod, name, "Ready")
     pyb.settle()
-    assert (ask("127.0.0.1", port), ask(node, port)) == ("local", "node")
+    assert (responding_pod("127.0.0.1", port), responding_pod(node, port)) == ("local", "node")
     with socket.socket(type=socket.SOCK_DGRAM) as client:
         client.settimeout(0.1)
-        for _ in range(int(ANSWER_S / 0.1)):  # the server may not be listening yet
+        for _ in range(int(TIMEOUT_S / 0.1)):  # the server may not be listening yet
             client.sendto(b"!", (node, port))
             with suppress(TimeoutError):
                 assert client.recv(100) == b"datagrams!"

@@ -45,8 +45,8 @@ class Echo(BaseHTTPRequestHandler):
 
 @pytest.fixture(scope="module")
 def in_process(pyb_factory: Clusters) -> Iterator[Cluster]:
-    with pyb_factory(runtime="fake") as made:
-        yield made
+    with pyb_factory(runtime="fake") as cluster:
+        yield cluster
 
 
 @pytest.fixture
@@ -117,22 +117,22 @@ def is_free(port: int) -> bool:
     return False
 
 
-def test_a_proxy_imports_the_controller_only_on_demand() -> None:
+def test_proxy_imports_the_ingress_controller_lazily() -> None:
     code = "import sys, pybernetes.services.proxy.app; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()
     heavy = ("proxy.routes.controller", "proxy.core.routes", "proxy.gateway", "cryptography")
     assert [name for name in loaded if any(each in name for each in heavy)] == []
 
 
-def test_an_ingress_is_served_and_says_where(shop: Pyb) -> None:
+def test_ingress_is_served_and_its_address_is_reported(shop: Pyb) -> None:
     api = ingress_path("/api/(.*)", type_="ImplementationSpecific")
     shop.apply(
         ingress("shop", "shop.localhost", api, nginx={"rewrite-target": "/$1"}),
         ingress("admin", "shop.localhost", ingress_path("/admin"), nginx={"auth-url": "http://a"}),
         ingress("copied", "copied.localhost", ingressClassName="nginx"),
     )
-    ours = controller_service(shop)
-    port, address = localhost_ports(ours)[80], ours.status.load_balancer.ingress[0].ip
+    controller = controller_service(shop)
+    port, address = localhost_ports(controller)[80], controller.status.load_balancer.ingress[0].ip
     assert get(port, "shop.localhost", "/api/cart?id=1") == (200, "/cart?id=1")
     assert get(port, "shop.localhost", "/admin")[0] == 403
     assert get(port, "copied.localhost")[0] == 404
@@ -154,47 +154,47 @@ def test_a_changed_secret_replaces_the_certificate(shop: Pyb) -> None:
     default = certificate_at(ports[443], "shop.localhost")
     assert "not found" in events(shop, "shop")["InvalidSecret"]
     for _ in range(2):
-        made = self_signed(datetime.now(UTC), ("shop.localhost",))
-        data = {"tls.crt": made.chain.decode(), "tls.key": made.key.decode()}
+        certificate = self_signed(datetime.now(UTC), ("shop.localhost",))
+        data = {"tls.crt": certificate.chain.decode(), "tls.key": certificate.key.decode()}
         secret = {"metadata": {"name": "tls"}, "type": "kubernetes.io/tls", "stringData": data}
         shop.apply({"apiVersion": "v1", "kind": "Secret", **secret})
         shop.settle()
-        assert certificate_at(ports[443], "shop.localhost") == made.chain
+        assert certificate_at(ports[443], "shop.localhost") == certificate.chain
     assert certificate_at(ports[443], "other.localhost") == default
     suffix = "" if ports[443] == 443 else f":{ports[443]}"
     assert get(ports[80], "shop.localhost", "/a") == (308, f"https://shop.localhost{suffix}/a")
 
 
-def test_an_ingress_is_left_to_the_controller_that_claims_it(shop: Pyb) -> None:
+def test_ingress_claimed_by_another_controller_is_released(shop: Pyb) -> None:
     shop.apply(*(ingress(each, each) for each in ("claimed", "moved", "kept")))
     port = localhost_ports(controller_service(shop))[80]
-    theirs = {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}
-    patch(shop, shop.get(Ingress, "claimed"), {"status": theirs}, "status")
+    foreign_status = {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}
+    patch(shop, shop.get(Ingress, "claimed"), {"status": foreign_status}, "status")
     patch(shop, shop.get(Ingress, "moved"), {"spec": {"ingressClassName": "traefik"}})
     shop.settle()
     assert [get(port, each)[0] for each in ("claimed", "moved", "kept")] == [404, 404, 200]
-    assert shop.get("ingresses", "claimed")["status"] == theirs
+    assert shop.get("ingresses", "claimed")["status"] == foreign_status
     assert shop.get("ingresses", "moved")["status"] == {"loadBalancer": {}}
     shop.delete("ingresses", "kept")
     shop.settle()
     assert status.urls(shop.cluster.spec) == {}
 
 
-def test_a_localhost_port_can_be_chosen_and_gives_way_to_a_service(shop: Pyb) -> None:
+def test_localhost_port_is_configurable_and_yields_to_a_node_port(shop: Pyb) -> None:
     shop.apply(ingress("shop", "shop"))
-    wanted = next(filter(is_free, NODE_PORTS))
-    annotations = {LOCALHOST_PORTS: f"80={wanted}"}
+    chosen = next(filter(is_free, NODE_PORTS))
+    annotations = {LOCALHOST_PORTS: f"80={chosen}"}
     patch(shop, controller_service(shop), {"metadata": {"annotations": annotations}})
-    assert localhost_ports(controller_service(shop))[80] == wanted
-    assert get(wanted, "shop") == (200, "/")
+    assert localhost_ports(controller_service(shop))[80] == chosen
+    assert get(chosen, "shop") == (200, "/")
     target = shop.get("endpoints", "web")["subsets"][0]["ports"][0]["port"]
-    shop.apply(*service("traefik", target, node_port=wanted))
+    shop.apply(*service("traefik", target, node_port=chosen))
     moved = localhost_ports(controller_service(shop))[80]
-    assert moved != wanted
+    assert moved != chosen
     assert get(moved, "shop") == (200, "/")
 
 
-def test_a_change_marks_only_the_objects_that_read_it(shop: Pyb) -> None:
+def test_change_marks_only_dependent_objects_dirty(shop: Pyb) -> None:
     first, second = ("Ingress", "", "first"), ("Ingress", "", "second")
 
     async def marked_by_new_service() -> set[Key]:
@@ -229,19 +229,19 @@ def route_reasons(pyb: Pyb, name: str) -> list[str]:
     return [condition["reason"] for each in parents for condition in each["conditions"]]
 
 
-def test_gateway_api_works_from_when_its_crds_are_added_until_they_are_removed(shop: Pyb) -> None:
+def test_gateway_api_follows_the_installation_and_removal_of_its_crds(shop: Pyb) -> None:
     """The CRDs are those of an old release: a beta version, and no GRPCRoute or TLSRoute."""
     shop.apply(*(gateway_crd(each, "v1beta1") for each in ("Gateway", "GatewayClass", "HTTPRoute")))
     shop.wait("gatewayclasses", "pybernetes", "Accepted")
     port = free_port()
     listeners = [{"name": "http", "port": port, "protocol": "HTTP"}]
-    elsewhere = {"name": "kubernetes", "namespace": "default", "port": 443}
+    cross_namespace = {"name": "kubernetes", "namespace": "default", "port": 443}
     shop.apply(
         *service("main-pybernetes", 80),
         http_route("shop.localhost"),
         {**http_route("nonsense"), "spec": "nonsense"},
         http_route("broken", rules="nonsense"),
-        http_route("foreign", rules=[{"backendRefs": [elsewhere]}]),
+        http_route("foreign", rules=[{"backendRefs": [cross_namespace]}]),
         gateway_object(
             "Gateway", "main", "v1beta1", gatewayClassName="pybernetes", listeners=listeners
         ),

@@ -26,7 +26,7 @@ def two_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def space(two_nodes: Cluster) -> Iterator[Pyb]:
+def namespace(two_nodes: Cluster) -> Iterator[Pyb]:
     """A namespace whose Service `web`, once created, has one endpoint on node-1."""
     with two_nodes.namespace() as pyb, socket.create_server(("127.0.0.1", 0)) as backend:
         endpoints = {
@@ -49,11 +49,11 @@ def create(pyb: Pyb, name: str = "web", **spec: Any) -> Service:
 
 
 def patch(
-    pyb: Pyb, tree: dict[str, Any], subresource: str = "", user: str | None = None
+    pyb: Pyb, body: dict[str, Any], subresource: str = "", user: str | None = None
 ) -> Service:
     async def send() -> None:
         client = (await pyb.cluster.access()).client.with_options(user=user)
-        await client.patch(Service, "web", tree, pyb.namespace, subresource=subresource)
+        await client.patch(Service, "web", body, pyb.namespace, subresource=subresource)
 
     pyb.cluster.run(send())
     pyb.settle()
@@ -73,48 +73,48 @@ def warnings(pyb: Pyb) -> list[str]:
     return [each["message"] for each in pyb.list("events") if each["type"] == "Warning"]
 
 
-def test_an_address_is_served_and_reserved_until_the_type_changes(space: Pyb) -> None:
-    service = create(space, allocateLoadBalancerNodePorts=False)
+def test_load_balancer_ip_is_served_and_reserved_until_type_changes(namespace: Pyb) -> None:
+    service = create(namespace, allocateLoadBalancerNodePorts=False)
     (address,) = addresses(service)
     assert listens(address)
     with pytest.raises(Invalid, match="provided IP is already allocated"):
-        create(space, "other", type="ClusterIP", clusterIP=address)
+        create(namespace, "other", type="ClusterIP", clusterIP=address)
     for proxy_name in ("another", None):
         labels = {"service.kubernetes.io/service-proxy-name": proxy_name}
-        assert addresses(patch(space, {"metadata": {"labels": labels}})) == [address]
+        assert addresses(patch(namespace, {"metadata": {"labels": labels}})) == [address]
         assert listens(address) == (proxy_name is None)
-    service = patch(space, {"spec": {"type": "ClusterIP"}})
+    service = patch(namespace, {"spec": {"type": "ClusterIP"}})
     assert (addresses(service), service.metadata.finalizers, listens(address)) == ([], (), False)
-    assert address not in [each.metadata.name for each in space.list(IPAddress)]
+    assert address not in [each.metadata.name for each in namespace.list(IPAddress)]
 
 
-def test_a_service_waits_for_the_address_that_it_asks_for(space: Pyb) -> None:
-    (address,) = addresses(create(space, "first"))
-    assert addresses(create(space, loadBalancerIP=address)) == []
-    assert warnings(space) == [f"loadBalancerIP {address} is already in use"]
-    space.delete(Service, "first")
-    space.settle()
-    assert [addresses(each) for each in space.list(Service)] == [[address]]
+def test_service_waits_until_its_load_balancer_ip_is_free(namespace: Pyb) -> None:
+    (address,) = addresses(create(namespace, "first"))
+    assert addresses(create(namespace, loadBalancerIP=address)) == []
+    assert warnings(namespace) == [f"loadBalancerIP {address} is already in use"]
+    namespace.delete(Service, "first")
+    namespace.settle()
+    assert [addresses(each) for each in namespace.list(Service)] == [[address]]
 
 
-def test_another_controller_keeps_the_last_word(space: Pyb) -> None:
-    create(space)
+def test_status_written_by_another_controller_is_not_overwritten(namespace: Pyb) -> None:
+    create(namespace)
     cleared = {"status": {"loadBalancer": {"ingress": None}}}
-    assert [len(addresses(patch(space, cleared, "status"))) for _ in range(3)] == [1, 1, 0]
-    node = space.get("node", "node-1")["status"]["addresses"][0]["address"]
+    assert [len(addresses(patch(namespace, cleared, "status"))) for _ in range(3)] == [1, 1, 0]
+    node = namespace.get("node", "node-1")["status"]["addresses"][0]["address"]
     ingress = [{"ip": node}, {"ip": "203.0.113.1"}]
-    service = patch(space, {"status": {"loadBalancer": {"ingress": ingress}}}, "status")
+    service = patch(namespace, {"status": {"loadBalancer": {"ingress": ingress}}}, "status")
     assert addresses(service) == [node, "203.0.113.1"]
     assert listens(node)
-    assert sorted(warnings(space)) == [
+    assert sorted(warnings(namespace)) == [
         "another controller keeps removing the address; leaving the Service to it",
         "cannot listen on 203.0.113.1:8080: without root, the address must be this machine's",
     ]
 
 
-def test_the_health_check_port_reports_the_endpoints_of_each_node(space: Pyb) -> None:
-    port = create(space, externalTrafficPolicy="Local").spec.health_check_node_port
-    nodes = [each["status"]["addresses"][0]["address"] for each in space.list("nodes")]
+def test_the_health_check_port_reports_the_endpoints_of_each_node(namespace: Pyb) -> None:
+    port = create(namespace, externalTrafficPolicy="Local").spec.health_check_node_port
+    nodes = [each["status"]["addresses"][0]["address"] for each in namespace.list("nodes")]
     for node, status, count in zip(nodes, (200, 503), (1, 0), strict=True):
         with socket.create_connection((node, port)) as flooder:
             flooder.sendall(b"x" * (8 << 10))
@@ -125,11 +125,11 @@ def test_the_health_check_port_reports_the_endpoints_of_each_node(space: Pyb) ->
             weight = response.headers["X-Load-Balancing-Endpoint-Weight"]
             assert (response.status, weight) == (status, str(count))
             assert json.load(response) == {
-                "service": {"namespace": space.namespace, "name": "web"},
+                "service": {"namespace": namespace.namespace, "name": "web"},
                 "localEndpoints": count,
                 "serviceProxyHealthy": True,
             }
-    patch(space, {"spec": {"externalTrafficPolicy": "Cluster"}})
+    patch(namespace, {"spec": {"externalTrafficPolicy": "Cluster"}})
     assert not listens(nodes[0], port)
 
 
@@ -137,7 +137,7 @@ def published(text: str | None) -> dict[str, Any]:
     return {"metadata": {"annotations": {ANNOTATION: text}}}
 
 
-def test_a_port_is_published_only_by_a_user_with_that_right(space: Pyb) -> None:
+def test_publishing_a_port_requires_the_publish_verb(namespace: Pyb) -> None:
     def grant(*verbs: str) -> None:
         group = "rbac.authorization.k8s.io"
         rule = {"apiGroups": [""], "resources": ["services", "services/status"], "verbs": verbs}
@@ -146,43 +146,43 @@ def test_a_port_is_published_only_by_a_user_with_that_right(space: Pyb) -> None:
             "roleRef": {"apiGroup": group, "kind": "Role", "name": "jo"},
             "subjects": [{"apiGroup": group, "kind": "User", "name": "jo"}],
         }
-        space.apply({**common, "kind": "Role", "rules": [rule]})
-        space.apply({**common, "kind": "RoleBinding", **binding})
-        space.settle()
+        namespace.apply({**common, "kind": "Role", "rules": [rule]})
+        namespace.apply({**common, "kind": "RoleBinding", **binding})
+        namespace.settle()
 
-    create(space, type="ClusterIP")
+    create(namespace, type="ClusterIP")
     port = free_port()
     grant("patch")
     for subresource in ("", "status"):
         with pytest.raises(Forbidden, match='needs the verb "publish" on services'):
-            patch(space, published(f"{port}:{PORT}"), subresource, "jo")
+            patch(namespace, published(f"{port}:{PORT}"), subresource, "jo")
     on_localhost = {"metadata": {"annotations": {LOCALHOST_PORTS: "80=8080"}}}
     with pytest.raises(Forbidden, match=f'{LOCALHOST_PORTS} needs the verb "publish"'):
-        patch(space, on_localhost, user="jo")
+        patch(namespace, on_localhost, user="jo")
     grant("patch", "publish")
-    patch(space, on_localhost, user="jo")
-    patch(space, published(f"{port}:{PORT}"), user="jo")
+    patch(namespace, on_localhost, user="jo")
+    patch(namespace, published(f"{port}:{PORT}"), user="jo")
     assert listens("127.0.0.1", port)
     grant("patch")
-    patch(space, {"spec": {"sessionAffinity": "ClientIP"}}, user="jo")
-    patch(space, published(None), user="jo")
+    patch(namespace, {"spec": {"sessionAffinity": "ClientIP"}}, user="jo")
+    patch(namespace, published(None), user="jo")
     assert not listens("127.0.0.1", port)
 
 
-def test_a_port_that_cannot_be_published_says_why(space: Pyb) -> None:
-    create(space, type="ClusterIP")
-    for text, why in {
+def test_invalid_or_unbindable_published_port_is_reported(namespace: Pyb) -> None:
+    create(namespace, type="ClusterIP")
+    for text, message in {
         "http": r"must be a comma-separated list of \[ADDRESS:\]HOST_PORT:PORT",
         "0.0.0.0:80:8080": "must name one address of the host",
         "1.2.3:80:8080": "Expected 4 octets",
         "70000:8080": "ports must be between 1 and 65535",
         "80:81": "the Service has no port 81",
     }.items():
-        with pytest.raises(Invalid, match=why):
-            patch(space, published(text))
-    api_port = space.cluster.spec.api_port
-    patch(space, published(f"{api_port}:{PORT},203.0.113.1:80:{PORT}"))
-    assert sorted(warnings(space)) == [
+        with pytest.raises(Invalid, match=message):
+            patch(namespace, published(text))
+    api_port = namespace.cluster.spec.api_port
+    patch(namespace, published(f"{api_port}:{PORT},203.0.113.1:80:{PORT}"))
+    assert sorted(warnings(namespace)) == [
         f"127.0.0.1:{api_port} is already in use",
         "cannot listen on 203.0.113.1:80: this machine does not have the address",
     ]

@@ -72,7 +72,7 @@ class World:
     def apply(self, *objects):
         self.kubectl("apply", "--warnings-as-errors", "-f-", stdin=yaml.safe_dump_all(objects))
 
-    def look(self):
+    def refresh(self):
         self.kubectl("wait", "pods", "--all", "--for=condition=Ready", f"--timeout={WAIT_S}s")
         self.settle()
         for each in self.cluster.kubectl_json("get", "pods,services")["items"]:
@@ -100,7 +100,7 @@ class World:
         with self.connection(client, address, port, DROPPED_S) as sock:
             return sock is not None
 
-    def answer(self, client, address, port=80, request=b""):
+    def fetch(self, client, address, port=80, request=b""):
         with self.connection(client, address, port, WAIT_S) as sock:
             assert sock is not None
             sock.sendall(request)
@@ -110,7 +110,7 @@ class World:
         question = Question("default", client, to, "", port)
         return explain(self.spec, kubeconfig or self.spec.kubeconfig, question).splitlines()
 
-    def assert_guest_is_kept_out(self):
+    def assert_guest_is_denied(self):
         assert [self.connects(each, "vault") for each in ("clerk", "guest")] == [True, False]
         assert not self.connects("guest", "svc/vault")
 
@@ -122,8 +122,8 @@ def world(tmp_path_factory):
         with running(LocalCluster(tmp_path_factory.mktemp("policy") / "cluster")) as cluster:
             if not is_bridge_filtered():
                 pytest.skip("the kernel has no br_netfilter")
-            made, ports = World(cluster), [{"port": 80, "nodePort": NODE_PORT}]
-            made.apply(
+            test_world, ports = World(cluster), [{"port": 80, "nodePort": NODE_PORT}]
+            test_world.apply(
                 policy("vault", app("vault"), ingress=[{"from": [{"podSelector": app("clerk")}]}]),
                 pod("vault", {"hostPort": HOST_PORT}, tier="web"),
                 pod("lobby", {}, tier="web"),
@@ -136,34 +136,34 @@ def world(tmp_path_factory):
                 ),
                 manifest("Service", "both", {"selector": {"tier": "web"}, "ports": [{"port": 80}]}),
             )
-            made.look()
-            yield made
-            made.apply(policy("vault", {}, ingress=[]))
-            made.settle()
+            test_world.refresh()
+            yield test_world
+            test_world.apply(policy("vault", {}, ingress=[]))
+            test_world.settle()
             assert "policy" in run("nft", "list", "tables")
         assert "pybernetes" not in run("nft", "list", "tables")
 
 
-def test_only_named_clients_reach_a_pod_by_any_of_its_addresses(world):
+def test_only_allowed_clients_reach_a_pod_on_any_of_its_addresses(world):
     node = world.spec.node_ip(1)
     balancer = world.kubectl("get", "svc/vault", "-o=jsonpath={.status.loadBalancer.ingress[0].ip}")
     for target in (("vault",), ("svc/vault",), (balancer,), (node, NODE_PORT), (node, HOST_PORT)):
-        assert world.answer("clerk", *target) == "vault"
+        assert world.fetch("clerk", *target) == "vault"
         assert not world.connects("guest", *target)
-    assert world.answer("vault", "svc/vault") == "vault"
+    assert world.fetch("vault", "svc/vault") == "vault"
     with socket.create_connection((world.ip["svc/vault"], 80), WAIT_S) as from_node:
         assert from_node.recv(99) == b"vault"
-    assert {world.answer("guest", "svc/both") for _ in range(20)} == {"lobby"}
+    assert {world.fetch("guest", "svc/both") for _ in range(20)} == {"lobby"}
 
 
-def test_why_names_the_policy(world):
+def test_why_command_names_the_deciding_policy(world):
     assert world.why("clerk", "pod/vault", "web") == [
         "pod default/clerk -> pod default/vault, port 80/TCP: allowed",
         "  egress: allowed: no NetworkPolicy isolates it",
         "  ingress: allowed by NetworkPolicy default/vault, spec.ingress[0]",
     ]
-    where = f"--data-dir={world.cluster.data_dir}"
-    lines = run(PYBERNETES, "why", "pod/guest", "--to=svc/both", where).splitlines()
+    data_dir_flag = f"--data-dir={world.cluster.data_dir}"
+    lines = run(PYBERNETES, "why", "pod/guest", "--to=svc/both", data_dir_flag).splitlines()
     assert lines[0].endswith("service default/both, port 80/TCP: allowed to 1 of 2 backends")
     denial = "    ingress: denied: isolated by NetworkPolicy default/vault, and no rule matches"
     assert denial in lines
@@ -181,7 +181,7 @@ def test_why_names_the_policy(world):
             world.why("guest", to, port)
 
 
-def test_why_tells_a_user_only_what_that_user_may_read(world, tmp_path):
+def test_why_command_respects_the_rbac_of_the_user(world, tmp_path):
     world.kubectl("create", "role", "pods", "--verb=get", "--resource=pods")
     world.kubectl("create", "rolebinding", "pods", "--role=pods", "--serviceaccount=default:dev")
     spec = world.spec
@@ -204,7 +204,7 @@ def test_egress_rules_cover_dns_the_api_server_and_the_gateway(world):
 
     def status(client, host):
         request = f"GET / HTTP/1.1\r\nHost: {host}\r\n\r\n".encode()
-        return world.answer(client, "gateway", request=request).split()[1]
+        return world.fetch(client, "gateway", request=request).split()[1]
 
     backend = {"service": {"name": "both", "port": {"number": 80}}}
     world.apply(manifest("Ingress", "web", {"defaultBackend": backend}))
@@ -231,13 +231,13 @@ def test_the_table_is_restored_after_a_flush(world):
     while "policy" not in run("nft", "list", "tables"):
         pass
     assert f"{world.ip['vault']} . {world.ip['vault']}" in run("nft", "list", "ruleset")
-    world.assert_guest_is_kept_out()
+    world.assert_guest_is_denied()
 
 
-def test_a_new_pod_waits_for_the_proxy_and_a_restarted_proxy_needs_no_api_server(world):
+def test_new_pod_waits_for_the_proxy_which_restarts_without_apiserver(world):
     faults.pause(world.spec, "proxy")
     try:
-        world.assert_guest_is_kept_out()
+        world.assert_guest_is_denied()
         world.apply(pod("late", {}, app="vault"))
         world.kubectl("wait", "pod/late", "--for=jsonpath={.status.podIP}", f"--timeout={WAIT_S}s")
         late = world.cluster.kubectl_json("get", "pod/late")
@@ -249,22 +249,22 @@ def test_a_new_pod_waits_for_the_proxy_and_a_restarted_proxy_needs_no_api_server
         world.cluster.kill("proxy")
         while not serves(world):
             pass
-        assert {world.answer("guest", "svc/both") for _ in range(20)} == {"lobby"}
-        world.assert_guest_is_kept_out()
+        assert {world.fetch("guest", "svc/both") for _ in range(20)} == {"lobby"}
+        world.assert_guest_is_denied()
     finally:
         faults.thaw(world.spec, "apiserver")
-    world.look()
+    world.refresh()
     assert [world.connects(each, "late") for each in ("clerk", "guest")] == [True, False]
 
 
 def serves(world):
     try:
-        return world.answer("clerk", "svc/vault") == "vault"
+        return world.fetch("clerk", "svc/vault") == "vault"
     except ConnectionError:
         return False
 
 
-def test_the_table_is_removed_if_the_last_policy_went_while_the_proxy_was_down(world):
+def test_table_is_removed_if_policies_were_deleted_during_downtime(world):
     faults.pause(world.spec, "proxy")
     world.kubectl("delete", "netpol", "--all")
     world.cluster.kill("proxy")
@@ -272,7 +272,7 @@ def test_the_table_is_removed_if_the_last_policy_went_while_the_proxy_was_down(w
         pass
     world.settle()
     # both pods match the Service's selector
-    assert world.answer("guest", "svc/vault") in ("vault", "late")
+    assert world.fetch("guest", "svc/vault") in ("vault", "late")
     annotations = json.loads(
         world.kubectl("get", "node/node-1", "-o=jsonpath={.metadata.annotations}")
     )

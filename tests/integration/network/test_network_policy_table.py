@@ -50,13 +50,13 @@ class Wire:
             number, body = socket.IPPROTO_TCP, ports + struct.pack(">8xBBH4x", 5 << 4, 2, 1024)
         else:
             number, body = socket.IPPROTO_UDP, ports + struct.pack(">H2x", 8)
-        ends = socket.inet_aton(source) + socket.inet_aton(destination)
+        addresses = socket.inet_aton(source) + socket.inet_aton(destination)
         header = struct.pack(">BxH4xBB", 0x45, 20 + len(body), 64, number)
-        checksum = -sum(struct.unpack(">9H", header + ends)) % 0xFFFF
-        os.write(self._device, header + checksum.to_bytes(2) + ends + body)
+        checksum = -sum(struct.unpack(">9H", header + addresses)) % 0xFFFF
+        os.write(self._device, header + checksum.to_bytes(2) + addresses + body)
         with suppress(BlockingIOError):
             while True:
-                if os.read(self._device, 2048).endswith(ends + body):
+                if os.read(self._device, 2048).endswith(addresses + body):
                     return True
         return False
 
@@ -81,8 +81,8 @@ def wire():
 
 def selector(rng, key, values):
     operator = rng.choice(["In", "In", "NotIn", "Exists", "DoesNotExist", None])
-    listed = rng.sample(values, rng.randint(1, 2)) if operator in ("In", "NotIn") else []
-    expressions = [{"key": key, "operator": operator, "values": listed}] if operator else []
+    chosen = rng.sample(values, rng.randint(1, 2)) if operator in ("In", "NotIn") else []
+    expressions = [{"key": key, "operator": operator, "values": chosen}] if operator else []
     return {"matchExpressions": expressions}
 
 
@@ -159,8 +159,8 @@ async def compare(wire, seed):
             assert wire.passes(client, front.address, front.protocol, front.port) == allowed
     assert outcomes == {True, False}
 
-    whole = state.whole()
-    state.apply(Update(*([(key, None) for key, _ in each] for each in whole)))
+    snapshot = state.whole()
+    state.apply(Update(*([(key, None) for key, _ in each] for each in snapshot)))
     for front in FRONTS:
         state.put_route(front, ())
     state.compile_fronts()
@@ -184,7 +184,7 @@ def test_a_pod_reaches_the_gateway_only_if_its_egress_policy_names_it(wire):
         "c": {"podSelector": {}},
     }
     state = given.state()
-    policies = [given.policy(it, given.app(it), egress=[{"to": [peers[it]]}]) for it in APPS]
+    policies = [given.policy(app, given.app(app), egress=[{"to": [peers[app]]}]) for app in APPS]
     pods = [given.pod(*each) for each in zip(APPS, ADDRESSES, strict=False)]
     state.apply(Update(policies, pods=pods, gateways=[(("default", "gateway"), (GATEWAY,))]))
     state.compile_fronts()
@@ -219,8 +219,8 @@ class SmallBuffer(socket.socket):
         return sent
 
 
-def test_a_table_too_large_for_one_transaction_filters_throughout_its_replacement(wire):
-    state, seen = given.state(), []
+def test_table_keeps_filtering_during_a_multi_transaction_replacement(wire):
+    state, verdicts = given.state(), []
     blocks = [{"ipBlock": {"cidr": f"192.0.2.{each}/32"}} for each in range(150)]
     rules = [{"from": blocks, "ports": [{"port": each} for each in range(1, 151)]}]
     pods = [given.pod("a", ADDRESSES[0])]
@@ -229,18 +229,18 @@ def test_a_table_too_large_for_one_transaction_filters_throughout_its_replacemen
 
     def connect():
         kernel = SmallBuffer(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER)
-        kernel.after_send = lambda: seen.append(
+        kernel.after_send = lambda: verdicts.append(
             tuple(wire.passes(each, ADDRESSES[0], "TCP", 150) for each in OUTSIDE)
         )
         return kernel
 
     asyncio.run(KernelTable(Nftables(connect), given.PODS).write(state.compiler))
-    assert len(seen) > 4
-    assert set(seen) == {(True, False)}
+    assert len(verdicts) > 4
+    assert set(verdicts) == {(True, False)}
     assert not Nftables().has_table(policy_table.staging_name(given.PODS))
 
 
-def test_a_table_that_somebody_deleted_is_replaced_with_the_next_change(wire):
+def test_externally_deleted_table_is_recreated_on_the_next_change(wire):
     state, table = given.state(), KernelTable(Nftables(), given.PODS)
     state.apply(Update([given.policy("closed", given.app("a"), ingress=[])]))
     asyncio.run(table.write(state.compiler))

@@ -19,7 +19,7 @@ PEER = """
 import http.server
 http.server.HTTPServer(("", 8080), http.server.SimpleHTTPRequestHandler).serve_forever()
 """
-ASK = """
+RESOLVE = """
 import json, socket, sys, time
 def ask(name):
     try:
@@ -44,23 +44,27 @@ print(api.getresponse().status)
 
 
 def put(cluster: LocalCluster, kind: str, name: str, **spec: Any) -> None:
-    tree = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": {"app": name}}}
-    cluster.kubectl("create", "-f", "-", stdin=yaml.safe_dump(tree | {"spec": spec}))
+    manifest = {
+        "apiVersion": "v1",
+        "kind": kind,
+        "metadata": {"name": name, "labels": {"app": name}},
+    }
+    cluster.kubectl("create", "-f", "-", stdin=yaml.safe_dump(manifest | {"spec": spec}))
 
 
 def container(*command: str, **more: Any) -> dict[str, Any]:
     return {"name": "main", "image": IMAGE, "command": ["python3", "-c", *command]} | more
 
 
-def said(cluster: LocalCluster, name: str, *command: str, **spec: Any) -> str:
+def run_in_pod(cluster: LocalCluster, name: str, *command: str, **spec: Any) -> str:
     """Run a Python program in a pod to completion and return its logs."""
     put(cluster, "Pod", name, restartPolicy="Never", containers=[container(*command)], **spec)
-    until = "--for=jsonpath={.status.phase}=Succeeded"
-    cluster.kubectl("wait", f"pod/{name}", until, "--timeout=60s")
+    condition = "--for=jsonpath={.status.phase}=Succeeded"
+    cluster.kubectl("wait", f"pod/{name}", condition, "--timeout=60s")
     return cluster.kubectl("logs", name)
 
 
-def test_services_and_pods_are_known_by_short_and_long_names(cluster: LocalCluster) -> None:
+def test_services_and_pods_resolve_by_short_and_full_names(cluster: LocalCluster) -> None:
     ports = [{"port": 80, "targetPort": 8080}]
     put(cluster, "Service", "names", selector={"app": "peer"}, ports=ports)
     put(cluster, "Service", "heads", selector={"app": "peer"}, ports=ports, clusterIP="None")
@@ -71,36 +75,36 @@ def test_services_and_pods_are_known_by_short_and_long_names(cluster: LocalClust
     service = cluster.kubectl("get", "service", "names", "-o=jsonpath={.spec.clusterIP}")
     pod = cluster.kubectl("get", "pod", "peer", "-o=jsonpath={.status.podIP}")
     suffixes = ("", ".default", ".default.svc", ".default.svc.cluster.local")
-    wanted = {f"names{each}": [service] for each in suffixes}
-    wanted |= {f"{name}{each}": [pod] for name in ("heads", "one.heads") for each in suffixes}
-    assert json.loads(said(cluster, "asker", ASK, *wanted)) == wanted
+    expected = {f"names{each}": [service] for each in suffixes}
+    expected |= {f"{name}{each}": [pod] for name in ("heads", "one.heads") for each in suffixes}
+    assert json.loads(run_in_pod(cluster, "asker", RESOLVE, *expected)) == expected
     on_host = {"hostNetwork": True, "dnsPolicy": "ClusterFirstWithHostNet"}
-    assert json.loads(said(cluster, "host-asker", ASK, *wanted, **on_host)) == wanted
+    assert json.loads(run_in_pod(cluster, "host-asker", RESOLVE, *expected, **on_host)) == expected
     node = cluster.kubectl("get", "pod", "peer", "-o=jsonpath={.status.hostIP}")
     for address in (node, "127.0.0.1"):
-        with urllib.request.urlopen(f"http://{address}:{port}/", timeout=10) as answer:
-            assert answer.status == 200
+        with urllib.request.urlopen(f"http://{address}:{port}/", timeout=10) as response:
+            assert response.status == 200
 
 
 def test_a_pod_reaches_the_api_server_at_its_endpoint(cluster: LocalCluster) -> None:
-    where = "-o=jsonpath={.endpoints[0].addresses[0]}:{.ports[0].port}"
-    endpoint = cluster.kubectl("get", "endpointslice/kubernetes", "-n=default", where)
-    assert said(cluster, "api-client", API_VERSION, endpoint) == "200\n"
+    jsonpath = "-o=jsonpath={.endpoints[0].addresses[0]}:{.ports[0].port}"
+    endpoint = cluster.kubectl("get", "endpointslice/kubernetes", "-n=default", jsonpath)
+    assert run_in_pod(cluster, "api-client", API_VERSION, endpoint) == "200\n"
 
 
-def test_a_pod_may_say_whom_it_asks(cluster: LocalCluster) -> None:
+def test_dns_policy_and_dns_config_set_resolv_conf(cluster: LocalCluster) -> None:
     settings = {
         "nameservers": ["192.0.2.1"],
         "searches": ["lab.example"],
         "options": [{"name": "ndots", "value": "2"}, {"name": "edns0"}],
     }
     show = "print(open('/etc/resolv.conf').read())"
-    own = said(cluster, "own-resolver", show, dnsPolicy="None", dnsConfig=settings)
-    assert own.split("\n")[:3] == [
+    custom = run_in_pod(cluster, "own-resolver", show, dnsPolicy="None", dnsConfig=settings)
+    assert custom.split("\n")[:3] == [
         "nameserver 192.0.2.1",
         "search lab.example",
         "options ndots:2 edns0",
     ]
-    merged = said(cluster, "merged-resolver", show, dnsConfig=settings)
+    merged = run_in_pod(cluster, "merged-resolver", show, dnsConfig=settings)
     assert "search default.svc.cluster.local svc.cluster.local cluster.local" in merged
     assert "options ndots:2 edns0\n" in merged

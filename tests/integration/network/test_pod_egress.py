@@ -35,7 +35,7 @@ server = socketserver.TCPServer(("", 8000), Tcp)
 print("listening", flush=True)
 server.serve_forever()
 """
-SEEN_AS = """
+PRINT_SOURCE_IPS = """
 import socket, sys
 for target in sys.argv[1:]:
     kind, host, port = target.split(":")
@@ -79,7 +79,7 @@ def service(outside_ip):
     }
 
 
-def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path):
+def test_egress_is_masqueraded_and_backends_see_the_client_ip(machines, tmp_path):
     host, outside = machines
     pybernetes, data = "pybernetes", f"--data-dir={tmp_path / 'cluster'}"
     kubectl = ("kubectl", f"--kubeconfig={tmp_path}/cluster/kubeconfig")
@@ -89,20 +89,22 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
     host.run("sh", "-c", "echo 0 > /proc/sys/net/bridge/bridge-nf-call-iptables")
     before = host.run("iptables", "-S")
 
-    def seen_as(name, *targets):
-        return host.run(*kubectl, "exec", name, "--", "python3", "-c", SEEN_AS, *targets).split()
+    def source_ips(name, *targets):
+        return host.run(
+            *kubectl, "exec", name, "--", "python3", "-c", PRINT_SOURCE_IPS, *targets
+        ).split()
 
-    with ExitStack() as held:
-        world = outside.start(sys.executable, "-c", SERVER, stdout=subprocess.PIPE)
-        assert held.enter_context(world.stdout).readline() == "listening\n"
-        held.callback(host.run, pybernetes, "down", data)
+    with ExitStack() as stack:
+        external_server = outside.start(sys.executable, "-c", SERVER, stdout=subprocess.PIPE)
+        assert stack.enter_context(external_server.stdout).readline() == "listening\n"
+        stack.callback(host.run, pybernetes, "down", data)
         flags = ("--runtime=process", "--images=never", "--nodes=2", f"--no-masquerade={ROUTED}/32")
         host.run(pybernetes, "up", data, *flags, "--no-masquerade=203.0.113.0/24")
         objects = [pod("client", "node-1"), pod("server", "node-2"), service(host.address)]
         host.run(*kubectl, "create", "-f", "-", stdin=yaml.safe_dump_all(objects))
         host.run(*kubectl, "wait", "pods", "--all", "--for=condition=Ready", "--timeout=60s")
-        listed = host.run(*kubectl, "get", "pods", "-o=json")
-        client, server = (each["status"] for each in json.loads(listed)["items"])
+        pods_json = host.run(*kubectl, "get", "pods", "-o=json")
+        client, server = (each["status"] for each in json.loads(pods_json)["items"])
         cluster_ip = host.run(*kubectl, "get", "svc/server", "-o=jsonpath={.spec.clusterIP}")
         host.run(sys.executable, "-c", WAIT_SCRIPT, cluster_ip)
 
@@ -114,14 +116,17 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
             f"tcp:{cluster_ip}:80": client["podIP"],
             f"udp:{cluster_ip}:80": client["podIP"],
         }
-        assert seen_as("client", *expected) == [*expected.values()]
+        assert source_ips("client", *expected) == [*expected.values()]
         interfaces = host.run(
             *kubectl, "exec", "client", "--", "sh", "-c", "cat /proc/net/if_inet6 || true"
         )
         assert "eth0" not in interfaces  # a link-local address would bypass NetworkPolicy
         nodes = {client["hostIP"], server["hostIP"]}
-        assert set(seen_as("server", f"tcp:{cluster_ip}:80")) <= nodes
-        assert host.run(sys.executable, "-c", SEEN_AS, f"tcp:{cluster_ip}:80").strip() in nodes
+        assert set(source_ips("server", f"tcp:{cluster_ip}:80")) <= nodes
+        assert (
+            host.run(sys.executable, "-c", PRINT_SOURCE_IPS, f"tcp:{cluster_ip}:80").strip()
+            in nodes
+        )
 
         host.run("nft", "flush", "ruleset")
         while host.run("nft", "list", "tables").count("pybernetes") < 2:
@@ -132,11 +137,11 @@ def test_egress_is_masqueraded_and_backends_see_their_clients(machines, tmp_path
         pause_marker(tmp_path / "cluster" / "run", "proxy").touch()
         host.kill(proxy, signal.SIGSTOP)
         try:  # egress does not pass through the proxy
-            assert seen_as("client", f"tcp:{outside.address}:8000") == [host.address]
+            assert source_ips("client", f"tcp:{outside.address}:8000") == [host.address]
         finally:
             host.kill(proxy, signal.SIGKILL)
         host.run(sys.executable, "-c", WAIT_SCRIPT, cluster_ip)
-        assert seen_as("client", *expected) == [*expected.values()]
+        assert source_ips("client", *expected) == [*expected.values()]
         host.run("iptables", "-P", "FORWARD", "DROP")  # as before the flush
     assert "pybernetes" not in host.run("nft", "list", "tables")
     assert host.run("iptables", "-S") == before

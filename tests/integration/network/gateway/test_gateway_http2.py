@@ -105,8 +105,8 @@ async def test_requests_cannot_be_smuggled_into_http1(lab: Lab) -> None:
     ):
         client = Http2(await lab.client())
         client.request(*extra, path=path)  # type: ignore[arg-type]
-        refusal = await client.next(events.StreamReset, events.ConnectionTerminated)
-        assert refusal.error_code == ErrorCodes.PROTOCOL_ERROR
+        error = await client.next(events.StreamReset, events.ConnectionTerminated)
+        assert error.error_code == ErrorCodes.PROTOCOL_ERROR
     assert backend.accepted.empty()
     client = Http2(await lab.client())
     stream = client.request(("content-length", "1"), is_end=False)
@@ -117,7 +117,7 @@ async def test_requests_cannot_be_smuggled_into_http1(lab: Lab) -> None:
     assert await wire.rest() == b""
 
 
-async def test_a_stream_that_is_not_read_stops_only_its_own_backend() -> None:
+async def test_stalled_stream_closes_only_its_own_backend_connection() -> None:
     async with gateway_lab(stall_s=0.2) as lab:
         lab.serve(rule())
         backend = await lab.backend()
@@ -150,13 +150,13 @@ async def test_http1_to_an_http2_backend_with_tls_and_a_refused_stream(lab: Lab)
     servers[0].h2.close_connection(last_stream_id=first.stream_id)
     servers[0].flush()
     servers.append(Http2(await backend.accepted.get(), is_client=False))
-    again = await servers[1].next(events.DataReceived)
-    servers[1].h2.send_headers(again.stream_id, [(":status", "202")], end_stream=True)
+    resent = await servers[1].next(events.DataReceived)
+    servers[1].h2.send_headers(resent.stream_id, [(":status", "202")], end_stream=True)
     servers[1].flush()
-    assert (again.data, await client.status()) == (b"ho", 202)
+    assert (resent.data, await client.status()) == (b"ho", 202)
 
 
-async def test_an_http2_backend_that_breaks_the_protocol_is_connected_again(lab: Lab) -> None:
+async def test_http2_backend_is_reconnected_after_a_protocol_error(lab: Lab) -> None:
     lab.serve(rule(targets=(target(protocol="h2c"),)))
     backend, client = await lab.backend(), await lab.client(GET)
     for status in ("201", "202"):
@@ -178,8 +178,8 @@ async def test_alpn_selects_http2(lab: Lab) -> None:
     assert wire.writer.get_extra_info("ssl_object").selected_alpn_protocol() == "h2"
     client = Http2(wire)
     client.request()
-    served, head, _ = await backend.request()
-    served.send(OK)
+    backend_wire, head, _ = await backend.request()
+    backend_wire.send(OK)
     assert "X-Forwarded-Proto: https" in head
     assert await client.status() == "200"
 
@@ -227,7 +227,9 @@ async def test_grpc_streams_both_ways_with_trailers(lab: Lab) -> None:
             tasks.create_task(chat(channel, b"%d" % number))
 
 
-async def test_grpc_errors_are_statuses(lab: Lab, grpc_backend: grpc.aio.Server) -> None:
+async def test_gateway_errors_map_to_grpc_status_codes(
+    lab: Lab, grpc_backend: grpc.aio.Server
+) -> None:
     async with channel_to(lab) as channel:
         for method, code in (
             ("/Echo/Chat", grpc.StatusCode.FAILED_PRECONDITION),

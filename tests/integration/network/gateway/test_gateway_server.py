@@ -55,7 +55,7 @@ async def test_a_port_in_use_is_reported_and_bound_later() -> None:
         assert await (await lab.client(GET)).status() == 418
 
 
-async def test_open_connections_follow_new_rules_and_finish_when_the_port_goes(lab: Lab) -> None:
+async def test_open_connections_use_new_rules_and_drain_on_port_removal(lab: Lab) -> None:
     backend = await lab.backend()
     idle, busy = await lab.client(), await lab.client()
     wire = await pooled(idle, backend)
@@ -97,7 +97,7 @@ async def test_sni_selects_the_certificate_and_a_misdirected_request_is_421(lab:
     assert await (await lab.client(GET)).rest() == b""
 
 
-async def test_a_client_hello_may_arrive_in_pieces_but_not_stop_halfway() -> None:
+async def test_fragmented_client_hello_is_accepted_and_truncated_is_closed() -> None:
     outgoing = ssl.MemoryBIO()
     with suppress(ssl.SSLWantReadError):
         client_context().wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname="db").do_handshake()
@@ -132,10 +132,10 @@ async def test_tls_is_passed_through_or_terminated_for_a_tls_route(lab: Lab) -> 
         ),
         is_tls=True,
     )
-    for name, backend, shown in (("a.through", secure, "backend"), ("ended", plain, "gateway")):
+    for name, backend, cert_name in (("a.through", secure, "backend"), ("ended", plain, "gateway")):
         client = await lab.client(b"ping", server_hostname=name)
         wire = await backend.accepted.get()
-        assert (client.peer_name, await wire.reader.readexactly(4)) == (shown, b"ping")
+        assert (client.peer_name, await wire.reader.readexactly(4)) == (cert_name, b"ping")
         wire.send(b"pong")
         wire.writer.close()
         assert await client.rest() == b"pong"
@@ -144,7 +144,7 @@ async def test_tls_is_passed_through_or_terminated_for_a_tls_route(lab: Lab) -> 
         await lab.client(server_hostname="b.through")
 
 
-async def test_an_https_backend(lab: Lab) -> None:
+async def test_https_backend_is_pooled_and_reconnected(lab: Lab) -> None:
     lab.serve(rule(targets=(target(protocol="https"),)))
     backend, client = await lab.backend(tls_name="backend"), await lab.client()
     wire = await pooled(client, backend)
@@ -179,7 +179,7 @@ async def test_an_invalid_or_looping_endpoint_fails_only_its_own_requests(lab: L
     await pooled(client, backend)
 
 
-async def test_a_websocket_over_tls(lab: Lab) -> None:
+async def test_websocket_is_tunnelled_over_tls(lab: Lab) -> None:
     hosts = (VirtualHost(hostname="", rules=(rule(),)),)
     lab.listen(Listener(hosts=hosts, certificates=(("", certificate("shop")),)), is_tls=True)
     backend, upgrade = await lab.backend(), b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
@@ -193,7 +193,7 @@ async def test_a_websocket_over_tls(lab: Lab) -> None:
     assert await wire.rest() == b"hi"
 
 
-async def test_only_safe_requests_are_sent_again_when_a_pooled_connection_closes(lab: Lab) -> None:
+async def test_only_safe_requests_are_retried_if_a_pooled_connection_closes(lab: Lab) -> None:
     backend, client = await lab.backend(), await lab.client()
     wire = await pooled(client, backend)
     client.send(GET)
@@ -231,7 +231,7 @@ async def test_network_policies_apply_to_pooled_connections(lab: Lab) -> None:
     backend, client = await lab.backend(), await lab.client()
     await pooled(client, backend)
     denied = (HOST, Backend(HOST, backend.port), "TCP", True)
-    lab.network.allows = lambda *asked: asked != denied
+    lab.network.allows = lambda *args: args != denied
     client.send(GET)
     assert await client.status() == 403
 
