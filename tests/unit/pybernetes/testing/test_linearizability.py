@@ -1,4 +1,4 @@
-"""The search: histories that were possible pass, broken ones do not."""
+"""The linearizability checker accepts valid histories and rejects invalid ones."""
 
 from math import inf
 
@@ -132,7 +132,7 @@ def answer_of(state: bytes | None, request: RegisterRequest) -> tuple[bytes | No
 
 @st.composite
 def histories(draw: st.DrawFn) -> list[Step]:
-    """What clients see of a real order: each operation happens somewhere in its span."""
+    """Generate linearizable histories: each operation takes effect within its interval."""
     drawn = draw(
         st.lists(
             st.tuples(

@@ -1,4 +1,4 @@
-"""The judge: what a faultless store does passes; each broken promise is found."""
+"""The history checker passes a correct store and detects each violated guarantee."""
 
 from collections.abc import Callable, Sequence
 from math import inf
@@ -18,7 +18,7 @@ EVERYTHING = pb.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=1)
 
 
 class Perfect:
-    """A store that makes no mistakes; tests make them afterwards."""
+    """A model store without faults; tests then inject faults into its history."""
 
     def __init__(self) -> None:
         self.world = World()
@@ -28,7 +28,7 @@ class Perfect:
         self.watch.responses.append((0.0, pb.WatchResponse(created=True)))
 
     def happen(self, request: Any, at_s: float) -> Any:
-        """Do a request; return its answer, and let the watcher see what it did."""
+        """Apply a request and record its events in the watch; return the response."""
         trial = Evaluation(self.world, self.world.revision)
         answer = trial.evaluate(request)
         self.add(trial.events, at_s)
@@ -43,7 +43,7 @@ class Perfect:
             self.watch.responses.append((at_s, response))
 
     def call(self, request: Any, invoked_s: float, returned_s: float | None = None) -> Call:
-        """Do a request for a client that gets its answer."""
+        """Apply a request and record it as a successful call."""
         at_s = invoked_s + 0.5 if returned_s is None else (invoked_s + returned_s) / 2
         answer = self.happen(request, at_s)
         return self.note(request, invoked_s, returned_s or invoked_s + 1, answer)
@@ -54,7 +54,7 @@ class Perfect:
         return call
 
     def lost(self, request: Any, invoked_s: float) -> Call:
-        """Note a request whose client heard nothing."""
+        """Record a call that got no response."""
         call = Call("c", "s1", request, invoked_s)
         self.history.calls.append(call)
         return call
@@ -181,7 +181,7 @@ def test_a_transaction_that_took_the_wrong_branch_is_found(store: Perfect) -> No
 
 
 def another_watch(store: Perfect, **request: Any) -> WatchLog:
-    """Open a watch that has seen all that the recorder saw."""
+    """Add a second watch with a copy of the recorder's responses."""
     one = pb.WatchCreateRequest()
     one.CopyFrom(EVERYTHING)
     one.MergeFrom(pb.WatchCreateRequest(**request))
@@ -291,11 +291,11 @@ def test_a_lease_may_be_revoked_early_and_takes_nothing_on_afterwards(store: Per
     assert store.finds("which had ended")
 
 
-# What a store without faults does.
+# Generated histories of a correct store.
 
 REGISTER = b"register/0"
 KEYS = st.sampled_from([b"a", b"a/1", b"b", REGISTER])
-ENDS = st.sampled_from([b"", b"b", b"c"])  # ranges leave the register alone
+ENDS = st.sampled_from([b"", b"b", b"c"])  # no range includes the register
 OPERATIONS = st.one_of(
     st.builds(put, KEYS, st.just(b"")),
     st.builds(
@@ -309,7 +309,7 @@ MOMENTS = st.floats(0.01, 4)
 
 @st.composite
 def runs(draw: st.DrawFn) -> Perfect:
-    """Some requests, one after the other, whose clients wait for a while before and after."""
+    """Generate sequential requests whose calls start before and return after they are applied."""
     store = Perfect()
     for at in range(draw(st.integers(1, 25))):
         request = draw(OPERATIONS)
@@ -343,7 +343,7 @@ def test_a_store_without_faults_passes(store: Perfect) -> None:
 
 
 def forget_a_write(store: Perfect) -> bool:
-    """The last event that was acknowledged is not there in the end."""
+    """Remove the last acknowledged write from the watch history."""
     acknowledged = {
         one.answer.header.revision for one in store.history.calls if one.answer is not None
     }
@@ -371,7 +371,7 @@ def change_an_answer(store: Perfect) -> bool:
 
 
 def answer_before_the_question(store: Perfect) -> bool:
-    """A write is asked for only after a later one has returned."""
+    """Move a write's invocation to after the return of a later write."""
     writes = [
         one
         for one in store.history.calls

@@ -1,4 +1,4 @@
-"""The soak test's judge tells leaks from series that only vary."""
+"""The soak test's leak detection distinguishes leaks from series that only fluctuate."""
 
 import random
 from collections.abc import Callable

@@ -11,7 +11,7 @@ Story = Callable[["Network"], Awaitable[None]]
 
 
 class Network:
-    """A server that keeps what it hears and answers each line, and a client of it."""
+    """A client, and a server that records its input and responds to each line."""
 
     def __init__(self, seed: int) -> None:
         loop = asyncio.get_running_loop()

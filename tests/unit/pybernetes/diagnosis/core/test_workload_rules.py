@@ -1,4 +1,4 @@
-"""Refused pods, stuck rollouts, Jobs, HPAs and the controllers' errors."""
+"""Pods rejected by admission, stuck rollouts, Jobs, HPAs and the controllers' errors."""
 
 from datetime import timedelta
 
