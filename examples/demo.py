@@ -185,10 +185,8 @@ async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
     """Run the demo."""
     async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
         for each in yaml.safe_load_all(MANIFEST.read_text()):
-            manifest = without_volumes(each) if restriction else each
-            print(
-                f"{manifest['kind'].lower()}/{manifest['metadata']['name']} {await api.apply(manifest)}"
-            )
+            obj = without_volumes(each) if restriction else each
+            print(f"{obj['kind'].lower()}/{obj['metadata']['name']} {await api.apply(obj)}")
         for kind, name in (("statefulset", "guestbook-db"), ("deployment", "guestbook")):
             await api.rolled_out(kind, name)
             print(f"{kind} {name} successfully rolled out")

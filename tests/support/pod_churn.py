@@ -226,7 +226,8 @@ def main() -> int:
             outcome = asyncio.run(run(cluster, churn))
             duration_s = time.monotonic() - started_s
     sys.stdout.write(
-        f"{churn.pods} pods came and went in {duration_s:.0f} s, {outcome.kills} agents were killed;"
+        f"{churn.pods} pods came and went in {duration_s:.0f} s,"
+        f" {outcome.kills} agents were killed;"
         f" the Service was reached {outcome.reached} times,"
         f" and not {len(outcome.failures)} times;"
         f" {outcome.restarts} restarts{os.linesep}"

@@ -16,7 +16,7 @@ def mediums() -> Iterator[Medium]:
         yield Medium(random.Random(seed))
 
 
-def test_what_was_synced_survives_every_crash() -> None:
+def test_synced_data_survives_every_crash() -> None:
     for medium in mediums():
         disk = medium.mount()
         file = disk.create(FILE)
@@ -28,7 +28,7 @@ def test_what_was_synced_survives_every_crash() -> None:
         assert medium.mount().read(FILE, 0, 1_200) == b"kept" * 300
 
 
-def test_of_the_rest_each_sector_is_kept_or_lost() -> None:
+def test_each_unsynced_sector_is_kept_or_lost_as_a_whole() -> None:
     found = set()
     for medium in mediums():
         disk = medium.mount()
@@ -40,17 +40,17 @@ def test_of_the_rest_each_sector_is_kept_or_lost() -> None:
         medium.crash()
         data = medium.mount().read(FILE).ljust(1_600, b"\0")
         assert data[:100] == b"-" * 100
-        kept = []
-        for at in range(0, 1_600, SECTOR_BYTES):
-            sector = set(data[max(at, 100) : at + SECTOR_BYTES])
+        is_persisted = []
+        for offset in range(0, 1_600, SECTOR_BYTES):
+            sector = set(data[max(offset, 100) : offset + SECTOR_BYTES])
             assert len(sector) == 1, "a sector is kept or lost as one"
-            kept.append(sector == {ord("+")})
-        found.add(tuple(kept))
+            is_persisted.append(sector == {ord("+")})
+        found.add(tuple(is_persisted))
     assert len(found) > 6
     assert {(True,) * 4, (False,) * 4, (True, True, False, False)} <= found
 
 
-def test_a_killed_process_leaves_what_it_had_written() -> None:
+def test_unsynced_writes_survive_a_process_kill() -> None:
     for medium in mediums():
         file = medium.mount().create(FILE)
         file.write(b"written")
@@ -60,7 +60,7 @@ def test_a_killed_process_leaves_what_it_had_written() -> None:
             file.write(b"by the dead")
 
 
-def test_names_are_durable_when_their_directory_was_synced_and_go_in_order() -> None:
+def test_directory_operations_persist_in_order_and_are_durable_after_sync() -> None:
     found = set()
     for medium in mediums():
         disk = medium.mount()
@@ -83,7 +83,7 @@ def test_names_are_durable_when_their_directory_was_synced_and_go_in_order() -> 
     }
 
 
-def test_a_full_disk_takes_what_fits_and_says_so() -> None:
+def test_a_full_disk_writes_partially_and_raises_enospc() -> None:
     medium = Medium(random.Random(1), capacity_bytes=10)
     disk = medium.mount()
     file = disk.create(FILE)
@@ -97,13 +97,13 @@ def test_a_full_disk_takes_what_fits_and_says_so() -> None:
     assert disk.read(FILE) == b"123456789"
 
 
-def test_the_power_goes_amid_the_chosen_operation() -> None:
-    lost = []
+def test_power_is_lost_during_the_chosen_operation() -> None:
+    power_losses = []
     medium = Medium(random.Random(1))
     disk = medium.mount()
     file = disk.create(FILE)
     disk.sync_directory(DIRECTORY)
-    disk.on_power_lost = lambda: lost.append(True)
+    disk.on_power_lost = lambda: power_losses.append(True)
     disk.lose_power_after(2)
     file.write(b"first")
     file.sync()
@@ -111,12 +111,12 @@ def test_the_power_goes_amid_the_chosen_operation() -> None:
         file.write(b"second")
     with pytest.raises(PowerLost):
         file.sync()
-    assert lost == [True]
+    assert power_losses == [True]
     medium.crash()
     assert medium.mount().read(FILE).startswith(b"first")
 
 
-def test_a_damaged_byte_stays_damaged() -> None:
+def test_corruption_survives_a_crash() -> None:
     medium = Medium(random.Random(1))
     disk = medium.mount()
     file = disk.create(FILE)

@@ -14,42 +14,42 @@ from pybernetes.testing.etcd_model import Evaluation, Event, World
 from pybernetes.testing.robustness.check import Guarantees, check_history
 from pybernetes.testing.robustness.history import Call, History, Outcome, WatchLog, load
 
-EVERYTHING = pb.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=1)
+WATCH_ALL = pb.WatchCreateRequest(key=b"\0", range_end=b"\0", start_revision=1)
 
 
-class Perfect:
+class CorrectStore:
     """A model store without faults; tests then inject faults into its history."""
 
     def __init__(self) -> None:
         self.world = World()
         self.history = History()
-        self.watch = WatchLog("recorder", "s1", EVERYTHING, 0.0)
+        self.watch = WatchLog("recorder", "s1", WATCH_ALL, 0.0)
         self.history.watches.append(self.watch)
         self.watch.responses.append((0.0, pb.WatchResponse(created=True)))
 
-    def happen(self, request: Any, at_s: float) -> Any:
+    def apply(self, request: Any, at_s: float) -> Any:
         """Apply a request and record its events in the watch; return the response."""
-        trial = Evaluation(self.world, self.world.revision)
-        answer = trial.evaluate(request)
-        self.add(trial.events, at_s)
-        answer.header.revision = self.world.revision
-        return answer
+        evaluation = Evaluation(self.world, self.world.revision)
+        response = evaluation.evaluate(request)
+        self.add(evaluation.events, at_s)
+        response.header.revision = self.world.revision
+        return response
 
     def add(self, events: Sequence[Event], at_s: float) -> None:
         if events:
             self.world.add(self.world.revision + 1, tuple(events))
-            response = pb.WatchResponse(events=events)
-            response.header.revision = self.world.revision
-            self.watch.responses.append((at_s, response))
+            watch_response = pb.WatchResponse(events=events)
+            watch_response.header.revision = self.world.revision
+            self.watch.responses.append((at_s, watch_response))
 
     def call(self, request: Any, invoked_s: float, returned_s: float | None = None) -> Call:
         """Apply a request and record it as a successful call."""
         at_s = invoked_s + 0.5 if returned_s is None else (invoked_s + returned_s) / 2
-        answer = self.happen(request, at_s)
-        return self.note(request, invoked_s, returned_s or invoked_s + 1, answer)
+        response = self.apply(request, at_s)
+        return self.note(request, invoked_s, returned_s or invoked_s + 1, response)
 
-    def note(self, request: Any, invoked_s: float, returned_s: float, answer: Any) -> Call:
-        call = Call("c", "s1", request, invoked_s, returned_s, Outcome.OK, answer)
+    def note(self, request: Any, invoked_s: float, returned_s: float, response: Any) -> Call:
+        call = Call("c", "s1", request, invoked_s, returned_s, Outcome.OK, response)
         self.history.calls.append(call)
         return call
 
@@ -59,12 +59,12 @@ class Perfect:
         self.history.calls.append(call)
         return call
 
-    def violations(self, **promises: Any) -> tuple[str, ...]:
-        return check_history(self.history, Guarantees(**promises)).violations
+    def violations(self, **guarantees: Any) -> tuple[str, ...]:
+        return check_history(self.history, Guarantees(**guarantees)).violations
 
-    def finds(self, what: str) -> bool:
+    def has_violation(self, text: str) -> bool:
         found = self.violations()
-        assert any(what in one for one in found), found
+        assert any(text in item for item in found), found
         return True
 
 
@@ -77,18 +77,18 @@ def get(key: bytes, **more: Any) -> pb.RangeRequest:
 
 
 @pytest.fixture
-def store() -> Perfect:
-    return Perfect()
+def store() -> CorrectStore:
+    return CorrectStore()
 
 
-def test_a_stale_read_is_found(store: Perfect) -> None:
+def test_a_stale_read_is_found(store: CorrectStore) -> None:
     stale = store.call(put(b"a", b"1"), 0), store.call(get(b"a"), 2)
     store.call(put(b"a", b"2"), 4)
     store.note(get(b"a"), 6, 7, stale[1].answer)
-    assert store.finds("out of order")
+    assert store.has_violation("out of order")
 
 
-def test_a_serializable_read_may_be_stale_but_must_be_some_past_state(store: Perfect) -> None:
+def test_a_serializable_read_may_be_stale_but_must_be_some_past_state(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 0)
     old = store.call(get(b"a", serializable=True), 2).answer
     store.call(put(b"a", b"2"), 4)
@@ -98,66 +98,66 @@ def test_a_serializable_read_may_be_stale_but_must_be_some_past_state(store: Per
     mixed.CopyFrom(old)
     mixed.header.revision = 3
     store.note(get(b"a", serializable=True), 8, 9, mixed)
-    assert store.finds("wrong answer")
+    assert store.has_violation("wrong answer")
 
 
-def test_a_read_of_the_future_is_found(store: Perfect) -> None:
+def test_a_read_of_the_future_is_found(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 5)
-    answer = store.happen(get(b"a"), 7)
-    store.note(get(b"a", serializable=True), 1, 2, answer)
-    assert store.finds("not written yet")
+    response = store.apply(get(b"a"), 7)
+    store.note(get(b"a", serializable=True), 1, 2, response)
+    assert store.has_violation("not written yet")
 
 
-def test_a_lost_write_is_found(store: Perfect) -> None:
-    answer = store.call(put(b"a", b"1"), 0).answer
-    answer.header.revision = 3
+def test_a_lost_write_is_found(store: CorrectStore) -> None:
+    response = store.call(put(b"a", b"1"), 0).answer
+    response.header.revision = 3
     store.call(put(b"a", b"2"), 2)
-    assert store.finds("nobody asked for revision 2")
+    assert store.has_violation("nobody asked for revision 2")
 
 
-def test_a_write_that_is_gone_in_the_end_is_found(store: Perfect) -> None:
+def test_a_write_missing_from_the_final_state_is_found(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 0)
     store.call(put(b"a", b"2"), 2)
     store.watch.responses.pop()
-    assert store.finds("the store ended at 2")
+    assert store.has_violation("the store ended at 2")
 
 
-def test_a_retry_that_is_applied_twice_is_found(store: Perfect) -> None:
+def test_a_retry_that_is_applied_twice_is_found(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 0)
-    store.happen(put(b"a", b"1"), 2)
-    assert store.finds("written twice")
+    store.apply(put(b"a", b"1"), 2)
+    assert store.has_violation("written twice")
 
 
-def test_a_refused_write_that_was_done_is_found(store: Perfect) -> None:
+def test_a_failed_write_that_was_applied_is_found(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 0).outcome = Outcome.FAILED
-    assert store.finds("refused, but done")
+    assert store.has_violation("refused, but done")
 
 
-def test_an_unanswered_write_may_be_done_or_not(store: Perfect) -> None:
+def test_a_timed_out_write_may_or_may_not_be_applied(store: CorrectStore) -> None:
     store.lost(put(b"a", b"1"), 0)
     store.lost(put(b"a", b"2"), 0)
-    store.happen(put(b"a", b"2"), 5)
+    store.apply(put(b"a", b"2"), 5)
     store.call(pb.DeleteRangeRequest(key=b"a"), 6)
     store.lost(pb.DeleteRangeRequest(key=b"a"), 7)
     store.call(put(b"a", b"3"), 8)
-    store.happen(pb.DeleteRangeRequest(key=b"a"), 10)
+    store.apply(pb.DeleteRangeRequest(key=b"a"), 10)
     assert store.violations() == ()
 
 
-def test_a_deletion_that_nobody_asked_for_is_found(store: Perfect) -> None:
+def test_an_unrequested_deletion_is_found(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 0)
-    store.happen(pb.DeleteRangeRequest(key=b"a"), 2)
-    assert store.finds("nobody asked for revision 3")
+    store.apply(pb.DeleteRangeRequest(key=b"a"), 2)
+    assert store.has_violation("nobody asked for revision 3")
 
 
-def test_revisions_that_go_back_are_found(store: Perfect) -> None:
+def test_decreasing_revisions_are_found(store: CorrectStore) -> None:
     first, second = store.call(put(b"a", b"1"), 0), store.call(put(b"b", b"2"), 2)
     first.invoked_s, first.returned_s = 4, 5
     second.invoked_s, second.returned_s = 0, 1
-    assert store.finds("out of order")
+    assert store.has_violation("out of order")
 
 
-def test_half_a_transaction_is_found(store: Perfect) -> None:
+def test_a_partially_applied_transaction_is_found(store: CorrectStore) -> None:
     both = pb.TxnRequest(
         success=[
             pb.RequestOp(request_put=put(b"a", b"1")),
@@ -165,130 +165,130 @@ def test_half_a_transaction_is_found(store: Perfect) -> None:
         ]
     )
     store.lost(both, 0)
-    store.happen(put(b"a", b"1"), 1)
-    assert store.finds("not what was asked for")
+    store.apply(put(b"a", b"1"), 1)
+    assert store.has_violation("not what was asked for")
 
 
-def test_a_transaction_that_took_the_wrong_branch_is_found(store: Perfect) -> None:
+def test_a_transaction_that_took_the_wrong_branch_is_found(store: CorrectStore) -> None:
     guarded = pb.TxnRequest(compare=[pb.Compare(target=pb.Compare.VERSION, key=b"a", version=0)])
     store.call(guarded, 0)
     store.call(put(b"a", b"1"), 2)
     store.call(guarded, 4).answer.succeeded = True
-    assert store.finds("wrong answer")
+    assert store.has_violation("wrong answer")
 
 
 # Watches.
 
 
-def another_watch(store: Perfect, **request: Any) -> WatchLog:
+def another_watch(store: CorrectStore, **request: Any) -> WatchLog:
     """Add a second watch with a copy of the recorder's responses."""
-    one = pb.WatchCreateRequest()
-    one.CopyFrom(EVERYTHING)
-    one.MergeFrom(pb.WatchCreateRequest(**request))
-    watch = WatchLog("g", "s2", one, 0.0, list(store.watch.responses))
+    create_request = pb.WatchCreateRequest()
+    create_request.CopyFrom(WATCH_ALL)
+    create_request.MergeFrom(pb.WatchCreateRequest(**request))
+    watch = WatchLog("g", "s2", create_request, 0.0, list(store.watch.responses))
     store.history.watches.append(watch)
     return watch
 
 
-def three_puts(store: Perfect) -> None:
+def three_puts(store: CorrectStore) -> None:
     for number in range(3):
         store.call(put(b"%d" % number, b"v%d" % number), 2 * number)
 
 
-def test_a_watch_that_leaves_something_out_is_found(store: Perfect) -> None:
+def test_a_missing_watch_event_is_found(store: CorrectStore) -> None:
     three_puts(store)
     del another_watch(store).responses[2]
-    assert store.finds("left out")
+    assert store.has_violation("left out")
 
 
-def test_a_watch_out_of_order_is_found(store: Perfect) -> None:
+def test_reordered_watch_events_are_found(store: CorrectStore) -> None:
     three_puts(store)
     responses = another_watch(store).responses
     responses[1], responses[2] = responses[2], responses[1]
-    assert store.finds("left out")
+    assert store.has_violation("left out")
 
 
-def test_a_watch_that_repeats_itself_is_found(store: Perfect) -> None:
+def test_a_duplicate_watch_event_is_found(store: CorrectStore) -> None:
     three_puts(store)
     responses = another_watch(store).responses
     responses.insert(2, responses[1])
-    assert store.finds("revision 2 after 2")
+    assert store.has_violation("revision 2 after 2")
 
 
-def test_a_revision_in_pieces_is_found(store: Perfect) -> None:
+def test_a_revision_split_across_watch_responses_is_found(store: CorrectStore) -> None:
     operations = [pb.RequestOp(request_put=put(key, key)) for key in (b"a", b"b")]
     store.call(pb.TxnRequest(success=operations), 0)
     watch = another_watch(store)
     at_s, whole = watch.responses.pop()
     for event in whole.events:
         watch.responses.append((at_s, pb.WatchResponse(header=whole.header, events=[event])))
-    assert store.finds("came as")
+    assert store.has_violation("came as")
 
 
-def test_progress_that_is_not_true_is_found(store: Perfect) -> None:
+def test_a_premature_progress_notification_is_found(store: CorrectStore) -> None:
     three_puts(store)
-    promise = pb.WatchResponse()
-    promise.header.revision = 3
-    another_watch(store).responses.insert(2, (1.0, promise))
-    assert store.finds("left out (before 3)")
+    progress = pb.WatchResponse()
+    progress.header.revision = 3
+    another_watch(store).responses.insert(2, (1.0, progress))
+    assert store.has_violation("left out (before 3)")
     assert store.violations(bookmarks=False) == ()
 
 
-def test_an_event_that_never_happened_is_found(store: Perfect) -> None:
+def test_a_phantom_watch_event_is_found(store: CorrectStore) -> None:
     three_puts(store)
     watch = another_watch(store)
-    invented = pb.WatchResponse()
-    invented.CopyFrom(watch.responses[-1][1])
-    invented.events[0].kv.value = b"invented"
-    watch.responses[-1] = (9.0, invented)
-    assert store.finds("disagree")
+    phantom = pb.WatchResponse()
+    phantom.CopyFrom(watch.responses[-1][1])
+    phantom.events[0].kv.value = b"invented"
+    watch.responses[-1] = (9.0, phantom)
+    assert store.has_violation("disagree")
 
 
-def test_a_wrong_previous_value_is_found(store: Perfect) -> None:
+def test_a_wrong_prev_kv_is_found(store: CorrectStore) -> None:
     three_puts(store)
     watch = another_watch(store, prev_kv=True)
-    spoiled = pb.WatchResponse()
-    spoiled.CopyFrom(watch.responses[-1][1])
-    spoiled.events[0].prev_kv.key = b"2"
-    watch.responses[-1] = (9.0, spoiled)
-    assert store.finds("wrong previous value")
+    corrupted = pb.WatchResponse()
+    corrupted.CopyFrom(watch.responses[-1][1])
+    corrupted.events[0].prev_kv.key = b"2"
+    watch.responses[-1] = (9.0, corrupted)
+    assert store.has_violation("wrong previous value")
 
 
 # Leases.
 
 
-def leased(store: Perfect, ttl_s: int) -> None:
-    answer = pb.LeaseGrantResponse(ID=7, TTL=ttl_s)
-    store.note(pb.LeaseGrantRequest(TTL=ttl_s), 0, 1, answer)
+def put_leased_key(store: CorrectStore, ttl_s: int) -> None:
+    response = pb.LeaseGrantResponse(ID=7, TTL=ttl_s)
+    store.note(pb.LeaseGrantRequest(TTL=ttl_s), 0, 1, response)
     store.call(put(b"mortal", b"1", lease=7), 2)
 
 
-def renew(store: Perfect, at_s: float) -> None:
-    answer = pb.LeaseKeepAliveResponse(ID=7, TTL=5)
-    store.note(pb.LeaseKeepAliveRequest(ID=7), at_s, at_s + 0.5, answer)
+def renew(store: CorrectStore, at_s: float) -> None:
+    response = pb.LeaseKeepAliveResponse(ID=7, TTL=5)
+    store.note(pb.LeaseKeepAliveRequest(ID=7), at_s, at_s + 0.5, response)
 
 
-def test_a_lease_may_end_when_its_time_is_over(store: Perfect) -> None:
-    leased(store, 5)
-    store.happen(pb.DeleteRangeRequest(key=b"mortal"), 5.1)
+def test_a_lease_may_expire_after_its_ttl(store: CorrectStore) -> None:
+    put_leased_key(store, 5)
+    store.apply(pb.DeleteRangeRequest(key=b"mortal"), 5.1)
     assert store.violations() == ()
 
 
-def test_a_lease_that_ends_early_is_found(store: Perfect) -> None:
-    leased(store, 5)
+def test_a_lease_that_expires_early_is_found(store: CorrectStore) -> None:
+    put_leased_key(store, 5)
     renew(store, 3)
-    store.happen(pb.DeleteRangeRequest(key=b"mortal"), 7)
-    assert store.finds("ended early")
+    store.apply(pb.DeleteRangeRequest(key=b"mortal"), 7)
+    assert store.has_violation("ended early")
     assert store.violations(leases=False) == ()
 
 
-def test_a_lease_may_be_revoked_early_and_takes_nothing_on_afterwards(store: Perfect) -> None:
-    leased(store, 5)
+def test_a_lease_may_be_revoked_early_but_not_used_afterwards(store: CorrectStore) -> None:
+    put_leased_key(store, 5)
     store.note(pb.LeaseRevokeRequest(ID=7), 3, 4, pb.LeaseRevokeResponse())
-    store.happen(pb.DeleteRangeRequest(key=b"mortal"), 3.5)
+    store.apply(pb.DeleteRangeRequest(key=b"mortal"), 3.5)
     assert store.violations() == ()
     store.call(put(b"undead", b"2", lease=7), 5)
-    assert store.finds("which had ended")
+    assert store.has_violation("which had ended")
 
 
 # Generated histories of a correct store.
@@ -303,14 +303,14 @@ OPERATIONS = st.one_of(
     ),
     st.builds(lambda key, end: pb.RangeRequest(key=key, range_end=end), KEYS, ENDS),
 )
-FATES = st.sampled_from(("answered", "answered", "answered", "unknown", "never", "stale"))
-MOMENTS = st.floats(0.01, 4)
+OUTCOMES = st.sampled_from(("answered", "answered", "answered", "unknown", "never", "stale"))
+DELAYS = st.floats(0.01, 4)
 
 
 @st.composite
-def runs(draw: st.DrawFn) -> Perfect:
+def runs(draw: st.DrawFn) -> CorrectStore:
     """Generate sequential requests whose calls start before and return after they are applied."""
-    store = Perfect()
+    store = CorrectStore()
     for at in range(draw(st.integers(1, 25))):
         request = draw(OPERATIONS)
         if isinstance(request, pb.PutRequest):
@@ -321,48 +321,48 @@ def runs(draw: st.DrawFn) -> Perfect:
                 request = pb.TxnRequest(compare=[compare], success=[operation])
         if getattr(request, "key", b"") == REGISTER and not isinstance(request, pb.PutRequest):
             request.range_end = b""
-        fate, before_s, after_s = draw(FATES), draw(MOMENTS), draw(MOMENTS)
-        if fate == "never":
+        outcome, before_s, after_s = draw(OUTCOMES), draw(DELAYS), draw(DELAYS)
+        if outcome == "never":
             store.lost(request, at - before_s)
             continue
-        answer = store.happen(request, at)
-        if fate == "unknown":
+        response = store.apply(request, at)
+        if outcome == "unknown":
             store.lost(request, at - before_s)
         else:
-            if fate == "stale" and isinstance(request, pb.RangeRequest):
+            if outcome == "stale" and isinstance(request, pb.RangeRequest):
                 request.serializable = True
                 after_s += 9
-            store.note(request, at - before_s, at + after_s, answer)
+            store.note(request, at - before_s, at + after_s, response)
     return store
 
 
 @given(runs())
 @settings(max_examples=200, deadline=None)
-def test_a_store_without_faults_passes(store: Perfect) -> None:
+def test_a_store_without_faults_passes(store: CorrectStore) -> None:
     assert store.violations() == ()
 
 
-def forget_a_write(store: Perfect) -> bool:
+def lose_a_write(store: CorrectStore) -> bool:
     """Remove the last acknowledged write from the watch history."""
     acknowledged = {
-        one.answer.header.revision for one in store.history.calls if one.answer is not None
+        item.answer.header.revision for item in store.history.calls if item.answer is not None
     }
     last = store.world.revision
     if last < 2 or last not in acknowledged:
         return False
-    store.watch.responses = [one for one in store.watch.responses if _revision(one) != last]
+    store.watch.responses = [item for item in store.watch.responses if _revision(item) != last]
     return True
 
 
-def repeat_a_write(store: Perfect) -> bool:
+def repeat_a_write(store: CorrectStore) -> bool:
     for call in store.history.calls:
         if isinstance(call.request, pb.PutRequest) and call.answer is not None:
-            store.happen(call.request, 99)
+            store.apply(call.request, 99)
             return True
     return False
 
 
-def change_an_answer(store: Perfect) -> bool:
+def corrupt_a_response(store: CorrectStore) -> bool:
     for call in store.history.calls:
         if isinstance(call.answer, pb.RangeResponse) and call.answer.kvs:
             call.answer.kvs[0].value += b"?"
@@ -370,12 +370,12 @@ def change_an_answer(store: Perfect) -> bool:
     return False
 
 
-def answer_before_the_question(store: Perfect) -> bool:
+def reorder_writes(store: CorrectStore) -> bool:
     """Move a write's invocation to after the return of a later write."""
     writes = [
-        one
-        for one in store.history.calls
-        if isinstance(one.request, pb.PutRequest) and one.answer is not None
+        item
+        for item in store.history.calls
+        if isinstance(item.request, pb.PutRequest) and item.answer is not None
     ]
     if len(writes) < 2:
         return False
@@ -389,30 +389,32 @@ def _revision(response: tuple[float, pb.WatchResponse]) -> int:
 
 
 @pytest.mark.parametrize(
-    "spoil", [forget_a_write, repeat_a_write, change_an_answer, answer_before_the_question]
+    "spoil", [lose_a_write, repeat_a_write, corrupt_a_response, reorder_writes]
 )
-def test_a_store_with_a_fault_does_not_pass(spoil: Callable[[Perfect], bool]) -> None:
-    spoiled = 0
+def test_a_store_with_a_fault_does_not_pass(spoil: Callable[[CorrectStore], bool]) -> None:
+    injected = 0
 
     @given(runs())
     @settings(max_examples=60, deadline=None)
-    def try_one(store: Perfect) -> None:
-        nonlocal spoiled
+    def try_one(store: CorrectStore) -> None:
+        nonlocal injected
         if spoil(store):
-            spoiled += 1
+            injected += 1
             assert store.violations() != ()
 
     try_one()
-    assert spoiled > 3
+    assert injected > 3
 
 
-def test_a_saved_history_is_judged_the_same(store: Perfect, tmp_path: Path) -> None:
-    leased(store, 5)
+def test_a_saved_and_loaded_history_has_the_same_violations(
+    store: CorrectStore, tmp_path: Path
+) -> None:
+    put_leased_key(store, 5)
     renew(store, 3)
     store.lost(put(b"a", b"1"), 4)
-    store.happen(pb.DeleteRangeRequest(key=b"mortal"), 7)
+    store.apply(pb.DeleteRangeRequest(key=b"mortal"), 7)
     store.history.notes.append((1.0, "break: nothing"))
     store.history.save(tmp_path / "history.jsonl")
-    again = load(tmp_path / "history.jsonl")
-    assert check_history(again).violations == store.violations()
-    assert (again.notes, len(again.calls)) == (store.history.notes, len(store.history.calls))
+    loaded = load(tmp_path / "history.jsonl")
+    assert check_history(loaded).violations == store.violations()
+    assert (loaded.notes, len(loaded.calls)) == (store.history.notes, len(store.history.calls))

@@ -40,7 +40,7 @@ def test_a_short_series_gets_no_verdict() -> None:
     assert judge(MEMORY, [100.0 * number for number in range(14)]).verdict is Verdict.TOO_SHORT
 
 
-def test_a_leak_fails_the_run_and_is_named() -> None:
+def test_a_leak_fails_the_run_and_is_reported() -> None:
     result = Result()
     result.samples["proxy", MEMORY] = series(HEALTHY["constant"])
     assert result.problems == []

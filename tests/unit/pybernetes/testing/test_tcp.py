@@ -7,7 +7,7 @@ import pytest
 from tests.support.processes import Process
 from tests.support.tcp import Tcp, TcpLoop
 
-Story = Callable[["Network"], Awaitable[None]]
+Scenario = Callable[["Network"], Awaitable[None]]
 
 
 class Network:
@@ -19,19 +19,19 @@ class Network:
         self.loop = loop
         self.tcp = loop.tcp = Tcp(random.Random(seed), loop)
         self.server, self.client = Process(loop, "server"), Process(loop, "client")
-        self.heard = bytearray()
+        self.received = bytearray()
         self.ends: list[str] = []
         self.may_read = asyncio.Event()
         self.may_read.set()
 
     async def serve(self) -> None:
-        await asyncio.start_server(self._talk, "server", 1)
+        await asyncio.start_server(self._handle, "server", 1)
 
-    async def _talk(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             await self.may_read.wait()
             while data := await reader.read(10_000):
-                self.heard += data
+                self.received += data
                 writer.write(b"." * data.count(b"\n"))
             self.ends.append("end")
         except ConnectionResetError:
@@ -42,18 +42,18 @@ class Network:
     async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         return await asyncio.open_connection("server", 1)
 
-    async def do(self, work: Awaitable[None]) -> None:
+    async def run_as_client(self, work: Awaitable[None]) -> None:
         async def wrapped() -> None:
             await work
 
         await self.client.spawn(wrapped())
 
 
-def play(story: Story, seeds: int = 20) -> None:
+def run_scenario(scenario: Scenario, seeds: int = 20) -> None:
     async def main(seed: int) -> None:
         network = Network(seed)
         await network.server.spawn(network.serve())
-        await network.do(story(network))
+        await network.run_as_client(scenario(network))
         for process in (network.client, network.server):
             network.tcp.close_all(process.host)
             await process.kill()
@@ -63,26 +63,26 @@ def play(story: Story, seeds: int = 20) -> None:
             runner.run(main(seed))
 
 
-def test_bytes_arrive_in_order_and_are_answered() -> None:
-    async def story(network: Network) -> None:
+def test_bytes_arrive_in_order_and_get_responses() -> None:
+    async def scenario(network: Network) -> None:
         reader, writer = await network.connect()
         sent = b"".join(b"%d\n" % number for number in range(1_000))
-        for at in range(0, len(sent), 7):
-            writer.write(sent[at : at + 7])
-            if at % 5 == 0:
+        for offset in range(0, len(sent), 7):
+            writer.write(sent[offset : offset + 7])
+            if offset % 5 == 0:
                 await asyncio.sleep(0.000_1)
         await reader.readexactly(1_000)
-        assert network.heard == sent
+        assert network.received == sent
         writer.close()
         await writer.wait_closed()
         await asyncio.sleep(1)
         assert network.ends == ["end"]
 
-    play(story)
+    run_scenario(scenario)
 
 
-def test_a_slow_reader_makes_its_sender_wait() -> None:
-    async def story(network: Network) -> None:
+def test_a_slow_reader_applies_backpressure() -> None:
+    async def scenario(network: Network) -> None:
         _, writer = await network.connect()
         network.may_read.clear()
         for _ in range(20):
@@ -94,44 +94,44 @@ def test_a_slow_reader_makes_its_sender_wait() -> None:
         await writer.drain()
         writer.close()
         await asyncio.sleep(1)
-        assert len(network.heard) == 1_000_000
+        assert len(network.received) == 1_000_000
 
-    play(story, seeds=3)
+    run_scenario(scenario, seeds=3)
 
 
-def test_what_is_cut_off_arrives_after_the_cut_and_connections_hang() -> None:
-    async def story(network: Network) -> None:
+def test_a_partition_delays_data_and_blocks_new_connections() -> None:
+    async def scenario(network: Network) -> None:
         _, writer = await network.connect()
         network.tcp.cut("client", "server")
         writer.write(b"late\n")
         with pytest.raises(TimeoutError):
             async with asyncio.timeout(1):
                 await network.connect()
-        assert network.heard == b""
+        assert network.received == b""
         network.tcp.heal()
         await asyncio.sleep(1)
-        assert network.heard == b"late\n"
+        assert network.received == b"late\n"
         writer.close()
 
-    play(story)
+    run_scenario(scenario)
 
 
-def test_one_way_cuts_let_the_other_way_through() -> None:
-    async def story(network: Network) -> None:
+def test_a_one_way_partition_lets_the_other_direction_through() -> None:
+    async def scenario(network: Network) -> None:
         reader, writer = await network.connect()
         network.tcp.cut("server", "client")
         writer.write(b"hello\n")
         await asyncio.sleep(1)
-        assert network.heard == b"hello\n"
+        assert network.received == b"hello\n"
         network.tcp.heal()
         assert await reader.readexactly(1) == b"."
         writer.close()
 
-    play(story)
+    run_scenario(scenario)
 
 
-def test_a_reset_is_told_to_both_and_loses_what_is_under_way() -> None:
-    async def story(network: Network) -> None:
+def test_a_reset_reaches_both_ends_and_drops_data_in_flight() -> None:
+    async def scenario(network: Network) -> None:
         reader, writer = await network.connect()
         writer.write(b"one\n")
         await reader.readexactly(1)
@@ -140,14 +140,14 @@ def test_a_reset_is_told_to_both_and_loses_what_is_under_way() -> None:
         with pytest.raises(ConnectionResetError):
             await reader.read(1)
         await asyncio.sleep(1)
-        assert network.heard == b"one\n"
+        assert network.received == b"one\n"
         assert network.ends == ["reset"]
 
-    play(story)
+    run_scenario(scenario)
 
 
-def test_a_killed_process_ends_its_connections_and_listens_no_more() -> None:
-    async def story(network: Network) -> None:
+def test_a_killed_process_closes_its_connections_and_listeners() -> None:
+    async def scenario(network: Network) -> None:
         reader, writer = await network.connect()
         network.tcp.close_all("server")
         await network.server.kill()
@@ -156,11 +156,11 @@ def test_a_killed_process_ends_its_connections_and_listens_no_more() -> None:
         with pytest.raises(ConnectionRefusedError):
             await network.connect()
 
-    play(story)
+    run_scenario(scenario)
 
 
-def test_a_host_without_power_is_silent_and_knows_nothing_when_it_is_back() -> None:
-    async def story(network: Network) -> None:
+def test_a_powered_off_host_is_silent_and_resets_connections_after_boot() -> None:
+    async def scenario(network: Network) -> None:
         reader, writer = await network.connect()
         network.tcp.power_off("server")
         await network.server.kill()
@@ -172,4 +172,4 @@ def test_a_host_without_power_is_silent_and_knows_nothing_when_it_is_back() -> N
         with pytest.raises(ConnectionResetError):
             await reader.read(1)
 
-    play(story)
+    run_scenario(scenario)

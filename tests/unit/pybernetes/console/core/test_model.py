@@ -49,7 +49,7 @@ def pending(reason: str) -> Json:
 
 
 @pytest.mark.parametrize(
-    ("given", "state", "status"),
+    ("obj", "state", "status"),
     [
         (pod("a"), "ok", "Running"),
         (pod("a", waiting="ContainerCreating"), "busy", "ContainerCreating"),
@@ -74,10 +74,10 @@ def pending(reason: str) -> Json:
     ],
 )
 def test_a_pod_has_a_state_and_the_same_status_as_in_kubectl(
-    given: Json, state: str, status: str
+    obj: Json, state: str, status: str
 ) -> None:
-    assert (pod_states.state(typed(given)), pod_states.status(typed(given))) == (state, status)
-    assert pod_columns.status(given) == status
+    assert (pod_states.state(typed(obj)), pod_states.status(typed(obj))) == (state, status)
+    assert pod_columns.status(obj) == status
 
 
 def changed(obj: Json, **spec: Any) -> Json:
@@ -89,7 +89,7 @@ HALF_UPDATED = workload("StatefulSet", "a", 2, updatedReplicas=1)
 
 
 @pytest.mark.parametrize(
-    ("given", "pods", "state"),
+    ("obj", "pods", "state"),
     [
         (workload("Deployment", "a", 2), {"ok": 2, "error": 1}, "ok"),
         (workload("Deployment", "a", 0), {}, "idle"),
@@ -105,8 +105,8 @@ HALF_UPDATED = workload("StatefulSet", "a", 2, updatedReplicas=1)
         (workload("Job", "a", conditions=[{"type": "Failed", "status": "True"}]), {}, "error"),
     ],
 )
-def test_a_workload_is_busy_until_it_is_ready_or_fails(given: Json, pods: Any, state: str) -> None:
-    assert states.of_workload(typed(given), pods).state == state
+def test_a_workload_is_busy_until_it_is_ready_or_fails(obj: Json, pods: Any, state: str) -> None:
+    assert states.of_workload(typed(obj), pods).state == state
 
 
 def test_a_node_heartbeat_does_not_count_as_a_change() -> None:

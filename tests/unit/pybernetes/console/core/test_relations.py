@@ -73,7 +73,7 @@ def names(value: Json) -> str:
 
 
 @pytest.mark.parametrize(
-    ("given", "expected"),
+    ("target", "expected"),
     [
         (
             "Pod web-0",
@@ -102,8 +102,8 @@ def names(value: Json) -> str:
         ("Pod gone", ""),
     ],
 )
-def test_each_kind_has_its_related_objects(given: str, expected: str) -> None:
-    assert names(related(shop(), *given.split())) == expected
+def test_each_kind_has_its_related_objects(target: str, expected: str) -> None:
+    assert names(related(shop(), *target.split())) == expected
 
 
 def test_a_custom_resource_is_related_to_its_owners_and_dependents() -> None:
@@ -136,11 +136,11 @@ def test_an_owner_cycle_terminates() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "others"), [("Service web", 1), ("Node node-1", 0), ("Deployment web apps", 3)]
+    ("target", "others"), [("Service web", 1), ("Node node-1", 0), ("Deployment web apps", 3)]
 )
-def test_unhealthy_pods_are_kept_when_there_are_too_many(given: str, others: int) -> None:
+def test_unhealthy_pods_are_kept_when_there_are_too_many(target: str, others: int) -> None:
     _, _, owner, *_ = objects = list(application("web", RELATED_MAX))
     model = model_of(*objects, pod("z", owner, waiting="ErrImagePull", labels={"app": "web"}))
-    value = related(model, *given.split())
+    value = related(model, *target.split())
     assert (len(value["related"]), value["moreRelated"]) == (RELATED_MAX, others + 1)
     assert (value["related"][others]["name"], value["related"][others]["state"]) == ("z", "error")

@@ -13,7 +13,7 @@ STUCK = condition("Progressing", "False", "ProgressDeadlineExceeded", "timed out
 FAILED = condition("Failed", "True", "BackoffLimitExceeded", "Job has reached the limit", age=600)
 
 
-def refusal(message, age=3600):
+def replica_failure(message, age=3600):
     return condition("ReplicaFailure", "True", "FailedCreate", message, age)
 
 
@@ -48,24 +48,24 @@ def refusal(message, age=3600):
         ("something else", "FailedCreate", ""),
     ],
 )
-def test_a_refused_pod_is_traced_to_what_refuses_it(message, reason, root):
+def test_a_rejected_pod_is_traced_to_its_admission_cause(message, reason, root):
     scene = Scene()
-    top, _ = scene.deployment("web", 1, 0, refusal(message), STUCK)
+    deployment, _ = scene.deployment("web", 1, 0, replica_failure(message), STUCK)
     expected = [f"error {reason} Deployment/web ReplicaSet/web-1{root}"]
-    assert brief(scene.everything()) == brief(scene.explain(top)) == expected
+    assert brief(scene.everything()) == brief(scene.explain(deployment)) == expected
 
 
 def test_a_newer_event_replaces_the_message_of_the_condition():
     scene = Scene()
-    _, owner = scene.deployment("web", 1, 0, refusal(QUOTA))
+    _, owner = scene.deployment("web", 1, 0, replica_failure(QUOTA))
     scene.event(owner, "FailedCreate", f"Error creating: {UNREACHABLE}")
-    assert [it.evidence for it in scene.everything()] == [(UNREACHABLE,)]
+    assert [item.evidence for item in scene.everything()] == [(UNREACHABLE,)]
 
 
 def test_an_unreachable_webhook_is_one_finding_for_all_workloads():
     scene = Scene()
     for name in "ab":
-        scene.deployment(name, 1, 0, refusal(UNREACHABLE))
+        scene.deployment(name, 1, 0, replica_failure(UNREACHABLE))
     [found] = scene.everything()
     assert (found.count, found.evidence[-1]) == (2, "It also affects Deployment shop/b.")
 
@@ -79,7 +79,7 @@ def test_an_unreachable_webhook_is_one_finding_for_all_workloads():
         ("CronJob", {}, {"lastScheduleTime": ago(0)}),
     ],
 )
-def test_a_failed_create_event_counts_only_while_pods_are_lacking(kind, lacking, complete):
+def test_a_failed_create_event_counts_only_while_pods_are_missing(kind, lacking, complete):
     scene = Scene()
     scene.event(scene.workload(kind, "web", lacking), "FailedCreate", QUOTA)
     assert brief(scene.everything()) == [f"error QuotaExceeded {kind}/web ResourceQuota/budget"]
@@ -105,16 +105,16 @@ def test_a_stuck_rollout_is_reported_only_without_a_deeper_cause():
     assert [each.reason for each in scene.everything()] == ["CrashLoopBackOff"]
 
 
-def test_a_normal_start_is_no_finding_but_explain_says_what_it_waits_for():
+def test_a_normal_start_is_not_reported_but_explain_shows_its_progress():
     scene = Scene()
-    top, owner = scene.deployment("web", 2)
-    assert [it.summary for it in scene.explain(top)] == [
+    deployment, owner = scene.deployment("web", 2)
+    assert [item.summary for item in scene.explain(deployment)] == [
         'ReplicaSet "web-1" is waiting for its pods.'
     ]
     for name in ("web-a", "web-b"):
         scene.pod(name, {"state": held("ContainerCreating")}, owner=owner, age=30)
     assert scene.everything() == []
-    assert [(it.reason, it.summary, it.count) for it in scene.explain(top)] == [
+    assert [(item.reason, item.summary, item.count) for item in scene.explain(deployment)] == [
         ("Waiting", 'Container "main" is being created.', 2)
     ]
 
@@ -122,9 +122,9 @@ def test_a_normal_start_is_no_finding_but_explain_says_what_it_waits_for():
 @pytest.mark.parametrize("replicas", [0, 1])
 def test_a_scaled_down_deployment_is_healthy_while_old_pods_terminate(replicas):
     scene = Scene()
-    top, owner = scene.deployment("web", replicas, replicas)
+    deployment, owner = scene.deployment("web", replicas, replicas)
     scene.pod("web-old", crashing(), owner=owner, meta={"deletionTimestamp": ago(-20)})
-    assert scene.everything() == scene.explain(top) == []
+    assert scene.everything() == scene.explain(deployment) == []
 
 
 @pytest.mark.parametrize(
@@ -167,7 +167,7 @@ def test_a_retrying_job_is_a_warning_until_it_recovers():
     assert scene.everything() == scene.explain(job) == []
 
 
-def test_a_failed_job_of_a_cron_job_is_history_once_a_later_one_completes():
+def test_a_failed_job_of_a_cron_job_is_ignored_once_a_later_one_completes():
     scene = Scene()
     cron = scene.add("CronJob", "sync")
     job = scene.workload("Job", "sync-1", {"conditions": [FAILED]}, owner=cron)
@@ -187,7 +187,7 @@ def hpa(scene, *conditions):
 
 
 @pytest.mark.parametrize(("unreadable", "count"), [((), 1), (("Deployment",), 0)])
-def test_an_hpa_target_is_missing_only_if_it_could_have_been_seen(unreadable, count):
+def test_an_hpa_target_is_reported_missing_only_if_its_kind_is_readable(unreadable, count):
     scene = Scene(*unreadable)
     hpa(scene)
     expected = ["error ScaleTargetNotFound HorizontalPodAutoscaler/web Deployment/web"]
@@ -229,5 +229,5 @@ def test_a_sync_error_is_reported_if_it_is_recent_and_nothing_else_explains_it()
         SyncError("deployment", "other/unseen", "secret", NOW),
     ]
     assert brief(scene.everything()) == ["warning SyncError Deployment/web ReplicaSet/web-1"]
-    scene.deployment("web", 1, 0, refusal(QUOTA, age=1))
+    scene.deployment("web", 1, 0, replica_failure(QUOTA, age=1))
     assert scene.everything() == []
