@@ -20,7 +20,7 @@ class Network:
         self.tcp = loop.tcp = Tcp(random.Random(seed), loop)
         self.server, self.client = Process(loop, "server"), Process(loop, "client")
         self.received = bytearray()
-        self.ends: list[str] = []
+        self.close_reasons: list[str] = []
         self.may_read = asyncio.Event()
         self.may_read.set()
 
@@ -33,9 +33,9 @@ class Network:
             while data := await reader.read(10_000):
                 self.received += data
                 writer.write(b"." * data.count(b"\n"))
-            self.ends.append("end")
+            self.close_reasons.append("end")
         except ConnectionResetError:
-            self.ends.append("reset")
+            self.close_reasons.append("reset")
         finally:
             writer.close()
 
@@ -76,7 +76,7 @@ def test_bytes_arrive_in_order_and_get_responses() -> None:
         writer.close()
         await writer.wait_closed()
         await asyncio.sleep(1)
-        assert network.ends == ["end"]
+        assert network.close_reasons == ["end"]
 
     run_scenario(scenario)
 
@@ -141,7 +141,7 @@ def test_a_reset_reaches_both_ends_and_drops_data_in_flight() -> None:
             await reader.read(1)
         await asyncio.sleep(1)
         assert network.received == b"one\n"
-        assert network.ends == ["reset"]
+        assert network.close_reasons == ["reset"]
 
     run_scenario(scenario)
 

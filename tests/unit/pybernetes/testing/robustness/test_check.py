@@ -46,14 +46,14 @@ class CorrectStore:
         """Apply a request and record it as a successful call."""
         at_s = invoked_s + 0.5 if returned_s is None else (invoked_s + returned_s) / 2
         response = self.apply(request, at_s)
-        return self.note(request, invoked_s, returned_s or invoked_s + 1, response)
+        return self.record_call(request, invoked_s, returned_s or invoked_s + 1, response)
 
-    def note(self, request: Any, invoked_s: float, returned_s: float, response: Any) -> Call:
+    def record_call(self, request: Any, invoked_s: float, returned_s: float, response: Any) -> Call:
         call = Call("c", "s1", request, invoked_s, returned_s, Outcome.OK, response)
         self.history.calls.append(call)
         return call
 
-    def lost(self, request: Any, invoked_s: float) -> Call:
+    def record_timeout(self, request: Any, invoked_s: float) -> Call:
         """Record a call that got no response."""
         call = Call("c", "s1", request, invoked_s)
         self.history.calls.append(call)
@@ -84,7 +84,7 @@ def store() -> CorrectStore:
 def test_a_stale_read_is_found(store: CorrectStore) -> None:
     stale = store.call(put(b"a", b"1"), 0), store.call(get(b"a"), 2)
     store.call(put(b"a", b"2"), 4)
-    store.note(get(b"a"), 6, 7, stale[1].answer)
+    store.record_call(get(b"a"), 6, 7, stale[1].answer)
     assert store.has_violation("out of order")
 
 
@@ -92,19 +92,19 @@ def test_a_serializable_read_may_be_stale_but_must_be_some_past_state(store: Cor
     store.call(put(b"a", b"1"), 0)
     old = store.call(get(b"a", serializable=True), 2).answer
     store.call(put(b"a", b"2"), 4)
-    store.note(get(b"a", serializable=True), 6, 7, old)
+    store.record_call(get(b"a", serializable=True), 6, 7, old)
     assert store.violations() == ()
     mixed = pb.RangeResponse()
     mixed.CopyFrom(old)
     mixed.header.revision = 3
-    store.note(get(b"a", serializable=True), 8, 9, mixed)
+    store.record_call(get(b"a", serializable=True), 8, 9, mixed)
     assert store.has_violation("wrong answer")
 
 
 def test_a_read_of_the_future_is_found(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 5)
     response = store.apply(get(b"a"), 7)
-    store.note(get(b"a", serializable=True), 1, 2, response)
+    store.record_call(get(b"a", serializable=True), 1, 2, response)
     assert store.has_violation("not written yet")
 
 
@@ -134,11 +134,11 @@ def test_a_failed_write_that_was_applied_is_found(store: CorrectStore) -> None:
 
 
 def test_a_timed_out_write_may_or_may_not_be_applied(store: CorrectStore) -> None:
-    store.lost(put(b"a", b"1"), 0)
-    store.lost(put(b"a", b"2"), 0)
+    store.record_timeout(put(b"a", b"1"), 0)
+    store.record_timeout(put(b"a", b"2"), 0)
     store.apply(put(b"a", b"2"), 5)
     store.call(pb.DeleteRangeRequest(key=b"a"), 6)
-    store.lost(pb.DeleteRangeRequest(key=b"a"), 7)
+    store.record_timeout(pb.DeleteRangeRequest(key=b"a"), 7)
     store.call(put(b"a", b"3"), 8)
     store.apply(pb.DeleteRangeRequest(key=b"a"), 10)
     assert store.violations() == ()
@@ -164,7 +164,7 @@ def test_a_partially_applied_transaction_is_found(store: CorrectStore) -> None:
             pb.RequestOp(request_put=put(b"b", b"2")),
         ]
     )
-    store.lost(both, 0)
+    store.record_timeout(both, 0)
     store.apply(put(b"a", b"1"), 1)
     assert store.has_violation("not what was asked for")
 
@@ -259,13 +259,13 @@ def test_a_wrong_prev_kv_is_found(store: CorrectStore) -> None:
 
 def put_leased_key(store: CorrectStore, ttl_s: int) -> None:
     response = pb.LeaseGrantResponse(ID=7, TTL=ttl_s)
-    store.note(pb.LeaseGrantRequest(TTL=ttl_s), 0, 1, response)
+    store.record_call(pb.LeaseGrantRequest(TTL=ttl_s), 0, 1, response)
     store.call(put(b"mortal", b"1", lease=7), 2)
 
 
 def renew(store: CorrectStore, at_s: float) -> None:
     response = pb.LeaseKeepAliveResponse(ID=7, TTL=5)
-    store.note(pb.LeaseKeepAliveRequest(ID=7), at_s, at_s + 0.5, response)
+    store.record_call(pb.LeaseKeepAliveRequest(ID=7), at_s, at_s + 0.5, response)
 
 
 def test_a_lease_may_expire_after_its_ttl(store: CorrectStore) -> None:
@@ -284,7 +284,7 @@ def test_a_lease_that_expires_early_is_found(store: CorrectStore) -> None:
 
 def test_a_lease_may_be_revoked_early_but_not_used_afterwards(store: CorrectStore) -> None:
     put_leased_key(store, 5)
-    store.note(pb.LeaseRevokeRequest(ID=7), 3, 4, pb.LeaseRevokeResponse())
+    store.record_call(pb.LeaseRevokeRequest(ID=7), 3, 4, pb.LeaseRevokeResponse())
     store.apply(pb.DeleteRangeRequest(key=b"mortal"), 3.5)
     assert store.violations() == ()
     store.call(put(b"undead", b"2", lease=7), 5)
@@ -323,16 +323,16 @@ def runs(draw: st.DrawFn) -> CorrectStore:
             request.range_end = b""
         outcome, before_s, after_s = draw(OUTCOMES), draw(DELAYS), draw(DELAYS)
         if outcome == "never":
-            store.lost(request, at - before_s)
+            store.record_timeout(request, at - before_s)
             continue
         response = store.apply(request, at)
         if outcome == "unknown":
-            store.lost(request, at - before_s)
+            store.record_timeout(request, at - before_s)
         else:
             if outcome == "stale" and isinstance(request, pb.RangeRequest):
                 request.serializable = True
                 after_s += 9
-            store.note(request, at - before_s, at + after_s, response)
+            store.record_call(request, at - before_s, at + after_s, response)
     return store
 
 
@@ -389,16 +389,16 @@ def _revision(response: tuple[float, pb.WatchResponse]) -> int:
 
 
 @pytest.mark.parametrize(
-    "spoil", [lose_a_write, repeat_a_write, corrupt_a_response, reorder_writes]
+    "inject_fault", [lose_a_write, repeat_a_write, corrupt_a_response, reorder_writes]
 )
-def test_a_store_with_a_fault_does_not_pass(spoil: Callable[[CorrectStore], bool]) -> None:
+def test_a_store_with_a_fault_does_not_pass(inject_fault: Callable[[CorrectStore], bool]) -> None:
     injected = 0
 
     @given(runs())
     @settings(max_examples=60, deadline=None)
     def try_one(store: CorrectStore) -> None:
         nonlocal injected
-        if spoil(store):
+        if inject_fault(store):
             injected += 1
             assert store.violations() != ()
 
@@ -411,7 +411,7 @@ def test_a_saved_and_loaded_history_has_the_same_violations(
 ) -> None:
     put_leased_key(store, 5)
     renew(store, 3)
-    store.lost(put(b"a", b"1"), 4)
+    store.record_timeout(put(b"a", b"1"), 4)
     store.apply(pb.DeleteRangeRequest(key=b"mortal"), 7)
     store.history.notes.append((1.0, "break: nothing"))
     store.history.save(tmp_path / "history.jsonl")
