@@ -1,4 +1,4 @@
-"""The proxy as a process of its own, against a fake API server."""
+"""The proxy as a separate process, against a fake API server."""
 
 import asyncio
 import os
@@ -33,7 +33,7 @@ WAIT_S = 15.0
 
 
 class Proxy:
-    """The process, its flags, and how to look at it."""
+    """A proxy process, with helpers to query its health and DNS."""
 
     def __init__(self, fake: FakeObjects, data_dir: Path) -> None:
         self.port = free_port()
@@ -61,7 +61,7 @@ class Proxy:
         return await asyncio.wait_for(self.process.wait(), WAIT_S)
 
     async def serving(self, within_s: float = WAIT_S) -> None:
-        """Wait until health says so."""
+        """Wait until the health service reports SERVING."""
         async with asyncio.timeout(within_s), grpc.aio.insecure_channel(self.listen) as channel:
             stub = health_pb2_grpc.HealthStub(channel)
             request = health_pb2.HealthCheckRequest()
@@ -77,12 +77,12 @@ class Proxy:
             return (await check(request, wait_for_ready=True, timeout=WAIT_S)).status
 
     async def has_saved(self) -> bool:
-        """Tell whether a table with a backend is on disk."""
+        """Return whether a table with a backend has been saved to disk."""
         saved = self._data_dir / "table.json"
         return saved.exists() and b"127.0.0.1" in saved.read_bytes()
 
     def resolve(self, name: str) -> list[str]:
-        """Ask by TCP, which fails at once when nobody is there."""
+        """Resolve a name over TCP, which fails at once if no server is listening."""
         question = dnslib.DNSRecord.question(name)
         answer = dnslib.DNSRecord.parse(
             question.send(DNS_IP, self.dns_port, tcp=True, timeout=WAIT_S)
@@ -92,7 +92,7 @@ class Proxy:
 
 @asynccontextmanager
 async def backend(name: bytes) -> AsyncIterator[tuple[str, int]]:
-    """A pod that says its name and hangs up when the client does."""
+    """Run a backend that sends its name and closes the connection after the client does."""
 
     async def greet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.write(name)
@@ -107,7 +107,9 @@ async def backend(name: bytes) -> AsyncIterator[tuple[str, int]]:
 
 
 async def greeting(address: str, port: int) -> bytes:
-    """Return which pod answers; empty: refused."""
+    """Return the name of the backend that responds, or b"" if the connection is refused or
+    reset.
+    """
     try:
         reader, writer = await asyncio.open_connection(address, port)
     except OSError:
@@ -241,7 +243,7 @@ async def test_after_a_kill_the_proxy_binds_its_ports_again(
         put_endpoints(fake, one)
         await proxy.serving()
         _, writer = await asyncio.open_connection(CLUSTER_IP, proxy.port)
-        clients.callback(writer.close)  # a connection in the way of binding the port again
+        clients.callback(writer.close)  # an open connection could block rebinding the port
         await proxy.end(signal.SIGKILL)
         await proxy.start()
         await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
@@ -353,7 +355,7 @@ async def test_routes_report_connections_failed_backends_and_taken_ports(
         dead, alive = route.backends
         assert (dead.address, dead.healthy, dead.connections) == (f"127.0.0.2:{pod[1]}", False, 0)
         assert alive.healthy
-        assert alive.connections >= 2  # the first greeting may not have ended yet
+        assert alive.connections >= 2  # the connection of `wait_for_reply` may still be open
         taken = found[f"{NODE_IP}:{node_port}"]
         assert (taken.error, taken.connections) == ("Address already in use", 0)
 

@@ -1,4 +1,4 @@
-"""The name server on real sockets, read by an independent parser (dnslib)."""
+"""The cluster DNS server on real sockets, checked with an independent parser (dnslib)."""
 
 import asyncio
 import random
@@ -20,7 +20,7 @@ TIMEOUT_S = 5.0
 
 
 class Datagrams(asyncio.DatagramProtocol):
-    """Keeps what comes in a queue."""
+    """Queues the received datagrams."""
 
     def __init__(self) -> None:
         self.received: asyncio.Queue[tuple[bytes, tuple[str, int]]] = asyncio.Queue()
@@ -34,7 +34,7 @@ class Datagrams(asyncio.DatagramProtocol):
 
 
 class Upstream:
-    """A resolver of the host: answers 192.0.2.1 to everything, or nothing at all."""
+    """A fake upstream resolver that resolves every name to 192.0.2.1, or never responds."""
 
     def __init__(self) -> None:
         self.is_silent = False
@@ -62,7 +62,7 @@ class Upstream:
 
 
 class World:
-    """A server that knows two services, and a resolver behind it."""
+    """A DNS server with two Services and an upstream resolver."""
 
     def __init__(
         self, server: DnsServer, zone: Zone, upstream: Upstream, resolv_conf: Path

@@ -1,6 +1,6 @@
-"""Real sockets through the engine: what a client sees must be what it would see without a proxy.
+"""The TCP proxy engine on real sockets. It must be transparent to clients and backends.
 
-Clients and backends block, each in a thread; the engine runs in the test's loop.
+Clients and backends use blocking sockets in threads. The engine runs in the test's event loop.
 """
 
 import asyncio
@@ -29,7 +29,7 @@ Talk = Callable[[socket.socket], None]
 
 
 class Proxy:
-    """An engine in front of backends that tests start."""
+    """A proxy engine in front of backends that the tests start."""
 
     def __init__(self) -> None:
         self.load = Load()
@@ -173,7 +173,7 @@ async def test_a_clients_reset_reaches_the_server(proxy: Proxy) -> None:
 
 async def test_a_servers_reset_reaches_the_client_after_its_last_words(proxy: Proxy) -> None:
     def talk(sock: socket.socket) -> None:
-        assert sock.recv(1) == b"x"  # and leaves the rest: closing then resets
+        assert sock.recv(1) == b"x"  # closing with unread data sends a reset
         sock.sendall(b"413 too large")
 
     def scenario() -> None:
@@ -212,7 +212,7 @@ async def test_a_slow_reader_gets_every_byte(proxy: Proxy) -> None:
             while more := client.recv(rng.choice([100, 4_096, 70_000, 400_000])):
                 digest.update(more)
                 if rng.random() < 0.02:
-                    pause.wait(0.002)  # never set: a reader that is busy
+                    pause.wait(0.002)  # never set: simulates a busy reader
             assert digest.digest() == hashlib.sha256(sent).digest()
 
     await asyncio.to_thread(scenario)
@@ -296,7 +296,7 @@ async def test_a_silent_backend_is_given_up(proxy: Proxy) -> None:
     full.listen(0)
     silent = Backend(*full.getsockname())
     waiting = [socket.socket() for _ in range(3)]
-    for sock in waiting:  # a full backlog drops what comes next: nobody answers
+    for sock in waiting:  # with a full backlog, further SYNs are dropped
         sock.setblocking(False)
         sock.connect_ex(silent)
 
@@ -304,7 +304,8 @@ async def test_a_silent_backend_is_given_up(proxy: Proxy) -> None:
         with serving(proxy, lambda sock: sock.sendall(b"hello")) as server:
             proxy.send_to(silent, server.backend)
             for _ in range(2):
-                proxy.load.opened(server.backend)  # so that the silent one is chosen first
+                # makes the balancer pick the unresponsive backend first
+                proxy.load.opened(server.backend)
             with proxy.client() as client:
                 assert client.recv(10) == b"hello"
 

@@ -22,7 +22,7 @@ def bound() -> socket.socket:
 
 
 class Echo:
-    """A backend that says its name before what it hears."""
+    """A UDP backend that echoes each datagram, prefixed with its name."""
 
     def __init__(self, name: bytes) -> None:
         self.name, self.sock, self.clients = name, bound(), set[tuple[str, int]]()
@@ -40,7 +40,7 @@ class Echo:
 
 
 class World:
-    """A front with one backend of two."""
+    """A UDP frontend and two backends, of which only the first is routed."""
 
     def __init__(self) -> None:
         self.one, self.two = Echo(b"one "), Echo(b"two ")

@@ -1,4 +1,4 @@
-"""A cluster of an unprivileged user whose pods have their own network. The tests run in order."""
+"""A rootless cluster with an isolated pod network. The tests run in order."""
 
 import os
 import socket
@@ -30,7 +30,7 @@ pytestmark = [pytest.mark.needs("setpriv"), pytest.mark.timeout(300)]
 
 WAIT_S = 120
 NETWORKS = ("--pod-cidr=127.82.0.0/16", "--service-cidr=127.83.0.0/16")
-"""No other cluster takes these while this one is down."""
+"""Fixed CIDRs that no other cluster allocates while this one is down."""
 SERVER = """
 import socket, threading
 def echo(udp=socket.socket(type=socket.SOCK_DGRAM)):
@@ -267,12 +267,12 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
     def users_of(process: Path) -> str:
         try:
             return os.readlink(process / "ns" / "user")
-        except OSError:  # it has exited, or is another user's
+        except OSError:  # the process has exited or belongs to another user
             return ""
 
     ours = users_of(Path("/proc", str(run_dir.living(rootless.spec.run)["network"])))
     inside = [int(each.name) for each in Path("/proc").glob("[0-9]*") if users_of(each) == ours]
-    assert len(inside) >= 5  # the holder, and each pod's shim and server
+    assert len(inside) >= 5  # the holder process, plus each pod's shim and server
     rootless.run("down")
     assert [pid for pid in inside if not run_dir.wait_gone(pid, WAIT_S)] == []
     assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []
@@ -282,7 +282,7 @@ def test_without_user_namespaces_an_event_names_the_cause(rootless: Rootless) ->
     cause = str(NAMESPACE_LIMIT)
     rootless.wrapper = NO_USER_NAMESPACES
     assert cause in rootless.run("up", f"--owner={os.getpid()}")
-    for name in "ab":  # they cannot listen on port 80 here
+    for name in "ab":  # these pods cannot listen on port 80 on the host network
         rootless.pyb.delete("pod", name)
     pod = web("shared")
     pod["spec"]["containers"] = [{"name": "sleep", "image": "busybox", "command": ["sleep", "900"]}]

@@ -1,4 +1,4 @@
-"""More room for services: a second ServiceCIDR, used, held and let go."""
+"""Extending the Service IP range with a second ServiceCIDR."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""A Service without selector leads where people say."""
+"""Services without a selector, whose Endpoints are managed manually."""
 
 from typing import Any
 
