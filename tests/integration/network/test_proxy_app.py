@@ -65,8 +65,8 @@ class Proxy:
         async with asyncio.timeout(within_s), grpc.aio.insecure_channel(self.listen) as channel:
             stub = health_pb2_grpc.HealthStub(channel)
             request = health_pb2.HealthCheckRequest()
-            async for answer in stub.Watch(request, wait_for_ready=True, timeout=within_s):
-                if answer.status == health_pb2.HealthCheckResponse.SERVING:
+            async for response in stub.Watch(request, wait_for_ready=True, timeout=within_s):
+                if response.status == health_pb2.HealthCheckResponse.SERVING:
                     return
 
     async def health(self) -> int:
@@ -84,10 +84,10 @@ class Proxy:
     def resolve(self, name: str) -> list[str]:
         """Resolve a name over TCP, which fails at once if no server is listening."""
         question = dnslib.DNSRecord.question(name)
-        answer = dnslib.DNSRecord.parse(
+        response = dnslib.DNSRecord.parse(
             question.send(DNS_IP, self.dns_port, tcp=True, timeout=WAIT_S)
         )
-        return [str(record.rdata) for record in answer.rr]
+        return [str(record.rdata) for record in response.rr]
 
 
 @asynccontextmanager
@@ -122,11 +122,11 @@ async def greeting(address: str, port: int) -> bytes:
         writer.close()
 
 
-async def wait_for_reply(address: str, port: int, wanted: bytes) -> None:
-    async def answers() -> bool:
-        return await greeting(address, port) == wanted
+async def wait_for_reply(address: str, port: int, expected: bytes) -> None:
+    async def is_expected() -> bool:
+        return await greeting(address, port) == expected
 
-    await eventually(answers)
+    await eventually(is_expected)
 
 
 def put_service(fake: FakeObjects, port: int, node_port: int, **more: Any) -> None:
@@ -140,13 +140,13 @@ def put_service(fake: FakeObjects, port: int, node_port: int, **more: Any) -> No
 
 def put_endpoints(fake: FakeObjects, *pods: tuple[str, int]) -> None:
     labels = {"kubernetes.io/service-name": "web"}
-    tree: dict[str, Any] = {
+    manifest: dict[str, Any] = {
         "metadata": {"name": "web-a", "labels": labels},
         "addressType": "IPv4",
         "endpoints": [{"addresses": [pod[0]], "conditions": {"ready": True}} for pod in pods],
         "ports": [{"name": "http", "port": pods[0][1] if pods else 1, "protocol": "TCP"}],
     }
-    fake.put(EndpointSlice, tree, "shop")
+    fake.put(EndpointSlice, manifest, "shop")
 
 
 @pytest.fixture
@@ -159,14 +159,14 @@ async def fake() -> AsyncIterator[FakeObjects]:
 
 @pytest.fixture
 async def proxy(fake: FakeObjects, tmp_path: Path) -> AsyncIterator[Proxy]:
-    made = Proxy(fake, tmp_path / "proxy")
-    await made.start()
-    yield made
-    if made.process is not None and made.process.returncode is None:
-        await made.end(signal.SIGKILL)
+    process = Proxy(fake, tmp_path / "proxy")
+    await process.start()
+    yield process
+    if process.process is not None and process.process.returncode is None:
+        await process.end(signal.SIGKILL)
 
 
-async def test_a_service_is_reached_by_every_address_and_name_it_has(
+async def test_service_is_reachable_by_cluster_ip_node_port_and_dns(
     fake: FakeObjects, proxy: Proxy
 ) -> None:
     node_port = free_port()
@@ -195,7 +195,7 @@ async def test_a_service_is_reached_by_every_address_and_name_it_has(
     assert await proxy.end(signal.SIGTERM) == 0
 
 
-async def test_the_last_table_is_served_while_the_api_server_is_away(
+async def test_saved_table_is_served_while_the_api_server_is_down(
     fake: FakeObjects, proxy: Proxy
 ) -> None:
     async with backend(b"pod-1") as one, backend(b"pod-2") as two:
@@ -223,21 +223,19 @@ async def test_a_truncated_table_and_a_full_disk_do_not_stop_the_proxy(
     proxy = Proxy(fake, tmp_path)
     (tmp_path / "table.json").write_text('{"services": [{"meta')
     (tmp_path / "table.json.partial").symlink_to("/dev/full")  # the first write gets ENOSPC
-    async with backend(b"pod-1") as one, AsyncExitStack() as held:
+    async with backend(b"pod-1") as one, AsyncExitStack() as stack:
         put_service(fake, proxy.port, free_port())
         put_endpoints(fake, one)
         full = os.open("/dev/full", os.O_WRONLY)
-        held.callback(os.close, full)
+        stack.callback(os.close, full)
         await proxy.start(stderr=full)
-        held.push_async_callback(proxy.end, signal.SIGKILL)
+        stack.push_async_callback(proxy.end, signal.SIGKILL)
         await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
         await eventually(proxy.has_saved)
         assert await greeting(CLUSTER_IP, proxy.port) == b"pod-1"
 
 
-async def test_after_a_kill_the_proxy_binds_its_ports_again(
-    fake: FakeObjects, proxy: Proxy
-) -> None:
+async def test_proxy_rebinds_its_ports_after_a_kill(fake: FakeObjects, proxy: Proxy) -> None:
     async with backend(b"pod-1") as one, AsyncExitStack() as clients:
         put_service(fake, proxy.port, free_port())
         put_endpoints(fake, one)
@@ -249,16 +247,18 @@ async def test_after_a_kill_the_proxy_binds_its_ports_again(
         await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
 
 
-async def test_a_taken_port_is_an_event_and_not_the_end(fake: FakeObjects, proxy: Proxy) -> None:
+async def test_node_port_in_use_emits_an_event_and_is_not_fatal(
+    fake: FakeObjects, proxy: Proxy
+) -> None:
     async with backend(b"pod-1") as one, backend(b"other") as holder:
         put_service(fake, proxy.port, holder[1])
         put_endpoints(fake, one)
         await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
 
-        async def is_told() -> bool:
+        async def has_event() -> bool:
             return bool(fake.list(Event, "shop"))
 
-        await eventually(is_told)
+        await eventually(has_event)
         events = fake.list(Event, "shop")
         assert events[0].reason == "FailedListen"
         assert f"127.0.0.1:{holder[1]}" in events[0].message
@@ -266,7 +266,7 @@ async def test_a_taken_port_is_an_event_and_not_the_end(fake: FakeObjects, proxy
         assert await greeting(NODE_IP, holder[1]) == b"pod-1"
 
 
-async def test_a_host_port_comes_and_goes_with_its_pod_and_a_taken_one_is_its_event(
+async def test_host_port_follows_its_pod_and_a_conflict_emits_a_pod_event(
     fake: FakeObjects, proxy: Proxy
 ) -> None:
     port = free_port()
@@ -279,16 +279,16 @@ async def test_a_host_port_comes_and_goes_with_its_pod_and_a_taken_one_is_its_ev
 
     async with backend(b"pod-1") as one, backend(b"other") as holder:
         to = f"127.0.0.1:{one[1]}"
-        mine = Claim(pod="shop/web", uid="a", port=port, to=to)
-        taken = Claim(pod="shop/late", uid="b", port=holder[1], to=to, address="127.0.0.1")
-        put_node(mine, taken)
+        free_claim = Claim(pod="shop/web", uid="a", port=port, to=to)
+        conflicting = Claim(pod="shop/late", uid="b", port=holder[1], to=to, address="127.0.0.1")
+        put_node(free_claim, conflicting)
         for address in (NODE_IP, "127.0.0.1"):
             await wait_for_reply(address, port, b"pod-1")
 
-        async def is_told() -> bool:
+        async def has_event() -> bool:
             return bool(fake.list(Event, "shop"))
 
-        await eventually(is_told)
+        await eventually(has_event)
         [event] = fake.list(Event, "shop")
         assert (event.involved_object.kind, event.involved_object.uid) == ("Pod", "b")
         assert event.message == f"cannot listen on 127.0.0.1:{holder[1]}: Address already in use"
@@ -320,7 +320,7 @@ def test_the_service_network_is_local_until_cleanup() -> None:
     assert not anyip.is_needed("127.96.0.0/16")
 
 
-async def test_routes_report_connections_failed_backends_and_taken_ports(
+async def test_routes_report_connections_failed_backends_and_ports_in_use(
     fake: FakeObjects, proxy: Proxy
 ) -> None:
     async def routes() -> dict[str, Route]:
@@ -336,10 +336,10 @@ async def test_routes_report_connections_failed_backends_and_taken_ports(
         return (await routes())[front].backend_count == count
 
     front = f"{CLUSTER_IP}:{proxy.port}"
-    async with AsyncExitStack() as held:
-        pod = await held.enter_async_context(backend(b"pod-1"))
-        stub = RoutesStub(await held.enter_async_context(grpc.aio.insecure_channel(proxy.listen)))
-        node_port = held.enter_context(socket.create_server((NODE_IP, free_port()))).getsockname()[
+    async with AsyncExitStack() as stack:
+        pod = await stack.enter_async_context(backend(b"pod-1"))
+        stub = RoutesStub(await stack.enter_async_context(grpc.aio.insecure_channel(proxy.listen)))
+        node_port = stack.enter_context(socket.create_server((NODE_IP, free_port()))).getsockname()[
             1
         ]
         put_service(fake, proxy.port, node_port)
@@ -347,7 +347,7 @@ async def test_routes_report_connections_failed_backends_and_taken_ports(
         await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
         for _ in range(2):  # the second goes to the idle backend first, which refuses
             reader, writer = await asyncio.open_connection("127.0.0.1", node_port)
-            held.callback(writer.close)
+            stack.callback(writer.close)
             assert await reader.read(10) == b"pod-1"
         found = await routes()
         route = found[f"127.0.0.1:{node_port}"]
@@ -356,8 +356,8 @@ async def test_routes_report_connections_failed_backends_and_taken_ports(
         assert (dead.address, dead.healthy, dead.connections) == (f"127.0.0.2:{pod[1]}", False, 0)
         assert alive.healthy
         assert alive.connections >= 2  # the connection of `wait_for_reply` may still be open
-        taken = found[f"{NODE_IP}:{node_port}"]
-        assert (taken.error, taken.connections) == ("Address already in use", 0)
+        conflicting = found[f"{NODE_IP}:{node_port}"]
+        assert (conflicting.error, conflicting.connections) == ("Address already in use", 0)
 
         put_endpoints(fake, *((f"127.0.1.{number}", 80) for number in range(1, 151)))
         await eventually(lambda: has_backends(150))

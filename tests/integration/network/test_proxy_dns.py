@@ -38,7 +38,7 @@ class Upstream:
 
     def __init__(self) -> None:
         self.is_silent = False
-        self.asked: list[str] = []
+        self.queried_names: list[str] = []
 
     async def run(self, ready: asyncio.Future[int]) -> None:
         loop = asyncio.get_running_loop()
@@ -50,7 +50,7 @@ class Upstream:
             while True:
                 data, address = await protocol.received.get()
                 question = dnslib.DNSRecord.parse(data)
-                self.asked.append(str(question.q.qname))
+                self.queried_names.append(str(question.q.qname))
                 if not self.is_silent:
                     reply = question.reply()
                     reply.add_answer(
@@ -72,7 +72,7 @@ class World:
         self.upstream = upstream
         self.resolv_conf = resolv_conf
 
-    async def ask(self, name: str, qtype: str = "A") -> dnslib.DNSRecord:
+    async def query(self, name: str, qtype: str = "A") -> dnslib.DNSRecord:
         question = dnslib.DNSRecord.question(name, qtype)
         address = (self.server.address, self.server.port)
         loop = asyncio.get_running_loop()
@@ -84,15 +84,15 @@ class World:
         finally:
             transport.close()
         assert source == address
-        answer = dnslib.DNSRecord.parse(data)
-        assert answer.header.id == question.header.id
-        return answer
+        response = dnslib.DNSRecord.parse(data)
+        assert response.header.id == question.header.id
+        return response
 
     async def addresses(self, name: str) -> list[str]:
-        return [str(record.rdata) for record in (await self.ask(name)).rr]
+        return [str(record.rdata) for record in (await self.query(name)).rr]
 
     async def code(self, name: str) -> str:
-        return str(dnslib.RCODE[(await self.ask(name)).header.rcode])
+        return str(dnslib.RCODE[(await self.query(name)).header.rcode])
 
 
 @pytest.fixture
@@ -107,7 +107,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
         server = DnsServer("127.0.0.53", 0, zone, Forwarder(resolvers, tasks, random.Random(1)))
         server_task = tasks.create_task(server.run())
         await server.bound.wait()
-        trees = [
+        specs = [
             {"type": "ClusterIP", "clusterIP": "10.96.0.20", "ports": [{"port": 80}]},
             {"type": "ExternalName", "externalName": "cdn.example.com"},
         ]
@@ -115,7 +115,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
             msgspec.convert(
                 {"metadata": {"name": name, "namespace": "shop"}, "spec": spec}, Service
             )
-            for name, spec in zip(("web", "cdn"), trees, strict=True)
+            for name, spec in zip(("web", "cdn"), specs, strict=True)
         ]
         zone.update((("shop", each.metadata.name), each, ()) for each in services)
         yield World(server, zone, upstream, resolv_conf)
@@ -123,13 +123,13 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
         upstream_task.cancel()
 
 
-async def test_a_service_resolves_by_udp(world: World) -> None:
+async def test_service_name_resolves_over_udp(world: World) -> None:
     assert await world.addresses(WEB) == ["10.96.0.20"]
     assert await world.code("nope.shop.svc.cluster.local") == "NXDOMAIN"
-    assert world.upstream.asked == []
+    assert world.upstream.queried_names == []
 
 
-async def test_several_questions_share_a_tcp_connection(world: World) -> None:
+async def test_several_queries_share_a_tcp_connection(world: World) -> None:
     address = (world.server.address, world.server.port)
     reader, writer = await asyncio.open_connection(*address)
     questions = [dnslib.DNSRecord.question(WEB), dnslib.DNSRecord.question("cluster.local", "SOA")]
@@ -139,22 +139,22 @@ async def test_several_questions_share_a_tcp_connection(world: World) -> None:
     writer.write(stream[5:])
     for question in questions:
         size = int.from_bytes(await reader.readexactly(2), "big")
-        answer = dnslib.DNSRecord.parse(await reader.readexactly(size))
-        assert answer.header.id == question.header.id
-        assert len(answer.rr) == 1
+        response = dnslib.DNSRecord.parse(await reader.readexactly(size))
+        assert response.header.id == question.header.id
+        assert len(response.rr) == 1
     writer.close()
     await writer.wait_closed()
 
 
-async def test_other_names_are_asked_of_the_hosts_resolver(world: World) -> None:
+async def test_other_names_are_forwarded_to_the_upstream_resolver(world: World) -> None:
     assert await world.addresses("www.example.org") == ["192.0.2.1"]
-    assert world.upstream.asked == ["www.example.org."]
+    assert world.upstream.queried_names == ["www.example.org."]
 
 
-async def test_an_external_name_comes_with_the_address_behind_it(world: World) -> None:
-    answer = await world.ask("cdn.shop.svc.cluster.local")
-    assert [str(record.rdata) for record in answer.rr] == ["cdn.example.com.", "192.0.2.1"]
-    assert world.upstream.asked == ["cdn.example.com."]
+async def test_external_name_response_includes_the_target_address(world: World) -> None:
+    response = await world.query("cdn.shop.svc.cluster.local")
+    assert [str(record.rdata) for record in response.rr] == ["cdn.example.com.", "192.0.2.1"]
+    assert world.upstream.queried_names == ["cdn.example.com."]
 
 
 async def test_without_a_resolver_other_names_are_refused(world: World) -> None:
@@ -164,7 +164,7 @@ async def test_without_a_resolver_other_names_are_refused(world: World) -> None:
     assert await world.addresses(WEB) == ["10.96.0.20"]
 
 
-async def test_a_silent_resolver_is_a_failure_not_a_silence(
+async def test_upstream_timeout_returns_servfail(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pybernetes.services.proxy.forwarder.RESOLVER_TIMEOUT_S", 0.1)
@@ -172,23 +172,23 @@ async def test_a_silent_resolver_is_a_failure_not_a_silence(
     assert await world.code("www.example.org") == "SERVFAIL"
 
 
-async def test_a_resolver_that_is_not_there_is_a_failure(world: World) -> None:
+async def test_unreachable_upstream_returns_servfail(world: World) -> None:
     world.resolv_conf.write_text("nameserver 127.0.0.99\n")
     assert await world.code("www.example.org") == "SERVFAIL"
 
 
-async def test_before_the_first_zone_the_server_says_so(world: World) -> None:
+async def test_queries_before_the_first_zone_sync_return_servfail(world: World) -> None:
     world.zone.serial = 0
     assert await world.code(WEB) == "SERVFAIL"
 
 
-async def test_a_repeated_query_sees_a_change_at_once(world: World) -> None:
+async def test_zone_change_is_visible_to_the_next_query(world: World) -> None:
     assert await world.addresses(WEB) == await world.addresses(WEB) == ["10.96.0.20"]
     world.zone.update([(("shop", "web"), None, ())])
     assert await world.code(WEB) == "NXDOMAIN"
 
 
-async def test_identical_queries_share_one_exchange_and_their_number_is_limited(
+async def test_identical_queries_are_coalesced_up_to_a_limit(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pybernetes.services.proxy.forwarder.FORWARDS_MAX", 3)
@@ -200,5 +200,5 @@ async def test_identical_queries_share_one_exchange_and_their_number_is_limited(
     assert {each.id: dnslib.RCODE[each.rcode] for each in headers} == (
         dict.fromkeys(range(3), "NOERROR") | {3: "SERVFAIL"}
     )
-    assert world.upstream.asked == ["www.example.org."]
+    assert world.upstream.queried_names == ["www.example.org."]
     assert await world.addresses("www.example.org") == ["192.0.2.1"]

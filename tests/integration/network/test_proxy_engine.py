@@ -25,7 +25,7 @@ from pybernetes.services.proxy.sockets import listening_socket
 SOCKET_TIMEOUT_S = 8.0
 CONNECT_TIMEOUT_S = 0.2
 
-Talk = Callable[[socket.socket], None]
+Handler = Callable[[socket.socket], None]
 
 
 class Proxy:
@@ -54,39 +54,39 @@ class Proxy:
 
 @pytest.fixture
 async def proxy() -> AsyncIterator[Proxy]:
-    made = Proxy()
-    task = asyncio.ensure_future(made.engine.run())
-    yield made
+    test_proxy = Proxy()
+    task = asyncio.ensure_future(test_proxy.engine.run())
+    yield test_proxy
     assert not task.done(), task.exception()
     task.cancel()
     await asyncio.wait([task])
-    assert made.engine.connections == 0
+    assert test_proxy.engine.connections == 0
 
 
 class Server:
     """One backend that serves one connection."""
 
-    def __init__(self, talk: Talk) -> None:
+    def __init__(self, handler: Handler) -> None:
         self.errors: list[BaseException] = []
         self.sock = socket.create_server(("127.0.0.1", 0))
         self.sock.settimeout(SOCKET_TIMEOUT_S)
         self.backend = Backend(*self.sock.getsockname())
-        self.thread = threading.Thread(target=self._serve, args=(talk,))
+        self.thread = threading.Thread(target=self._serve, args=(handler,))
         self.thread.start()
 
-    def _serve(self, talk: Talk) -> None:
+    def _serve(self, handler: Handler) -> None:
         try:
             connection, _ = self.sock.accept()
             with connection:
                 connection.settimeout(SOCKET_TIMEOUT_S)
-                talk(connection)
+                handler(connection)
         except OSError as error:
             self.errors.append(error)
 
 
 @contextmanager
-def serving(proxy: Proxy, talk: Talk) -> Iterator[Server]:
-    server = Server(talk)
+def serving(proxy: Proxy, handler: Handler) -> Iterator[Server]:
+    server = Server(handler)
     proxy.send_to(server.backend)
     try:
         yield server
@@ -97,8 +97,8 @@ def serving(proxy: Proxy, talk: Talk) -> Iterator[Server]:
 
 def read_all(sock: socket.socket) -> bytes:
     received = bytearray()
-    while more := sock.recv(65_536):
-        received += more
+    while chunk := sock.recv(65_536):
+        received += chunk
     return bytes(received)
 
 
@@ -107,14 +107,14 @@ def reset(sock: socket.socket) -> None:
     sock.close()
 
 
-async def test_a_client_that_ends_its_stream_still_gets_the_answer(proxy: Proxy) -> None:
+async def test_half_closed_client_still_receives_the_response(proxy: Proxy) -> None:
     sent = os.urandom(3_000_000)
 
-    def talk(sock: socket.socket) -> None:
+    def handler(sock: socket.socket) -> None:
         sock.sendall(hashlib.sha256(read_all(sock)).digest())
 
     def scenario() -> None:
-        with serving(proxy, talk), proxy.client() as client:
+        with serving(proxy, handler), proxy.client() as client:
             client.sendall(sent)
             client.shutdown(socket.SHUT_WR)
             assert read_all(client) == hashlib.sha256(sent).digest()
@@ -122,31 +122,31 @@ async def test_a_client_that_ends_its_stream_still_gets_the_answer(proxy: Proxy)
     await asyncio.to_thread(scenario)
 
 
-async def test_a_server_that_ends_its_stream_still_hears_the_client(proxy: Proxy) -> None:
-    heard: list[int] = []
+async def test_half_closed_server_still_receives_client_data(proxy: Proxy) -> None:
+    received_sizes: list[int] = []
 
-    def talk(sock: socket.socket) -> None:
+    def handler(sock: socket.socket) -> None:
         sock.sendall(b"bye")
         sock.shutdown(socket.SHUT_WR)
-        heard.append(len(read_all(sock)))
+        received_sizes.append(len(read_all(sock)))
 
     def scenario() -> None:
-        with serving(proxy, talk), proxy.client() as client:
+        with serving(proxy, handler), proxy.client() as client:
             assert read_all(client) == b"bye"
             client.sendall(b"z" * 1_000_000)
             client.shutdown(socket.SHUT_WR)
-        assert heard == [1_000_000]
+        assert received_sizes == [1_000_000]
 
     await asyncio.to_thread(scenario)
 
 
-async def test_a_server_may_speak_first(proxy: Proxy) -> None:
-    def talk(sock: socket.socket) -> None:
+async def test_server_may_send_first(proxy: Proxy) -> None:
+    def handler(sock: socket.socket) -> None:
         sock.sendall(b"220 hello")
         assert sock.recv(10) == b"QUIT"
 
     def scenario() -> None:
-        with serving(proxy, talk) as server, proxy.client() as client:
+        with serving(proxy, handler) as server, proxy.client() as client:
             assert client.recv(100) == b"220 hello"
             client.sendall(b"QUIT")
         assert not server.errors
@@ -155,13 +155,13 @@ async def test_a_server_may_speak_first(proxy: Proxy) -> None:
 
 
 async def test_a_clients_reset_reaches_the_server(proxy: Proxy) -> None:
-    def talk(sock: socket.socket) -> None:
+    def handler(sock: socket.socket) -> None:
         assert sock.recv(10) == b"x"
         sock.sendall(b"y")
         sock.recv(10)
 
     def scenario() -> None:
-        with serving(proxy, talk) as server:
+        with serving(proxy, handler) as server:
             client = proxy.client()
             client.sendall(b"x")
             assert client.recv(10) == b"y"
@@ -171,13 +171,13 @@ async def test_a_clients_reset_reaches_the_server(proxy: Proxy) -> None:
     await asyncio.to_thread(scenario)
 
 
-async def test_a_servers_reset_reaches_the_client_after_its_last_words(proxy: Proxy) -> None:
-    def talk(sock: socket.socket) -> None:
+async def test_server_reset_reaches_the_client_after_pending_data(proxy: Proxy) -> None:
+    def handler(sock: socket.socket) -> None:
         assert sock.recv(1) == b"x"  # closing with unread data sends a reset
         sock.sendall(b"413 too large")
 
     def scenario() -> None:
-        with serving(proxy, talk), proxy.client() as client:
+        with serving(proxy, handler), proxy.client() as client:
             client.sendall(b"x" * 100_000)
             assert client.recv(100) == b"413 too large"
             with pytest.raises(ConnectionResetError):
@@ -187,12 +187,12 @@ async def test_a_servers_reset_reaches_the_client_after_its_last_words(proxy: Pr
 
 
 async def test_a_reset_of_an_idle_connection_reaches_the_client(proxy: Proxy) -> None:
-    def talk(sock: socket.socket) -> None:
+    def handler(sock: socket.socket) -> None:
         assert sock.recv(10) == b"x"
         reset(sock)
 
     def scenario() -> None:
-        with serving(proxy, talk), proxy.client() as client:
+        with serving(proxy, handler), proxy.client() as client:
             client.sendall(b"x")
             with pytest.raises(ConnectionResetError):
                 client.recv(10)
@@ -209,8 +209,8 @@ async def test_a_slow_reader_gets_every_byte(proxy: Proxy) -> None:
         with serving(proxy, lambda sock: sock.sendall(sent)), proxy.client() as client:
             client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
             digest = hashlib.sha256()
-            while more := client.recv(rng.choice([100, 4_096, 70_000, 400_000])):
-                digest.update(more)
+            while chunk := client.recv(rng.choice([100, 4_096, 70_000, 400_000])):
+                digest.update(chunk)
                 if rng.random() < 0.02:
                     pause.wait(0.002)  # never set: simulates a busy reader
             assert digest.digest() == hashlib.sha256(sent).digest()
@@ -218,15 +218,15 @@ async def test_a_slow_reader_gets_every_byte(proxy: Proxy) -> None:
     await asyncio.to_thread(scenario)
 
 
-async def test_both_directions_at_once_get_every_byte(proxy: Proxy) -> None:
+async def test_full_duplex_transfer_loses_no_bytes(proxy: Proxy) -> None:
     sent = os.urandom(1 << 20) * 16
 
-    def talk(sock: socket.socket) -> None:
-        while more := sock.recv(100_000):
-            sock.sendall(more)
+    def handler(sock: socket.socket) -> None:
+        while chunk := sock.recv(100_000):
+            sock.sendall(chunk)
 
     def scenario() -> None:
-        with serving(proxy, talk), proxy.client() as client:
+        with serving(proxy, handler), proxy.client() as client:
             received: list[bytes] = []
             reader = threading.Thread(target=lambda: received.append(read_all(client)))
             reader.start()
@@ -238,49 +238,49 @@ async def test_both_directions_at_once_get_every_byte(proxy: Proxy) -> None:
     await asyncio.to_thread(scenario)
 
 
-async def test_a_reader_that_stops_stops_the_writer(proxy: Proxy) -> None:
-    swallowed: list[int] = []
+async def test_stalled_reader_applies_backpressure_to_the_writer(proxy: Proxy) -> None:
+    buffered: list[int] = []
 
-    def talk(sock: socket.socket) -> None:
+    def handler(sock: socket.socket) -> None:
         sock.settimeout(0.5)
         total = 0
         try:
             while True:
                 total += sock.send(b"x" * 65_536)
         except TimeoutError:
-            swallowed.append(total)
+            buffered.append(total)
 
     def scenario() -> None:
-        with serving(proxy, talk), proxy.client() as client:
+        with serving(proxy, handler), proxy.client() as client:
             assert client.recv(1) == b"x"
-            while not swallowed:
+            while not buffered:
                 threading.Event().wait(0.05)
-            assert swallowed[0] < 32 << 20
+            assert buffered[0] < 32 << 20
             rest = len(read_all(client))
-        assert rest + 1 == swallowed[0]
+        assert rest + 1 == buffered[0]
 
     await asyncio.to_thread(scenario)
 
 
-def meet(proxy: Proxy) -> bytes:
+def connect_and_read(proxy: Proxy) -> bytes:
     """Connect and read; a reset may come at either step."""
     with proxy.client() as client:
         return client.recv(10)
 
 
-def nobody() -> Backend:
+def closed_backend() -> Backend:
     with socket.create_server(("127.0.0.1", 0)) as sock:
         return Backend(*sock.getsockname())
 
 
-async def test_a_refused_connection_goes_to_another_backend_unnoticed(proxy: Proxy) -> None:
-    def talk(sock: socket.socket) -> None:
+async def test_refused_connection_is_retried_on_another_backend(proxy: Proxy) -> None:
+    def handler(sock: socket.socket) -> None:
         sock.sendall(sock.recv(10).upper())
 
     def scenario() -> None:
-        dead = [nobody() for _ in range(3)]
+        dead = [closed_backend() for _ in range(3)]
         for _ in range(5):
-            with serving(proxy, talk) as server:
+            with serving(proxy, handler) as server:
                 proxy.send_to(*dead, server.backend)
                 with proxy.client() as client:
                     client.sendall(b"hello")
@@ -290,7 +290,7 @@ async def test_a_refused_connection_goes_to_another_backend_unnoticed(proxy: Pro
     assert proxy.outliers
 
 
-async def test_a_silent_backend_is_given_up(proxy: Proxy) -> None:
+async def test_connect_timeout_ejects_the_backend_and_tries_another(proxy: Proxy) -> None:
     full = socket.socket()
     full.bind(("127.0.0.1", 0))
     full.listen(0)
@@ -315,44 +315,44 @@ async def test_a_silent_backend_is_given_up(proxy: Proxy) -> None:
         sock.close()
 
 
-async def test_nobody_to_connect_to_is_a_reset(proxy: Proxy) -> None:
+async def test_client_is_reset_if_no_backend_is_reachable(proxy: Proxy) -> None:
     def scenario() -> None:
-        for backends in ([], [nobody(), nobody()]):
+        for backends in ([], [closed_backend(), closed_backend()]):
             proxy.send_to(*backends)
             with pytest.raises(ConnectionResetError):
-                meet(proxy)
+                connect_and_read(proxy)
 
     await asyncio.to_thread(scenario)
 
 
-async def test_connections_to_a_removed_backend_go_on(proxy: Proxy) -> None:
-    def talk(sock: socket.socket) -> None:
-        while more := sock.recv(100):
-            sock.sendall(more)
+async def test_open_connections_survive_the_removal_of_their_backend(proxy: Proxy) -> None:
+    def handler(sock: socket.socket) -> None:
+        while chunk := sock.recv(100):
+            sock.sendall(chunk)
 
     def scenario() -> None:
-        with serving(proxy, talk), proxy.client() as client:
+        with serving(proxy, handler), proxy.client() as client:
             client.sendall(b"before")
             assert client.recv(10) == b"before"
             proxy.send_to()
             client.sendall(b"after")
             assert client.recv(10) == b"after"
             with pytest.raises(ConnectionResetError):
-                meet(proxy)
+                connect_and_read(proxy)
 
     await asyncio.to_thread(scenario)
 
 
-async def test_draining_refuses_new_clients_and_waits_for_the_old(proxy: Proxy) -> None:
-    greeted, go_on = threading.Event(), threading.Event()
+async def test_drain_refuses_new_connections_and_waits_for_open_ones(proxy: Proxy) -> None:
+    greeted, resume = threading.Event(), threading.Event()
 
-    def talk(sock: socket.socket) -> None:
+    def handler(sock: socket.socket) -> None:
         assert sock.recv(1) == b"x"
         greeted.set()
-        go_on.wait(SOCKET_TIMEOUT_S)
+        resume.wait(SOCKET_TIMEOUT_S)
         sock.sendall(b"done")
 
-    server = Server(talk)
+    server = Server(handler)
     proxy.send_to(server.backend)
     client = await asyncio.to_thread(proxy.client)
     client.sendall(b"x")
@@ -362,7 +362,7 @@ async def test_draining_refuses_new_clients_and_waits_for_the_old(proxy: Proxy) 
     with pytest.raises(ConnectionRefusedError):
         await asyncio.to_thread(proxy.client)
     assert not drained.done()
-    go_on.set()
+    resume.set()
     assert await asyncio.to_thread(read_all, client) == b"done"
     client.close()
     await asyncio.wait_for(drained, SOCKET_TIMEOUT_S)
@@ -371,7 +371,7 @@ async def test_draining_refuses_new_clients_and_waits_for_the_old(proxy: Proxy) 
 
 
 @pytest.mark.parametrize("backlog", [512, 100])
-async def test_a_crowd_is_served_whatever_the_backlog_and_leaves_nothing_behind(
+async def test_connection_burst_is_served_at_any_backlog_without_leaks(
     proxy: Proxy, backlog: int
 ) -> None:
     async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -379,9 +379,9 @@ async def test_a_crowd_is_served_whatever_the_backlog_and_leaves_nothing_behind(
         writer.close()
 
     server = await asyncio.start_server(echo, "127.0.0.1", 0, backlog=backlog)
-    proxy.send_to(Backend(*server.sockets[0].getsockname()), nobody())
+    proxy.send_to(Backend(*server.sockets[0].getsockname()), closed_backend())
 
-    async def one(number: int) -> None:
+    async def round_trip(number: int) -> None:
         reader, writer = await asyncio.open_connection(*proxy.address)
         writer.write(b"%d" % number)
         assert await reader.read() == b"%d" % number
@@ -390,7 +390,7 @@ async def test_a_crowd_is_served_whatever_the_backlog_and_leaves_nothing_behind(
 
     async with asyncio.TaskGroup() as tasks:
         for number in range(300):
-            tasks.create_task(one(number))
+            tasks.create_task(round_trip(number))
     server.close()
     await server.wait_closed()
     for _ in range(1000):
@@ -400,7 +400,7 @@ async def test_a_crowd_is_served_whatever_the_backlog_and_leaves_nothing_behind(
     assert proxy.engine.connections == 0
 
 
-async def test_listeners_follow_the_table_and_wait_for_a_taken_port(proxy: Proxy) -> None:
+async def test_listeners_follow_the_table_and_retry_a_port_in_use(proxy: Proxy) -> None:
     reports: list[tuple[str, int]] = []
     listeners = Listeners(
         proxy.engine,
@@ -411,7 +411,7 @@ async def test_listeners_follow_the_table_and_wait_for_a_taken_port(proxy: Proxy
     )
     holder = socket.create_server(("127.0.0.1", 0))
     taken = Front(*holder.getsockname())
-    free = Front(*nobody())
+    free = Front(*closed_backend())
 
     async def reachable(front: Front) -> bool:
         try:

@@ -45,7 +45,7 @@ def test_a_service_starts_after_a_host_server_on_its_port(steering: Steering) ->
         assert_reaches(service, WEB)
 
 
-def test_an_address_has_one_listener_until_that_is_closed(steering: Steering) -> None:
+def test_address_has_at_most_one_listener_at_a_time(steering: Steering) -> None:
     with steering.listen(WEB, 80), pytest.raises(OSError, match="Address already in use"):
         steering.listen(WEB, 80)
     with pytest.raises(ConnectionRefusedError):

@@ -14,7 +14,7 @@ from pybernetes.services.proxy.core.table import UDP, Backend, Front, Route
 from pybernetes.services.proxy.datagrams import Datagrams
 from pybernetes.services.proxy.sockets import datagram_socket
 
-ANSWER_S = 5.0
+TIMEOUT_S = 5.0
 
 
 def bound() -> socket.socket:
@@ -27,9 +27,9 @@ class Echo:
     def __init__(self, name: bytes) -> None:
         self.name, self.sock, self.clients = name, bound(), set[tuple[str, int]]()
         self.backend = Backend(*self.sock.getsockname())
-        asyncio.get_running_loop().add_reader(self.sock, self._answer)
+        asyncio.get_running_loop().add_reader(self.sock, self._reply)
 
-    def _answer(self) -> None:
+    def _reply(self) -> None:
         data, client = self.sock.recvfrom(100)
         self.clients.add(client)
         self.sock.sendto(self.name + data, client)
@@ -55,59 +55,59 @@ class World:
         front = Front(*self.front, UDP)
         return Route("shop/dns", "", front, tuple(each.backend for each in to))
 
-    async def ask(self, client: socket.socket, text: bytes) -> bytes:
+    async def exchange(self, client: socket.socket, text: bytes) -> bytes:
         loop = asyncio.get_running_loop()
         client.sendto(text, self.front)
-        return await asyncio.wait_for(loop.sock_recv(client, 100), ANSWER_S)
+        return await asyncio.wait_for(loop.sock_recv(client, 100), TIMEOUT_S)
 
 
 @pytest.fixture
 async def world() -> AsyncIterator[World]:
-    made = World()
-    yield made
-    made.relay.stop()
-    made.one.close()
-    made.two.close()
+    test_world = World()
+    yield test_world
+    test_world.relay.stop()
+    test_world.one.close()
+    test_world.two.close()
 
 
-async def test_each_client_keeps_its_flow_until_its_backend_goes(world: World) -> None:
+async def test_client_keeps_its_flow_until_its_backend_is_removed(world: World) -> None:
     with bound() as a, bound() as b:
-        assert await world.ask(a, b"1") == b"one 1"
-        assert await world.ask(b, b"2") == b"one 2"
-        assert await world.ask(a, b"3") == b"one 3"
+        assert await world.exchange(a, b"1") == b"one 1"
+        assert await world.exchange(b, b"2") == b"one 2"
+        assert await world.exchange(a, b"3") == b"one 3"
         assert (len(world.one.clients), world.load.of(world.one.backend)) == (2, 2)
         world.balancer.swap(world.route(world.two))
-        assert await world.ask(a, b"4") == b"two 4"
+        assert await world.exchange(a, b"4") == b"two 4"
         assert world.load.of(world.one.backend) == 1
 
 
-async def test_flows_end_when_they_are_idle_or_too_many(
+async def test_flows_are_closed_when_idle_or_over_the_limit(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(datagrams, "FLOWS_MAX", 1)
     with bound() as a, bound() as b:
-        await world.ask(a, b"1")
-        await world.ask(b, b"2")
+        await world.exchange(a, b"1")
+        await world.exchange(b, b"2")
         assert world.load.of(world.one.backend) == 1
         monkeypatch.setattr(datagrams, "IDLE_S", 0.0)
         world.relay._close_idle_flows()
         assert world.load.of(world.one.backend) == 0
-        assert await world.ask(a, b"3") == b"one 3"
+        assert await world.exchange(a, b"3") == b"one 3"
 
 
-async def test_a_client_whose_backend_refuses_gets_another_one_with_a_later_datagram(
+async def test_client_of_a_refusing_backend_is_moved_on_a_later_datagram(
     world: World,
 ) -> None:
-    with bound() as gone:
-        nobody = Backend(*gone.getsockname())
-    both = (nobody, world.one.backend)
+    with bound() as closed:
+        dead = Backend(*closed.getsockname())
+    both = (dead, world.one.backend)
     world.balancer.swap(Route("shop/dns", "", Front(*world.front, UDP), both))
     loop = asyncio.get_running_loop()
     with bound() as client, bound() as other:
         for each in (client, other):
-            async with asyncio.timeout(ANSWER_S):
-                answer = asyncio.ensure_future(loop.sock_recv(each, 100))
-                while not answer.done():
+            async with asyncio.timeout(TIMEOUT_S):
+                response = asyncio.ensure_future(loop.sock_recv(each, 100))
+                while not response.done():
                     each.sendto(b"1", world.front)
-                    await asyncio.wait((answer,), timeout=0.01)
-            assert await answer == b"one 1"
+                    await asyncio.wait((response,), timeout=0.01)
+            assert await response == b"one 1"

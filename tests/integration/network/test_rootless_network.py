@@ -81,8 +81,10 @@ class Rootless:
     def run(self, *arguments: str) -> str:
         """Run `pybernetes` as the unprivileged user."""
         environment = {**os.environ, "HOME": str(self.home), "XDG_STATE_HOME": str(self.home)}
-        where = f"--data-dir={self.home / 'data'}"
-        return run(*as_non_root(), *self.wrapper, PYBERNETES, *arguments, where, env=environment)
+        data_dir_flag = f"--data-dir={self.home / 'data'}"
+        return run(
+            *as_non_root(), *self.wrapper, PYBERNETES, *arguments, data_dir_flag, env=environment
+        )
 
     @property
     def spec(self) -> ClusterSpec:
@@ -103,8 +105,8 @@ class Rootless:
         first, second = self.pods()
         client = (sys.executable, "-IS", "-c", CLIENT, second["status"]["podIP"])
         endpoint = (self.spec.api_endpoint, str(self.spec.api_port))
-        said = self.pyb.exec(first["metadata"]["name"], *client, *endpoint)
-        assert said.split() == ["200", "200", "200", "200", "echo"]
+        output = self.pyb.exec(first["metadata"]["name"], *client, *endpoint)
+        assert output.split() == ["200", "200", "200", "200", "echo"]
 
 
 def web(name: str, **port: int) -> dict[str, Any]:
@@ -136,8 +138,8 @@ spec:
 
 
 def get(address: str) -> str:
-    with urlopen(f"http://{address}/", timeout=WAIT_S) as answer:
-        return str(answer.read().decode())
+    with urlopen(f"http://{address}/", timeout=WAIT_S) as response:
+        return str(response.read().decode())
 
 
 @pytest.fixture(scope="module")
@@ -149,8 +151,8 @@ def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
         if os.getuid() == 0:
             os.chown(home, NOBODY, NOBODY)
         found = Rootless(Path(home))
-        shape = ("--rootless-network=isolated", "--images=never", f"--api-port={free_port()}")
-        found.run("up", *shape, *NETWORKS, f"--owner={os.getpid()}")
+        flags = ("--rootless-network=isolated", "--images=never", f"--api-port={free_port()}")
+        found.run("up", *flags, *NETWORKS, f"--owner={os.getpid()}")
         try:
             with pyb_factory.existing(found.spec.kubeconfig) as cluster:
                 found.pyb = cluster.namespace()
@@ -180,9 +182,9 @@ def test_the_host_and_pods_reach_a_load_balancer(rootless: Rootless) -> None:
     assert rootless.pyb.exec("a", sys.executable, "-IS", "-c", program) == "0\n"
 
 
-def test_an_ingress_redirects_each_client_to_a_port_that_it_reaches(rootless: Rootless) -> None:
+def test_ingress_redirects_to_a_port_that_the_client_can_reach(rootless: Rootless) -> None:
     rootless.pyb.apply(ingress("web", "", nginx={"force-ssl-redirect": "true"}))
-    found = rootless.pyb.wait("ingress", "web", lambda it: it["status"]["loadBalancer"])
+    found = rootless.pyb.wait("ingress", "web", lambda current: current["status"]["loadBalancer"])
     rootless.pyb.settle()
     address = found["status"]["loadBalancer"]["ingress"][0]["ip"]
     program = (
@@ -208,10 +210,10 @@ def test_a_pod_reaches_a_server_outside_the_cluster(rootless: Rootless, address:
     with socket.create_server((host, 0)) as server, ThreadPoolExecutor() as threads:
         server.settimeout(WAIT_S)
         program = f"import socket; print(socket.create_connection({server.getsockname()}).recv(9))"
-        said = threads.submit(rootless.pyb.exec, "a", sys.executable, "-IS", "-c", program)
+        output = threads.submit(rootless.pyb.exec, "a", sys.executable, "-IS", "-c", program)
         with server.accept()[0] as client:
             client.sendall(b"hello")
-        assert said.result() == "b'hello'\n"
+        assert output.result() == "b'hello'\n"
 
 
 def test_network_policies_are_enforced(rootless: Rootless) -> None:
@@ -234,7 +236,7 @@ def test_network_policies_are_enforced(rootless: Rootless) -> None:
     assert reached() == [*targets]
 
 
-def test_pods_keep_their_network_when_services_are_killed(rootless: Rootless) -> None:
+def test_pod_network_survives_kills_of_cluster_components(rootless: Rootless) -> None:
     before = [pod["status"]["containerStatuses"][0]["containerID"] for pod in rootless.pods()]
     for name in ("supervisor", "node-1", "proxy"):
         faults.kill(rootless.spec, name)
@@ -251,27 +253,33 @@ def test_pods_keep_their_network_when_services_are_killed(rootless: Rootless) ->
     ]
 
 
-def test_pods_are_restarted_when_their_network_is_killed(rootless: Rootless) -> None:
-    def is_back(pod: Any) -> bool:
+def test_pods_restart_when_the_network_holder_is_killed(rootless: Rootless) -> None:
+    def is_restarted(pod: Any) -> bool:
         (status,) = pod["status"]["containerStatuses"]
         return bool(status["restartCount"] and status["ready"])
 
     run_dir.end([run_dir.living(rootless.spec.run)["network"]], 0)
     for name in "ab":
-        rootless.pyb.wait("pod", name, is_back, timeout_s=WAIT_S)
+        rootless.pyb.wait("pod", name, is_restarted, timeout_s=WAIT_S)
     rootless.run("up")  # waits for the proxy
     rootless.assert_pods_are_connected()
 
 
 def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
-    def users_of(process: Path) -> str:
+    def user_namespace_of(process: Path) -> str:
         try:
             return os.readlink(process / "ns" / "user")
         except OSError:  # the process has exited or belongs to another user
             return ""
 
-    ours = users_of(Path("/proc", str(run_dir.living(rootless.spec.run)["network"])))
-    inside = [int(each.name) for each in Path("/proc").glob("[0-9]*") if users_of(each) == ours]
+    cluster_namespace = user_namespace_of(
+        Path("/proc", str(run_dir.living(rootless.spec.run)["network"]))
+    )
+    inside = [
+        int(each.name)
+        for each in Path("/proc").glob("[0-9]*")
+        if user_namespace_of(each) == cluster_namespace
+    ]
     assert len(inside) >= 5  # the holder process, plus each pod's shim and server
     rootless.run("down")
     assert [pid for pid in inside if not run_dir.wait_gone(pid, WAIT_S)] == []

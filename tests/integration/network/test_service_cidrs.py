@@ -6,8 +6,8 @@ import pytest
 
 from tests.support.local_cluster import LocalCluster
 
-MORE = "10.77.0.0/30"
-INSIDE = "10.77.0.2"
+EXTRA_CIDR = "10.77.0.0/30"
+EXTRA_IP = "10.77.0.2"
 
 
 def service_cidr(name: str, cidr: str) -> str:
@@ -21,16 +21,16 @@ def service_cidr(name: str, cidr: str) -> str:
     )
 
 
-def test_a_second_range_gives_addresses_and_stays_while_one_is_in_use(
+def test_extra_service_cidr_allocates_ips_and_is_protected_in_use(
     small_cluster: LocalCluster,
 ) -> None:
     kubectl = small_cluster.kubectl
     ready = "--for=condition=Ready"
     kubectl("wait", "servicecidr/kubernetes", ready, "--timeout=20s")
-    kubectl("create", "-f", "-", stdin=service_cidr("more", MORE))
+    kubectl("create", "-f", "-", stdin=service_cidr("more", EXTRA_CIDR))
     kubectl("wait", "servicecidr/more", ready, "--timeout=20s")
-    kubectl("create", "service", "clusterip", "inside", f"--clusterip={INSIDE}", "--tcp=80")
-    address = small_cluster.kubectl_json("get", "ipaddress", INSIDE)
+    kubectl("create", "service", "clusterip", "inside", f"--clusterip={EXTRA_IP}", "--tcp=80")
+    address = small_cluster.kubectl_json("get", "ipaddress", EXTRA_IP)
     assert address["spec"]["parentRef"]["name"] == "inside"
 
     kubectl("delete", "servicecidr", "more", "--wait=false")
@@ -38,4 +38,4 @@ def test_a_second_range_gives_addresses_and_stays_while_one_is_in_use(
     kubectl("delete", "service", "inside")
     kubectl("wait", "servicecidr/more", "--for=delete", "--timeout=40s")
     with pytest.raises(AssertionError, match="not in the valid range"):
-        kubectl("create", "service", "clusterip", "late", f"--clusterip={INSIDE}", "--tcp=80")
+        kubectl("create", "service", "clusterip", "late", f"--clusterip={EXTRA_IP}", "--tcp=80")

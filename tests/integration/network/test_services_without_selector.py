@@ -16,7 +16,7 @@ def write(pyb: Pyb, kind: str, name: str, **content: Any) -> None:
 
 
 @pytest.mark.pybernetes(nodes=0)
-def test_endpoints_are_mirrored_while_there_is_a_service(pyb: Pyb) -> None:
+def test_endpoints_are_mirrored_only_while_their_service_exists(pyb: Pyb) -> None:
     subsets = [{"addresses": [{"ip": "10.9.8.7"}], "ports": [{"port": 8080}]}]
     write(pyb, "Endpoints", "alone", subsets=subsets)
     write(pyb, "Endpoints", "classic", subsets=subsets)
