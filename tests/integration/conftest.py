@@ -24,7 +24,7 @@ RUNTIMES = ("process", pytest.param("docker", marks=[pytest.mark.docker, pytest.
 
 @pytest.fixture(scope="session", autouse=True)
 def python_image() -> None:
-    """Give every test of Docker the image that the examples name; no registry is asked."""
+    """Build the image that the examples use for all Docker tests, without contacting a registry."""
     if not unmet("docker"):
         ensure_python_image()
 
@@ -57,7 +57,7 @@ def without_ngh2(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
 def transport_clusters(
     tmp_path_factory: pytest.TempPathFactory, without_ngh2: dict[str, str]
 ) -> Iterator[Callable[[str], LocalCluster]]:
-    """Brings up one cluster for each transport that is asked for."""
+    """Starts one cluster per transport, on first use."""
     with ExitStack() as held:
 
         @cache
@@ -80,14 +80,14 @@ def transport_cluster(
 
 @pytest.fixture(scope="module")
 def kube(tmp_path_factory: pytest.TempPathFactory, kubectl: None) -> Iterator[ApiServerProcess]:
-    """An API server on our store, new for each module, with nothing behind it."""
+    """An API server on our store, new for each module, without controllers or nodes."""
     with running_apiserver(tmp_path_factory.mktemp("kube"), "pybernetes") as server:
         yield server
 
 
 @pytest.fixture
 def session(kube: ApiServerProcess, request: pytest.FixtureRequest, tmp_path: Path) -> Session:
-    """A session of kubectl in a namespace of its own."""
+    """A kubectl session in its own namespace."""
     words = re.split("[^a-z0-9]+", request.node.name.removeprefix("test_"))
     namespace = "-".join(words)[:50].strip("-")
     kube.add_namespace(namespace)
@@ -96,7 +96,7 @@ def session(kube: ApiServerProcess, request: pytest.FixtureRequest, tmp_path: Pa
 
 @pytest.fixture(scope="session")
 def containerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    """The socket of a containerd that has the images of tests."""
+    """The socket of a containerd that has the test images."""
     require("containerd")
     with local_containerd(tmp_path_factory.mktemp("containerd")) as socket:
         yield socket
@@ -104,7 +104,7 @@ def containerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 @pytest.fixture(params=KINDS)
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
-    """Each container runtime, with nothing in it."""
+    """An empty instance of each container runtime."""
     require_runtime(request.param)
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""
     async with running(request.param, tmp_path, socket) as made:

@@ -1,4 +1,4 @@
-"""Custom resources through the Python clients that people write operators with."""
+"""Custom resources through the Python clients commonly used for operators."""
 
 import asyncio
 

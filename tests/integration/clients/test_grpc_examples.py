@@ -1,4 +1,4 @@
-"""The programs in examples/grpc, built as their headers say and run on both transports."""
+"""The programs in examples/grpc, built as their headers describe and run on both transports."""
 
 import os
 import shutil

@@ -1,4 +1,4 @@
-"""Real helm on a live API server, and on a cluster where its `--wait` meets pods that run."""
+"""Real helm against a live API server, and `--wait` against a cluster with running pods."""
 
 import subprocess
 from pathlib import Path
@@ -81,7 +81,7 @@ spec:
 
 
 def write_chart(directory: Path, **templates: str) -> None:
-    """Write the chart `web`, with more templates if wanted."""
+    """Write the chart `web`, with optional extra templates."""
     files = {"Chart.yaml": CHART, "values.yaml": VALUES, "templates/NOTES.txt": NOTES}
     files |= {f"templates/{name}.yaml": text for name, text in {"web": WEB, **templates}.items()}
     for name, text in files.items():
@@ -92,7 +92,7 @@ def write_chart(directory: Path, **templates: str) -> None:
 
 @pytest.fixture
 def web(session: Session) -> Session:
-    """A session in whose directory the chart `web` is."""
+    """A session whose directory contains the chart `web`."""
     write_chart(session.directory)
     return session
 
@@ -192,7 +192,7 @@ $ helm install web ./web --dry-run=server
 
 
 def test_a_hook_is_awaited_until_its_job_is_complete(kube: ApiServerProcess, web: Session) -> None:
-    """No loop runs jobs here: the test says that one is done."""
+    """No Job controller runs here, so the test marks the Job as complete."""
     write_chart(web.directory, hook=HOOK)
     jobs = f"/apis/batch/v1/namespaces/{web.namespace}/jobs"
     command = ["helm", "install", "web", str(web.directory / "web"), "--namespace", web.namespace]
@@ -250,4 +250,4 @@ def test_helm_waits_for_pods_and_returns_to_what_worked(
     assert "python:3.11-slim" in helm("get", "values", "web", "--namespace=helm")
     helm("uninstall", "web", *where)
     assert cluster.kubectl("get", "deployments,services", "--namespace=helm", "-o", "name") == ""
-    cluster.kubectl("delete", "namespace/helm")  # returns when its pods are gone, too
+    cluster.kubectl("delete", "namespace/helm")  # waits until its pods are deleted too

@@ -1,4 +1,4 @@
-"""A chart as databases have them: what it keeps outlives whatever helm does with it."""
+"""A typical database chart keeps its data across helm upgrade, rollback and reinstall."""
 
 import json
 import os
@@ -32,11 +32,11 @@ def ask(pyb: Pyb, statement: str) -> object:
 @pytest.mark.usefixtures("helm")
 def test_a_database_keeps_its_data_whatever_helm_does(pyb: Pyb) -> None:
     assert "STATUS: deployed" in helm(pyb, "install", "db", str(CHART))
-    assert pyb.list(Job) == []  # the hook's is done, and gone
+    assert pyb.list(Job) == []  # the hook's Job has completed and was deleted
     ask(pyb, "INSERT INTO notes VALUES ('written by us')")
     first = pyb.get(Pod, "db-0").metadata.uid
     readers = pyb.wait(Deployment, "db-readers", lambda it: it.status.ready_replicas == 2)
-    assert readers.spec.replicas == 2  # which only the autoscaler says
+    assert readers.spec.replicas == 2  # set only by the HPA
 
     helm(pyb, "upgrade", "db", str(CHART), "--set=replicas=2,backup.schedule=@every 1s")
     assert pyb.get(StatefulSet, "db").status.ready_replicas == 2

@@ -25,7 +25,7 @@ MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 def operated(
     kube: ApiServerProcess, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ApiServerProcess]:
-    """The server, with an operator at work in one namespace."""
+    """The API server, with the operator running in one namespace."""
     create(kube, "/api/v1/namespaces", "Namespace", NAMESPACE)
     define(kube, "robots", version(subresources={"status": {}}))
     directory = tmp_path_factory.mktemp("kopf")
@@ -74,7 +74,7 @@ def test_a_new_object_is_handled_once_and_held_by_a_finalizer(operated: ApiServe
 
 
 def events(server: ApiServerProcess, name: str) -> Callable[[], Any]:
-    """Return how to look for the events that the operator posted about an object."""
+    """Return a function that lists the events that the operator posted about an object."""
     selector = f"fieldSelector=involvedObject.name={name}"
     path = f"/api/v1/namespaces/{NAMESPACE}/events?{selector}"
     return lambda: server.request("GET", path)[1]["items"]

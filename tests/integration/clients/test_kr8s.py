@@ -1,4 +1,4 @@
-"""kr8s, a client that looks kinds up as it goes, against a live API server."""
+"""kr8s, a client that discovers kinds dynamically, against a live API server."""
 
 import asyncio
 import uuid
@@ -14,14 +14,14 @@ from tests.support.apiserver_process import ApiServerProcess
 WAIT_S = 10
 
 pytestmark = [
-    # It says so of every version newer than itself.
+    # kr8s warns about every Kubernetes version newer than itself.
     pytest.mark.filterwarnings("ignore:Kubernetes version v1.36.0 is not supported:UserWarning"),
 ]
 
 
 @pytest.fixture
 async def api(kube: ApiServerProcess) -> AsyncIterator[kr8s.asyncio.Api]:
-    """A client of a namespace of its own. kr8s never closes its connections: so we do."""
+    """A client in its own namespace. kr8s never closes its connections, so the fixture does."""
     kubeconfig = kube.environment()["KUBECONFIG"]
     name = f"kr8s-{uuid.uuid1().hex[:8]}"
     first = await connect(kubeconfig=kubeconfig, namespace="default")

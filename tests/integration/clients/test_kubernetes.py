@@ -86,7 +86,7 @@ def test_objects_are_created_read_replaced_and_deleted(
 def test_every_manifest_is_created_by_the_library_that_reads_yaml(
     kube: ApiServerProcess, api: client.ApiClient
 ) -> None:
-    namespace = "every"  # which the events among the manifests name
+    namespace = "every"  # the Event manifests refer to this namespace
     kube.add_namespace(namespace)
     served = {
         (group["name"], version["version"])
@@ -222,7 +222,7 @@ def test_an_informer_keeps_a_cache(api: client.ApiClient, namespace: str) -> Non
     finally:
         stopping = threading.Thread(target=maps.stop)
         stopping.start()
-        # The library looks up from its stream only when something happens.
+        # The library checks its stop flag only when an event arrives.
         core.create_namespaced_config_map(namespace, config_map("last"))
         stopping.join(EVENT_S)
 

@@ -1,6 +1,6 @@
-"""What watches clusters watches ours: Prometheus, and VictoriaMetrics with its discovery.
+"""Prometheus, and VictoriaMetrics with Kubernetes service discovery, scrape the cluster.
 
-Debian builds Prometheus without the discovery of Kubernetes; VictoriaMetrics reads the same
+Debian builds Prometheus without Kubernetes service discovery; VictoriaMetrics reads the same
 configuration.
 """
 
@@ -86,7 +86,7 @@ def tls(kube: ApiServerProcess) -> dict[str, str]:
 
 
 def discovering(kube: ApiServerProcess, role: str) -> dict[str, Any]:
-    """A job that finds what has a role, and whatever that is scrapes the API server itself."""
+    """Return a job that discovers a role's targets and redirects each scrape to the API server."""
     server = f"127.0.0.1:{kube.port}"
     found = {"role": role, "api_server": f"https://{server}", "tls_config": tls(kube)}
     return {
@@ -105,9 +105,9 @@ def discovering(kube: ApiServerProcess, role: str) -> dict[str, Any]:
 
 @contextmanager
 def running(directory: Path, jobs: list[dict[str, Any]], *command: str) -> Iterator[str]:
-    """Run a program that scrapes; yield the address of its HTTP API.
+    """Run a scraper; yield the address of its HTTP API.
 
-    In the command, `CONFIG`, `DATA` and `ADDRESS` stand for what it is given.
+    `CONFIG`, `DATA` and `ADDRESS` in the command are placeholders for the actual values.
     """
     require(command[0])
     config = directory / "scrape.yaml"
@@ -175,12 +175,12 @@ def test_discovery_finds_every_role_and_follows_it(kube: ApiServerProcess, tmp_p
 
 SCRAPED = ("", "/cadvisor", "/resource", "/probes")
 CPU = 'rate(container_cpu_usage_seconds_total{image!="",pod="busy"}[1m])'
-"""As the rules of Kubernetes' dashboards ask for it."""
+"""The query that the rules of Kubernetes' dashboards use."""
 
 
 @pytest.fixture
 def account(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[Path]:
-    """What a pod of Prometheus has: `token` and `ca.crt`; a pod works, for its figures."""
+    """Provide a Prometheus pod's `token` and `ca.crt`, and run a busy pod to produce metrics."""
     kubectl = small_cluster.kubectl
     kubectl("create", "serviceaccount", "prometheus")
     verbs, resources = "--verb=get,list,watch", "--resource=nodes,nodes/metrics"
@@ -197,7 +197,7 @@ def account(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[Path]:
 
 
 def scraping(account: Path, path: str) -> dict[str, Any]:
-    """The job that everybody copies for a node's metrics, but for where nodes are found."""
+    """Return the standard kubelet scrape job, without its target discovery."""
     return {
         "job_name": f"kubelet{path}",
         "scheme": "https",
@@ -281,7 +281,7 @@ DASHBOARDS = {
         'storage_operation_duration_seconds_count{volume_plugin="kubernetes.io/projected"} > 0',
     ),
 }
-"""What Kubernetes' own ask of each job."""
+"""The series that Kubernetes' own dashboards query, by job."""
 
 
 @pytest.fixture
@@ -330,7 +330,7 @@ def test_metrics_of_components_are_for_those_who_may_read_them(
     small_cluster: LocalCluster, account: Path
 ) -> None:
     trust = ssl.create_default_context(cafile=account / "ca.crt")
-    token = (account / "token").read_text()  # which may read those of nodes only
+    token = (account / "token").read_text()  # authorized for node metrics only
 
     def status(component: str, path: str, token: str = "") -> int:
         address = f"https://127.0.0.1:{small_cluster.spec.ports[component]}{path}"
@@ -364,7 +364,7 @@ def test_the_store_is_scraped_without_credentials(
 
 @pytest.fixture
 def own_cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[LocalCluster]:
-    """A cluster on which no other test's pods move the counters."""
+    """A dedicated cluster, so that no other test's pods affect the counters."""
     require("root")
     with pyb_factory.in_processes(nodes=1, runtime="process") as up:
         yield LocalCluster.of(up.spec)

@@ -1,4 +1,4 @@
-"""Exec and port-forward as the official Python client speaks them: websockets with channels."""
+"""Exec and port-forward with the official Python client, over channel-based WebSockets."""
 
 import gc
 from collections.abc import Iterator
@@ -44,7 +44,7 @@ def api(small_cluster: LocalCluster) -> Iterator[Any]:
 
 @pytest.fixture(autouse=True)
 def swept() -> Iterator[None]:
-    """Collect what the client leaves open while that may still be ignored."""
+    """Garbage-collect the client's leaked sockets while their warnings are still ignored."""
     yield
     gc.collect()
 

@@ -1,4 +1,4 @@
-"""Python clients that exec, follow logs and forward ports, each over websockets of its own."""
+"""Exec, logs and port-forward with Python clients, each with its own WebSocket code."""
 
 import asyncio
 import gc
@@ -21,9 +21,9 @@ from tests.support.local_cluster import LocalCluster
 
 pytestmark = [
     pytest.mark.needs("root"),
-    # It says so of every version newer than itself.
+    # kr8s warns about every Kubernetes version newer than itself.
     pytest.mark.filterwarnings("ignore:Kubernetes version v1.36.0 is not supported:UserWarning"),
-    # The official client and kr8s leave their websockets to the collector.
+    # The official client and kr8s leave their WebSockets to the garbage collector.
     pytest.mark.filterwarnings("ignore:unclosed:ResourceWarning"),
 ]
 

@@ -1,4 +1,4 @@
-"""docs/client.md is true: each of its examples runs against a live server."""
+"""Each example in docs/client.md runs against a live server."""
 
 import ast
 import asyncio

@@ -1,4 +1,4 @@
-"""docs/scheduling.md is true: its plugin keeps pods where it says, in a cluster that has it."""
+"""The example plugin in docs/scheduling.md filters nodes as documented."""
 
 import re
 import tomllib
@@ -16,7 +16,7 @@ FILES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```\n", DOCUMENT.read_text(), re
 
 
 def installed(directory: Path) -> Path:
-    """Install what the page says, as pip would; return the scheduler's file."""
+    """Install the page's files as pip would; return the scheduler's configuration file."""
     for name, text in FILES.items():
         (directory / name).write_text(text)
     package = directory / "quiet-1.0.dist-info"

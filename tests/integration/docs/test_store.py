@@ -1,4 +1,4 @@
-"""docs/store.md is true: its blocks that start members are run, and answer what it says."""
+"""The blocks in docs/store.md that start members run and print the documented output."""
 
 import asyncio
 import os
@@ -26,13 +26,13 @@ MARK = "-- done with"
 
 
 class Ports:
-    """Free ports in place of those that the document names."""
+    """Maps the document's ports to free ones."""
 
     def __init__(self) -> None:
         self._free: dict[str, str] = {}
 
     def __call__(self, text: str) -> str:
-        """Return a text about our ports."""
+        """Return the text with the document's ports replaced."""
         return ADDRESS.sub(lambda found: self._ours(found[0]), text)
 
     def _ours(self, address: str) -> str:
@@ -40,7 +40,7 @@ class Ports:
 
 
 class Shell:
-    """A shell in a directory of its own, and the members that it has started."""
+    """A shell in its own directory, and the members that it has started."""
 
     def __init__(self, bash: asyncio.subprocess.Process, ports: Ports, said: Path) -> None:
         self._bash = bash
@@ -49,7 +49,7 @@ class Shell:
         self._started: list[str] = []
 
     async def run(self, step: Step) -> None:
-        """Carry out one step, and compare."""
+        """Run one step and check its exit code and output."""
         assert self._bash.stdin is not None
         assert self._bash.stdout is not None
         step = Step(self._ports(step.command), [self._ports(line) for line in step.wanted])
@@ -74,7 +74,7 @@ class Shell:
 
 @asynccontextmanager
 async def shell(directory: Path) -> AsyncIterator[Shell]:
-    """Yield a shell; whatever it has started ends with it."""
+    """Yield a shell; on exit, kill it and every process that it started."""
     ports, said = Ports(), directory / "stderr"
     environment = {
         "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
@@ -99,12 +99,14 @@ async def shell(directory: Path) -> AsyncIterator[Shell]:
         yield Shell(bash, ports, said)
     finally:
         with suppress(ProcessLookupError):
-            os.killpg(bash.pid, signal.SIGKILL)  # it and its members: a session of their own
+            os.killpg(bash.pid, signal.SIGKILL)  # bash and its members have their own session
         await bash.communicate()
 
 
 async def serving(address: str) -> None:
-    """Return once a member says that it serves, as somebody who types would find it."""
+    """Wait until a member reports SERVING, as it would by the time a user types the next
+    command.
+    """
     async with grpc.aio.insecure_channel(address) as channel:
         stub: Any = health_pb2_grpc.HealthStub(channel)
         request = health_pb2.HealthCheckRequest()

@@ -1,4 +1,4 @@
-"""The commands of docs/tutorial.md run in one shell, and print what the page says."""
+"""The commands of docs/tutorial.md run in one shell and print the documented output."""
 
 import os
 import re
