@@ -58,14 +58,14 @@ def transport_clusters(
     tmp_path_factory: pytest.TempPathFactory, without_ngh2: dict[str, str]
 ) -> Iterator[Callable[[str], LocalCluster]]:
     """Starts one cluster per transport, on first use."""
-    with ExitStack() as held:
+    with ExitStack() as stack:
 
         @cache
         def cluster_on(transport: str) -> LocalCluster:
-            made = LocalCluster(tmp_path_factory.mktemp(transport) / "c", transport=transport)
-            run(*made.up_command, env=without_ngh2 if transport == "grpcio" else None)
-            held.callback(made.down)
-            return made
+            instance = LocalCluster(tmp_path_factory.mktemp(transport) / "c", transport=transport)
+            run(*instance.up_command, env=without_ngh2 if transport == "grpcio" else None)
+            stack.callback(instance.down)
+            return instance
 
         yield cluster_on
 
@@ -107,16 +107,16 @@ async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
     """An empty instance of each container runtime."""
     require_runtime(request.param)
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""
-    async with running(request.param, tmp_path, socket) as made:
-        yield made
+    async with running(request.param, tmp_path, socket) as instance:
+        yield instance
 
 
 @pytest.fixture
 def lab(tmp_path: Path) -> Iterator[Lab]:
     """Two subnets and a router, without machines yet."""
     require("root", "ip", "nft", "kubectl")
-    with Lab(tmp_path / "lab") as made:
-        yield made
+    with Lab(tmp_path / "lab") as instance:
+        yield instance
 
 
 @pytest.hookimpl(wrapper=True)

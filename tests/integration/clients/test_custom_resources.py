@@ -25,12 +25,16 @@ def gadgets(kube: ApiServerProcess) -> None:
     define(kube, "gadgets", STATUS)
 
 
-def test_the_official_client(kube: ApiServerProcess) -> None:
+def test_official_client_manages_custom_resources(kube: ApiServerProcess) -> None:
     with config.new_client_from_config(config_file=kube.environment()["KUBECONFIG"]) as api:
-        plain = client.CustomObjectsApi(api)
-        place = (GROUP, "v1", "default", "gadgets")
-        plain.create_namespaced_custom_object(*place, resource("Gadget", "official", size=1))
-        plain.patch_namespaced_custom_object_status(*place, "official", {"status": {"ok": True}})
+        custom_objects = client.CustomObjectsApi(api)
+        gadget_resource = (GROUP, "v1", "default", "gadgets")
+        custom_objects.create_namespaced_custom_object(
+            *gadget_resource, resource("Gadget", "official", size=1)
+        )
+        custom_objects.patch_namespaced_custom_object_status(
+            *gadget_resource, "official", {"status": {"ok": True}}
+        )
         found = dynamic.DynamicClient(api).resources.get(api_version=f"{GROUP}/v1", kind="Gadget")
         one = found.get(name="official", namespace="default")
         assert (one.spec.size, one.status.ok) == (1, True)
@@ -39,18 +43,20 @@ def test_the_official_client(kube: ApiServerProcess) -> None:
         api.rest_client.pool_manager.clear()
 
 
-async def test_lightkube(kube: ApiServerProcess) -> None:
+async def test_lightkube_manages_custom_resources(kube: ApiServerProcess) -> None:
     gadget = create_namespaced_resource(GROUP, "v1", "Gadget", "gadgets")
     settings = KubeConfig.from_file(kube.environment()["KUBECONFIG"])
     async with AsyncClient(config=settings, namespace="default", field_manager="tests") as api:
         await api.apply(gadget.from_dict(resource("Gadget", "light", size=1)))
-        made = await api.patch(gadget, "light", {"spec": {"size": 2}}, patch_type=PatchType.MERGE)
-        assert made["spec"] == {"size": 2}
+        patched = await api.patch(
+            gadget, "light", {"spec": {"size": 2}}, patch_type=PatchType.MERGE
+        )
+        assert patched["spec"] == {"size": 2}
         await api.delete(gadget, "light")
 
 
 @pytest.mark.filterwarnings("ignore:Kubernetes version v1.36.0 is not supported:UserWarning")
-async def test_kr8s(kube: ApiServerProcess) -> None:
+async def test_kr8s_manages_custom_resources(kube: ApiServerProcess) -> None:
     api = await connect(kubeconfig=kube.environment()["KUBECONFIG"], namespace="default")
     gadget = new_class("Gadget", f"{GROUP}/v1", plural="gadgets", asyncio=True)
     one = await gadget(resource("Gadget", "kr8s", size=1), api=api)
@@ -62,17 +68,19 @@ async def test_kr8s(kube: ApiServerProcess) -> None:
     assert isinstance(api, kr8s.asyncio.Api)
 
 
-async def test_our_own(kube: ApiServerProcess) -> None:
-    place = Resource(GROUP, "v1", "Gadget", "gadgets", namespaced=True)
+async def test_pybernetes_client_manages_custom_resources(kube: ApiServerProcess) -> None:
+    gadget_resource = Resource(GROUP, "v1", "Gadget", "gadgets", namespaced=True)
     channel = dial(f"127.0.0.1:{kube.grpc_port}", kube.certificates[ADMIN])
     async with channel, asyncio.timeout(10):
         api = ObjectsClient(channel, field_manager="tests")
-        await api.create_raw(place, resource("Gadget", "own", size=1), "default")
-        await api.patch_raw(place, "own", {"status": {"ok": True}}, "default", subresource="status")
-        found = await api.get_raw(place, "own", "default")
+        await api.create_raw(gadget_resource, resource("Gadget", "own", size=1), "default")
+        await api.patch_raw(
+            gadget_resource, "own", {"status": {"ok": True}}, "default", subresource="status"
+        )
+        found = await api.get_raw(gadget_resource, "own", "default")
         assert (found["spec"], found["status"]) == ({"size": 1}, {"ok": True})
-        assert (place, "own") in [
+        assert (gadget_resource, "own") in [
             (one, "own") for one, _ in await api.discover() if one.plural == "gadgets"
         ]
-        await api.delete_raw(place, "own", "default")
-        assert await api.list_raw(place, "default") == []
+        await api.delete_raw(gadget_resource, "own", "default")
+        assert await api.list_raw(gadget_resource, "default") == []

@@ -97,12 +97,12 @@ def web(session: Session) -> Session:
     return session
 
 
-def test_a_release_lives_from_its_installation_to_its_end(web: Session) -> None:
+def test_install_upgrade_rollback_and_uninstall(web: Session) -> None:
     web.play("""
 $ helm install web ./web
 NAME: web
 LAST DEPLOYED: …
-NAMESPACE: a-release-lives-from-its-installation-to-its-end
+NAMESPACE: install-upgrade-rollback-and-uninstall
 STATUS: deployed
 REVISION: 1
 DESCRIPTION: Install complete
@@ -130,11 +130,11 @@ web
 $ helm uninstall web
 release "web" uninstalled
 $ kubectl get all,configmaps,secrets
-No resources found in a-release-lives-from-its-installation-to-its-end namespace.
+No resources found in install-upgrade-rollback-and-uninstall namespace.
 """)
 
 
-def test_what_helm_looks_up_is_what_is_there(web: Session) -> None:
+def test_lookup_function_reads_live_objects(web: Session) -> None:
     rendered = "helm template web ./web --show-only templates/web.yaml --set password=second"
     assert "password: c2Vjb25k" in web.run(rendered)
     web.run("helm install web ./web")
@@ -145,19 +145,19 @@ def test_what_helm_looks_up_is_what_is_there(web: Session) -> None:
 
 
 @pytest.mark.parametrize("side", ["server", "client"])
-def test_an_upgrade_leaves_alone_what_others_added(web: Session, side: str) -> None:
+def test_upgrade_preserves_fields_of_other_managers(web: Session, side: str) -> None:
     flag = f"--server-side={str(side == 'server').lower()}"
     web.run(f"helm install web ./web {flag}")
     mesh = '{"spec":{"template":{"spec":{"containers":[{"name":"mesh","image":"m"}]}}}}'
     web.run(f"kubectl patch deploy web -p '{mesh}'")
     web.write("new.yaml", "containers: [{name: web, image: 'nginx:2'}]")
     assert "REVISION: 2" in web.run(f"helm upgrade web ./web --values new.yaml {flag}")
-    shown = "{range .spec.template.spec.containers[*]}{.name}={.image} {end}"
-    images = web.run(f"kubectl get deploy web -o 'jsonpath={shown}'")
+    jsonpath = "{range .spec.template.spec.containers[*]}{.name}={.image} {end}"
+    images = web.run(f"kubectl get deploy web -o 'jsonpath={jsonpath}'")
     assert set(images.split()) == {"web=nginx:2", "mesh=m"}
 
 
-def test_whom_an_upgrade_would_overrule_is_named(web: Session) -> None:
+def test_upgrade_conflict_names_the_other_manager(web: Session) -> None:
     web.run("helm install web ./web")
     web.play("""
 $ kubectl scale deploy web --replicas=5
@@ -174,14 +174,14 @@ $ helm install other ./web
 """)
 
 
-def test_what_cannot_be_is_refused_and_leaves_nothing(web: Session) -> None:
+def test_invalid_chart_is_rejected_without_leftovers(web: Session) -> None:
     web.play("""
 $ helm install web ./web --set containers[0].name=a,containers[0].odd=1 --rollback-on-failure
 ….odd: field not declared in schema
 [exit 1]
 $ helm list --short
 $ kubectl get all,configmaps,secrets
-No resources found in what-cannot-be-is-refused-and-leaves-nothing namespace.
+No resources found in invalid-chart-is-rejected-without-leftovers namespace.
 """)
     write_chart(web.directory, odd="{apiVersion: example.com/v1, kind: Odd, metadata: {name: odd}}")
     web.play("""
@@ -207,15 +207,15 @@ def test_a_hook_is_awaited_until_its_job_is_complete(kube: ApiServerProcess, web
                 {"status": JOB_DONE},
                 headers={"Content-Type": "application/merge-patch+json"},
             )
-            said, _ = helm.communicate(timeout=30)
+            output, _ = helm.communicate(timeout=30)
         finally:
             helm.kill()
             helm.wait()
         assert [next(events)[0] for _ in range(2)] == ["MODIFIED", "DELETED"]
-    assert "STATUS: deployed" in said
+    assert "STATUS: deployed" in output
 
 
-def test_the_chart_that_helm_writes_itself_installs_unchanged(session: Session) -> None:
+def test_default_chart_from_helm_create_installs_unchanged(session: Session) -> None:
     session.run("helm create shop")
     flags = "--set ingress.enabled=true,autoscaling.enabled=true"
     assert "STATUS: deployed" in session.run(f"helm install shop ./shop {flags}")
@@ -225,11 +225,11 @@ def test_the_chart_that_helm_writes_itself_installs_unchanged(session: Session) 
 
 
 @pytest.mark.parametrize("cluster", ["process"], indirect=True)
-def test_helm_waits_for_pods_and_returns_to_what_worked(
+def test_helm_waits_for_pods_and_rolls_back_on_failure(
     cluster: LocalCluster, tmp_path: Path
 ) -> None:
     write_chart(tmp_path, pods=PODS)
-    where = ("--namespace=helm", "--wait", "--timeout=60s")
+    wait_flags = ("--namespace=helm", "--wait", "--timeout=60s")
     sleeper = {"name": "web", "image": "python:3.11-slim", "command": ["sleep", "1000"]}
     good, bad = tmp_path / "good.yaml", tmp_path / "bad.yaml"
     good.write_text(yaml.safe_dump({"containers": [sleeper]}))
@@ -239,7 +239,7 @@ def test_helm_waits_for_pods_and_returns_to_what_worked(
         return run("helm", *arguments, env=cluster.environment)
 
     chart = str(tmp_path / "web")
-    helm("install", "web", chart, f"--values={good}", "--create-namespace", *where)
+    helm("install", "web", chart, f"--values={good}", "--create-namespace", *wait_flags)
     deployment = cluster.kubectl_json("get", "deployment", "web", "--namespace=helm")
     assert deployment["status"]["readyReplicas"] == 2
     assert "asks is done" in helm("test", "web", "--namespace=helm", "--logs")
@@ -248,6 +248,6 @@ def test_helm_waits_for_pods_and_returns_to_what_worked(
         helm("upgrade", "web", chart, *flags)
     assert "Rollback to 1" in helm("history", "web", "--namespace=helm")
     assert "python:3.11-slim" in helm("get", "values", "web", "--namespace=helm")
-    helm("uninstall", "web", *where)
+    helm("uninstall", "web", *wait_flags)
     assert cluster.kubectl("get", "deployments,services", "--namespace=helm", "-o", "name") == ""
     cluster.kubectl("delete", "namespace/helm")  # waits until its pods are deleted too

@@ -13,48 +13,48 @@ from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.pytest import Pyb
 
 CHART = Path(__file__).parent / "charts" / "database"
-FILLED, OURS = ["filled by the chart"], ["written by us"]
+CHART_ROW, TEST_ROW = ["filled by the chart"], ["written by us"]
 
 
 def helm(pyb: Pyb, *arguments: str) -> str:
     environment = {**os.environ, "KUBECONFIG": str(pyb.kubeconfig)}
     command = ["helm", *arguments, "--wait", "--timeout=30s"]
-    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stderr
+    return result.stdout
 
 
-def ask(pyb: Pyb, statement: str) -> object:
+def run_sql(pyb: Pyb, statement: str) -> object:
     return json.loads(pyb.exec("db-0", "python3", "/programs/ask.py", statement))
 
 
 @pytest.mark.needs("root")
 @pytest.mark.usefixtures("helm")
-def test_a_database_keeps_its_data_whatever_helm_does(pyb: Pyb) -> None:
+def test_database_keeps_its_data_across_upgrade_rollback_and_reinstall(pyb: Pyb) -> None:
     assert "STATUS: deployed" in helm(pyb, "install", "db", str(CHART))
     assert pyb.list(Job) == []  # the hook's Job has completed and was deleted
-    ask(pyb, "INSERT INTO notes VALUES ('written by us')")
+    run_sql(pyb, "INSERT INTO notes VALUES ('written by us')")
     first = pyb.get(Pod, "db-0").metadata.uid
-    readers = pyb.wait(Deployment, "db-readers", lambda it: it.status.ready_replicas == 2)
+    readers = pyb.wait(Deployment, "db-readers", lambda obj: obj.status.ready_replicas == 2)
     assert readers.spec.replicas == 2  # set only by the HPA
 
     helm(pyb, "upgrade", "db", str(CHART), "--set=replicas=2,backup.schedule=@every 1s")
     assert pyb.get(StatefulSet, "db").status.ready_replicas == 2
     assert pyb.get(Pod, "db-0").metadata.uid != first
-    assert ask(pyb, "SELECT * FROM notes") == [FILLED, OURS]
-    pyb.wait(CronJob, "db-backup", lambda it: it.status.last_successful_time is not None)
-    (saved, *_) = (it for it in pyb.list(Pod, "job-name") if it.status.phase == "Succeeded")
-    assert json.loads(pyb.logs(saved.metadata.name)) == [FILLED, OURS]
+    assert run_sql(pyb, "SELECT * FROM notes") == [CHART_ROW, TEST_ROW]
+    pyb.wait(CronJob, "db-backup", lambda obj: obj.status.last_successful_time is not None)
+    (backup_pod, *_) = (obj for obj in pyb.list(Pod, "job-name") if obj.status.phase == "Succeeded")
+    assert json.loads(pyb.logs(backup_pod.metadata.name)) == [CHART_ROW, TEST_ROW]
 
     helm(pyb, "rollback", "db", "1")
     assert pyb.get(StatefulSet, "db").status.replicas == 1
-    assert ask(pyb, "SELECT * FROM notes") == [FILLED, OURS]
+    assert run_sql(pyb, "SELECT * FROM notes") == [CHART_ROW, TEST_ROW]
 
     helm(pyb, "uninstall", "db")
     pyb.settle()
     assert pyb.list(Pod) == []
-    claims = {it.metadata.name: it.status.phase for it in pyb.list(PersistentVolumeClaim)}
-    assert claims == {"data-db-0": "Bound", "data-db-1": "Bound"}
+    pvcs = {obj.metadata.name: obj.status.phase for obj in pyb.list(PersistentVolumeClaim)}
+    assert pvcs == {"data-db-0": "Bound", "data-db-1": "Bound"}
 
     helm(pyb, "install", "db", str(CHART))
-    assert ask(pyb, "SELECT * FROM notes") == [FILLED, OURS]
+    assert run_sql(pyb, "SELECT * FROM notes") == [CHART_ROW, TEST_ROW]

@@ -17,12 +17,12 @@ from tests.support.waiting import until
 
 OPERATOR = Path(__file__).parent / "kopf_operator.py"
 NAMESPACE = "operated"
-REACTION_S = 20
+STOP_TIMEOUT_S = 20
 MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 
 
 @pytest.fixture(scope="module")
-def operated(
+def with_operator(
     kube: ApiServerProcess, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[ApiServerProcess]:
     """The API server, with the operator running in one namespace."""
@@ -50,27 +50,29 @@ def operated(
         assert operator.poll() is None, log.read_text()
     finally:
         operator.terminate()
-        operator.wait(REACTION_S)
+        operator.wait(STOP_TIMEOUT_S)
     assert "Traceback" not in log.read_text()
 
 
-def create(server: ApiServerProcess, path: str, kind: str, name: str, **more: Any) -> Any:
+def create(server: ApiServerProcess, path: str, kind: str, name: str, **fields: Any) -> Any:
     metadata = {"name": name, "labels": {"managed": "yes"}}
-    status, made = server.request("POST", path, {"kind": kind, "metadata": metadata, **more})
-    assert status == 201, made
-    return made
+    status, created = server.request("POST", path, {"kind": kind, "metadata": metadata, **fields})
+    assert status == 201, created
+    return created
 
 
 def annotation(server: ApiServerProcess, path: str, key: str) -> Callable[[], Any]:
     return lambda: server.request("GET", path)[1]["metadata"].get("annotations", {}).get(key)
 
 
-def test_a_new_object_is_handled_once_and_held_by_a_finalizer(operated: ApiServerProcess) -> None:
-    create(operated, MAPS, "ConfigMap", "one", data={"colour": "red"})
-    until(annotation(operated, f"{MAPS}/one", "kopf.zalando.org/last-handled-configuration"))
-    _, found = operated.request("GET", f"{MAPS}/one")
+def test_a_new_object_is_handled_once_and_held_by_a_finalizer(
+    with_operator: ApiServerProcess,
+) -> None:
+    create(with_operator, MAPS, "ConfigMap", "one", data={"colour": "red"})
+    until(annotation(with_operator, f"{MAPS}/one", "kopf.zalando.org/last-handled-configuration"))
+    _, found = with_operator.request("GET", f"{MAPS}/one")
     assert found["metadata"]["finalizers"] == ["kopf.zalando.org/KopfFinalizerMarker"]
-    assert any(event["message"] == "hello one" for event in until(events(operated, "one")))
+    assert any(event["message"] == "hello one" for event in until(events(with_operator, "one")))
 
 
 def events(server: ApiServerProcess, name: str) -> Callable[[], Any]:
@@ -81,75 +83,75 @@ def events(server: ApiServerProcess, name: str) -> Callable[[], Any]:
 
 
 def test_a_changed_field_is_handled_with_its_old_and_new_value(
-    operated: ApiServerProcess,
+    with_operator: ApiServerProcess,
 ) -> None:
-    create(operated, MAPS, "ConfigMap", "two", data={"colour": "red"})
-    until(annotation(operated, f"{MAPS}/two", "kopf.zalando.org/last-handled-configuration"))
-    operated.request(
+    create(with_operator, MAPS, "ConfigMap", "two", data={"colour": "red"})
+    until(annotation(with_operator, f"{MAPS}/two", "kopf.zalando.org/last-handled-configuration"))
+    with_operator.request(
         "PATCH",
         f"{MAPS}/two",
         {"data": {"colour": "blue"}},
         headers={"Content-Type": "application/merge-patch+json"},
     )
-    assert until(annotation(operated, f"{MAPS}/two", "colours")) == "red-blue"
+    assert until(annotation(with_operator, f"{MAPS}/two", "colours")) == "red-blue"
 
 
-def test_a_deleted_object_goes_when_its_handler_is_done(operated: ApiServerProcess) -> None:
-    create(operated, MAPS, "ConfigMap", "three", data={"colour": "red"})
-    until(annotation(operated, f"{MAPS}/three", "kopf.zalando.org/last-handled-configuration"))
-    status, answer = operated.request("DELETE", f"{MAPS}/three")
-    assert (status, answer["metadata"].get("deletionTimestamp") is not None) == (200, True)
-    until(lambda: operated.request("GET", f"{MAPS}/three")[0] == 404)
-    said = until(lambda: {each["message"] for each in events(operated, "three")()})
-    assert "hello three" in said
-    until(lambda: "goodbye three" in {each["message"] for each in events(operated, "three")()})
+def test_deletion_completes_after_the_delete_handler(with_operator: ApiServerProcess) -> None:
+    create(with_operator, MAPS, "ConfigMap", "three", data={"colour": "red"})
+    until(annotation(with_operator, f"{MAPS}/three", "kopf.zalando.org/last-handled-configuration"))
+    status, response = with_operator.request("DELETE", f"{MAPS}/three")
+    assert (status, response["metadata"].get("deletionTimestamp") is not None) == (200, True)
+    until(lambda: with_operator.request("GET", f"{MAPS}/three")[0] == 404)
+    messages = until(lambda: {each["message"] for each in events(with_operator, "three")()})
+    assert "hello three" in messages
+    until(lambda: "goodbye three" in {each["message"] for each in events(with_operator, "three")()})
 
 
-def test_timers_and_daemons_work_on_other_kinds(operated: ApiServerProcess) -> None:
+def test_timers_and_daemons_work_on_other_kinds(with_operator: ApiServerProcess) -> None:
     pod = {"containers": [{"name": "main", "image": "nginx:1"}]}
     labels = {"app": "web"}
     template = {"metadata": {"labels": labels}, "spec": pod}
     path = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments"
     spec = {"selector": {"matchLabels": labels}, "template": template}
-    create(operated, path, "Deployment", "web", spec=spec)
+    create(with_operator, path, "Deployment", "web", spec=spec)
     services = f"/api/v1/namespaces/{NAMESPACE}/services"
-    create(operated, services, "Service", "front", spec={"ports": [{"port": 80}]})
-    assert until(annotation(operated, f"{services}/front", "followed")) == "yes"
-    ticks = annotation(operated, f"{path}/web", "ticks")
+    create(with_operator, services, "Service", "front", spec={"ports": [{"port": 80}]})
+    assert until(annotation(with_operator, f"{services}/front", "followed")) == "yes"
+    ticks = annotation(with_operator, f"{path}/web", "ticks")
     until(lambda: int(ticks() or "0") >= 2)
 
 
-def test_a_kind_of_its_own_tells_in_its_status_what_was_done(operated: ApiServerProcess) -> None:
+def test_custom_resource_handlers_update_the_status(with_operator: ApiServerProcess) -> None:
     path = f"/apis/{GROUP}/v1/namespaces/{NAMESPACE}/robots"
-    status, made = operated.request("POST", path, resource("Robot", "one", arms=2))
-    assert status == 201, made
+    status, created = with_operator.request("POST", path, resource("Robot", "one", arms=2))
+    assert status == 201, created
 
     def arms() -> Any:
-        return operated.request("GET", f"{path}/one")[1].get("status", {}).get("arms")
+        return with_operator.request("GET", f"{path}/one")[1].get("status", {}).get("arms")
 
     until(lambda: arms() == 2)
-    operated.request(
+    with_operator.request(
         "PATCH",
         f"{path}/one",
         {"spec": {"arms": 3}},
         headers={"Content-Type": "application/merge-patch+json"},
     )
     until(lambda: arms() == 3)
-    found = operated.request("GET", f"{path}/one")[1]
+    found = with_operator.request("GET", f"{path}/one")[1]
     assert found["status"]["assembled"] == {"message": "assembled"}
-    operated.request("DELETE", f"{path}/one")
-    until(lambda: operated.request("GET", f"{path}/one")[0] == 404)
+    with_operator.request("DELETE", f"{path}/one")
+    until(lambda: with_operator.request("GET", f"{path}/one")[0] == 404)
 
 
-def test_admission_handlers_complete_and_refuse(operated: ApiServerProcess) -> None:
+def test_admission_handlers_mutate_and_deny(with_operator: ApiServerProcess) -> None:
     secrets = f"/api/v1/namespaces/{NAMESPACE}/secrets"
     group = "/apis/admissionregistration.k8s.io/v1"
     for kind in ("validating", "mutating"):
         path = f"{group}/{kind}webhookconfigurations/auto.kopf.dev"
-        until(lambda path=path: operated.request("GET", path)[1].get("webhooks"))
-    made = create(operated, secrets, "Secret", "good")
-    assert made["metadata"]["annotations"] == {"completed": "yes"}
+        until(lambda path=path: with_operator.request("GET", path)[1].get("webhooks"))
+    created = create(with_operator, secrets, "Secret", "good")
+    assert created["metadata"]["annotations"] == {"completed": "yes"}
     bad = {"kind": "Secret", "metadata": {"name": "bad", "labels": {"managed": "yes"}}}
-    status, refusal = operated.request("POST", secrets, bad)
-    assert (status, refusal["code"]) == (429, 429)
-    assert refusal["message"].endswith("denied the request: bad names are not allowed")
+    status, error = with_operator.request("POST", secrets, bad)
+    assert (status, error["code"]) == (429, 429)
+    assert error["message"].endswith("denied the request: bad names are not allowed")

@@ -27,19 +27,19 @@ async def api(kube: ApiServerProcess) -> AsyncIterator[kr8s.asyncio.Api]:
     first = await connect(kubeconfig=kubeconfig, namespace="default")
     await (await Namespace({"metadata": {"name": name}}, api=first)).create()
     kube.add_namespace(name)
-    made = await connect(kubeconfig=kubeconfig, namespace=name)
-    yield made
-    for each in (first, made):
+    namespaced = await connect(kubeconfig=kubeconfig, namespace=name)
+    yield namespaced
+    for each in (first, namespaced):
         await each._session.aclose()
 
 
 async def config_map(api: kr8s.asyncio.Api, name: str, **data: str) -> ConfigMap:
-    made = await ConfigMap({"metadata": {"name": name}, "data": data}, api=api)
-    await made.create()
-    return made
+    created = await ConfigMap({"metadata": {"name": name}, "data": data}, api=api)
+    await created.create()
+    return created
 
 
-async def test_the_client_knows_the_server_and_itself(api: kr8s.asyncio.Api) -> None:
+async def test_version_whoami_and_discovery(api: kr8s.asyncio.Api) -> None:
     assert (await api.version())["gitVersion"] == "v1.36.0"
     assert await api.whoami() == "kubernetes-admin"
     found = {(each["name"], each["kind"]) for each in await api.api_resources()}
@@ -88,19 +88,19 @@ async def test_a_deployment_is_scaled_and_owns_what_it_adopts(api: kr8s.asyncio.
     assert child.metadata.ownerReferences[0].uid == web.metadata.uid
 
 
-async def test_a_watch_yields_objects_that_keep_up(api: kr8s.asyncio.Api) -> None:
+async def test_watch_yields_current_objects(api: kr8s.asyncio.Api) -> None:
     await config_map(api, "one", a="1")
-    seen = []
+    received = []
     async with asyncio.timeout(WAIT_S):
         async for event, found in api.watch("configmaps"):
-            seen.append((event, found.name, found.raw["data"]["a"]))
+            received.append((event, found.name, found.raw["data"]["a"]))
             if event == "ADDED":
                 await found.patch({"data": {"a": "2"}})
             elif event == "MODIFIED":
                 await found.delete()
             else:
                 break
-    assert seen == [("ADDED", "one", "1"), ("MODIFIED", "one", "2"), ("DELETED", "one", "2")]
+    assert received == [("ADDED", "one", "1"), ("MODIFIED", "one", "2"), ("DELETED", "one", "2")]
 
 
 async def test_nodes_are_cordoned_tainted_and_pods_tolerate(api: kr8s.asyncio.Api) -> None:

@@ -15,23 +15,23 @@ from kubernetes.leaderelection.resourcelock.leaselock import LeaseLock
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.paths import MANIFESTS
 
-EVENT_S = 10
+EVENT_TIMEOUT_S = 10
 
 
 @pytest.fixture(scope="module")
 def api(kube: ApiServerProcess) -> Iterator[client.ApiClient]:
     kubeconfig = kube.environment()["KUBECONFIG"]
-    with config.new_client_from_config(config_file=kubeconfig) as made:
-        yield made
-        made.rest_client.pool_manager.clear()
+    with config.new_client_from_config(config_file=kubeconfig) as api_client:
+        yield api_client
+        api_client.rest_client.pool_manager.clear()
 
 
 @pytest.fixture
 def namespace(api: client.ApiClient) -> str:
-    made = client.CoreV1Api(api).create_namespace(
+    created = client.CoreV1Api(api).create_namespace(
         client.V1Namespace(metadata=client.V1ObjectMeta(generate_name="python-"))
     )
-    return str(made.metadata.name)
+    return str(created.metadata.name)
 
 
 def config_map(name: str, **data: str) -> client.V1ConfigMap:
@@ -48,25 +48,25 @@ def deployment(name: str) -> client.V1Deployment:
     return client.V1Deployment(metadata=client.V1ObjectMeta(name=name), spec=spec)
 
 
-def test_the_client_reads_versions_and_what_is_served(api: client.ApiClient) -> None:
+def test_client_reads_version_and_discovery(api: client.ApiClient) -> None:
     assert client.VersionApi(api).get_code().git_version == "v1.36.0"
     groups = {group.name for group in client.ApisApi(api).get_api_versions().groups}
     assert {"apps", "batch", "rbac.authorization.k8s.io"} <= groups
-    named = {each.name for each in client.CoreV1Api(api).get_api_resources().resources}
-    assert {"pods", "pods/status", "pods/log", "services", "nodes"} <= named
+    names = {each.name for each in client.CoreV1Api(api).get_api_resources().resources}
+    assert {"pods", "pods/status", "pods/log", "services", "nodes"} <= names
 
 
 def test_objects_are_created_read_replaced_and_deleted(
     api: client.ApiClient, namespace: str
 ) -> None:
     apps = client.AppsV1Api(api)
-    made = apps.create_namespaced_deployment(namespace, deployment("web"))
-    assert (made.spec.replicas, made.spec.strategy.type) == (1, "RollingUpdate")
-    made.spec.replicas = 3
-    replaced = apps.replace_namespaced_deployment("web", namespace, made)
+    created = apps.create_namespaced_deployment(namespace, deployment("web"))
+    assert (created.spec.replicas, created.spec.strategy.type) == (1, "RollingUpdate")
+    created.spec.replicas = 3
+    replaced = apps.replace_namespaced_deployment("web", namespace, created)
     assert replaced.metadata.generation == 2
     with pytest.raises(ApiException) as stale:
-        apps.replace_namespaced_deployment("web", namespace, made)
+        apps.replace_namespaced_deployment("web", namespace, created)
     assert stale.value.status == 409
     scale = apps.read_namespaced_deployment_scale("web", namespace)
     scale.spec.replicas = 5
@@ -83,9 +83,7 @@ def test_objects_are_created_read_replaced_and_deleted(
     assert (missing.value.status, missing.value.reason) == (404, "Not Found")
 
 
-def test_every_manifest_is_created_by_the_library_that_reads_yaml(
-    kube: ApiServerProcess, api: client.ApiClient
-) -> None:
+def test_create_from_yaml_creates_every_kind(kube: ApiServerProcess, api: client.ApiClient) -> None:
     namespace = "every"  # the Event manifests refer to this namespace
     kube.add_namespace(namespace)
     served = {
@@ -100,16 +98,14 @@ def test_every_manifest_is_created_by_the_library_that_reads_yaml(
             is_known = group != "autoscaling.k8s.io"  # a custom resource for this library
             if is_known and (not group or (group, version) in served):
                 trees.append(tree)
-    made = utils.create_from_yaml(api, yaml_objects=trees, namespace=namespace)
-    kinds = [(item.api_version, item.kind) for [item] in made]
+    created = utils.create_from_yaml(api, yaml_objects=trees, namespace=namespace)
+    kinds = [(item.api_version, item.kind) for [item] in created]
     assert kinds == [(tree["apiVersion"], tree["kind"]) for tree in trees]
     with pytest.raises(utils.FailToCreateError, match="already exists"):
         utils.create_from_yaml(api, yaml_objects=trees[:1], namespace=namespace)
 
 
-def test_patches_are_told_apart_by_their_content_type(
-    api: client.ApiClient, namespace: str
-) -> None:
+def test_patch_type_is_selected_by_content_type(api: client.ApiClient, namespace: str) -> None:
     core = client.CoreV1Api(api)
     core.create_namespaced_config_map(namespace, config_map("one", a="1"))
     add: list[dict[str, Any]] = [{"op": "add", "path": "/data/b", "value": "2"}]
@@ -124,7 +120,7 @@ def test_patches_are_told_apart_by_their_content_type(
         assert changed.data == expected
 
 
-def test_lists_come_in_pages_that_agree(api: client.ApiClient, namespace: str) -> None:
+def test_paginated_list_is_a_consistent_snapshot(api: client.ApiClient, namespace: str) -> None:
     core = client.CoreV1Api(api)
     for number in range(5):
         core.create_namespaced_config_map(namespace, config_map(f"map-{number}"))
@@ -148,40 +144,40 @@ def test_a_watch_resumes_where_another_one_stopped(api: client.ApiClient, namesp
     core.create_namespaced_config_map(namespace, config_map("one", a="1"))
     core.patch_namespaced_config_map("one", namespace, {"data": {"a": "2"}})
     core.delete_namespaced_config_map("one", namespace)
-    seen = []
-    watching = watch.Watch()
-    arguments = {"namespace": namespace, "timeout_seconds": EVENT_S}
-    for event in watching.stream(
+    received = []
+    watcher = watch.Watch()
+    arguments = {"namespace": namespace, "timeout_seconds": EVENT_TIMEOUT_S}
+    for event in watcher.stream(
         core.list_namespaced_config_map, resource_version=since, **arguments
     ):
-        seen.append((event["type"], event["object"].data["a"]))
+        received.append((event["type"], event["object"].data["a"]))
         break
     resumed = watch.Watch()
     version = event["object"].metadata.resource_version
     for event in resumed.stream(
         core.list_namespaced_config_map, resource_version=version, **arguments
     ):
-        seen.append((event["type"], event["object"].data["a"]))
+        received.append((event["type"], event["object"].data["a"]))
         if event["type"] == "DELETED":
             break
-    assert seen == [("ADDED", "1"), ("MODIFIED", "2"), ("DELETED", "2")]
-    with pytest.raises(ApiException) as early:
+    assert received == [("ADDED", "1"), ("MODIFIED", "2"), ("DELETED", "2")]
+    with pytest.raises(ApiException) as invalid:
         list(
             watch.Watch().stream(
                 core.list_namespaced_config_map, resource_version="0x", **arguments
             )
         )
-    assert early.value.status == 400
+    assert invalid.value.status == 400
 
 
-def test_the_dynamic_client_finds_kinds_and_drives_them(
+def test_dynamic_client_discovers_and_manages_resources(
     api: client.ApiClient, namespace: str
 ) -> None:
     found = dynamic.DynamicClient(api, cache_file=None)
     maps = found.resources.get(api_version="v1", kind="ConfigMap")
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "one"}}
-    made = maps.create(body={**body, "data": {"a": "1"}}, namespace=namespace)
-    assert made.data.a == "1"
+    created = maps.create(body={**body, "data": {"a": "1"}}, namespace=namespace)
+    assert created.data.a == "1"
     maps.patch(
         body={"data": {"a": "2"}},
         name="one",
@@ -189,7 +185,9 @@ def test_the_dynamic_client_finds_kinds_and_drives_them(
         content_type="application/merge-patch+json",
     )
     events = maps.watch(
-        namespace=namespace, resource_version=made.metadata.resourceVersion, timeout=EVENT_S
+        namespace=namespace,
+        resource_version=created.metadata.resourceVersion,
+        timeout=EVENT_TIMEOUT_S,
     )
     assert next(events)["object"].data.a == "2"
     events.close()
@@ -204,27 +202,27 @@ def test_the_dynamic_client_finds_kinds_and_drives_them(
 def test_an_informer_keeps_a_cache(api: client.ApiClient, namespace: str) -> None:
     core = client.CoreV1Api(api)
     core.create_namespaced_config_map(namespace, config_map("before"))
-    heard: Queue[str] = Queue()
+    events: Queue[str] = Queue()
     maps = informer.SharedInformer(core.list_namespaced_config_map, namespace=namespace)
     for kind in ("ADDED", "MODIFIED", "DELETED"):
         maps.add_event_handler(
-            kind, lambda found, kind=kind: heard.put(f"{kind} {found.metadata.name}")
+            kind, lambda found, kind=kind: events.put(f"{kind} {found.metadata.name}")
         )
     maps.start()
     try:
-        assert heard.get(timeout=EVENT_S) == "ADDED before"
+        assert events.get(timeout=EVENT_TIMEOUT_S) == "ADDED before"
         core.create_namespaced_config_map(namespace, config_map("after"))
-        assert heard.get(timeout=EVENT_S) == "ADDED after"
+        assert events.get(timeout=EVENT_TIMEOUT_S) == "ADDED after"
         assert sorted(maps.cache.list_keys()) == [f"{namespace}/after", f"{namespace}/before"]
         core.delete_namespaced_config_map("before", namespace)
-        assert heard.get(timeout=EVENT_S) == "DELETED before"
+        assert events.get(timeout=EVENT_TIMEOUT_S) == "DELETED before"
         assert maps.cache.list_keys() == [f"{namespace}/after"]
     finally:
-        stopping = threading.Thread(target=maps.stop)
-        stopping.start()
+        stopper = threading.Thread(target=maps.stop)
+        stopper.start()
         # The library checks its stop flag only when an event arrives.
         core.create_namespaced_config_map(namespace, config_map("last"))
-        stopping.join(EVENT_S)
+        stopper.join(EVENT_TIMEOUT_S)
 
 
 def test_a_lease_has_one_leader_at_a_time(
@@ -232,10 +230,10 @@ def test_a_lease_has_one_leader_at_a_time(
 ) -> None:
     lock = LeaseLock("leader", namespace, "me")
     lock.api_instance = client.CoordinationV1Api(api)
-    led = threading.Event()
+    is_leading = threading.Event()
 
     def lead() -> None:
-        led.set()
+        is_leading.set()
         raise RuntimeError("enough")
 
     settings = electionconfig.Config(
@@ -247,7 +245,7 @@ def test_a_lease_has_one_leader_at_a_time(
         onstopped_leading=lambda: None,
     )
     leaderelection.LeaderElection(settings).run()
-    assert led.is_set()
+    assert is_leading.is_set()
     lease = client.CoordinationV1Api(api).read_namespaced_lease("leader", namespace)
     assert lease.spec.holder_identity == "me"
     other = LeaseLock("leader", namespace, "other")

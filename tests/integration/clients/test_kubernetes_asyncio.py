@@ -10,7 +10,7 @@ from kubernetes_asyncio.client.exceptions import ApiException
 
 from tests.support.apiserver_process import ApiServerProcess
 
-EVENT_S = 10
+EVENT_TIMEOUT_S = 10
 
 
 @pytest.fixture
@@ -19,16 +19,16 @@ async def api(kube: ApiServerProcess) -> AsyncIterator[client.ApiClient]:
     await config.load_kube_config(
         config_file=kube.environment()["KUBECONFIG"], client_configuration=settings
     )
-    async with client.ApiClient(settings) as made:
-        yield made
+    async with client.ApiClient(settings) as api_client:
+        yield api_client
 
 
 @pytest.fixture
 async def namespace(kube: ApiServerProcess, api: client.ApiClient) -> str:
     body = client.V1Namespace(metadata=client.V1ObjectMeta(generate_name="asyncio-"))
-    made = await client.CoreV1Api(api).create_namespace(body)
-    kube.add_namespace(made.metadata.name)
-    return str(made.metadata.name)
+    created = await client.CoreV1Api(api).create_namespace(body)
+    kube.add_namespace(created.metadata.name)
+    return str(created.metadata.name)
 
 
 def config_map(name: str, **data: str) -> client.V1ConfigMap:
@@ -54,48 +54,46 @@ async def test_objects_are_created_patched_listed_and_deleted(
     assert missing.value.status == 404
 
 
-async def test_a_pod_is_bound_reported_on_and_evicted(
-    api: client.ApiClient, namespace: str
-) -> None:
+async def test_pod_binding_status_patch_and_eviction(api: client.ApiClient, namespace: str) -> None:
     core = client.CoreV1Api(api)
     pod = client.V1Pod(
         metadata=client.V1ObjectMeta(name="one"),
         spec=client.V1PodSpec(containers=[client.V1Container(name="main", image="busybox:1")]),
     )
-    made = await core.create_namespaced_pod(namespace, pod)
-    assert (made.status.phase, made.spec.restart_policy) == ("Pending", "Always")
+    created = await core.create_namespaced_pod(namespace, pod)
+    assert (created.status.phase, created.spec.restart_policy) == ("Pending", "Always")
     target = client.V1ObjectReference(api_version="v1", kind="Node", name="nowhere")
     binding = client.V1Binding(metadata=client.V1ObjectMeta(name="one"), target=target)
     await core.create_namespaced_pod_binding("one", namespace, binding, _preload_content=False)
     ready = {"type": "Ready", "status": "True", "lastProbeTime": None}
     status = {"status": {"phase": "Running", "conditions": [ready]}}
-    told = await core.patch_namespaced_pod_status("one", namespace, status)
-    assert (told.spec.node_name, told.status.phase) == ("nowhere", "Running")
+    patched = await core.patch_namespaced_pod_status("one", namespace, status)
+    assert (patched.spec.node_name, patched.status.phase) == ("nowhere", "Running")
     eviction = client.V1Eviction(metadata=client.V1ObjectMeta(name="one"))
     await core.create_namespaced_pod_eviction("one", namespace, eviction)
-    leaving = await core.read_namespaced_pod("one", namespace)
-    assert leaving.metadata.deletion_grace_period_seconds == 30
+    terminating = await core.read_namespaced_pod("one", namespace)
+    assert terminating.metadata.deletion_grace_period_seconds == 30
 
 
 async def test_a_watch_sees_writes_as_they_happen(api: client.ApiClient, namespace: str) -> None:
     core = client.CoreV1Api(api)
     since = (await core.list_namespaced_config_map(namespace)).metadata.resource_version
-    seen: list[Any] = []
+    received: list[Any] = []
 
     async def follow() -> None:
         async with watch.Watch().stream(
             core.list_namespaced_config_map, namespace, resource_version=since
         ) as events:
             async for event in events:
-                seen.append((event["type"], event["object"].metadata.name))
+                received.append((event["type"], event["object"].metadata.name))
                 if event["type"] == "DELETED":
                     return
 
-    async with asyncio.timeout(EVENT_S), asyncio.TaskGroup() as tasks:
+    async with asyncio.timeout(EVENT_TIMEOUT_S), asyncio.TaskGroup() as tasks:
         tasks.create_task(follow())
         await core.create_namespaced_config_map(namespace, config_map("one"))
         await core.delete_namespaced_config_map("one", namespace)
-    assert seen == [("ADDED", "one"), ("DELETED", "one")]
+    assert received == [("ADDED", "one"), ("DELETED", "one")]
 
 
 async def test_the_dynamic_client_discovers_kinds(api: client.ApiClient, namespace: str) -> None:
@@ -108,6 +106,6 @@ async def test_the_dynamic_client_discovers_kinds(api: client.ApiClient, namespa
         "metadata": {"name": "once"},
         "spec": {"template": {"spec": {"restartPolicy": "Never", "containers": [container]}}},
     }
-    made = await jobs.create(body=body, namespace=namespace)
-    assert (made.spec.completions, made.spec.backoffLimit) == (1, 6)
-    assert (await jobs.get(name="once", namespace=namespace)).metadata.uid == made.metadata.uid
+    created = await jobs.create(body=body, namespace=namespace)
+    assert (created.spec.completions, created.spec.backoffLimit) == (1, 6)
+    assert (await jobs.get(name="once", namespace=namespace)).metadata.uid == created.metadata.uid

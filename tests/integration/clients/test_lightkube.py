@@ -23,10 +23,10 @@ WAIT_S = 10
 async def api(kube: ApiServerProcess) -> AsyncIterator[AsyncClient]:
     settings = KubeConfig.from_file(kube.environment()["KUBECONFIG"])
     async with AsyncClient(config=settings, field_manager="tests") as plain:
-        made = await plain.create(Namespace(metadata=ObjectMeta(generateName="lightkube-")))
-    assert made.metadata is not None
+        created = await plain.create(Namespace(metadata=ObjectMeta(generateName="lightkube-")))
+    assert created.metadata is not None
     async with AsyncClient(
-        config=settings, namespace=made.metadata.name, field_manager="tests"
+        config=settings, namespace=created.metadata.name, field_manager="tests"
     ) as client:
         yield client
 
@@ -43,12 +43,12 @@ def deployment(name: str, image: str = "nginx:1") -> Deployment:
 
 
 async def test_objects_are_created_replaced_patched_and_deleted(api: AsyncClient) -> None:
-    made = await api.create(config_map("one", a="1"))
-    made.data = {"a": "2"}
-    replaced = await api.replace(made)
+    created = await api.create(config_map("one", a="1"))
+    created.data = {"a": "2"}
+    replaced = await api.replace(created)
     assert replaced.data == {"a": "2"}
     with pytest.raises(ApiError, match="the object has been modified") as stale:
-        await api.replace(made)
+        await api.replace(created)
     assert (stale.value.status.code, stale.value.status.reason) == (409, "Conflict")
     for kind, patch in (
         (PatchType.STRATEGIC, {"data": {"b": "3"}}),
@@ -62,23 +62,23 @@ async def test_objects_are_created_replaced_patched_and_deleted(api: AsyncClient
         await api.get(ConfigMap, "one")
 
 
-async def test_what_one_applied_another_has_to_take_by_force(api: AsyncClient) -> None:
-    made = await api.apply(deployment("applied"))
-    assert made.metadata is not None
-    assert made.metadata.managedFields is not None
-    assert [(each.manager, each.operation) for each in made.metadata.managedFields] == [
+async def test_server_side_apply_conflict_requires_force(api: AsyncClient) -> None:
+    created = await api.apply(deployment("applied"))
+    assert created.metadata is not None
+    assert created.metadata.managedFields is not None
+    assert [(each.manager, each.operation) for each in created.metadata.managedFields] == [
         ("tests", "Apply")
     ]
-    with pytest.raises(ApiError, match='conflict with "tests": .*image') as refused:
+    with pytest.raises(ApiError, match='conflict with "tests": .*image') as raised:
         await api.apply(deployment("applied", "nginx:2"), field_manager="other")
-    assert (refused.value.status.code, refused.value.status.reason) == (409, "Conflict")
-    taken = await api.apply(deployment("applied", "nginx:2"), field_manager="other", force=True)
-    assert taken.spec is not None
-    assert taken.spec.template.spec is not None
-    assert taken.spec.template.spec.containers[0].image == "nginx:2"
+    assert (raised.value.status.code, raised.value.status.reason) == (409, "Conflict")
+    forced = await api.apply(deployment("applied", "nginx:2"), field_manager="other", force=True)
+    assert forced.spec is not None
+    assert forced.spec.template.spec is not None
+    assert forced.spec.template.spec.containers[0].image == "nginx:2"
 
 
-async def test_lists_go_through_pages_and_selectors(api: AsyncClient) -> None:
+async def test_list_supports_pagination_and_selectors(api: AsyncClient) -> None:
     for number in range(7):
         tier = "front" if number % 2 else "back"
         await api.create(config_map(f"map-{number}", {"tier": tier}))
@@ -94,23 +94,23 @@ async def test_lists_go_through_pages_and_selectors(api: AsyncClient) -> None:
     assert [item async for item in api.list(ConfigMap)] == []
 
 
-async def test_a_watch_begins_with_what_is_there(api: AsyncClient) -> None:
+async def test_watch_starts_with_existing_objects(api: AsyncClient) -> None:
     await api.create(config_map("before"))
-    seen = []
+    received = []
     async with asyncio.timeout(WAIT_S):
         async for event, found in api.watch(ConfigMap):
             assert found.metadata is not None
-            seen.append((event, found.metadata.name))
-            if len(seen) == 1:
+            received.append((event, found.metadata.name))
+            if len(received) == 1:
                 await api.create(config_map("after"))
-            elif len(seen) == 2:
+            elif len(received) == 2:
                 await api.delete(ConfigMap, "before")
             else:
                 break
-    assert seen == [("ADDED", "before"), ("ADDED", "after"), ("DELETED", "before")]
+    assert received == [("ADDED", "before"), ("ADDED", "after"), ("DELETED", "before")]
 
 
-async def test_waiting_ends_when_the_condition_holds(api: AsyncClient) -> None:
+async def test_wait_returns_when_the_condition_is_met(api: AsyncClient) -> None:
     await api.create(deployment("web"))
     condition = {"type": "Available", "status": "True", "reason": "test", "message": ""}
 
@@ -119,12 +119,12 @@ async def test_waiting_ends_when_the_condition_holds(api: AsyncClient) -> None:
         await api.patch(Deployment.Status, "web", status, patch_type=PatchType.MERGE)
 
     async with asyncio.timeout(WAIT_S), asyncio.TaskGroup() as tasks:
-        waiting = tasks.create_task(api.wait(Deployment, "web", for_conditions=["Available"]))
+        waiter = tasks.create_task(api.wait(Deployment, "web", for_conditions=["Available"]))
         await report()
-    assert waiting.result().status is not None
+    assert waiter.result().status is not None
 
 
-async def test_subresources_have_types_of_their_own(api: AsyncClient) -> None:
+async def test_scale_subresource_has_its_own_type(api: AsyncClient) -> None:
     await api.create(deployment("web"))
     scale = await api.get(Deployment.Scale, name="web")
     scale.spec = ScaleSpec(replicas=4)

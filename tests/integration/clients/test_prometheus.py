@@ -29,7 +29,7 @@ from tests.support.scrapes import Scrape
 from tests.support.waiting import until
 
 ROLES = ("node", "pod", "service", "endpoints", "endpointslice", "ingress")
-WORLD = """
+OBJECTS = """
 apiVersion: v1
 kind: Node
 metadata: {name: node-1}
@@ -85,7 +85,7 @@ def tls(kube: ApiServerProcess) -> dict[str, str]:
     return {"ca_file": str(files.ca), "cert_file": str(files.cert), "key_file": str(files.key)}
 
 
-def discovering(kube: ApiServerProcess, role: str) -> dict[str, Any]:
+def discovery_job(kube: ApiServerProcess, role: str) -> dict[str, Any]:
     """Return a job that discovers a role's targets and redirects each scrape to the API server."""
     server = f"127.0.0.1:{kube.port}"
     found = {"role": role, "api_server": f"https://{server}", "tls_config": tls(kube)}
@@ -104,7 +104,7 @@ def discovering(kube: ApiServerProcess, role: str) -> dict[str, Any]:
 
 
 @contextmanager
-def running(directory: Path, jobs: list[dict[str, Any]], *command: str) -> Iterator[str]:
+def run_scraper(directory: Path, jobs: list[dict[str, Any]], *command: str) -> Iterator[str]:
     """Run a scraper; yield the address of its HTTP API.
 
     `CONFIG`, `DATA` and `ADDRESS` in the command are placeholders for the actual values.
@@ -126,11 +126,11 @@ def running(directory: Path, jobs: list[dict[str, Any]], *command: str) -> Itera
             process.wait(20)
 
 
-def wait_for_data(url: str, read: Callable[[Any], Any], wanted: Callable[[Any], bool]) -> None:
+def wait_for_data(url: str, read: Callable[[Any], Any], predicate: Callable[[Any], bool]) -> None:
     def unmet() -> list[Any]:
         with urllib.request.urlopen(url, timeout=5) as response:
             data = read(json.load(response)["data"])
-        return [] if wanted(data) else [data]
+        return [] if predicate(data) else [data]
 
     until(unmet, [], what=url, ignoring=(OSError,))
 
@@ -145,35 +145,41 @@ def test_prometheus_reads_our_metrics(kube: ApiServerProcess, tmp_path: Path) ->
     job = {"job_name": "apiserver", "scheme": "https", "tls_config": tls(kube)}
     job |= {"static_configs": [{"targets": [server]}]}
     flags = ("--config.file=CONFIG", "--storage.tsdb.path=DATA", "--web.listen-address=ADDRESS")
-    with running(tmp_path, [job], "prometheus", *flags) as api:
-        wait_for_data(f"{api}/targets", healthy, lambda seen: seen == {("apiserver", server)})
+    with run_scraper(tmp_path, [job], "prometheus", *flags) as api:
+        wait_for_data(f"{api}/targets", healthy, lambda data: data == {("apiserver", server)})
         query = urllib.parse.quote('sum(apiserver_request_total{resource="namespaces",code="201"})')
         kube.add_namespace("counted")
         wait_for_data(
-            f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1
+            f"{api}/query?query={query}", lambda it: it["result"], lambda data: len(data) == 1
         )
 
 
-def test_discovery_finds_every_role_and_follows_it(kube: ApiServerProcess, tmp_path: Path) -> None:
+def test_service_discovery_finds_every_role_and_tracks_changes(
+    kube: ApiServerProcess, tmp_path: Path
+) -> None:
     kube.add_namespace("default")
-    kube.kubectl("create", "-f", "-", stdin=WORLD)
+    kube.kubectl("create", "-f", "-", stdin=OBJECTS)
     for name, status in STATUS.items():
         patch = json.dumps({"status": status})
         kube.kubectl("patch", name, "--subresource=status", "--type=merge", "-p", patch)
-    jobs = [discovering(kube, role) for role in ROLES]
+    jobs = [discovery_job(kube, role) for role in ROLES]
     flags = ("-promscrape.config=CONFIG", "-storageDataPath=DATA", "-httpListenAddr=ADDRESS")
-    often = "-promscrape.kubernetesSDCheckInterval=1s"
-    with running(tmp_path, jobs, "victoria-metrics", *flags, often) as api:
-        wait_for_data(f"{api}/targets", healthy, lambda seen: seen == INSTANCES)
+    interval_flag = "-promscrape.kubernetesSDCheckInterval=1s"
+    with run_scraper(tmp_path, jobs, "victoria-metrics", *flags, interval_flag) as api:
+        wait_for_data(f"{api}/targets", healthy, lambda data: data == INSTANCES)
         kube.kubectl("delete", "ingress/web", "endpoints/web")
-        moved = '{"status":{"podIP":"192.0.2.3","podIPs":[{"ip":"192.0.2.3"}]}}'
-        kube.kubectl("patch", "pod/web", "--subresource=status", "--type=merge", "-p", moved)
-        left = {(role, at) for role, at in INSTANCES if role not in ("ingress", "endpoints", "pod")}
-        left |= {("pod", "192.0.2.3:80")}
-        wait_for_data(f"{api}/targets", healthy, lambda seen: seen == left)
+        ip_patch = '{"status":{"podIP":"192.0.2.3","podIPs":[{"ip":"192.0.2.3"}]}}'
+        kube.kubectl("patch", "pod/web", "--subresource=status", "--type=merge", "-p", ip_patch)
+        expected = {
+            (role, address)
+            for role, address in INSTANCES
+            if role not in ("ingress", "endpoints", "pod")
+        }
+        expected |= {("pod", "192.0.2.3:80")}
+        wait_for_data(f"{api}/targets", healthy, lambda data: data == expected)
 
 
-SCRAPED = ("", "/cadvisor", "/resource", "/probes")
+KUBELET_PATHS = ("", "/cadvisor", "/resource", "/probes")
 CPU = 'rate(container_cpu_usage_seconds_total{image!="",pod="busy"}[1m])'
 """The query that the rules of Kubernetes' dashboards use."""
 
@@ -196,7 +202,7 @@ def account(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[Path]:
     kubectl("delete", "clusterrole/prometheus", "clusterrolebinding/prometheus")
 
 
-def scraping(account: Path, path: str) -> dict[str, Any]:
+def kubelet_job(account: Path, path: str) -> dict[str, Any]:
     """Return the standard kubelet scrape job, without its target discovery."""
     return {
         "job_name": f"kubelet{path}",
@@ -212,37 +218,37 @@ def test_nodes_are_scraped_by_a_service_account(small_cluster: LocalCluster, acc
     address = next(each["address"] for each in status["addresses"] if each["type"] == "InternalIP")
     target = f"{address}:{status['daemonEndpoints']['kubeletEndpoint']['Port']}"
     server = f"https://127.0.0.1:{small_cluster.spec.api_port}"
-    expected = {(f"kubelet{path}", target) for path in SCRAPED}
+    expected = {(f"kubelet{path}", target) for path in KUBELET_PATHS}
 
     static = {"static_configs": [{"targets": [target]}]}
-    jobs = [scraping(account, path) | static for path in SCRAPED]
+    jobs = [kubelet_job(account, path) | static for path in KUBELET_PATHS]
     flags = ("--config.file=CONFIG", "--storage.tsdb.path=DATA", "--web.listen-address=ADDRESS")
-    with running(account, jobs, "prometheus", *flags) as api:
-        wait_for_data(f"{api}/targets", healthy, lambda seen: seen == expected)
+    with run_scraper(account, jobs, "prometheus", *flags) as api:
+        wait_for_data(f"{api}/targets", healthy, lambda data: data == expected)
         query = urllib.parse.quote(f"{CPU} > 0")
         wait_for_data(
-            f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1
+            f"{api}/query?query={query}", lambda it: it["result"], lambda data: len(data) == 1
         )
 
     jobs = []
-    for path in SCRAPED:
-        job = scraping(account, path)
+    for path in KUBELET_PATHS:
+        job = kubelet_job(account, path)
         found = {"role": "node", "api_server": server, "tls_config": job["tls_config"]}
         jobs.append(
             job | {"kubernetes_sd_configs": [found | {"authorization": job["authorization"]}]}
         )
     flags = ("-promscrape.config=CONFIG", "-storageDataPath=DATA", "-httpListenAddr=ADDRESS")
-    with running(account, jobs, "victoria-metrics", *flags) as api:
-        wait_for_data(f"{api}/targets", healthy, lambda seen: len(seen) == len(SCRAPED))
+    with run_scraper(account, jobs, "victoria-metrics", *flags) as api:
+        wait_for_data(f"{api}/targets", healthy, lambda data: len(data) == len(KUBELET_PATHS))
 
 
 JOBS = MANIFESTS / "prometheus-jobs.yaml"
-BOUND = "--serviceaccount=default:prometheus"
-CREATED = (
+SUBJECT_FLAG = "--serviceaccount=default:prometheus"
+RBAC_OBJECTS = (
     "serviceaccount prometheus",
     "clusterrole prometheus --verb=get,list,watch --resource=nodes,pods,services,endpoints",
-    f"clusterrolebinding prometheus --clusterrole=prometheus {BOUND}",
-    f"clusterrolebinding prometheus-metrics --clusterrole=system:monitoring {BOUND}",
+    f"clusterrolebinding prometheus --clusterrole=prometheus {SUBJECT_FLAG}",
+    f"clusterrolebinding prometheus-metrics --clusterrole=system:monitoring {SUBJECT_FLAG}",
 )
 DASHBOARDS = {
     "kube-scheduler": (
@@ -287,7 +293,7 @@ DASHBOARDS = {
 @pytest.fixture
 def monitor(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[list[dict[str, Any]]]:
     """Jobs with Kubernetes discovery, and their service account."""
-    for each in CREATED:
+    for each in RBAC_OBJECTS:
         small_cluster.kubectl("create", *each.split())
     (tmp_path / "token").write_text(small_cluster.kubectl("create", "token", "prometheus").strip())
     (tmp_path / "ca.crt").write_bytes((small_cluster.spec.pki / "ca.crt").read_bytes())
@@ -297,27 +303,27 @@ def monitor(small_cluster: LocalCluster, tmp_path: Path) -> Iterator[list[dict[s
     yield yaml.safe_load(block.replace(":6443", f":{small_cluster.spec.api_port}"))[
         "scrape_configs"
     ]
-    for each in CREATED:
+    for each in RBAC_OBJECTS:
         small_cluster.kubectl("delete", *each.split()[:2])
 
 
 def test_kubernetes_discovery_finds_every_component_and_fills_its_dashboard(
     small_cluster: LocalCluster, monitor: list[dict[str, Any]], tmp_path: Path
 ) -> None:
-    sleeping = ("--image=none", "--port=80", "--expose", "--command", "--", "sleep", "60")
-    small_cluster.kubectl("run", "seen", *sleeping)
+    sleep_flags = ("--image=none", "--port=80", "--expose", "--command", "--", "sleep", "60")
+    small_cluster.kubectl("run", "seen", *sleep_flags)
     flags = ("-promscrape.config=CONFIG", "-storageDataPath=DATA", "-httpListenAddr=ADDRESS")
-    at_once = "-search.latencyOffset=0s"
-    with running(tmp_path, monitor, "victoria-metrics", *flags, at_once) as api:
+    no_latency_flag = "-search.latencyOffset=0s"
+    with run_scraper(tmp_path, monitor, "victoria-metrics", *flags, no_latency_flag) as api:
         wait_for_data(
-            f"{api}/targets", lambda it: {job for job, _ in healthy(it)}, set(DASHBOARDS).__eq__
+            f"{api}/targets", lambda data: {job for job, _ in healthy(data)}, set(DASHBOARDS).__eq__
         )
         for job, queries in DASHBOARDS.items():
             for query in queries:
                 name, brace, rest = query.partition("{")
-                asked = f'{name}{{job="{job}",{rest}' if brace else _of_job(query, job)
-                url = f"{api}/query?query={urllib.parse.quote(asked)}"
-                wait_for_data(url, lambda it: it["result"], bool)
+                job_query = f'{name}{{job="{job}",{rest}' if brace else _of_job(query, job)
+                url = f"{api}/query?query={urllib.parse.quote(job_query)}"
+                wait_for_data(url, lambda data: data["result"], bool)
     small_cluster.kubectl("delete", "pod/seen", "service/seen", "--now")
 
 
@@ -326,7 +332,7 @@ def _of_job(query: str, job: str) -> str:
     return f'{name}{{job="{job}"}} {rest}'
 
 
-def test_metrics_of_components_are_for_those_who_may_read_them(
+def test_component_metrics_require_authentication_and_authorization(
     small_cluster: LocalCluster, account: Path
 ) -> None:
     trust = ssl.create_default_context(cafile=account / "ca.crt")
@@ -337,8 +343,8 @@ def test_metrics_of_components_are_for_those_who_may_read_them(
         headers = {"Authorization": f"Bearer {token}"} if token else {}
         try:
             request = urllib.request.Request(address, headers=headers)
-            with urllib.request.urlopen(request, context=trust, timeout=10) as answer:
-                return int(answer.status)
+            with urllib.request.urlopen(request, context=trust, timeout=10) as response:
+                return int(response.status)
         except urllib.error.HTTPError as error:
             return error.code
 
@@ -355,10 +361,10 @@ def test_the_store_is_scraped_without_credentials(
     [target] = store_metrics_addresses(small_cluster.spec).values()
     job = {"job_name": "etcd", "static_configs": [{"targets": [target]}]}
     flags = ("--config.file=CONFIG", "--storage.tsdb.path=DATA", "--web.listen-address=ADDRESS")
-    with running(tmp_path, [job], "prometheus", *flags) as api:
+    with run_scraper(tmp_path, [job], "prometheus", *flags) as api:
         query = urllib.parse.quote("etcd_server_has_leader == 1 and etcd_mvcc_put_total > 0")
         wait_for_data(
-            f"{api}/query?query={query}", lambda it: it["result"], lambda seen: len(seen) == 1
+            f"{api}/query?query={query}", lambda it: it["result"], lambda data: len(data) == 1
         )
 
 
@@ -370,30 +376,30 @@ def own_cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[LocalCluster]:
         yield LocalCluster.of(up.spec)
 
 
-def test_the_life_of_a_pod_moves_the_kubelets_metrics(own_cluster: LocalCluster) -> None:
+def test_pod_lifecycle_updates_the_kubelet_metrics(own_cluster: LocalCluster) -> None:
     def counts() -> list[float]:
         own_cluster.settle()
-        seen = Scrape(own_cluster.kubectl("get", "--raw", "/api/v1/nodes/node-1/proxy/metrics"))
+        metrics = Scrape(own_cluster.kubectl("get", "--raw", "/api/v1/nodes/node-1/proxy/metrics"))
         cgroups = "kubelet_cgroup_manager_duration_seconds_count"
         return [
-            seen.sum("kubelet_pod_start_duration_seconds_count"),
-            seen.sum("kubelet_runtime_operations_total", operation_type="start_container"),
-            seen.sum("storage_operation_duration_seconds_count", status="success"),
-            seen.sum(cgroups, operation_type="create"),
-            seen.sum(cgroups, operation_type="destroy"),
-            seen.sum("volume_manager_total_volumes", state="desired_state_of_world"),
-            seen.sum("volume_manager_total_volumes", state="actual_state_of_world"),
+            metrics.sum("kubelet_pod_start_duration_seconds_count"),
+            metrics.sum("kubelet_runtime_operations_total", operation_type="start_container"),
+            metrics.sum("storage_operation_duration_seconds_count", status="success"),
+            metrics.sum(cgroups, operation_type="create"),
+            metrics.sum(cgroups, operation_type="destroy"),
+            metrics.sum("volume_manager_total_volumes", state="desired_state_of_world"),
+            metrics.sum("volume_manager_total_volumes", state="actual_state_of_world"),
         ]
 
-    def moved() -> list[float]:
-        return [now - then for now, then in zip(counts(), before, strict=True)]
+    def deltas() -> list[float]:
+        return [current - previous for current, previous in zip(counts(), before, strict=True)]
 
     before = counts()
     own_cluster.kubectl("run", "counted", "--image=none", "--command", "--", "sleep", "600")
     own_cluster.kubectl("wait", "pod/counted", "--for=condition=Ready", "--timeout=60s")
-    assert moved() == [1, 1, 1, 1, 0, 1, 1]  # its one volume holds the service account's token
+    assert deltas() == [1, 1, 1, 1, 0, 1, 1]  # its one volume holds the service account's token
     own_cluster.kill("node-1")
     before = [0.0] * len(before)
-    assert moved() == [0, 0, 0, 0, 0, 1, 1]  # a new agent has only adopted the pod
+    assert deltas() == [0, 0, 0, 0, 0, 1, 1]  # a new agent has only adopted the pod
     own_cluster.kubectl("delete", "pod/counted", "--now")
-    assert moved() == [0, 0, 0, 0, 1, 0, 0]
+    assert deltas() == [0, 0, 0, 0, 1, 0, 0]

@@ -17,7 +17,7 @@ pytestmark = [
     pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning"),
 ]
 
-WITHIN_S = 20
+TIMEOUT_S = 20
 SERVER = """
 import socket
 server = socket.create_server(("127.0.0.1", 7000))
@@ -37,19 +37,19 @@ def api(small_cluster: LocalCluster) -> Iterator[Any]:
     kubectl("wait", "pod/web", "--for=condition=Ready", "--timeout=60s")
     configuration = client.Configuration()
     config.load_kube_config(str(small_cluster.kubeconfig), client_configuration=configuration)
-    with client.ApiClient(configuration) as connected:
-        yield client.CoreV1Api(connected)
+    with client.ApiClient(configuration) as api_client:
+        yield client.CoreV1Api(api_client)
     kubectl("delete", "pod", "web", "--grace-period=1")
 
 
 @pytest.fixture(autouse=True)
-def swept() -> Iterator[None]:
+def collect_garbage() -> Iterator[None]:
     """Garbage-collect the client's leaked sockets while their warnings are still ignored."""
     yield
     gc.collect()
 
 
-def test_a_command_says_what_it_says_and_how_it_ended(api: Any) -> None:
+def test_exec_returns_stdout_stderr_and_the_exit_code(api: Any) -> None:
     session = stream(
         api.connect_get_namespaced_pod_exec,
         *("web", "default"),
@@ -58,34 +58,34 @@ def test_a_command_says_what_it_says_and_how_it_ended(api: Any) -> None:
         stdout=True,
         stderr=True,
         _preload_content=False,
-        _request_timeout=WITHIN_S,
+        _request_timeout=TIMEOUT_S,
     )
     session.write_stdin("hello\n")
-    session.run_forever(timeout=WITHIN_S)
+    session.run_forever(timeout=TIMEOUT_S)
     assert session.read_stdout() == "got hello\n"
     assert session.read_stderr() == "bad\n"
     assert session.returncode == 7
     session.close()
 
 
-def test_a_whole_answer_comes_at_once(api: Any) -> None:
-    said = stream(
+def test_exec_with_preloaded_content_returns_the_whole_output(api: Any) -> None:
+    output = stream(
         api.connect_post_namespaced_pod_exec,
         *("web", "default"),
         command=["echo", "hello"],
         stdout=True,
         stderr=True,
-        _request_timeout=WITHIN_S,
+        _request_timeout=TIMEOUT_S,
     )
-    assert said == "hello\n"
+    assert output == "hello\n"
 
 
-def test_a_port_that_listens_at_localhost_only_is_forwarded(api: Any) -> None:
+def test_port_forward_reaches_a_localhost_only_port(api: Any) -> None:
     forward = portforward(
         api.connect_get_namespaced_pod_portforward, "web", "default", ports="7000"
     )
     local = forward.socket(7000)
-    local.settimeout(WITHIN_S)
+    local.settimeout(TIMEOUT_S)
     local.sendall(b"something")
     assert local.recv(100) == b"you said something"
     local.close()
@@ -93,10 +93,10 @@ def test_a_port_that_listens_at_localhost_only_is_forwarded(api: Any) -> None:
     forward.websocket.shutdown()
 
 
-def test_a_port_where_nobody_listens_is_explained(api: Any) -> None:
+def test_port_forward_to_a_closed_port_reports_an_error(api: Any) -> None:
     forward = portforward(api.connect_get_namespaced_pod_portforward, "web", "default", ports="9")
     local = forward.socket(9)
-    local.settimeout(WITHIN_S)
+    local.settimeout(TIMEOUT_S)
     local.recv(1)
     assert "error forwarding port 9 to pod web" in forward.error(9)
     local.close()

@@ -35,11 +35,11 @@ http.server.test(http.server.SimpleHTTPRequestHandler, port=8000)
 ECHO = "import sys; print(sys.stdin.readline().upper(), end=''); print('oops', file=sys.stderr)"
 COMMAND = ["python3", "-c", ECHO]
 FAILING = ["python3", "-c", "raise SystemExit(7)"]
-WITHIN_S = 20
+TIMEOUT_S = 20
 
 
 @pytest.fixture(scope="module")
-def served(small_cluster: LocalCluster) -> Iterator[LocalCluster]:
+def web_cluster(small_cluster: LocalCluster) -> Iterator[LocalCluster]:
     """A cluster with one pod that serves HTTP."""
     kubectl = small_cluster.kubectl
     image = "--image=python:3.11-slim"
@@ -50,32 +50,32 @@ def served(small_cluster: LocalCluster) -> Iterator[LocalCluster]:
 
 
 @pytest.fixture
-def core(served: LocalCluster) -> "Iterator[client.CoreV1Api]":
-    with config.new_client_from_config(config_file=str(served.kubeconfig)) as made:
-        yield client.CoreV1Api(made)
-        made.rest_client.pool_manager.clear()
+def core(web_cluster: LocalCluster) -> "Iterator[client.CoreV1Api]":
+    with config.new_client_from_config(config_file=str(web_cluster.kubeconfig)) as api_client:
+        yield client.CoreV1Api(api_client)
+        api_client.rest_client.pool_manager.clear()
     gc.collect()
 
 
 @pytest.fixture
-async def pod(served: LocalCluster) -> AsyncIterator[Pod]:
-    made = await connect(kubeconfig=str(served.kubeconfig), namespace="default")
-    yield await Pod.get("web", api=made)
-    await made._session.aclose()
+async def pod(web_cluster: LocalCluster) -> AsyncIterator[Pod]:
+    api_client = await connect(kubeconfig=str(web_cluster.kubeconfig), namespace="default")
+    yield await Pod.get("web", api=api_client)
+    await api_client._session.aclose()
     gc.collect()
 
 
-def test_the_official_client_talks_to_a_command(core: "client.CoreV1Api") -> None:
+def test_official_client_execs_with_stdin(core: "client.CoreV1Api") -> None:
     arguments = {"stdin": True, "stdout": True, "stderr": True, "tty": False}
     call = core.connect_get_namespaced_pod_exec
-    said = stream(call, "web", "default", command=COMMAND, _preload_content=False, **arguments)
-    said.write_stdin("hello\n")
-    said.run_forever(timeout=WITHIN_S)
-    assert (said.read_stdout(), said.read_stderr()) == ("HELLO\n", "oops\n")
-    assert said.returncode == 0
-    said.close()
+    result = stream(call, "web", "default", command=COMMAND, _preload_content=False, **arguments)
+    result.write_stdin("hello\n")
+    result.run_forever(timeout=TIMEOUT_S)
+    assert (result.read_stdout(), result.read_stderr()) == ("HELLO\n", "oops\n")
+    assert result.returncode == 0
+    result.close()
     failed = stream(call, "web", "default", command=FAILING, _preload_content=False, **arguments)
-    failed.run_forever(timeout=WITHIN_S)
+    failed.run_forever(timeout=TIMEOUT_S)
     assert failed.returncode == 7
     failed.close()
     with pytest.raises(ApiException):
@@ -88,50 +88,50 @@ def test_the_official_client_forwards_a_port_and_reads_logs(core: "client.CoreV1
     socket = forwarded.socket(8000)
     socket.setblocking(True)
     socket.sendall(b"GET / HTTP/1.0\r\n\r\n")
-    answer = b""
-    while piece := socket.recv(4096):
-        answer += piece
+    response = b""
+    while chunk := socket.recv(4096):
+        response += chunk
     socket.close()
-    assert answer.startswith(b"HTTP/1.0 200 OK")
+    assert response.startswith(b"HTTP/1.0 200 OK")
     assert forwarded.error(8000) is None
     assert "ready\n" in core.read_namespaced_pod_log("web", "default", limit_bytes=1000)
 
 
-async def test_the_asyncio_client_execs(served: LocalCluster) -> None:
+async def test_the_asyncio_client_execs(web_cluster: LocalCluster) -> None:
     settings = aclient.Configuration()
     await aconfig.load_kube_config(
-        config_file=str(served.kubeconfig), client_configuration=settings
+        config_file=str(web_cluster.kubeconfig), client_configuration=settings
     )
-    async with WsApiClient(settings) as made, asyncio.timeout(WITHIN_S):
-        core = aclient.CoreV1Api(made)
-        said = await core.connect_get_namespaced_pod_exec(
+    async with WsApiClient(settings) as api_client, asyncio.timeout(TIMEOUT_S):
+        core = aclient.CoreV1Api(api_client)
+        result = await core.connect_get_namespaced_pod_exec(
             "web", "default", command=["echo", "hello"], stdout=True, stderr=True, stdin=False
         )
-    assert said == "hello\n"
+    assert result == "hello\n"
 
 
-async def test_lightkube_execs_and_reads_logs(served: LocalCluster) -> None:
-    settings = lightkube.KubeConfig.from_file(served.kubeconfig)
-    async with lightkube.AsyncClient(config=settings) as made, asyncio.timeout(WITHIN_S):
-        said = await made.exec(
-            "web", command=COMMAND, stdin="hello\n", stdout=True, stderr=True, timeout=WITHIN_S
+async def test_lightkube_execs_and_reads_logs(web_cluster: LocalCluster) -> None:
+    settings = lightkube.KubeConfig.from_file(web_cluster.kubeconfig)
+    async with lightkube.AsyncClient(config=settings) as api_client, asyncio.timeout(TIMEOUT_S):
+        result = await api_client.exec(
+            "web", command=COMMAND, stdin="hello\n", stdout=True, stderr=True, timeout=TIMEOUT_S
         )
-        assert (said.stdout, said.stderr, said.exit_code) == ("HELLO\n", "oops\n", 0)
-        failed = await made.exec("web", command=FAILING, timeout=WITHIN_S)
+        assert (result.stdout, result.stderr, result.exit_code) == ("HELLO\n", "oops\n", 0)
+        failed = await api_client.exec("web", command=FAILING, timeout=TIMEOUT_S)
         assert failed.exit_code == 7
-        lines = [line async for line in made.log("web", tail_lines=5)]
+        lines = [line async for line in api_client.log("web", tail_lines=5)]
     assert "ready\n" in lines
 
 
 async def test_kr8s_execs_reads_logs_and_forwards(pod: Pod) -> None:
-    async with asyncio.timeout(WITHIN_S):
-        said = await pod.exec(["echo", "hello"])
-        assert (said.stdout, said.returncode) == (b"hello\n", 0)
+    async with asyncio.timeout(TIMEOUT_S):
+        result = await pod.exec(["echo", "hello"])
+        assert (result.stdout, result.returncode) == (b"hello\n", 0)
         large = await pod.exec(["python3", "-c", "import os; os.write(1, bytes(1 << 20))"])
         assert large.stdout == bytes(1 << 20)  # kr8s refuses messages above 64 KiB
         assert (await pod.exec(FAILING, check=False)).returncode == 7
         assert "ready" in [line async for line in pod.logs()]
         async with pod.portforward(remote_port=8000, local_port=free_port()) as port:
-            found = await asyncio.to_thread(urlopen, f"http://127.0.0.1:{port}/", timeout=WITHIN_S)
+            found = await asyncio.to_thread(urlopen, f"http://127.0.0.1:{port}/", timeout=TIMEOUT_S)
             with found:
                 assert found.status == 200

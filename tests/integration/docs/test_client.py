@@ -31,14 +31,14 @@ def kubeconfig(api: ApiServerProcess) -> Path:
 
 
 @pytest.mark.parametrize("example", EXAMPLES, ids=[str(n) for n in range(len(EXAMPLES))])
-async def test_an_example_does_what_it_says(example: str, kubeconfig: Path) -> None:
+async def test_example_runs_successfully(example: str, kubeconfig: Path) -> None:
     code = compile(example, str(DOCUMENT), "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
     async with asyncio.timeout(20):
-        made = eval(code, {"kubeconfig": kubeconfig})
-        await made
+        coroutine = eval(code, {"kubeconfig": kubeconfig})
+        await coroutine
 
 
-def test_a_kubeconfig_that_cannot_be_used_says_where_it_is_wrong(tmp_path: Path) -> None:
+def test_invalid_kubeconfig_error_names_the_field(tmp_path: Path) -> None:
     path = tmp_path / "config"
     with pytest.raises(KubeconfigError, match="No such file"):
         load(tmp_path, path)
@@ -56,9 +56,7 @@ def test_a_kubeconfig_that_cannot_be_used_says_where_it_is_wrong(tmp_path: Path)
         load(tmp_path, path)
 
 
-async def test_certificates_may_stand_in_the_file_itself(
-    api: ApiServerProcess, tmp_path: Path
-) -> None:
+async def test_kubeconfig_may_embed_certificates(api: ApiServerProcess, tmp_path: Path) -> None:
     files = api.certificates[ADMIN]
 
     def inline(path: Path) -> str:

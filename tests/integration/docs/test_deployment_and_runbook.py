@@ -47,7 +47,7 @@ def test_a_cluster_is_deployed_and_machines_leave_as_documented(lab):
 
 
 @pytest.mark.timeout(900)
-def test_the_whole_runbook(lab):
+def test_every_runbook_procedure_works(lab):
     deploy(lab)
     one, two, three, five = *map(lab.machines.get, ("one", "two", "three")), lab.add("five")
     run(lab, "runbook.md", "maintenance")

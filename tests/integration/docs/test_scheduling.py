@@ -15,7 +15,7 @@ DOCUMENT = ROOT / "docs" / "scheduling.md"
 FILES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```\n", DOCUMENT.read_text(), re.DOTALL))
 
 
-def installed(directory: Path) -> Path:
+def install_plugin(directory: Path) -> Path:
     """Install the page's files as pip would; return the scheduler's configuration file."""
     for name, text in FILES.items():
         (directory / name).write_text(text)
@@ -36,11 +36,11 @@ def pod(name: str, **labels: str) -> Json:
     }
 
 
-def test_a_plugin_of_ones_own_decides_with_the_others(
+def test_custom_plugin_runs_alongside_the_builtin_plugins(
     pyb_factory: Clusters, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.syspath_prepend(tmp_path)
-    config = installed(tmp_path)
+    config = install_plugin(tmp_path)
     with pyb_factory(runtime="fake", scheduler_config=config) as up, up.namespace() as pyb:
         pyb.apply(pod("before"))
         pyb.wait(Pod, "before", "Ready")
@@ -51,5 +51,5 @@ def test_a_plugin_of_ones_own_decides_with_the_others(
         pyb.apply(pod("loud"), pod("silent", **label))
         pyb.wait(Pod, "silent", "Ready")
         pyb.settle()
-        (told,) = [each.message for each in pyb.get(Pod, "loud").status.conditions]
-        assert told.startswith("0/1 nodes are available: 1 node(s) want no noise.")
+        (message,) = [each.message for each in pyb.get(Pod, "loud").status.conditions]
+        assert message.startswith("0/1 nodes are available: 1 node(s) want no noise.")

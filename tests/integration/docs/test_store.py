@@ -20,8 +20,8 @@ from tests.support.paths import ROOT
 
 DOCUMENT = ROOT / "docs" / "store.md"
 ADDRESS = re.compile(r"127\.0\.0\.1:\d+")
-START_S = 20.0
-STEP_S = 40.0
+START_TIMEOUT_S = 20.0
+STEP_TIMEOUT_S = 40.0
 MARK = "-- done with"
 
 
@@ -33,19 +33,19 @@ class Ports:
 
     def __call__(self, text: str) -> str:
         """Return the text with the document's ports replaced."""
-        return ADDRESS.sub(lambda found: self._ours(found[0]), text)
+        return ADDRESS.sub(lambda found: self._free_address(found[0]), text)
 
-    def _ours(self, address: str) -> str:
+    def _free_address(self, address: str) -> str:
         return self._free.setdefault(address, f"127.0.0.1:{free_port()}")
 
 
 class Shell:
     """A shell in its own directory, and the members that it has started."""
 
-    def __init__(self, bash: asyncio.subprocess.Process, ports: Ports, said: Path) -> None:
+    def __init__(self, bash: asyncio.subprocess.Process, ports: Ports, stderr_path: Path) -> None:
         self._bash = bash
         self._ports = ports
-        self._said = said
+        self._stderr_path = stderr_path
         self._started: list[str] = []
 
     async def run(self, step: Step) -> None:
@@ -56,16 +56,18 @@ class Shell:
         is_member = step.command.endswith("&")
         if not is_member:
             for address in self._started:
-                await serving(address)
+                await wait_until_serving(address)
             self._started.clear()
         self._bash.stdin.write(f"{step.command}\nprintf '\\n{MARK} %s\\n' $?\n".encode())
         try:
-            async with asyncio.timeout(STEP_S):
+            async with asyncio.timeout(STEP_TIMEOUT_S):
                 printed = (await self._bash.stdout.readuntil(f"\n{MARK} ".encode())).decode()
                 code = int(await self._bash.stdout.readline())
         except (TimeoutError, asyncio.IncompleteReadError):
-            raise AssertionError(f"{step.command}\ndid not end\n{self._said.read_text()}") from None
-        assert code == 0, f"{step.command}\nended with {code}\n{self._said.read_text()}"
+            raise AssertionError(
+                f"{step.command}\ndid not end\n{self._stderr_path.read_text()}"
+            ) from None
+        assert code == 0, f"{step.command}\nended with {code}\n{self._stderr_path.read_text()}"
         step.check(printed.removesuffix(f"\n{MARK} ").splitlines())
         if is_member:
             listen = re.search(r"--listen=(\S+)", step.command)
@@ -75,7 +77,7 @@ class Shell:
 @asynccontextmanager
 async def shell(directory: Path) -> AsyncIterator[Shell]:
     """Yield a shell; on exit, kill it and every process that it started."""
-    ports, said = Ports(), directory / "stderr"
+    ports, stderr_path = Ports(), directory / "stderr"
     environment = {
         "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
         "PYTHONPATH": os.environ.get("PYTHONPATH", ""),
@@ -85,7 +87,7 @@ async def shell(directory: Path) -> AsyncIterator[Shell]:
         "PYBERNETES_STORE_PEER_LISTEN": ports("127.0.0.1:2380"),
         "PYBERNETES_STORE_INITIAL_CLUSTER": ports("store-1=127.0.0.1:2380"),
     }
-    with said.open("wb") as stderr:
+    with stderr_path.open("wb") as stderr:
         bash = await asyncio.create_subprocess_exec(
             *("bash", "--norc"),
             stdin=asyncio.subprocess.PIPE,
@@ -96,14 +98,14 @@ async def shell(directory: Path) -> AsyncIterator[Shell]:
             start_new_session=True,
         )
     try:
-        yield Shell(bash, ports, said)
+        yield Shell(bash, ports, stderr_path)
     finally:
         with suppress(ProcessLookupError):
             os.killpg(bash.pid, signal.SIGKILL)  # bash and its members have their own session
         await bash.communicate()
 
 
-async def serving(address: str) -> None:
+async def wait_until_serving(address: str) -> None:
     """Wait until a member reports SERVING, as it would by the time a user types the next
     command.
     """
@@ -111,26 +113,28 @@ async def serving(address: str) -> None:
         stub: Any = health_pb2_grpc.HealthStub(channel)
         request = health_pb2.HealthCheckRequest()
         try:
-            async for answer in stub.Watch(request, timeout=START_S, wait_for_ready=True):
-                if answer.status == health_pb2.HealthCheckResponse.SERVING:
+            async for response in stub.Watch(request, timeout=START_TIMEOUT_S, wait_for_ready=True):
+                if response.status == health_pb2.HealthCheckResponse.SERVING:
                     return
         except grpc.aio.AioRpcError as error:
             raise AssertionError(f"{address} does not serve: {error.details()}") from None
     raise AssertionError(f"{address} does not serve")
 
 
-@pytest.mark.parametrize(("name", "least"), [("one member", 4), ("three members", 18)])
+@pytest.mark.parametrize(("name", "min_steps"), [("one member", 4), ("three members", 18)])
 @pytest.mark.needs("etcdctl")
-async def test_the_blocks_do_what_they_say(tmp_path: Path, name: str, least: int) -> None:
+async def test_blocks_print_the_documented_output(
+    tmp_path: Path, name: str, min_steps: int
+) -> None:
     found = steps(DOCUMENT.read_text(), name)
-    assert len(found) >= least, "the document has lost blocks, or their marks"
+    assert len(found) >= min_steps, "the document has lost blocks, or their marks"
     async with shell(tmp_path) as terminal:
         for step in found:
             await terminal.run(step)
 
 
 @pytest.mark.parametrize(
-    ("block", "why"),
+    ("block", "message"),
     [
         ("$ echo a\nb\n", "but printed ['a']"),
         ("$ echo a\n", "but printed ['a']"),
@@ -140,8 +144,8 @@ async def test_the_blocks_do_what_they_say(tmp_path: Path, name: str, least: int
         ("$ pybernetes-store --no-such-flag\n", "ended with 2"),
     ],
 )
-async def test_a_block_that_goes_wrong_is_found(tmp_path: Path, block: str, why: str) -> None:
+async def test_failing_block_is_detected(tmp_path: Path, block: str, message: str) -> None:
     (step,) = steps(f"<!-- runs: it -->\n```console\n{block}```\n", "it")
     async with shell(tmp_path) as terminal:
-        with pytest.raises(AssertionError, match=re.escape(why)):
+        with pytest.raises(AssertionError, match=re.escape(message)):
             await terminal.run(step)

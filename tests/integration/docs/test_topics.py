@@ -27,7 +27,7 @@ PAGES = (
 
 def output(step: Step, pyb: Pyb, directory: Path) -> list[str]:
     variables = {"KUBECONFIG": str(pyb.kubeconfig), "KUBECACHEDIR": "cache", "no_proxy": "*"}
-    done = subprocess.run(
+    result = subprocess.run(
         ["bash", "-o", "pipefail", "-c", step.command],
         cwd=directory,
         env=os.environ | variables,
@@ -35,8 +35,8 @@ def output(step: Step, pyb: Pyb, directory: Path) -> list[str]:
         text=True,
         check=False,
     )
-    assert done.returncode == 0, f"{step.command}\n{done.stdout}{done.stderr}"
-    return done.stdout.splitlines()
+    assert result.returncode == 0, f"{step.command}\n{result.stdout}{result.stderr}"
+    return result.stdout.splitlines()
 
 
 @pytest.mark.needs("root", "curl")
