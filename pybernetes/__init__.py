@@ -2,8 +2,8 @@
 
 import os
 
-# gRPC's handlers around fork() start threads in the child, which crash it now and then before it
-# has become another program. We never go on in a fork. gRPC reads this when first imported.
+# gRPC's fork handlers start threads in the child, which occasionally crash it before exec. We never
+# keep using gRPC in a forked child. gRPC reads this when first imported.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
 
 __version__: str

@@ -1,7 +1,7 @@
 """Crash reports, so that a test or a chaos run notices a crash although the service is restarted.
 
-A process that exits with a traceback appends it to the files of those who collect reports. It
-creates no file: without a collector nothing is written.
+A process that exits with a traceback appends it to the collectors' files. It creates no file:
+without a collector nothing is written.
 """
 
 import os
@@ -12,7 +12,7 @@ from pathlib import Path
 VARIABLE = "PYBERNETES_CRASH_REPORTS"
 """Names the file of the collector that started this process, directly or not."""
 LINK = "crash-reports"
-"""In a cluster's run directory: leads to the file of a collector that came later."""
+"""A symlink in a cluster's run directory to the file of a collector that started later."""
 END = "\0"
 
 _links: list[Path] = []
@@ -42,8 +42,8 @@ def report(program: str, error: BaseException) -> None:
 def collecting(link: Path | None = None) -> Iterator[Callable[[], list[str]]]:
     """Yield a function that returns the reports since its last call. Raises OSError.
 
-    They are those of the running processes that report through `link`; without one, those of all
-    processes that start within the block. An outer block does not get the latter.
+    With `link`, it collects from the running processes that report through it; otherwise from all
+    processes that start within the block, which then do not report to an outer block.
     """
     import tempfile
 

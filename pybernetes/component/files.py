@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def replace_file(path: Path, content: bytes, mode: int = 0o600, *, fsync: bool = True) -> None:
-    """Write a file whole or not at all. Blocks. Raises OSError, and the old content stays.
+    """Write a file atomically. Blocks. Raises OSError, leaving the old content.
 
     The umask applies to `mode`. Without `fsync`, a power failure may leave an empty file.
     """

@@ -29,15 +29,13 @@ class RenewingChannel:
         self._is_closed = False
 
     def __getattr__(self, name: str) -> Any:
-        """Return what generated stubs call, or else the current channel's attribute."""
+        """Return a method factory for generated stubs, or the current channel's attribute."""
         return partial(self._method, name) if name in KINDS else getattr(self._channel(), name)
 
     async def __aenter__(self) -> Self:
-        """Use the channel for a block."""
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        """Close it."""
         await self.close()
 
     async def close(self, grace: float | None = None) -> None:

@@ -25,10 +25,10 @@ from .files import socket_address
 
 SOCKET: Final = "network.sock"
 FAILURE: Final = "network.failure"
-"""Exists instead of a holder where the kernel does not allow one, and says why."""
+"""Created instead of a holder if the kernel does not allow one; contains the reason."""
 MESSAGE_BYTES_MAX: Final = 1 << 14
 SOCKETS_MAX: Final = 32
-"""In one response."""
+"""Per response."""
 TIMEOUT_S: Final = 30.0
 
 UNPRIVILEGED_PORT_START: Final = 1024
@@ -72,7 +72,7 @@ class RootlessNetwork:
         return cls(directory, IPv4Network(pods), IPv4Network(services))
 
     def has(self, host: str) -> bool:
-        """Return whether `host` is a pod's or a Service's IP. Those of nodes are on the host."""
+        """Return whether `host` is a pod or Service IP. Node IPs are on the host."""
         try:
             packed = socket.inet_pton(socket.AF_INET, host)
         except (OSError, ValueError):
@@ -84,7 +84,7 @@ class RootlessNetwork:
     def sockets(
         self, kind: int, count: int = 1, family: int = socket.AF_INET, protocol: int = 0
     ) -> list[socket.socket]:
-        """Return new non-blocking sockets beside the bridge. Raises OSError."""
+        """Return new non-blocking sockets in the bridge's network namespace. Raises OSError."""
         arguments = {"family": family, "kind": kind, "protocol": protocol, "count": count}
         return self.call("sockets", **arguments)[1]
 

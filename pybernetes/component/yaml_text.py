@@ -16,7 +16,7 @@ def read(file: Path, *, strict: bool = True) -> Any:
 
 
 def parse(text: str | bytes, *, strict: bool = True) -> Any:
-    """Return the value in a text. Raises ValueError, with one line that names the place.
+    """Parse YAML or JSON text. Raises ValueError, with a one-line message and the position.
 
     If `strict`, a key may appear only once in a mapping.
     """

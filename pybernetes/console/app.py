@@ -28,7 +28,7 @@ TOKEN_BYTES = 24
 
 
 class ConsoleError(Exception):
-    """The console cannot start; the text says why."""
+    """The console cannot start."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,17 +36,17 @@ class Options:
     """The command's flags."""
 
     credentials: Path | Access
-    """A kubeconfig, or what would be read from one."""
+    """A kubeconfig path, or already loaded credentials."""
     context: str
     ports: tuple[int, ...]
     """The first free one is used."""
     opens_browser: bool
     components: Callable[[Access], Addresses]
-    """Finds the controller and the proxy, whose reports are evidence."""
+    """Finds the addresses of the controller and the proxy, whose reports the diagnosis uses."""
 
 
 def run(options: Options, say: Callable[[str], None]) -> None:
-    """Serve the console; `say` prints a line. Raises ConsoleError."""
+    """Serve the console; `echo` prints a line. Raises ConsoleError."""
     with _listen(options.ports) as listener, suppress(asyncio.CancelledError):
         try:
             uvloop.run(_serve(listener, options, say))
@@ -93,7 +93,8 @@ async def _serve(listener: socket.socket, options: Options, say: Callable[[str],
                 _offer_links(new_link, options, say)
                 live.prepare()
                 async with cluster.live.watch(""):
-                    pass  # It lingers, and reads the cluster while the browser starts.
+                    # The watch outlives the block, and reads the cluster while the browser starts.
+                    pass
                 await cluster.connection.run()
 
 

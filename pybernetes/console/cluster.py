@@ -1,4 +1,4 @@
-"""What every view and call gets: the user's clients, and the state that pages share."""
+"""The context of every view and call: the user's clients, and the state that pages share."""
 
 import asyncio
 from collections.abc import Mapping
@@ -58,7 +58,7 @@ class Cluster:
         if resource not in self._kinds:
             await self.kinds()
         elif is_old and self.connection.connected:
-            try:  # only once: an action must not wait for the end of an outage, and run then
+            try:  # no retry: an action must not be delayed until an outage ends
                 async with self.connection.guard():
                     await self._discover()
             except ApiError as error:

@@ -23,7 +23,7 @@ PROBE_RETRY_S = 0.5
 PROBE_TIMEOUT_S = 4.0
 RETRY_S = 0.1
 FAILURES_MAX = 5
-"""Of one read in a row, while the API server is ready."""
+"""Consecutive failures of one read while the API server is ready."""
 
 REJECTED = "it rejects the credentials; if they have expired, renew them and restart the console"
 

@@ -32,7 +32,7 @@ class Cards:
                 self.severities.setdefault(key_of(ref), finding.severity)
 
     def state(self, key: Key, own: State) -> State:
-        """Return an object's state, given what its own fields say."""
+        """Return an object's state: the worse of `own` and its findings' severity."""
         found = self.severities.get(key)
         return own if found is None or RANK[own] < RANK[found] else found
 

@@ -17,9 +17,9 @@ from .states import Summary
 from .workloads import Batch, Key, Workload
 
 CARDS_MAX: Final = 50
-"""Of routes, of Services, and of workloads."""
+"""The limit for each of routes, Services and workloads."""
 PODS_MAX: Final = 60
-"""Of each workload."""
+"""Per workload."""
 PODS_IN_ALL_MAX: Final = 600
 """Shared equally between the workloads. A browser takes long to lay out thousands of squares."""
 
@@ -42,7 +42,7 @@ DRAWN: Final = frozenset(
 )
 
 Links = dict[Key, list[Key]]
-"""What each route or Service leads to."""
+"""The targets of each route or Service."""
 
 
 def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Finding]) -> Json:

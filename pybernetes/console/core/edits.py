@@ -1,6 +1,6 @@
-"""Turns a user's edit into a merge patch for the object as it is now.
+"""Turns a user's edit into a merge patch for the current object.
 
-Differs: `kubectl edit` overwrites a field that someone else changed meanwhile. Here that is a
+Differs: `kubectl edit` overwrites a field that another client changed meanwhile. Here that is a
 Conflict, while changes to other fields, and to other items of a list, are kept.
 
 `with_status` is for a resource without a status subresource, where status is an ordinary field.
@@ -76,7 +76,7 @@ def _editable(obj: Json, with_status: bool) -> Json:
 
 
 def _same(one: Any, other: Any) -> bool:
-    """Unlike `==`, this tells 1 from true."""
+    """Unlike `==`, this distinguishes 1 from true."""
     if one is _MISSING or other is _MISSING:
         return one is other
     option = orjson.OPT_SORT_KEYS
@@ -124,7 +124,9 @@ def _by_key(items: list[Any], key: str) -> Json:
 
 
 def _merge_items(base: Json, mine: Json, theirs: Json, path: str) -> list[Any]:
-    """Order matters, as in `env`: the side that did not reorder has its additions woven in."""
+    """Order matters, as in `env`: additions are inserted into the order of the side that
+    reordered.
+    """
     merged = dict(_merge_members(base, mine, theirs, path + "[{}]"))
 
     def is_reordered(side: Json) -> bool:

@@ -1,4 +1,4 @@
-"""Splits a log into lines of bounded length, and tells one run of a container from the next."""
+"""Splits a log into lines of bounded length, and detects container restarts."""
 
 from dataclasses import field
 
@@ -51,7 +51,7 @@ class Run:
 
 
 def latest_run(pod: Json | None, container: str) -> Run:
-    """Return what a pod's status says about a container."""
+    """Return a container's latest run from the pod's status."""
     if pod is None:
         return Run((), False, False, "The pod does not exist.")
     statuses = (it for each in _STATUSES for it in pod.get("status", {}).get(each) or ())

@@ -1,4 +1,4 @@
-"""What the health, map and relations views read: a snapshot, and totals kept per event."""
+"""The data behind the health, map and relations views: a snapshot, and incremental totals."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping

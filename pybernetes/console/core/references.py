@@ -19,7 +19,7 @@ from pybernetes.diagnosis.core.snapshot import WORKLOADS, claims_of, template_of
 from .workloads import Key
 
 ROOT_CA: Final = "kube-root-ca.crt"
-"""Admission projects this ConfigMap into every pod, so it says nothing about one."""
+"""Admission projects this ConfigMap into every pod, so it is not listed as a reference."""
 
 
 def named(api_version: str, kind: str, namespace: str, name: str) -> Key:
@@ -28,7 +28,7 @@ def named(api_version: str, kind: str, namespace: str, name: str) -> Key:
 
 
 def of(obj: Any) -> Iterator[Key]:
-    """Yield what an object refers to, besides its owners. A name may be empty."""
+    """Yield the objects that an object refers to, besides its owners. A name may be empty."""
     namespace = obj.metadata.namespace
     if isinstance(obj, Pod):
         yield Key(obj.spec.node_name, "", "Node", "")

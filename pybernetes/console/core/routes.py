@@ -28,7 +28,7 @@ class GatewayRoute(msgspec.Struct, frozen=True):
 
 
 class Route(NamedTuple):
-    """What the views show of an Ingress or a Gateway API route."""
+    """The displayed summary of an Ingress or a Gateway API route."""
 
     obj: Any
     summary: Summary
