@@ -47,14 +47,14 @@ def collecting(link: Path | None = None) -> Iterator[Callable[[], list[str]]]:
     """
     import tempfile
 
-    with ExitStack() as held:
-        file = held.enter_context(tempfile.NamedTemporaryFile(prefix="pybernetes-crashes-"))
+    with ExitStack() as stack:
+        file = stack.enter_context(tempfile.NamedTemporaryFile(prefix="pybernetes-crashes-"))
         if link is None:
             os.chmod(file.name, 0o622)  # tests run clusters as other users
-            held.callback(os.environ.__setitem__, VARIABLE, os.environ.get(VARIABLE, ""))
+            stack.callback(os.environ.__setitem__, VARIABLE, os.environ.get(VARIABLE, ""))
             os.environ[VARIABLE] = file.name
         else:
             link.unlink(missing_ok=True)
             link.symlink_to(file.name)
-            held.callback(link.unlink, missing_ok=True)
+            stack.callback(link.unlink, missing_ok=True)
         yield lambda: [each for each in file.read().decode(errors="replace").split(END) if each]

@@ -17,11 +17,11 @@ class RenewingChannel:
     """Opens a new channel when a TLS file changes. Calls in flight finish on the old one."""
 
     def __init__(
-        self, newest: Callable[[], Pem], open_channel: Callable[[Pem], grpc.aio.Channel]
+        self, read_pem: Callable[[], Pem], open_channel: Callable[[Pem], grpc.aio.Channel]
     ) -> None:
-        self._newest = newest
+        self._read_pem = read_pem
         self._open = open_channel
-        self._pem = newest()
+        self._pem = read_pem()
         self._current = open_channel(self._pem)
         self._calls = {self._current: 0}
         """Calls in flight, by open channel."""
@@ -57,7 +57,7 @@ class RenewingChannel:
         return call
 
     def _channel(self) -> grpc.aio.Channel:
-        if not self._is_closed and (pem := self._newest()) != self._pem:
+        if not self._is_closed and (pem := self._read_pem()) != self._pem:
             old, self._current, self._pem = self._current, self._open(pem), pem
             self._calls[self._current] = 0
             self._close_if_unused(old)

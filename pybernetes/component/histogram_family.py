@@ -18,15 +18,19 @@ class HistogramFamily(Metric):
         self._labels = labels
         self.lines: list[str] = []
 
-    def add(self, which: Iterable[str], buckets: Sequence[tuple[str, float]], total: float) -> None:
+    def add(
+        self, label_values: Iterable[str], buckets: Sequence[tuple[str, float]], total: float
+    ) -> None:
         """Add the series with these label values; `buckets` are cumulative and end with +Inf."""
-        name, pairs = self.name, sorted(zip(self._labels, which, strict=True))
+        name, pairs = self.name, sorted(zip(self._labels, label_values, strict=True))
         texts = {label: f'{label}="{_escaped(value)}"' for label, value in pairs}
         before = "".join(f"{text}," for label, text in texts.items() if label < "le")
         after = "".join(f",{text}" for label, text in texts.items() if label > "le")
         self.lines += [f'{name}_bucket{{{before}le="{le}"{after}}} {n}\n' for le, n in buckets]
-        every = f"{{{','.join(texts.values())}}}" if texts else ""
-        self.lines.append(f"{name}_count{every} {buckets[-1][1]}\n{name}_sum{every} {total}\n")
+        label_text = f"{{{','.join(texts.values())}}}" if texts else ""
+        self.lines.append(
+            f"{name}_count{label_text} {buckets[-1][1]}\n{name}_sum{label_text} {total}\n"
+        )
 
 
 def _escaped(value: str) -> str:

@@ -45,11 +45,11 @@ class Options:
     """Finds the addresses of the controller and the proxy, whose reports the diagnosis uses."""
 
 
-def run(options: Options, say: Callable[[str], None]) -> None:
+def run(options: Options, echo: Callable[[str], None]) -> None:
     """Serve the console; `echo` prints a line. Raises ConsoleError."""
     with _listen(options.ports) as listener, suppress(asyncio.CancelledError):
         try:
-            uvloop.run(_serve(listener, options, say))
+            uvloop.run(_serve(listener, options, echo))
         except KubeconfigError as error:
             raise ConsoleError(str(error)) from None
 
@@ -66,7 +66,7 @@ def _listen(ports: tuple[int, ...]) -> socket.socket:
         ) from None
 
 
-async def _serve(listener: socket.socket, options: Options, say: Callable[[str], None]) -> None:
+async def _serve(listener: socket.socket, options: Options, echo: Callable[[str], None]) -> None:
     loop, main = asyncio.get_running_loop(), asyncio.current_task()
     assert main is not None
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
@@ -74,11 +74,11 @@ async def _serve(listener: socket.socket, options: Options, say: Callable[[str],
             loop.add_signal_handler(number, main.cancel)
     origin = f"http://{ADDRESS}:{listener.getsockname()[1]}"
     sessions = Sessions(lambda: secrets.token_urlsafe(TOKEN_BYTES))
-    given = options.credentials
+    credentials = options.credentials
     async with (
-        connection_to(given, FIELD_MANAGER)
-        if isinstance(given, Access)
-        else open_connection(given, context=options.context, field_manager=FIELD_MANAGER)
+        connection_to(credentials, FIELD_MANAGER)
+        if isinstance(credentials, Access)
+        else open_connection(credentials, context=options.context, field_manager=FIELD_MANAGER)
     ) as clients:
         user = await _user(clients)
         async with asyncio.TaskGroup() as tasks:
@@ -88,9 +88,9 @@ async def _serve(listener: socket.socket, options: Options, say: Callable[[str],
                 return f"{origin}/#login={sessions.new_login(cluster.clock.now().timestamp())}"
 
             async with serving(listener, cluster, sessions):
-                shown = user if user.isprintable() else repr(user)
-                say(f"Console for {cluster.server} as {shown}.")
-                _offer_links(new_link, options, say)
+                display_name = user if user.isprintable() else repr(user)
+                echo(f"Console for {cluster.server} as {display_name}.")
+                _offer_links(new_link, options, echo)
                 live.prepare()
                 async with cluster.live.watch(""):
                     # The watch outlives the block, and reads the cluster while the browser starts.
@@ -98,17 +98,19 @@ async def _serve(listener: socket.socket, options: Options, say: Callable[[str],
                 await cluster.connection.run()
 
 
-def _offer_links(new_link: Callable[[], str], options: Options, say: Callable[[str], None]) -> None:
+def _offer_links(
+    new_link: Callable[[], str], options: Options, echo: Callable[[str], None]
+) -> None:
     loop, link = asyncio.get_running_loop(), new_link()
-    say(f"Log in with this link. It works once, within {LOGIN_LIFETIME_S // 60} minutes:")
-    say(f"  {link}")
-    if terminal.on_enter(lambda: loop.call_soon_threadsafe(lambda: say(f"  {new_link()}"))):
-        say("Press Enter for a new link, or Ctrl-C to stop.")
+    echo(f"Log in with this link. It works once, within {LOGIN_LIFETIME_S // 60} minutes:")
+    echo(f"  {link}")
+    if terminal.on_enter(lambda: loop.call_soon_threadsafe(lambda: echo(f"  {new_link()}"))):
+        echo("Press Enter for a new link, or Ctrl-C to stop.")
     if options.opens_browser and (program := terminal.browser(os.environ)):
         try:
             terminal.open_link(program, link)
         except OSError as error:
-            say(f"Cannot start {program}: {error.strerror}")
+            echo(f"Cannot start {program}: {error.strerror}")
 
 
 async def _user(clients: Connection) -> str:

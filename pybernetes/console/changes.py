@@ -27,6 +27,6 @@ class Changes:
 
     async def __aiter__(self) -> AsyncIterator[None]:
         while True:
-            seen = self.version
+            version = self.version
             yield
-            await self.after(seen)
+            await self.after(version)

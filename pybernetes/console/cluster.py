@@ -47,17 +47,17 @@ class Cluster:
         return await self.connection.retrying(self._discover)
 
     async def _discover(self) -> dict[str, Kind]:
-        documents = [await self.rest.get(it, accept=DISCOVERY) for it in ("/api", "/apis")]
+        documents = [await self.rest.get(path, accept=DISCOVERY) for path in ("/api", "/apis")]
         self._kinds = kinds.parse(documents)
         self._discovered_s = self.clock.monotonic_s()
         return self._kinds
 
     async def kind(self, resource: str) -> Kind:
         """Return a resource such as `deployments.apps`. Raises NotFound."""
-        is_old = self.clock.monotonic_s() - self._discovered_s > DISCOVERY_LIFETIME_S
+        is_stale = self.clock.monotonic_s() - self._discovered_s > DISCOVERY_LIFETIME_S
         if resource not in self._kinds:
             await self.kinds()
-        elif is_old and self.connection.connected:
+        elif is_stale and self.connection.connected:
             try:  # no retry: an action must not be delayed until an outage ends
                 async with self.connection.guard():
                     await self._discover()

@@ -44,7 +44,7 @@ async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
 
 
 async def _allowed_actions(cluster: Cluster, kind: Kind, ref: Ref) -> list[str]:
-    needs = details.needs(kind, ref)
+    needs = details.required_permissions(kind, ref)
     allowed = {}
     for each in dict.fromkeys(it for permissions in needs.values() for it in permissions):
         review = {"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview"}

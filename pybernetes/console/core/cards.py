@@ -47,10 +47,14 @@ class Cards:
     def of_service(self, service: Service, backends: Collection[Workload]) -> State:
         """Return the state of a Service: ok if any pod behind it is ready."""
         own: State = "ok"
-        is_known = self.model.snapshot.has_read(Pod, service.metadata.namespace)
+        has_read_pods = self.model.snapshot.has_read(Pod, service.metadata.namespace)
         if service.metadata.deletion_timestamp is not None:
             own = "idle"
-        elif is_known and service.spec.selector and not any(it.has_ready() for it in backends):
+        elif (
+            has_read_pods
+            and service.spec.selector
+            and not any(backend.has_ready() for backend in backends)
+        ):
             found = set(map(self.of_workload, backends))
             worst: State = next((each for each in WORST_FIRST if each in found), "warning")
             own = "busy" if worst == "ok" else worst

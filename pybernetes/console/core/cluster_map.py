@@ -20,10 +20,10 @@ CARDS_MAX: Final = 50
 """The limit for each of routes, Services and workloads."""
 PODS_MAX: Final = 60
 """Per workload."""
-PODS_IN_ALL_MAX: Final = 600
+PODS_TOTAL_MAX: Final = 600
 """Shared equally between the workloads. A browser takes long to lay out thousands of squares."""
 
-DRAWN: Final = frozenset(
+MAPPED_RESOURCES: Final = frozenset(
     {
         "cronjobs.batch",
         "daemonsets.apps",
@@ -62,8 +62,11 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
     for key, route in model.routes.items():
         if namespace in ("", key.namespace):
             routes[key] = cards.state(key, route.summary.state)
-            named = (Key(name, where, "Service", "") for where, name in route.services)
-            targets[key] = [each for each in named if each in services]
+            service_keys = (
+                Key(name, service_namespace, "Service", "")
+                for service_namespace, name in route.services
+            )
+            targets[key] = [each for each in service_keys if each in services]
     if words := search.lower().split():
         found = _search(words, targets, backends, workloads)
         routes, services, workloads = (
@@ -73,7 +76,7 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
     shown_workloads = _choose(workloads, {}, {})
     shown_services = _choose(services, backends, shown_workloads)
     shown_routes = _choose(routes, targets, shown_services)
-    room = min(PODS_MAX, PODS_IN_ALL_MAX // max(1, len(shown_workloads)))
+    limit = min(PODS_MAX, PODS_TOTAL_MAX // max(1, len(shown_workloads)))
     return {
         "routes": [
             cards.card(key, model.routes[key].summary) | _to(targets[key], shown_services)
@@ -84,12 +87,12 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
             | _to(backends[key], shown_workloads)
             for key in shown_services
         ],
-        "workloads": [_workload(cards, roots[key], room) for key in shown_workloads],
+        "workloads": [_workload(cards, roots[key], limit) for key in shown_workloads],
         "moreRoutes": len(routes) - len(shown_routes),
         "moreServices": len(services) - len(shown_services),
         "moreWorkloads": len(workloads) - len(shown_workloads),
         "nodes": model.nodes.rows(),
-        "unreadable": [each for each in model.unreadable(namespace) if each in DRAWN],
+        "unreadable": [each for each in model.unreadable(namespace) if each in MAPPED_RESOURCES],
     }
 
 
@@ -100,11 +103,11 @@ def _search(
     from_service: dict[Key, list[tuple[Key, ...]]] = {
         key: [(key, each) for each in to] or [(key,)] for key, to in backends.items()
     }
-    every = [*((key,) for key in workloads), *chain.from_iterable(from_service.values())]
+    paths = [*((key,) for key in workloads), *chain.from_iterable(from_service.values())]
     for key, to in targets.items():
-        every += [(key, *rest) for service in to for rest in from_service[service]] or [(key,)]
+        paths += [(key, *rest) for service in to for rest in from_service[service]] or [(key,)]
     found: set[Key] = set()
-    for path in every:
+    for path in paths:
         names = " ".join(each.name for each in path).lower()
         if all(word in names for word in words):
             found.update(path)
@@ -127,7 +130,7 @@ def _to(keys: list[Key], shown: Mapping[Key, int]) -> Json:
     return {"to": sorted(shown[each] for each in keys if each in shown)}
 
 
-def _workload(cards: Cards, workload: Workload, room: int) -> Json:
+def _workload(cards: Cards, workload: Workload, limit: int) -> Json:
     batches = list(workload.batches())
     pods: list[Json] = [
         {
@@ -137,7 +140,7 @@ def _workload(cards: Cards, workload: Workload, room: int) -> Json:
             "status": pod_states.status(pod),
             "outdated": batch.is_outdated,
         }
-        for batch, pod in _sample(batches, room)
+        for batch, pod in _sample(batches, limit)
     ]
     pods.sort(key=lambda pod: str(pod["name"]))
     if workload.key in cards.severities:
@@ -159,14 +162,16 @@ def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
             pod["state"] = stuck.get(pod["status"], "busy")
 
 
-def _sample(batches: list[Batch], room: int) -> Iterator[tuple[Batch, Pod]]:
+def _sample(batches: list[Batch], limit: int) -> Iterator[tuple[Batch, Pod]]:
     """Yield the pods to show: those that are not ok, then a share of each revision's others."""
-    left = sum(len(each.pods) for each in batches if each.state == "ok")
-    for batch in sorted(batches, key=lambda it: (it.state == "ok", RANK[it.state], it.is_outdated)):
-        count = min(room, len(batch.pods))
+    remaining = sum(len(each.pods) for each in batches if each.state == "ok")
+    for batch in sorted(
+        batches, key=lambda item: (item.state == "ok", RANK[item.state], item.is_outdated)
+    ):
+        count = min(limit, len(batch.pods))
         if batch.state == "ok":
-            count = min(count, round(room * len(batch.pods) / left))
-            left -= len(batch.pods)
-        room -= count
+            count = min(count, round(limit * len(batch.pods) / remaining))
+            remaining -= len(batch.pods)
+        limit -= count
         for pod in islice(batch.pods.values(), count):
             yield batch, pod

@@ -33,7 +33,7 @@ class Permission(NamedTuple):
     subresource: str = ""
 
 
-def needs(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ...]]:
+def required_permissions(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ...]]:
     """Return the actions that apply to a kind, each with the permissions that it needs."""
     namespace = ref.name if kind.name == "namespaces" else ref.namespace  # as in its requests
     get = Permission("get", kind.resource.group, kind.resource.plural, namespace, ref.name)
@@ -62,7 +62,7 @@ def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> 
     tree = obj or {}
     meta = tree.get("metadata") or {}
     is_cordoned = kind.name == "nodes" and tree.get("spec", {}).get("unschedulable")
-    pointless = "cordon" if is_cordoned else "uncordon"
+    inapplicable = "cordon" if is_cordoned else "uncordon"
     return {
         **{"resource": kind.name, "kind": kind.resource.kind},
         **{"namespace": ref.namespace, "name": ref.name},
@@ -73,7 +73,7 @@ def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> 
         "annotations": meta.get("annotations") or {},
         "conditions": list(_conditions(tree.get("status"))),
         "yaml": yaml_values.dump(obj, sort_keys=True, for_editing=True) if obj else "",
-        "actions": [each for each in allowed if obj and each != pointless],
+        "actions": [each for each in allowed if obj and each != inapplicable],
         "replicas": None,
         "containers": containers(obj) if obj and kind.name == "pods" else [],
         "hasUsage": obj is not None and usage.source(kind, obj) is not None,
@@ -89,7 +89,9 @@ def table_facts(columns: Sequence[Column], cells: Sequence[Any]) -> list[tuple[s
 
 def containers(pod: Json) -> list[str]:
     """Return a pod's containers: the default one first, init containers last."""
-    names = [it["name"] for each in _CONTAINER_LISTS for it in pod["spec"].get(each) or ()]
+    names = [
+        container["name"] for each in _CONTAINER_LISTS for container in pod["spec"].get(each) or ()
+    ]
     default = (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
     return sorted(names, key=lambda name: name != default)
 

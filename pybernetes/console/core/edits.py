@@ -30,26 +30,30 @@ def source(obj: Json, *, with_status: bool = False) -> str:
     return _dump(tree)
 
 
-def check(original: Json, edited: Json, current: Json, *, with_status: bool = False) -> list[str]:
+def check(
+    original: Json, local_value: Json, current: Json, *, with_status: bool = False
+) -> list[str]:
     """Return warnings about changes that are not sent. Raises BadRequest, Conflict."""
     for path in _IDENTITY:
-        was, given = _at(current, path), _at(edited, path)
-        if given != was:
-            raise BadRequest(f'{path} cannot be changed: it must be "{was or ""}"')
+        old_value, new_value = _at(current, path), _at(local_value, path)
+        if new_value != old_value:
+            raise BadRequest(f'{path} cannot be changed: it must be "{old_value or ""}"')
     if _at(original, "metadata.uid") not in (None, _at(current, "metadata.uid")):
         raise Conflict("the object was deleted and created again while you edited it")
     ignored = [] if with_status else ["status"]
     return [
         f"{path} is set by the server; your value is ignored"
         for path in (*ignored, *(f"metadata.{key}" for key in _SERVER_METADATA))
-        if _at(edited, path) not in (None, _at(original, path), _at(current, path))
+        if _at(local_value, path) not in (None, _at(original, path), _at(current, path))
     ]
 
 
-def patch(original: Json, edited: Json, current: Json, *, with_status: bool = False) -> Json:
+def patch(original: Json, local_value: Json, current: Json, *, with_status: bool = False) -> Json:
     """Return the merge patch with the user's changes, valid for this version. Raises Conflict."""
-    base, mine, theirs = (_editable(each, with_status) for each in (original, edited, current))
-    changes = _changes(theirs, _merge(base, mine, theirs, ""))
+    base, local, remote = (
+        _editable(each, with_status) for each in (original, local_value, current)
+    )
+    changes = _changes(remote, _merge(base, local, remote, ""))
     version = current["metadata"]["resourceVersion"]
     return {**changes, "metadata": {**changes.get("metadata", {}), "resourceVersion": version}}
 
@@ -65,13 +69,13 @@ def _dump(tree: Json) -> str:
 
 
 def _at(obj: Json, path: str) -> Any:
-    above, _, key = path.rpartition(".")
-    return (obj[above] if above else obj).get(key)
+    parent, _, key = path.rpartition(".")
+    return (obj[parent] if parent else obj).get(key)
 
 
 def _editable(obj: Json, with_status: bool) -> Json:
-    metadata = {key: it for key, it in obj["metadata"].items() if key not in _SERVER_METADATA}
-    fields = {key: it for key, it in obj.items() if with_status or key != "status"}
+    metadata = {key: value for key, value in obj["metadata"].items() if key not in _SERVER_METADATA}
+    fields = {key: value for key, value in obj.items() if with_status or key != "status"}
     return {**fields, "metadata": metadata}
 
 
@@ -92,16 +96,16 @@ def _changes(old: Json, new: Json) -> Json:
     return changes
 
 
-def _merge(base: Any, mine: Any, theirs: Any, path: str) -> Any:
-    if _same(base, mine) or _same(mine, theirs):
-        return theirs
-    if _same(base, theirs):
-        return mine
-    if base is _MISSING and isinstance(mine, dict | list):
-        base = type(mine)()
-    sides = (base, mine, theirs)
+def _merge(base: Any, local: Any, remote: Any, path: str) -> Any:
+    if _same(base, local) or _same(local, remote):
+        return remote
+    if _same(base, remote):
+        return local
+    if base is _MISSING and isinstance(local, dict | list):
+        base = type(local)()
+    sides = (base, local, remote)
     if all(isinstance(each, dict) for each in sides):
-        return dict(_merge_members(base, mine, theirs, path + ".{}"))
+        return dict(_merge_members(base, local, remote, path + ".{}"))
     if all(isinstance(each, list) for each in sides):
         for key in _ITEM_KEYS:
             keyed = [_by_key(each, key) for each in sides]
@@ -110,12 +114,16 @@ def _merge(base: Any, mine: Any, theirs: Any, path: str) -> Any:
     raise _conflict(path)
 
 
-def _merge_members(base: Json, mine: Json, theirs: Json, path: str) -> Iterator[tuple[str, Any]]:
+def _merge_members(base: Json, local: Json, remote: Json, path: str) -> Iterator[tuple[str, Any]]:
     """`path` has `{}` in place of the key."""
     before, _, after = path.rpartition("{}")
-    for key in {**mine, **theirs}:
-        was, edited, now = (each.get(key, _MISSING) for each in (base, mine, theirs))
-        if (merged := _merge(was, edited, now, before + key + after)) is not _MISSING:
+    for key in {**local, **remote}:
+        old_value, local_value, remote_value = (
+            each.get(key, _MISSING) for each in (base, local, remote)
+        )
+        if (
+            merged := _merge(old_value, local_value, remote_value, before + key + after)
+        ) is not _MISSING:
             yield key, merged
 
 
@@ -123,23 +131,23 @@ def _by_key(items: list[Any], key: str) -> Json:
     return {str(each[key]): each for each in items if isinstance(each, dict) and key in each}
 
 
-def _merge_items(base: Json, mine: Json, theirs: Json, path: str) -> list[Any]:
+def _merge_items(base: Json, local: Json, remote: Json, path: str) -> list[Any]:
     """Order matters, as in `env`: additions are inserted into the order of the side that
     reordered.
     """
-    merged = dict(_merge_members(base, mine, theirs, path + "[{}]"))
+    merged = dict(_merge_members(base, local, remote, path + "[{}]"))
 
     def is_reordered(side: Json) -> bool:
         return [key for key in side if key in base] != [key for key in base if key in side]
 
-    if is_reordered(mine) and is_reordered(theirs) and list(mine) != list(theirs):
+    if is_reordered(local) and is_reordered(remote) and list(local) != list(remote):
         raise _conflict(path)
-    first, second = (mine, theirs) if is_reordered(mine) else (theirs, mine)
-    order, at = list(first), 0
+    first, second = (local, remote) if is_reordered(local) else (remote, local)
+    order, position = list(first), 0
     for key in second:
         if key not in first:
-            order.insert(at, key)
-        at = order.index(key) + 1
+            order.insert(position, key)
+        position = order.index(key) + 1
     return [merged[key] for key in order if key in merged]
 
 

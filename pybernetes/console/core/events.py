@@ -11,14 +11,14 @@ _SECONDS_CHARS = len("2026-01-01T00:00:00")
 
 def last_seen(event: Json) -> str:
     """Return when an Event last occurred, in RFC 3339 without fractions."""
-    moment: str = (
+    timestamp: str = (
         (event.get("series") or {}).get("lastObservedTime")
         or event.get("lastTimestamp")
         or event.get("deprecatedLastTimestamp")
         or event.get("eventTime")
         or event["metadata"]["creationTimestamp"]
     )
-    return moment[:_SECONDS_CHARS] + "Z"
+    return timestamp[:_SECONDS_CHARS] + "Z"
 
 
 def newest(events: Iterable[Json]) -> list[Json]:

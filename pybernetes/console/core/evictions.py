@@ -20,7 +20,7 @@ def name_of(pod: Json) -> str:
 
 def choose(pods: Iterable[Json], *, force: bool) -> list[Json]:
     """Return the pods to evict. Unless `force`, raises Conflict if data or a pod would be lost."""
-    chosen = sorted((pod for pod in pods if not _stays(pod)), key=name_of)
+    chosen = sorted((pod for pod in pods if not _is_skipped(pod)), key=name_of)
     refused = [
         f"{name_of(pod)} ({', '.join(losses)})" for pod in chosen if (losses := list(_losses(pod)))
     ]
@@ -52,7 +52,7 @@ def _is_finished(pod: Json) -> bool:
     return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
 
 
-def _stays(pod: Json) -> bool:
+def _is_skipped(pod: Json) -> bool:
     if _MIRROR in (pod["metadata"].get("annotations") or {}):
         return True
     return (owners.controller_of(pod) or {}).get("kind") == "DaemonSet" and not _is_finished(pod)

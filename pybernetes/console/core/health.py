@@ -40,4 +40,7 @@ def health(model: Model, namespace: str, findings: Sequence[Finding]) -> Json:
 
 
 def _tally(states: Mapping[State, int]) -> Json:
-    return {"total": sum(states.values()), "healthy": sum(states.get(it, 0) for it in HEALTHY)}
+    return {
+        "total": sum(states.values()),
+        "healthy": sum(states.get(state, 0) for state in HEALTHY),
+    }

@@ -42,7 +42,7 @@ def _of_group(group: Json) -> Iterator[Kind]:
                 Resource(name, version["version"], kind, each["resource"], is_namespaced),
                 tuple(each.get("verbs") or ()),
                 tuple(each.get("shortNames") or ()),
-                tuple(it["subresource"] for it in each.get("subresources") or ()),
+                tuple(entry["subresource"] for entry in each.get("subresources") or ()),
             )
 
 

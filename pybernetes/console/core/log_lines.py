@@ -6,7 +6,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 LINE_BYTES_MAX = 16 << 10
-CUT = " [line truncated]"
+TRUNCATION_MARK = " [line truncated]"
 _STATUSES = ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses")
 
 
@@ -35,7 +35,7 @@ class Lines:
 
 def _text(line: bytes) -> str:
     text = line[:LINE_BYTES_MAX].removesuffix(b"\r").decode(errors="replace")
-    return text + CUT if len(line) > LINE_BYTES_MAX else text
+    return text + TRUNCATION_MARK if len(line) > LINE_BYTES_MAX else text
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,19 +54,19 @@ def latest_run(pod: Json | None, container: str) -> Run:
     """Return a container's latest run from the pod's status."""
     if pod is None:
         return Run((), False, False, "The pod does not exist.")
-    statuses = (it for each in _STATUSES for it in pod.get("status", {}).get(each) or ())
+    statuses = (item for each in _STATUSES for item in pod.get("status", {}).get(each) or ())
     status: Json = next((each for each in statuses if each["name"] == container), {})
     state, last = status.get("state") or {}, status.get("lastState") or {}
     is_running = "running" in state
-    ended = None if is_running else state.get("terminated") or last.get("terminated")
+    terminated = None if is_running else state.get("terminated") or last.get("terminated")
     message = ""
-    if ended:
-        message = f"The container exited with code {ended.get('exitCode', 0)}"
-        reason = state.get("waiting", ended).get("reason")
+    if terminated:
+        message = f"The container exited with code {terminated.get('exitCode', 0)}"
+        reason = state.get("waiting", terminated).get("reason")
         message += f" ({reason})." if reason else "."
     elif not is_running:
         reason = state.get("waiting", {}).get("reason") or "Pending"
         message = f"The container has not started ({reason})."
-    has_log = is_running or bool(ended)
+    has_log = is_running or bool(terminated)
     identity = (pod["metadata"]["uid"], status.get("restartCount", 0), has_log)
     return Run(identity, is_running, has_log, message)

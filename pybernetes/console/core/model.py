@@ -26,7 +26,9 @@ class Model:
         self.nodes = Nodes()
         self.routes: dict[Key, Route] = {}
         self._pod_states: dict[str, Counter[State]] = {}
-        self._resources = {(it.resource.group, it.resource.kind): it.resource for it in KINDS}
+        self._resources = {
+            (item.resource.group, item.resource.kind): item.resource for item in KINDS
+        }
         self._readable: dict[type[Any], set[str]] = {}
 
     def apply(self, old: Any, new: Any) -> bool:
@@ -90,7 +92,9 @@ class Model:
         return Ref(name, key.kind, key.namespace, key.name)
 
     def _apply_pod(self, old: Pod | None, new: Pod | None) -> None:
-        changes = [(it, pod_states.state(it), step) for it, step in ((old, -1), (new, 1)) if it]
+        changes = [
+            (item, pod_states.state(item), step) for item, step in ((old, -1), (new, 1)) if item
+        ]
         for pod, state, step in changes:
             self.nodes.count_pod(pod, state, step)
             for namespace in ("", pod.metadata.namespace):

@@ -84,10 +84,10 @@ class Nodes:
 
 def is_heartbeat(old: Node, new: Node) -> bool:
     """Return whether an update changed nothing that a view or a rule reads."""
-    return _essence(old) == _essence(new)
+    return _relevant_fields(old) == _relevant_fields(new)
 
 
-def _essence(node: Node) -> object:
+def _relevant_fields(node: Node) -> object:
     meta, status = node.metadata, node.status
     conditions = [(each.type, each.status, each.reason, each.message) for each in status.conditions]
     metadata = meta.labels, meta.deletion_timestamp, meta.finalizers, meta.owner_references

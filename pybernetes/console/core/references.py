@@ -43,8 +43,8 @@ def of(obj: Any) -> Iterator[Key]:
         target = obj.spec.scale_target_ref
         yield named(target.api_version, target.kind, namespace, target.name)
     elif isinstance(obj, Event):
-        about = obj.involved_object
-        yield named(about.api_version, about.kind, about.namespace, about.name)
+        involved = obj.involved_object
+        yield named(involved.api_version, involved.kind, involved.namespace, involved.name)
     elif isinstance(obj, PersistentVolumeClaim | PersistentVolume):
         if isinstance(obj, PersistentVolumeClaim):
             yield Key(obj.spec.volume_name, "", "PersistentVolume", "")
@@ -55,7 +55,11 @@ def of(obj: Any) -> Iterator[Key]:
 
 def _of_pod_spec(namespace: str, spec: PodSpec) -> Iterator[Key]:
     found = [pair for each in spec.volumes for pair in _of_volume(each)]
-    found += [pair for it in spec.init_containers + spec.containers for pair in _of_container(it)]
+    found += [
+        pair
+        for container in spec.init_containers + spec.containers
+        for pair in _of_container(container)
+    ]
     found += [("Secret", each.name) for each in spec.image_pull_secrets]
     found.append(("ServiceAccount", spec.service_account_name or "default"))
     return (Key(name, namespace, kind, "") for kind, name in found)

@@ -81,7 +81,7 @@ def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
         pod_labels = _pod_labels(obj)
         found += map(Key.of, snapshot.services_of(ref.namespace, pod_labels))
         policies = snapshot.list(NetworkPolicy, ref.namespace)
-        found += (Key.of(it) for it in policies if _selector(it).matches(pod_labels))
+        found += (Key.of(item) for item in policies if _selector(item).matches(pod_labels))
     if ref.resource == "services":
         found += (key for key, route in model.routes.items() if pair in route.services)
     if ref.resource == f"gateways.{GATEWAY_GROUP}":
@@ -92,7 +92,9 @@ def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
                 found += [each.key] if own in references.of(_example(each)) else []
     for kind in (HorizontalPodAutoscaler, Ingress, PersistentVolumeClaim):
         found += (
-            Key.of(it) for it in snapshot.list(kind, ref.namespace) if own in references.of(it)
+            Key.of(item)
+            for item in snapshot.list(kind, ref.namespace)
+            if own in references.of(item)
         )
     return sorted(found, key=lambda each: (each.kind, each))
 
@@ -106,7 +108,7 @@ def _used(model: Model, own: Key, obj: Any) -> Iterator[Key]:
         return
     yield from references.of(obj)
     if isinstance(obj, StatefulSet):
-        prefixes = {f"{it.metadata.name}-{own.name}" for it in obj.spec.volume_claim_templates}
+        prefixes = {f"{item.metadata.name}-{own.name}" for item in obj.spec.volume_claim_templates}
         claims = map(Key.of, model.snapshot.list(PersistentVolumeClaim, own.namespace))
         yield from sorted(each for each in claims if each.name.rpartition("-")[0] in prefixes)
     workloads: Iterable[Workload] = ()
@@ -122,14 +124,14 @@ def _used(model: Model, own: Key, obj: Any) -> Iterator[Key]:
     yield from sorted(each.key for each in workloads)
 
 
-def _pods(model: Model, ref: Ref, obj: Any, room: int) -> tuple[list[Key], int]:
+def _pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key], int]:
     """Return the first of an object's pods, unhealthy ones preferred, and how many it has."""
     snapshot = model.snapshot
     workload = None if ref.resource == "pods" else model.workloads.get(key_of(ref))
     if workload is not None:
         batches = list(workload.batches())
         ranked = [(RANK[batch.state], name) for batch in batches for name in batch.pods]
-        names = [name for _, name in heapq.nsmallest(room, ranked)]
+        names = [name for _, name in heapq.nsmallest(limit, ranked)]
         return [Key(name, ref.namespace, "Pod", "") for name in names], len(ranked)
     pods: Iterable[Any] = () if obj is None else snapshot.owned_by(obj)
     if ref.resource == "nodes":
@@ -144,7 +146,7 @@ def _pods(model: Model, ref: Ref, obj: Any, room: int) -> tuple[list[Key], int]:
         for each in pods
         if isinstance(each, Pod)
     ]
-    return [Key(name, ns, "Pod", "") for _, name, ns in heapq.nsmallest(room, found)], len(found)
+    return [Key(name, ns, "Pod", "") for _, name, ns in heapq.nsmallest(limit, found)], len(found)
 
 
 def _selector(policy: NetworkPolicy) -> labels.Selector:

@@ -48,7 +48,9 @@ def to_json(workload: Json, history: dict[int, Json]) -> list[Json]:
         {
             "revision": number,
             "created": each["metadata"]["creationTimestamp"],
-            "images": [it.get("image", "") for it in _template(each)["spec"]["containers"]],
+            "images": [
+                container.get("image", "") for container in _template(each)["spec"]["containers"]
+            ],
             "cause": _annotations(each).get(_CAUSE, ""),
             "current": number == current or (current is None and number == max(history)),
         }

@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Iterator
 import pytest
 import yaml
 
-from pybernetes.console.core.log_lines import CUT, LINE_BYTES_MAX
+from pybernetes.console.core.log_lines import LINE_BYTES_MAX, TRUNCATION_MARK
 from pybernetes.machinery import errors
 from tests.support import custom_resources
 from tests.support.console_client import Console, Page, running_console, token_kubeconfig
@@ -204,7 +204,7 @@ time.sleep(900)
     apply(cluster, python_pod("talker", program))
     await view.until(lambda value: "run " in str(value["lines"]))
     pid, invalid, long, first = visible_lines(view.values)
-    assert (invalid, long) == ("caf\ufffd", "x" * LINE_BYTES_MAX + CUT)
+    assert (invalid, long) == ("caf\ufffd", "x" * LINE_BYTES_MAX + TRUNCATION_MARK)
     previous = await page.open("logs", namespace="default", name="talker", previous=True)
     assert "previous terminated container" in (await previous.until())["message"]
     send_sigusr1(cluster, "talker", pid)

@@ -1,6 +1,6 @@
 import pytest
 
-from pybernetes.console.core.log_lines import CUT, LINE_BYTES_MAX, Lines
+from pybernetes.console.core.log_lines import LINE_BYTES_MAX, TRUNCATION_MARK, Lines
 
 
 @pytest.mark.parametrize("size", [1, 1000, LINE_BYTES_MAX, 10 * LINE_BYTES_MAX])
@@ -13,4 +13,4 @@ def test_line_splitting_is_independent_of_chunk_size(size: int) -> None:
         for offset in range(0, len(log), size)
         for line in lines.feed(log[offset : offset + size])
     ]
-    assert found + lines.end() == ["é", "", longest, longest + CUT, "\ufffd last"]
+    assert found + lines.end() == ["é", "", longest, longest + TRUNCATION_MARK, "\ufffd last"]
