@@ -16,7 +16,7 @@ DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 
 class ProxyError(OSError):
-    """The proxy setting is unusable, or the proxy refuses."""
+    """The proxy setting is invalid, or the proxy rejects the request."""
 
 
 def proxy_for(
@@ -58,7 +58,8 @@ async def proxy_middleware(
     request.proxy = URL(proxy.geturl()) if proxy else None
     try:
         return await handler(request)
-    except aiohttp.ClientHttpProxyError as error:  # its own text has the proxy's password
+    # aiohttp's error message contains the proxy's password
+    except aiohttp.ClientHttpProxyError as error:
         raise aiohttp.ClientConnectionError(refusal(error.status)) from None
 
 

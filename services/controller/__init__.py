@@ -1,10 +1,10 @@
 """pybernetes-controller: the controller manager, which runs all controllers in one process.
 
-Owns nothing but the decisions: what the declared state of the cluster asks for, given the observed
-one. Each loop is a pure `reconcile(observed) -> actions` in a folder of `core/`, run by one shell.
+Owns only the decisions that move the observed state towards the desired state. Each controller is a
+pure `reconcile(observed) -> actions` in a directory of `core/`, run by a shared shell.
 
-Calls the API server, and nobody else. Holds the Lease `kube-controller-manager` while it acts, so
-that of several replicas one does. Losing it, or being killed, costs time and nothing else.
+Calls only the API server. Holds the Lease `kube-controller-manager` while it acts, so only one
+replica is active. Losing the Lease, or being killed, only delays work.
 
 Never talks to nodes, runs containers, or keeps state on disk.
 """

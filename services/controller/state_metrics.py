@@ -27,8 +27,6 @@ STANDBY: Final = b"# This controller is on standby. The leader reports the clust
 
 
 class StateMetrics:
-    """Serves the state metrics of one controller."""
-
     def __init__(self, caches: Caches, elected: Elected | None, progress: Progress) -> None:
         """`elected` is None for a controller without leader election."""
         self._caches = caches

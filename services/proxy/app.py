@@ -127,7 +127,7 @@ def _engine(
     if inside is None:
         pods = IPv4Network(config.cluster_cidr)
 
-        def is_host(address: str) -> bool:  # a node's address is kept, like a pod's
+        def is_host(address: str) -> bool:  # a node's source address is preserved, like a pod's
             return IPv4Address(address) not in pods and is_local_address(address)
 
         clients = ClientAddresses(pods, is_host) if has_host_bridge(config) else None
@@ -146,7 +146,7 @@ def _engine(
 
 
 async def _configure_host(proxy: Proxy) -> None:
-    """Set up routes; without the right to, log that and serve the rest."""
+    """Set up routes; without permission, log an error and continue."""
     config = proxy.config
     if anyip.is_needed(config.service_cidr):
         elsewhere = Machines(config, proxy.informers, proxy.events, proxy.engine.network.clients)

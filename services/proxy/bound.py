@@ -1,4 +1,4 @@
-"""The proxy's listening sockets: those that it serves, and those that it has inherited."""
+"""The proxy's listening sockets, both active and inherited."""
 
 import asyncio
 import socket
@@ -8,7 +8,7 @@ from weakref import WeakValueDictionary
 
 
 class Key(NamedTuple):
-    """What a socket listens for; with steering, it is bound to another address."""
+    """The address that a socket serves; with steering, the socket is bound to another one."""
 
     kind: int
     address: str
@@ -18,11 +18,11 @@ class Key(NamedTuple):
 
 
 class Bound:
-    """Does not own the sockets that it has returned."""
+    """The registry of listening sockets. Callers own the sockets that they claim."""
 
     def __init__(self) -> None:
         self.inherited: dict[Key, socket.socket] = {}
-        """Those of the previous proxy that are not claimed yet."""
+        """The previous proxy's sockets that are not claimed yet."""
         self.is_all_claimed = asyncio.Event()
         self.is_all_claimed.set()
         self._served: WeakValueDictionary[Key, socket.socket] = WeakValueDictionary()
@@ -36,7 +36,10 @@ class Bound:
     def claim(
         self, key: Key, make: Callable[[socket.socket | None], socket.socket]
     ) -> socket.socket:
-        """Return what `make` returns for the inherited socket, or for None. Raises OSError."""
+        """Register the socket that `factory` builds from the inherited one or None.
+
+        Raises OSError.
+        """
         inherited = self.inherited.pop(key, None)
         if not self.inherited:
             self.is_all_claimed.set()

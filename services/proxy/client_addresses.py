@@ -17,13 +17,13 @@ ADDRESSES_MAX: Final = 16_384
 
 class _Address(NamedTuple):
     priority: bytes
-    """Empty for an address of this machine: a backend sees those as its node."""
+    """Empty for an address of this machine, which a backend sees as its node's."""
     is_in_pod_network: bool
     is_remote_pod: bool
 
 
 class ClientAddresses:
-    """Decides which connections keep their client's address: those whose replies pass here."""
+    """Preserves the client's source IP on connections whose replies pass through this machine."""
 
     def __init__(self, pods: IPv4Network, is_host: Callable[[str], bool]) -> None:
         self._pods = pods
@@ -32,12 +32,12 @@ class ClientAddresses:
         self._classify = lru_cache(maxsize=ADDRESSES_MAX)(self._classified)
 
     def set_remote(self, networks: Collection[IPv4Network]) -> None:
-        """Take note of the pod networks of other machines."""
+        """Set the pod networks of other machines."""
         self._remote = networks
         self._classify.cache_clear()
 
     def preserve(self, sock: socket.socket, client_ip: str, backend_ip: str) -> None:
-        """Prepare a socket that is not connected yet."""
+        """Mark an unconnected socket with the client's IP, if that can be preserved."""
         client, backend = self._classify(client_ip), self._classify(backend_ip)
         if not client.priority or not backend.is_in_pod_network or client_ip == backend_ip:
             return

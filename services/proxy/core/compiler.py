@@ -21,7 +21,7 @@ class Compiler:
     """Keeps a table up to date, one Service at a time."""
 
     def __init__(self, reserved: Iterable[Front] = (), networks: Networks | None = None) -> None:
-        """No Service gets a `reserved` front, such as that of cluster DNS."""
+        """No Service may listen on a `reserved` address, such as that of cluster DNS."""
         self.table = Table(reserved)
         self.networks = networks or Networks()
         self._nodes = Nodes({}, (LOOPBACK,), self.networks.services)

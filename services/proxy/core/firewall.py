@@ -47,7 +47,7 @@ def tunnel_id(pods: IPv4Network) -> int:
 def tunnel(pods: IPv4Network, port: int, peers: Iterable[IPv4Address]) -> list[nft.Message]:
     """Accept the cluster's VXLAN packets only from its machines: they can carry any source address.
 
-    What enters the tunnel gets a source in the pod network, so that replies take the same path.
+    Packets that enter the tunnel get a source in the pod network, so replies take the same path.
     """
     table, vni = tunnel_table(pods), tunnel_id(pods).to_bytes(VNI_BYTES)
     is_ours = nft.protocol(UDP_PROTOCOL) + nft.destination_port()
@@ -101,7 +101,7 @@ def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]
 def nat(
     pods: IPv4Network, no_masquerade: Iterable[IPv4Network], *, keeps_clients: bool
 ) -> list[nft.Message]:
-    """Masquerade what leaves the pod network, and give the proxy's connections their client's IP.
+    """Masquerade traffic that leaves the pod network, and SNAT the proxy's to the client's IP.
 
     The proxy puts that address into its socket's priority; see `client_addresses`.
     """

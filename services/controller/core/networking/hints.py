@@ -1,7 +1,7 @@
 """Topology hints of endpoints, from `spec.trafficDistribution` or the topology mode annotation.
 
 Source: Kubernetes staging/src/k8s.io/endpointslice (trafficdist, topologycache).
-Differs: no event says whether the annotation has led to hints.
+Differs: no Event reports whether the annotation has led to hints.
 """
 
 import math
@@ -54,7 +54,7 @@ def zone_shares(nodes: Iterable[Node]) -> dict[str, float]:
 def hinted(
     service: Service, endpoints: Mapping[str, Endpoint], shares: Mapping[str, float]
 ) -> dict[str, Endpoint]:
-    """Return those endpoints, by pod uid, that get hints, with their hints."""
+    """Return the endpoints that get hints, by pod UID, with the hints set."""
     distribution, is_auto = service.spec.traffic_distribution, is_automatic(service)
     if not distribution and not is_auto:
         return {}

@@ -24,11 +24,11 @@ FAILED = "SyncLoadBalancerFailed"
 
 @dataclass(frozen=True, slots=True)
 class Observed:
-    """All that one reconcile depends on."""
+    """The inputs of one reconcile."""
 
     service: Service | None
     reserved: tuple[IPAddress, ...]
-    """By this controller, for a Service of this name."""
+    """The IPAddresses that this controller reserved for a Service of this name."""
     pool: IPv4Network | None
     """None: the load balancer is switched off."""
     is_taken: Callable[[str], bool]
@@ -38,11 +38,11 @@ class Observed:
 
 
 class _NoAddress(Exception):
-    """The message gives the reason."""
+    """No address can be assigned; the message gives the reason."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
-    """Reserve an address, show it in the Service, and release all others, in this order."""
+    """Reserve an address, publish it in the status, and release all others, in this order."""
     service, address = observed.service, ""
     if service is not None:
         reserved = {each.metadata.name for each in observed.reserved}
@@ -57,7 +57,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
                 yield RecordEvent(service, "Warning", FAILED, str(error))
         if address and address not in reserved:
             yield _reserve(service, address)
-        # Other load balancers use the same finalizer, so we leave it on what was never ours.
+        # Other load balancers use the same finalizer, so leave it on Services we never managed.
         if address or owned or (is_deleted and is_managed(service) and observed.pool and not shown):
             yield from _show(service, address, is_foreign=is_foreign)
     for each in observed.reserved:
@@ -109,8 +109,8 @@ def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
     for address in (*shown, *sorted(owned)):
         if is_in(pool, address):
             return address
-    # The name decides where the search starts: it ends soon, and a Service that is deleted and
-    # created again usually gets its old address.
+    # Start at a hash of the name: the search is short, and a recreated Service usually gets its old
+    # address.
     numbers = _numbers(pool)
     start = zlib.crc32(f"{service.metadata.namespace}/{service.metadata.name}".encode())
     for step in range(len(numbers)):

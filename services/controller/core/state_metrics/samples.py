@@ -76,12 +76,11 @@ def resources(amounts: Mapping[str, str]) -> Iterator[tuple[str, str, float]]:
 
 
 def amount(text: str) -> float:
-    """Return a quantity in cores, bytes or pieces."""
+    """Return a quantity in cores, bytes or as a count."""
     return float(quantity.parse(text))
 
 
 def boolean(value: bool | None) -> str:
-    """Return a boolean as a label value."""
     return "true" if value else "false"
 
 

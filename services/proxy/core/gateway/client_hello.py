@@ -16,7 +16,7 @@ class MalformedHello(ValueError):
 
 
 def server_name(data: bytes) -> str | int:
-    """Return the name (empty if none), or the size that `data` must have to tell more.
+    """Return the server name (empty if none), or the number of bytes needed to parse further.
 
     Raises MalformedHello.
     """
@@ -55,7 +55,7 @@ def _name_in(rest: memoryview) -> str:
 
 
 def _vector(data: memoryview, length_bytes: int) -> tuple[memoryview, memoryview]:
-    """Return a field that begins with its length, and what follows it."""
+    """Split a length-prefixed field from the remaining bytes."""
     end = length_bytes + int.from_bytes(data[:length_bytes])
     if len(data) < end:
         raise MalformedHello("truncated ClientHello")

@@ -1,4 +1,4 @@
-"""What a rule does to a request: backend selection, redirects, rewrites and header changes."""
+"""Route filters: backend selection, redirects, rewrites and header changes."""
 
 import random
 import re
@@ -13,7 +13,7 @@ from .model import HeaderChanges, Match, PathChange, Redirect, Rule, Target
 from .routing import path_groups
 
 HEADER_CHANGES_MAX: Final = 4_096
-"""Kept in encoded form."""
+"""The size of the cache of encoded header changes."""
 
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _GROUP: Final = re.compile(r"\$([1-9])")
@@ -66,7 +66,7 @@ def redirect_response(
 def backend_request(
     request: Request, origin: Origin, port: int, rule: Rule, target: Target, path_and_query: str
 ) -> Request:
-    """Return the request as `target` gets it. Raises HttpError."""
+    """Build the request to forward to `target`. Raises HttpError."""
     authority, client_ip = request.authority, origin.client_ip.encode()
     headers = [
         *request.headers,

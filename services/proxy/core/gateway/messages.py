@@ -77,7 +77,7 @@ class Request:
         self.authority = authority
         self.headers = headers
         self.length = length
-        """Content-Length, if it was given."""
+        """Content-Length, if present."""
         self.upgrade = b""
         self.expects_continue = False
         self.accepts_trailers = False
@@ -100,7 +100,7 @@ class Response:
         self.status = status
         self.headers = headers
         self.length = length
-        """Content-Length, if it was given."""
+        """Content-Length, if present."""
         self.upgrade = b""
 
 

@@ -86,7 +86,7 @@ class Redirect:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """What happens to matching requests: a fixed status, a redirect, or forwarding."""
+    """The action for matching requests: a fixed status, a redirect, or forwarding."""
 
     owner: str
     """Such as `Ingress default/shop`, for logs and metrics."""
@@ -140,7 +140,7 @@ class Listener:
     """
 
     hostname: str = ""
-    """As of a virtual host. The most specific listener of a port takes the request."""
+    """Same syntax as `VirtualHost.hostname`. The port's most specific listener gets the request."""
     hosts: tuple[VirtualHost, ...] = ()
     certificates: tuple[tuple[str, Certificate], ...] = ()
     """By SNI host name, which may be a wildcard; the empty name is the default."""
@@ -157,6 +157,6 @@ class Port:
     number: int
     """The port that clients of the Service use."""
     addresses: tuple[tuple[str, int], ...]
-    """Where to listen."""
+    """The addresses to listen on."""
     is_tls: bool = False
     listeners: tuple[Listener, ...] = ()
