@@ -100,9 +100,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     if predecessor is None:
         lifecycle.serve_dns()
     if rules is not None:
-        further = ServiceNetworks(networks, firewall, rules)
-        further.restore()  # before the firewall writes its table
-        writers.start(further.run(follower.synced, informers, events), "service-networks")
+        service_networks = ServiceNetworks(networks, firewall, rules)
+        service_networks.restore()  # before the firewall writes its table
+        writers.start(service_networks.run(follower.synced, informers, events), "service-networks")
         writers.start(routing_rules.keep(networks.pods, rules), "routing-rules")
     writers.start(firewall.run(), "firewall")
     await _configure_host(proxy)
@@ -123,8 +123,10 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
 def _engine(
     config: Config, load: Load, outliers: Outliers, bound: Bound, resources: AsyncExitStack
 ) -> Engine:
-    inside = RootlessNetwork.find(config.rootless_network, config.cluster_cidr, config.service_cidr)
-    if inside is None:
+    rootless = RootlessNetwork.find(
+        config.rootless_network, config.cluster_cidr, config.service_cidr
+    )
+    if rootless is None:
         pods = IPv4Network(config.cluster_cidr)
 
         def is_host(address: str) -> bool:  # a node's source address is preserved, like a pod's
@@ -139,7 +141,7 @@ def _engine(
         return Engine(load, outliers, network=host)
     from .rootless import BothNetworks  # most proxies have one network
 
-    network = BothNetworks(inside, bound)
+    network = BothNetworks(rootless, bound)
     engine = Engine(load, outliers, network=network)
     network.relay_egress(engine, outliers, config.dns_address, config.dns_port)
     return engine
@@ -149,8 +151,10 @@ async def _configure_host(proxy: Proxy) -> None:
     """Set up routes; without permission, log an error and continue."""
     config = proxy.config
     if anyip.is_needed(config.service_cidr):
-        elsewhere = Machines(config, proxy.informers, proxy.events, proxy.engine.network.clients)
-        proxy.writers.start(elsewhere.run(), "machines")
+        remote_machines = Machines(
+            config, proxy.informers, proxy.events, proxy.engine.network.clients
+        )
+        proxy.writers.start(remote_machines.run(), "machines")
     service_cidr = config.service_cidr
     try:
         await asyncio.to_thread(anyip.install, service_cidr)

@@ -34,7 +34,7 @@ class Bound:
         self.is_all_claimed.clear()
 
     def claim(
-        self, key: Key, make: Callable[[socket.socket | None], socket.socket]
+        self, key: Key, factory: Callable[[socket.socket | None], socket.socket]
     ) -> socket.socket:
         """Register the socket that `factory` builds from the inherited one or None.
 
@@ -43,7 +43,7 @@ class Bound:
         inherited = self.inherited.pop(key, None)
         if not self.inherited:
             self.is_all_claimed.set()
-        sock = self._served[key] = make(inherited)
+        sock = self._served[key] = factory(inherited)
         return sock
 
     def close_inherited(self) -> None:

@@ -29,7 +29,7 @@ class ClientAddresses:
         self._pods = pods
         self._is_host = is_host
         self._remote: Collection[IPv4Network] = ()
-        self._classify = lru_cache(maxsize=ADDRESSES_MAX)(self._classified)
+        self._classify = lru_cache(maxsize=ADDRESSES_MAX)(self._classify_uncached)
 
     def set_remote(self, networks: Collection[IPv4Network]) -> None:
         """Set the pod networks of other machines."""
@@ -48,7 +48,7 @@ class ClientAddresses:
         except PermissionError:  # without CAP_NET_ADMIN there is no rule either, which is logged
             return
 
-    def _classified(self, text: str) -> _Address:
+    def _classify_uncached(self, text: str) -> _Address:
         address = IPv4Address(text)
         return _Address(
             b"" if self._is_host(text) else struct.pack("=I", int(address)),

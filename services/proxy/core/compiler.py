@@ -61,11 +61,11 @@ class Compiler:
 def by_service(slices: Iterable[EndpointSlice]) -> dict[Key, tuple[EndpointSlice, ...]]:
     """Group slices by the Service they belong to."""
     groups: dict[Key, list[EndpointSlice]] = {}
-    for part in slices:
-        name = part.metadata.labels.get(SERVICE_NAME_LABEL)
+    for endpoint_slice in slices:
+        name = endpoint_slice.metadata.labels.get(SERVICE_NAME_LABEL)
         if name:
-            groups.setdefault((part.metadata.namespace, name), []).append(part)
+            groups.setdefault((endpoint_slice.metadata.namespace, name), []).append(endpoint_slice)
     return {
-        key: tuple(sorted(parts, key=lambda part: part.metadata.name))
-        for key, parts in groups.items()
+        key: tuple(sorted(group, key=lambda endpoint_slice: endpoint_slice.metadata.name))
+        for key, group in groups.items()
     }

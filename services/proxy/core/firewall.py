@@ -50,17 +50,17 @@ def tunnel(pods: IPv4Network, port: int, peers: Iterable[IPv4Address]) -> list[n
     Packets that enter the tunnel get a source in the pod network, so replies take the same path.
     """
     table, vni = tunnel_table(pods), tunnel_id(pods).to_bytes(VNI_BYTES)
-    is_ours = nft.protocol(UDP_PROTOCOL) + nft.destination_port()
-    is_ours += nft.compare(port.to_bytes(2))
-    is_ours += nft.transport_bytes(VNI_OFFSET_BYTES, VNI_BYTES) + nft.compare(vni)
+    is_cluster_vxlan = nft.protocol(UDP_PROTOCOL) + nft.destination_port()
+    is_cluster_vxlan += nft.compare(port.to_bytes(2))
+    is_cluster_vxlan += nft.transport_bytes(VNI_OFFSET_BYTES, VNI_BYTES) + nft.compare(vni)
     guard = [
-        is_ours + nft.source() + nft.in_set("machines") + nft.verdict(nft.ACCEPT),
-        is_ours + nft.verdict(nft.DROP),
+        is_cluster_vxlan + nft.source() + nft.in_set("machines") + nft.verdict(nft.ACCEPT),
+        is_cluster_vxlan + nft.verdict(nft.DROP),
     ]
-    enters = nft.meta(nft.META_OIFNAME) + nft.compare(tunnel_device(pods).encode() + b"\0")
+    into_tunnel = nft.meta(nft.META_OIFNAME) + nft.compare(tunnel_device(pods).encode() + b"\0")
     sources = [
         nft.source() + nft.within(pods) + nft.verdict(nft.ACCEPT),
-        enters + nft.masquerade(),
+        into_tunnel + nft.masquerade(),
     ]
     return [
         *nft.empty_table(table),
@@ -84,13 +84,16 @@ def isolation(bridge: str, networks: Iterable[IPv4Network]) -> list[nft.Message]
     addresses, as kind's does.
     """
     table, accept, drop = isolation_table(bridge), nft.verdict(nft.ACCEPT), nft.verdict(nft.DROP)
-    passing = [
+    accept_rules = [
         *(each + accept for each in arrives_locally(bridge)),
         nft.conntrack(nft.CT_DIRECTION) + nft.compare(nft.CT_REPLY) + accept,
         nft.conntrack_state(nft.STATUS_DNAT, nft.CT_STATUS) + accept,
     ]
-    to_host = [*passing, *(nft.destination() + nft.within(each) + drop for each in networks)]
-    to_pods = [*passing, nft.meta(nft.META_OIFNAME) + nft.compare(bridge.encode() + b"\0") + drop]
+    to_host = [*accept_rules, *(nft.destination() + nft.within(each) + drop for each in networks)]
+    to_pods = [
+        *accept_rules,
+        nft.meta(nft.META_OIFNAME) + nft.compare(bridge.encode() + b"\0") + drop,
+    ]
     return [
         *nft.empty_table(table),
         *nft.base_chain(table, "input", "filter", nft.INPUT, nft.PRIORITY_FILTER, to_host),

@@ -74,19 +74,26 @@ def hinted(
     return found
 
 
-def _balanced(homes: Mapping[str, str], shares: Mapping[str, float]) -> dict[str, str]:
+def _balanced(endpoint_zones: Mapping[str, str], shares: Mapping[str, float]) -> dict[str, str]:
     """Return the zone that each endpoint serves: its own, unless another has too few."""
-    least = {zone: math.ceil(share * len(homes) / OVERLOAD_MAX) for zone, share in shares.items()}
-    if len(shares) < 2 or not all(homes.values()) or sum(least.values()) > len(homes):
+    minimums = {
+        zone: math.ceil(share * len(endpoint_zones) / OVERLOAD_MAX)
+        for zone, share in shares.items()
+    }
+    if (
+        len(shares) < 2
+        or not all(endpoint_zones.values())
+        or sum(minimums.values()) > len(endpoint_zones)
+    ):
         return {}
     members: dict[str, list[str]] = {zone: [] for zone in shares}
-    for uid, zone in homes.items():
+    for uid, zone in endpoint_zones.items():
         members.setdefault(zone, []).append(uid)
 
     def surplus(zone: str) -> float:
-        return len(members[zone]) - shares.get(zone, 0.0) * len(homes)
+        return len(members[zone]) - shares.get(zone, 0.0) * len(endpoint_zones)
 
-    while short := [zone for zone in shares if len(members[zone]) < least[zone]]:
-        giver = max((z for z in members if len(members[z]) > least.get(z, 0)), key=surplus)
-        members[min(short, key=surplus)].append(members[giver].pop())
+    while underserved := [zone for zone in shares if len(members[zone]) < minimums[zone]]:
+        donor = max((z for z in members if len(members[z]) > minimums.get(z, 0)), key=surplus)
+        members[min(underserved, key=surplus)].append(members[donor].pop())
     return {uid: zone for zone, uids in members.items() for uid in uids}

@@ -46,9 +46,9 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     service, address = observed.service, ""
     if service is not None:
         reserved = {each.metadata.name for each in observed.reserved}
-        shown = [each.ip for each in service.status.load_balancer.ingress]
-        owned = reserved | _lost_reservation(observed, service, shown)
-        is_foreign = not owned.issuperset(shown)
+        published = [each.ip for each in service.status.load_balancer.ingress]
+        owned = reserved | _lost_reservation(observed, service, published)
+        is_foreign = not owned.issuperset(published)
         is_deleted = service.metadata.deletion_timestamp is not None
         if is_managed(service) and not is_foreign and not is_deleted:
             try:
@@ -58,8 +58,12 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         if address and address not in reserved:
             yield _reserve(service, address)
         # Other load balancers use the same finalizer, so leave it on Services we never managed.
-        if address or owned or (is_deleted and is_managed(service) and observed.pool and not shown):
-            yield from _show(service, address, is_foreign=is_foreign)
+        if (
+            address
+            or owned
+            or (is_deleted and is_managed(service) and observed.pool and not published)
+        ):
+            yield from _publish(service, address, is_foreign=is_foreign)
     for each in observed.reserved:
         if each.metadata.name != address:
             yield Delete(each)
@@ -81,16 +85,22 @@ def owner_of(address: IPAddress) -> tuple[str, ...]:
 def is_in(pool: IPv4Network | None, text: str) -> bool:
     """Return whether a pool may hand out an address."""
     try:
-        return pool is not None and int(IPv4Address(text)) in _numbers(pool)
+        return pool is not None and int(IPv4Address(text)) in _host_range(pool)
     except ValueError:
         return False
 
 
-def _lost_reservation(observed: Observed, service: Service, shown: list[str]) -> set[str]:
+def _lost_reservation(observed: Observed, service: Service, published: list[str]) -> set[str]:
     """Return the address in the status if it is ours and only its IPAddress is missing."""
-    if len(shown) != 1 or not is_managed(service) or FINALIZER not in service.metadata.finalizers:
+    if (
+        len(published) != 1
+        or not is_managed(service)
+        or FINALIZER not in service.metadata.finalizers
+    ):
         return set()
-    return {each for each in shown if is_in(observed.pool, each) and not observed.is_taken(each)}
+    return {
+        each for each in published if is_in(observed.pool, each) and not observed.is_taken(each)
+    }
 
 
 def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
@@ -105,13 +115,13 @@ def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
         if requested not in owned and observed.is_taken(requested):
             raise _NoAddress(f"loadBalancerIP {requested} is already in use")
         return requested
-    shown = (each.ip for each in service.status.load_balancer.ingress)
-    for address in (*shown, *sorted(owned)):
+    published = (each.ip for each in service.status.load_balancer.ingress)
+    for address in (*published, *sorted(owned)):
         if is_in(pool, address):
             return address
     # Start at a hash of the name: the search is short, and a recreated Service usually gets its old
     # address.
-    numbers = _numbers(pool)
+    numbers = _host_range(pool)
     start = zlib.crc32(f"{service.metadata.namespace}/{service.metadata.name}".encode())
     for step in range(len(numbers)):
         address = str(IPv4Address(numbers[(start + step) % len(numbers)]))
@@ -120,7 +130,7 @@ def _choose(observed: Observed, service: Service, owned: set[str]) -> str:
     raise _NoAddress(f"no address is free in the load balancer range {pool}")
 
 
-def _numbers(pool: IPv4Network) -> range:
+def _host_range(pool: IPv4Network) -> range:
     numbers = range(int(pool.network_address), int(pool.broadcast_address) + 1)
     return numbers[1:-1] or numbers
 
@@ -133,7 +143,7 @@ def _reserve(service: Service, address: str) -> Create:
     return Create(IPAddress, tree)
 
 
-def _show(service: Service, address: str, *, is_foreign: bool) -> Iterator[Patch]:
+def _publish(service: Service, address: str, *, is_foreign: bool) -> Iterator[Patch]:
     """Set the address and the finalizer, or remove both; another controller's address stays."""
     tree: Json = {}
     event = None
@@ -141,11 +151,11 @@ def _show(service: Service, address: str, *, is_foreign: bool) -> Iterator[Patch
     if bool(address) != (FINALIZER in finalizers):
         others = [each for each in finalizers if each != FINALIZER]
         tree["metadata"] = {"finalizers": [*others, FINALIZER] if address else others}
-    shown = [each.ip for each in service.status.load_balancer.ingress]
-    if address and shown != [address]:
+    published = [each.ip for each in service.status.load_balancer.ingress]
+    if address and published != [address]:
         tree["status"] = {"loadBalancer": {"ingress": [{"ip": address, "ipMode": "VIP"}]}}
         event = WriteEvents(service, "EnsuredLoadBalancer", f"Assigned the address {address}")
-    elif shown and not address and not is_foreign:
+    elif published and not address and not is_foreign:
         tree["status"] = {"loadBalancer": {"ingress": None}}
         event = WriteEvents(service, "DeletedLoadBalancer", "Released the address")
     if tree:

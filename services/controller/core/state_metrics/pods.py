@@ -43,10 +43,10 @@ def _reasons(pod: Pod) -> Samples:
     status = pod.status
     found = [condition.reason for condition in status.conditions]
     found += [c.state.terminated.reason for c in status.container_statuses if c.state.terminated]
-    known = [reason for reason in found if reason in _REASONS]
+    reasons = [reason for reason in found if reason in _REASONS]
     if status.reason:
-        known.append(status.reason if status.reason in _REASONS else "Other")
-    return {(reason,): 1 for reason in known}
+        reasons.append(status.reason if status.reason in _REASONS else "Other")
+    return {(reason,): 1 for reason in reasons}
 
 
 def _resources(pod: Pod, read: Callable[[ResourceRequirements], Mapping[str, str]]) -> Samples:

@@ -15,12 +15,16 @@ def backends_of(slices: Iterable[EndpointSlice], port_name: str) -> tuple[Backen
     """Return the ready endpoints; if there is none, the terminating ones that still serve."""
     ready: set[Backend] = set()
     terminating: set[Backend] = set()
-    for part in slices:
-        ports = {each.name or "": each.port for each in part.ports if (each.protocol or TCP) == TCP}
+    for endpoint_slice in slices:
+        ports = {
+            each.name or "": each.port
+            for each in endpoint_slice.ports
+            if (each.protocol or TCP) == TCP
+        }
         number = ports.get(port_name)
-        if part.address_type != "IPv4" or not number:
+        if endpoint_slice.address_type != "IPv4" or not number:
             continue
-        for endpoint in part.endpoints:
+        for endpoint in endpoint_slice.endpoints:
             conditions = endpoint.conditions
             backends = [Backend(address, number) for address in endpoint.addresses[:1]]
             if is_ready(conditions):

@@ -82,12 +82,12 @@ def backend_request(
         if changes is not None:
             headers = changed_headers(headers, changes)
             authority = _encoded(changes)[2] or authority
-    sent = Request(
+    forwarded = Request(
         request.method, path_and_query.encode("latin-1"), authority, headers, request.length
     )
-    sent.upgrade = request.upgrade
-    sent.accepts_trailers = request.accepts_trailers
-    return sent
+    forwarded.upgrade = request.upgrade
+    forwarded.accepts_trailers = request.accepts_trailers
+    return forwarded
 
 
 def changed_headers(headers: Fields, changes: HeaderChanges) -> Fields:

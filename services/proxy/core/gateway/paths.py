@@ -37,15 +37,15 @@ def normalize(path: str) -> str:
     if _MALFORMED.search(path):
         raise HttpError(400, "malformed percent-encoding in the path")
     segments = _ESCAPE_OR_RAW.sub(_canonical, path).split("/")
-    kept: list[str] = []
+    resolved: list[str] = []
     for segment in segments:
         if segment == "..":
-            del kept[-1:]
+            del resolved[-1:]
         elif segment not in ("", "."):
-            kept.append(segment)
+            resolved.append(segment)
     if segments[-1] in ("", ".", ".."):
-        kept.append("")
-    return "/" + "/".join(kept)
+        resolved.append("")
+    return "/" + "/".join(resolved)
 
 
 def _canonical(found: re.Match[str]) -> str:

@@ -64,9 +64,12 @@ class _Listener:
                 continue
             for rule in virtual.rules:
                 match = rule.match
-                if (_has_path(match, path) or (rule.status and _has_alias(match, path))) and (
+                if (
+                    _matches_path(match, path)
+                    or (rule.status and _matches_decoded_path(match, path))
+                ) and (
                     not (match.method or match.headers or match.query)
-                    or _has_others(match, query, request)
+                    or _matches_conditions(match, query, request)
                 ):
                     return rule
         return None
@@ -146,7 +149,7 @@ def path_groups(match: Match, path: str) -> tuple[str | None, ...] | None:
     return None if found is None else tuple(found.groups())
 
 
-def _has_path(match: Match, path: str) -> bool:
+def _matches_path(match: Match, path: str) -> bool:
     if match.path_type == "regex":
         return path_groups(match, path) is not None
     if match.path_type == "exact":
@@ -157,7 +160,7 @@ def _has_path(match: Match, path: str) -> bool:
     return path.startswith(prefix) and path[len(prefix) : len(prefix) + 1] in ("", "/")
 
 
-def _has_alias(match: Match, path: str) -> bool:
+def _matches_decoded_path(match: Match, path: str) -> bool:
     """Return whether a path matches if `%3A` and `:` are the same, as for most backends."""
     if match.path_type == "regex":
         escaped = quote(unquote_to_bytes(path)) if "%" in match.path else path
@@ -168,23 +171,23 @@ def _has_alias(match: Match, path: str) -> bool:
     return (path + "/").startswith(wanted.rstrip("/") + "/")
 
 
-def _has_others(match: Match, query: str, request: Request) -> bool:
+def _matches_conditions(match: Match, query: str, request: Request) -> bool:
     if match.method and match.method.encode() != request.method:
         return False
     for condition in match.headers:
         name = condition.name.lower().encode()
         value = request.authority if name == b"host" else value_of(request.headers, name)
-        if value is None or not _has_value(condition, value.decode(errors="replace"), 431):
+        if value is None or not _matches_value(condition, value.decode(errors="replace"), 431):
             return False
     if not match.query:
         return True
     first = dict(reversed(parse_qsl(query, keep_blank_values=True)))
     return all(
-        each.name in first and _has_value(each, first[each.name], 414) for each in match.query
+        each.name in first and _matches_value(each, first[each.name], 414) for each in match.query
     )
 
 
-def _has_value(condition: ValueMatch, value: str, too_long_status: int) -> bool:
+def _matches_value(condition: ValueMatch, value: str, too_long_status: int) -> bool:
     if condition.is_regex:
         if len(value) > paths.PATH_BYTES_MAX:
             raise HttpError(too_long_status, "a header or query parameter is too long")
