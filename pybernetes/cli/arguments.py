@@ -1,17 +1,20 @@
 """What the subcommands of `pybernetes` share: registration, flag types, choosing the cluster.
 
-Every command's parser is built for every run, so commands import their implementation on demand.
+`--help` imports every command's module, so these import slow modules on demand.
 """
 
 import argparse
 import os
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
+from typing import TypeVar
 
 from pybernetes.cluster import data_dirs, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
+
+T = TypeVar("T")
 
 UP_TIMEOUT_S = 120
 UP_TIMEOUT_MAX_S = 10**9
@@ -138,3 +141,31 @@ def running(arguments: argparse.Namespace) -> ClusterSpec:
     if run_dir.locked_by(spec.run) is None and not run_dir.living(spec.run):
         raise ClusterError(f"{spec.data_dir}: this cluster is down; start it with `pybernetes up`")
     return spec
+
+
+def require_multi_machine(spec: ClusterSpec) -> ClusterSpec:
+    """Return the spec. Raises ClusterError for a single-machine cluster."""
+    if not spec.machine:
+        raise ClusterError(
+            "this is a single-machine cluster; to let machines join, run `pybernetes down`, then"
+            " `pybernetes up --multi-machine`"
+        )
+    return spec
+
+
+def run_async(work: Awaitable[T]) -> T:
+    """Run API calls in an event loop. Raises ClusterError for API and kubeconfig errors."""
+    import asyncio
+
+    from pybernetes.client import KubeconfigError
+    from pybernetes.machinery.errors import ApiError
+
+    async def main() -> T:
+        return await work
+
+    try:
+        return asyncio.run(main())
+    except ApiError as error:
+        raise ClusterError(error.message) from error
+    except KubeconfigError as error:
+        raise ClusterError(f"{error}; `pybernetes kubeconfig` prints a new one") from error

@@ -1,29 +1,17 @@
-"""The commands `backup`, `restore` and `recover`."""
+"""The command `pybernetes backup`, and the flags of `up` for scheduled backups."""
 
 import argparse
 import os
-import sys
-from typing import NoReturn
 
-from pybernetes.cluster import data_dirs, run_dir
+from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.operations import external_etcd
 
-from .arguments import (
-    Commands,
-    CommaSeparated,
-    add_timeout,
-    data_dir,
-    existing,
-    require_control_plane,
-)
+from .arguments import Commands, existing, require_control_plane
 
 NO_VOLUMES = "The data of volumes is not in a backup."
-RESTORE_FLAGS = ("api_address", "api_port", "machine", "stores", "runtime", "etcd_servers")
 
 
-def add_commands(commands: Commands) -> None:
-    """Add the commands."""
+def add_command(commands: Commands) -> None:
     backup = commands.add_for_cluster(
         "backup", _backup, "Save a cluster's objects, CAs, keys and settings to one archive."
     )
@@ -34,32 +22,6 @@ def add_commands(commands: Commands) -> None:
         help="directory, s3://BUCKET/PREFIX, or a name in either that ends in .tar.gz (default:"
         " the cluster's --backup-to, or the current directory)",
     )
-    restore = commands.add_for_cluster(
-        "restore", _restore, "Restore a backup into a new or stopped cluster, and start it."
-    )
-    add = restore.add_argument
-    add("archive", metavar="ARCHIVE", help="file or s3://BUCKET/KEY that `backup` wrote")
-    add("--api-address", metavar="IP", help="API server address, if this machine has another")
-    add("--api-port", metavar="PORT", type=int, help="API server port (default: as before)")
-    help = "in a multi-machine cluster, this machine's name (default: as before, or the host name)"
-    add("--machine-name", dest="machine", metavar="NAME", help=help)
-    mode = restore.add_mutually_exclusive_group().add_argument
-    help = "replace the cluster although its control-plane machines still respond; they stop"
-    mode("--replace", action="store_true", help=help)
-    help = "make an independent copy with new keys and no other machines, as for a drill"
-    mode("--copy", action="store_true", help=help)
-    add("--runtime", metavar="NAME", help="container runtime (default: as before)")
-    add("--stores", metavar="N", type=int, help="number of store members (default: as before)")
-    help = "restore into this empty etcd instead of the built-in store"
-    add("--etcd-servers", metavar="URLS", action=CommaSeparated, help=help)
-    for name, flag in external_etcd.FLAGS.items():
-        add(flag, dest=name, metavar="FILE", type=data_dirs.resolve, help=external_etcd.HELP[name])
-    add_timeout(restore)
-    recover = commands.add_for_cluster(
-        "recover", _recover, "After quorum loss, restart the store from this machine's data."
-    )
-    recover.add_argument("--yes", action="store_true", help="do not ask for confirmation")
-    add_timeout(recover)
 
 
 def add_schedule_flags(up: argparse.ArgumentParser) -> None:
@@ -110,37 +72,3 @@ def _backup(arguments: argparse.Namespace) -> int:
         print("This store member is stopped: the backup lacks what others have written since.")
     history.update(spec, time=saved.manifest.time, destination=target.url(name))
     return 0
-
-
-def _restore(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.backup import restoring, settings
-
-    given = {name: it for name in RESTORE_FLAGS if (it := getattr(arguments, name)) is not None}
-    name = "" if arguments.name == data_dirs.DEFAULT else arguments.name or ""
-    request = restoring.Request(
-        location=settings.location(arguments.archive),
-        name=name,
-        given=given,
-        etcd_files={each: it for each in external_etcd.FLAGS if (it := getattr(arguments, each))},
-        replaces=arguments.replace,
-        is_copy=arguments.copy,
-    )
-    spec = restoring.restore(data_dir(arguments), request)
-    print(f"Restored. {NO_VOLUMES}")
-    _start(spec, arguments.timeout)
-
-
-def _recover(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.backup import recovering
-
-    spec = recovering.recover(
-        require_control_plane(existing(arguments)), is_confirmed=arguments.yes
-    )
-    _start(spec, arguments.timeout)
-
-
-def _start(spec: ClusterSpec, timeout_s: float) -> NoReturn:
-    """Become `pybernetes up`. A fork would give every service the backup's memory and keys."""
-    sys.stdout.flush()
-    up = ("up", f"--data-dir={spec.data_dir}", f"--timeout={timeout_s}")
-    os.execv(sys.executable, (sys.executable, "-P", "-m", "pybernetes", *up))

@@ -1,80 +1,25 @@
-"""`pybernetes chaos`: injects faults into a running cluster to test its applications."""
+"""The command `pybernetes chaos`."""
 
-import asyncio
-import math
-from collections.abc import Sequence
-from functools import partial
+import argparse
+import os
 
-import aiohttp
-
-from pybernetes.api.core_v1 import Namespace
-from pybernetes.client.connect import connect
-from pybernetes.cluster import run_dir
-from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.component import crashes
-from pybernetes.operations import faults
-from pybernetes.operations.chaos import load
-from pybernetes.operations.chaos.injector import Injector
-from pybernetes.operations.chaos.report import Request, format_table
-from pybernetes.operations.chaos.schedule import DISK, KINDS, Fault, schedule
-
-SECONDS_MAX = 3_600
+from .arguments import Commands, control_plane
 
 
-def run(
-    spec: ClusterSpec,
-    seed: int,
-    seconds: float,
-    kinds: Sequence[str],
-    targets: Sequence[str],
-    url: str,
-) -> int:
-    """Run and report; return 0 if all processes recovered and none crashed. Raises ClusterError."""
-    if not 0 < seconds <= SECONDS_MAX:
-        raise ClusterError(f"--seconds: Invalid value: {seconds}: must be in (0, {SECONDS_MAX}]")
-    for kind in kinds:
-        if kind not in KINDS:
-            known = ", ".join(f'"{each}"' for each in KINDS)
-            raise ClusterError(f'--faults: Unsupported value: "{kind}": supported values: {known}')
-    for target in targets:
-        faults.check_target(spec, target)
-    if DISK in kinds:
-        faults.check_disk(spec.data_dir)
-    if run_dir.locked_by(spec.run) is None:
-        raise ClusterError(f"{spec.data_dir}: the supervisor is dead; run `pybernetes up` first")
-    planned = schedule(seed, seconds, targets or faults.targets(spec), kinds)
-    with crashes.collecting(spec.run / crashes.LINK) as reports:
-        code = asyncio.run(_run(spec, seed, planned, url))
-        for report in reports():
-            print(f"\n{report}", end="")
-            code = 1
-    return code
+def add_command(commands: Commands) -> None:
+    help = "Kill and freeze a cluster's processes; report the impact."
+    add = commands.add_for_cluster("chaos", _chaos, help).add_argument
+    add("--seed", type=int, help="seed of the fault schedule (default: random)")
+    add("--seconds", type=float, default=60, help="duration (default 60)")
+    add("--faults", default="kill,freeze", help="any of kill, freeze, disk (default kill,freeze)")
+    add("--targets", default="", help="processes to disrupt, such as proxy,node-1 (default: all)")
+    add("--url", default="", help="application URL to poll; failed GETs are counted")
 
 
-async def _run(spec: ClusterSpec, seed: int, planned: Sequence[Fault], url: str) -> int:
-    injector = Injector(spec, partial(print, flush=True))
-    api: list[Request] = []
-    http: list[Request] = []
-    async with connect(spec.kubeconfig) as client, load.session() as session:
-        if url:
-            await _check(session, url)
-        print(f"Seed {seed}: {len(planned)} faults. --seed {seed} repeats them.", flush=True)
-        async with asyncio.TaskGroup() as tasks:
-            loads = [tasks.create_task(load.repeat(lambda: client.get(Namespace, "default"), api))]
-            if url:
-                loads.append(tasks.create_task(load.repeat(lambda: load.fetch(session, url), http)))
-            await injector.run(planned)
-            for each in loads:
-                each.cancel()
-    print("\n" + format_table(injector.outcomes, {"API": api, **({"HTTP": http} if url else {})}))
-    return int(any(math.isinf(each.recovered_s) for each in injector.outcomes))
+def _chaos(arguments: argparse.Namespace) -> int:
+    from pybernetes.operations.chaos.run import run
 
-
-async def _check(session: aiohttp.ClientSession, url: str) -> None:
-    try:
-        async with asyncio.timeout(load.TIMEOUT_S):
-            await load.fetch(session, url)
-    except (OSError, aiohttp.ClientError) as error:
-        raise ClusterError(
-            f"--url: {url} fails before any fault: {type(error).__name__}: {error}"
-        ) from error
+    seed = int.from_bytes(os.urandom(2)) if arguments.seed is None else arguments.seed
+    kinds = arguments.faults.split(",")
+    targets = arguments.targets.split(",") if arguments.targets else []
+    return run(control_plane(arguments), seed, arguments.seconds, kinds, targets, arguments.url)

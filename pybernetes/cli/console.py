@@ -18,8 +18,7 @@ DEFAULT_PORT = 7780
 PORT_MAX = 65535
 
 
-def add_commands(commands: Commands) -> None:
-    """Add the command and its flags."""
+def add_command(commands: Commands) -> None:
     help = "Open a web console for a cluster, on 127.0.0.1."
     add = commands.add_for_cluster("console", _console, help).add_argument
     add("--kubeconfig", metavar="FILE", help="use this file's cluster and user, not the admin")

@@ -9,8 +9,7 @@ from .arguments import Commands, data_dir, existing
 PORT_MAX = 65535
 
 
-def add_commands(commands: Commands) -> None:
-    """Add the command."""
+def add_command(commands: Commands) -> None:
     help = "Check what this host allows, and test a running cluster from a pod."
     add = commands.add_for_cluster("doctor", _doctor, help).add_argument
     add("--json", action="store_true", help="print JSON")

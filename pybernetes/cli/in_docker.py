@@ -17,8 +17,7 @@ from pybernetes.operations.in_docker import engine, image, ports
 from pybernetes.operations.in_docker.container import DATA_VARIABLE, HOST_FILES, Container, Failed
 from pybernetes.operations.up import purge
 
-from . import backup as backup_commands
-from . import in_docker_up
+from . import backup, in_docker_up
 from .arguments import data_dir, existing
 
 ON_HOST = ("env", "kubeconfig", "console")
@@ -143,7 +142,7 @@ def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -
     from pybernetes.operations.backup.destinations import Directory
 
     spec = replace(existing(arguments), name=containers.name_of(container.directory))
-    location, name = backup_commands.place_of(spec, arguments.destination or os.curdir)
+    location, name = backup.place_of(spec, arguments.destination or os.curdir)
     if location.startswith(settings.S3):
         raise ClusterError("a cluster in Docker cannot write to S3; name a directory")
     with (

@@ -23,7 +23,7 @@ from pybernetes.operations.in_docker import engine, image, ports, tunnel
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
 from pybernetes.operations.up import flag_of
 
-from . import up as up_command
+from .up import IS_UP, announce
 
 FIXED = {
     "runtime": "process",
@@ -99,7 +99,7 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
         _run(container, ["up", f"--timeout={arguments.timeout}", *flags(given)])
         replace(container, ingress=ingress).save()
         spec = _forward(container, has_changed=bool(given.keys() & {"api_port", "context"}))
-    up_command.announce(spec, started_s)
+    announce(spec, started_s)
 
 
 def _copy_files(
@@ -133,7 +133,7 @@ def restore(container: Container, arguments: argparse.Namespace) -> None:
         with container.temporary(container.copy(location)) as archive:
             _run(container, ["restore", archive, *options])
         spec = _forward(container, has_changed=True)
-    up_command.announce(spec, started_s)
+    announce(spec, started_s)
 
 
 def flags(fields: dict[str, Any]) -> list[str]:
@@ -190,7 +190,7 @@ def _run(container: Container, command: Sequence[str]) -> None:
     """Show a command's output until it says that the cluster is up, which it is only inside."""
     is_shown = True
     for line in container.lines(command):
-        if is_shown := is_shown and not line.startswith(up_command.IS_UP):
+        if is_shown := is_shown and not line.startswith(IS_UP):
             print(line, end="", flush=True)
 
 

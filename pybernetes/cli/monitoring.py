@@ -1,28 +1,46 @@
-"""The command `pybernetes monitoring DIR`."""
+"""The command `pybernetes monitoring`."""
 
-import asyncio
+import argparse
 import shlex
 from typing import Final
 
-from pybernetes.client.kubeconfig import KubeconfigError
 from pybernetes.cluster import data_dirs, plan
-from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
-from pybernetes.machinery.errors import ApiError
-from pybernetes.operations.monitoring import account, configuration
-from pybernetes.operations.monitoring.configuration import CA, TOKEN
-from pybernetes.operations.monitoring.directory import Directory, check_path
+from pybernetes.cluster.spec import LOOPBACK, ClusterError
+
+from .arguments import Commands, control_plane
 
 PORT_MAX: Final = 65_535
 GRAFANA_PORT: Final = 3_000
 
 
-def run(spec: ClusterSpec, given: str, port: int) -> str:
-    """Write the directory; return what to tell the user. Raises ClusterError, OSError."""
+def add_command(commands: Commands) -> None:
+    help = "Configure Prometheus and Grafana."
+    add = commands.add_for_cluster("monitoring", _monitoring, help).add_argument
+    add("directory", metavar="DIR", help="output: configuration, token, alerts and dashboards")
+    add(
+        "--prometheus-port",
+        type=int,
+        default=9090,
+        metavar="PORT",
+        help="where Prometheus listens, and Grafana finds it (default 9090)",
+    )
+
+
+def _monitoring(arguments: argparse.Namespace) -> int:
+    import asyncio
+
+    from pybernetes.client.kubeconfig import KubeconfigError
+    from pybernetes.machinery.errors import ApiError
+    from pybernetes.operations.monitoring import account, configuration
+    from pybernetes.operations.monitoring.configuration import CA, TOKEN
+    from pybernetes.operations.monitoring.directory import Directory, check_path
+
+    spec, port = control_plane(arguments), arguments.prometheus_port
     if not 0 < port <= PORT_MAX:
         raise ClusterError(f"--prometheus-port: Invalid value: {port}: must be 1 to {PORT_MAX}")
-    if not given:
+    if not arguments.directory:
         raise ClusterError("DIR: Required value")
-    path = data_dirs.resolve(given)
+    path = data_dirs.resolve(arguments.directory)
     check_path(path)
     is_default = spec.data_dir == data_dirs.resolve("~/.pybernetes")
     flag = "" if is_default else f"--data-dir={shlex.quote(str(spec.data_dir))}"
@@ -47,4 +65,5 @@ def run(spec: ClusterSpec, given: str, port: int) -> str:
         f"The token can only read metrics, until {expiry}. To revoke it:",
         f"  kubectl -n {account.NAMESPACE} delete serviceaccount {account.NAME}",
     ]
-    return "\n".join(lines)
+    print(*lines, sep="\n")
+    return 0

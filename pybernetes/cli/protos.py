@@ -1,15 +1,31 @@
 """`pybernetes protos`: the `.proto` files from which gRPC clients generate their stubs."""
 
+import argparse
 from pathlib import Path
 
+from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError
+
+from .arguments import Commands
 
 PACKAGE = Path(__file__).parents[1]
 SOURCES = (PACKAGE / "protos", PACKAGE.parent / "protos")
 """In a wheel, and in a checkout."""
 
 
-def write(directory: Path) -> int:
+def add_command(commands: Commands) -> None:
+    help = "Write the .proto files of the gRPC APIs to a directory."
+    add = commands.add("protos", _protos, help).add_argument
+    add("directory", metavar="DIR", type=Path, help="output, for protoc -I DIR")
+
+
+def _protos(arguments: argparse.Namespace) -> int:
+    directory = data_dirs.expand(arguments.directory)
+    print(f"Wrote {_write(directory)} .proto files to {directory}")
+    return 0
+
+
+def _write(directory: Path) -> int:
     """Copy the files into a directory, replacing older copies; return how many.
 
     Raises ClusterError.

@@ -17,8 +17,7 @@ TIMEOUT_S = 120
 KEYS = ("ca", "store-ca", "service-account-key")
 
 
-def add_commands(commands: Commands) -> None:
-    """Add the commands to the parser."""
+def add_command(commands: Commands) -> None:
     help = "Replace the CAs and the service account key without downtime."
     steps = Commands(commands.add_for_cluster("rotate", _start, help))
     help = "Sign with new keys, and reissue certificates and tokens. The old keys stay trusted."

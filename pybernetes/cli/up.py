@@ -43,8 +43,7 @@ CONTROL_PLANE_ONLY = (
 )
 
 
-def add_commands(commands: Commands) -> None:
-    """Add `up`."""
+def add_command(commands: Commands) -> None:
     up = commands.add_for_cluster(
         "up", _up, "Create or start a cluster and wait until it is ready."
     )

@@ -12,8 +12,7 @@ from ..arguments import Commands
 POD_KINDS = ("pod", "pods", "po")
 
 
-def add_commands(commands: Commands) -> None:
-    """Add the command."""
+def add_command(commands: Commands) -> None:
     why = commands.add_for_cluster(
         "why", _why, "Find what is wrong with a cluster or an object, and the root cause."
     )

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-CLI = "from pybernetes.cli.main import data_dirs; data_dirs.networks_last_used()"
+CLI = "from pybernetes.cli import main, up; up.data_dirs.networks_last_used()"
 CERTIFICATES = "import pybernetes.cluster.pki.issuer, pybernetes.cluster.kubeconfig"
 SUPERVISOR = "from pybernetes.cluster import preload, programs; preload.load(programs.MODULES)"
 

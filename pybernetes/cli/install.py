@@ -1,4 +1,4 @@
-"""The commands `install`, `uninstall` and `supervise`."""
+"""The command `pybernetes install`."""
 
 import argparse
 import hashlib
@@ -7,32 +7,30 @@ import re
 import sys
 from pathlib import Path
 
-from pybernetes.cluster import control, data_dirs, launch, programs, run_dir
+from pybernetes.cluster import data_dirs, launch, run_dir
 from pybernetes.cluster.spec import CONTEXT, ClusterError, ClusterSpec
 from pybernetes.component.pids import read_proc_file
 from pybernetes.operations.machines import local
 from pybernetes.operations.systemd import service, unit
-from pybernetes.operations.up import bring_up, prepare, require_spare_member, supervise
+from pybernetes.operations.up import bring_up, require_spare_member
 
 from .arguments import Commands, add_timeout, data_dir, existing
 
 
-def add_commands(commands: Commands) -> None:
-    """Add them."""
+def add_command(commands: Commands) -> None:
     help = "Run an existing cluster or machine as a systemd service, which starts at boot."
-    install = commands.add_for_cluster("install", _install, help)
-    help = "Remove a cluster's systemd service. A running cluster keeps running."
-    for parser in (install, commands.add_for_cluster("uninstall", _uninstall, help)):
-        add_timeout(parser)
-        help = "restart this machine's services even if the store loses its quorum meanwhile"
-        parser.add_argument("--force", action="store_true", help=help)
-    help = "Run an existing cluster in the foreground."
-    commands.add_for_cluster("supervise", _supervise, help).add_argument(
-        "--systemd", action="store_true", help="run as the service that `install` creates"
-    )
+    add_restart_flags(commands.add_for_cluster("install", _install, help))
 
 
-def _require_systemd(command: str) -> None:
+def add_restart_flags(parser: argparse.ArgumentParser) -> None:
+    """Add the flags that `install` and `uninstall` share."""
+    add_timeout(parser)
+    help = "restart this machine's services even if the store loses its quorum meanwhile"
+    parser.add_argument("--force", action="store_true", help=help)
+
+
+def require_systemd(command: str) -> None:
+    """Raise ClusterError unless this is root on a machine that runs systemd."""
     if os.geteuid() != 0:
         raise ClusterError(f"`pybernetes {command}` needs root, and a cluster that root created")
     if not service.BOOTED.is_dir():
@@ -43,7 +41,7 @@ def _require_systemd(command: str) -> None:
 
 
 def _install(arguments: argparse.Namespace) -> int:
-    _require_systemd("install")
+    require_systemd("install")
     service.require_root_only(data_dir(arguments))
     spec = existing(arguments)
     directory, record = spec.data_dir, launch.read(spec)
@@ -83,49 +81,3 @@ def _new_unit(spec: ClusterSpec) -> Path:
         if re.fullmatch(r"[-.a-z0-9]+", name) and not os.path.lexists(file):
             return file
     raise ClusterError(f"{file} exists and is not this cluster's unit; delete it first")
-
-
-def _uninstall(arguments: argparse.Namespace) -> int:
-    _require_systemd("uninstall")
-    directory = data_dir(arguments)
-    if (file := service.find(directory)) is None:
-        print(f"No systemd service runs the cluster in {directory}; nothing to remove.")
-        return 0
-    service.require_root_only(directory)
-    service.lock(directory)
-    supervisor = run_dir.locked_by(directory / "run")
-    is_up = supervisor is not None or bool(run_dir.living(directory / "run"))
-    os.environ.update({**service.saved_environment(directory), **os.environ})
-    if is_up and not arguments.force:
-        require_spare_member(existing(arguments))
-    if supervisor is not None:
-        run_dir.end([supervisor], 0)  # on SIGTERM it would stop the pods
-    service.remove(directory)
-    service.unlock()
-    print(f"Removed {file}.", flush=True)
-    if is_up:
-        bring_up(directory, "", {}, arguments.timeout, force=True)
-        print("The cluster is still up; `pybernetes down` stops it.")
-    return 0
-
-
-def _supervise(arguments: argparse.Namespace) -> int:
-    if arguments.systemd:
-        try:
-            service.enter(data_dir(arguments))
-            local.require_member(existing(arguments))
-        except ClusterError as error:
-            print(f"pybernetes: {error}", file=sys.stderr)
-            return unit.REFUSED
-    saved = existing(arguments)
-    if (supervisor := run_dir.locked_by(saved.run)) is not None:
-        if not arguments.systemd:
-            raise ClusterError(f"{saved.data_dir}: this cluster is already running")
-        launch.hand_over(saved, supervisor)
-        run_dir.end([supervisor], 0)
-    spec, held = prepare(saved, saved, {})
-    held = [control.listen(spec), *held]
-    os.chdir(spec.data_dir)
-    if arguments.systemd:
-        programs.write_to(spec.logs / "supervisor.log")
-    return supervise(spec, held)

@@ -1,0 +1,25 @@
+"""The command `pybernetes env`."""
+
+import argparse
+import shlex
+
+from pybernetes.cluster import plan
+
+from .arguments import Commands, existing, require_control_plane
+
+
+def add_command(commands: Commands) -> None:
+    help = "Print shell exports for kubectl, envtest and gRPC clients."
+    add = commands.add_for_cluster("env", _env, help).add_argument
+    add("--store", action="store_true", help="print those for etcdctl and snapshots")
+
+
+def _env(arguments: argparse.Namespace) -> int:
+    """Print what kubectl, client libraries, controller-runtime's envtest and gRPC clients read."""
+    spec = require_control_plane(existing(arguments))
+    variables = {"KUBECONFIG": str(spec.kubeconfig), "USE_EXISTING_CLUSTER": "true"}
+    for name, value in plan.grpc_access(spec).items():
+        variables[f"PYBERNETES_GRPC_{name.upper()}"] = value
+    for name, value in (plan.store_environment(spec) if arguments.store else variables).items():
+        print(f"export {name}={shlex.quote(value)}")
+    return 0

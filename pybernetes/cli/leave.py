@@ -1,0 +1,38 @@
+"""The command `pybernetes leave`."""
+
+import argparse
+
+from pybernetes.cluster import run_dir
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.operations.machines import local
+from pybernetes.operations.up import stop
+
+from .arguments import Commands, existing, run_async
+
+
+def add_command(commands: Commands) -> None:
+    help = "Remove this machine from its cluster, and stop it. Its volumes are kept."
+    commands.add_for_cluster("leave", _leave, help)
+
+
+def _leave(arguments: argparse.Namespace) -> int:
+    from pybernetes.operations.machines import leave
+
+    spec = existing(arguments)
+    if not spec.machine:
+        raise ClusterError("this machine has not joined a cluster; `pybernetes down` stops it")
+    is_known = local.servers_file(spec).exists() and not (spec.data_dir / local.REMOVED).exists()
+
+    def announce(*, has_stopped: bool) -> None:
+        if is_known:
+            run_async(leave.announce(spec, has_stopped=has_stopped))
+
+    announce(has_stopped=False)
+    stop(spec, run_dir.locked_by(spec.run))
+    announce(has_stopped=True)
+    leave.delete_credentials(spec)
+    print(f"{spec.machine} has left the cluster. Its images and volumes are in {spec.data_dir};")
+    print("`pybernetes down --purge` deletes them.")
+    for kept in sorted(spec.data_dir.glob("replaced.*")):
+        print(f"{kept} still has keys or store data from before a restore.")
+    return 0

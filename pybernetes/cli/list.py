@@ -1,0 +1,53 @@
+"""The command `pybernetes list`."""
+
+import argparse
+
+import orjson
+
+from pybernetes.cluster import data_dirs
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.operations.table import table
+
+from .arguments import Commands
+
+
+def add_command(commands: Commands) -> None:
+    help = "List all clusters."
+    add = commands.add("list", _list, help).add_argument
+    add("--json", action="store_true", help="print JSON")
+
+
+def _list(arguments: argparse.Namespace) -> int:
+    rows = [
+        {
+            "name": found.name,
+            "state": _state_of(found),
+            "nodes": found.spec.nodes if found.spec else 0,
+            "simulated_nodes": found.spec.simulated_nodes if found.spec else None,
+            "api": _api_of(found.spec),
+            "data_dir": str(found.directory),
+        }
+        for found in data_dirs.find()
+    ]
+    if arguments.json:
+        print(orjson.dumps(rows).decode())
+        return 0
+    lines = []
+    for row in rows:
+        nodes = "+".join(str(each) for each in (row["nodes"], row["simulated_nodes"]) if each)
+        cells = (row["name"], row["state"], nodes or "0", row["api"], row["data_dir"])
+        lines.append([str(cell or "-") for cell in cells])
+    print(*table(("NAME", "STATE", "NODES", "API", "DATA DIRECTORY"), lines), sep="\n")
+    return 0
+
+
+def _state_of(found: data_dirs.Found) -> str:
+    if found.supervisor or not data_dirs.is_in_docker(found.directory):
+        return found.state
+    from pybernetes.operations.in_docker import container
+
+    return "unsupervised" if container.of(found.directory).is_running() else "down"
+
+
+def _api_of(spec: ClusterSpec | None) -> str:
+    return f"{spec.api_address}:{spec.api_port}" if spec and not spec.worker else ""

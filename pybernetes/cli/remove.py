@@ -1,0 +1,20 @@
+"""The command `pybernetes remove`."""
+
+import argparse
+
+from .arguments import Commands, control_plane, require_multi_machine, run_async
+
+
+def add_command(commands: Commands) -> None:
+    add = commands.add_for_cluster("remove", _remove, "Remove a dead machine.").add_argument
+    add("machine", metavar="NAME", help="the machine, as `pybernetes status` shows it")
+    add("--force", action="store_true", help="remove it although it still responds")
+
+
+def _remove(arguments: argparse.Namespace) -> int:
+    from pybernetes.operations.machines import leave
+
+    spec = require_multi_machine(control_plane(arguments))
+    run_async(leave.remove(spec, arguments.machine, force=arguments.force))
+    print(f"Removed {arguments.machine}.")
+    return 0

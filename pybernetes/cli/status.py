@@ -1,0 +1,62 @@
+"""The command `pybernetes status`."""
+
+import argparse
+from dataclasses import asdict
+
+import orjson
+
+from pybernetes.cluster import control, plan
+from pybernetes.cluster.pki import renewal
+from pybernetes.operations import status
+from pybernetes.operations.machines import local
+
+from .arguments import Commands, existing, require_control_plane
+
+
+def add_command(commands: Commands) -> None:
+    help = "Show the state of a cluster's processes."
+    add = commands.add_for_cluster("status", _status, help).add_argument
+    add("-v", "--verbose", action="store_true", help="also show controllers and proxy routes")
+    add("--json", action="store_true", help="print JSON")
+
+
+def _status(arguments: argparse.Namespace) -> int:
+    spec = existing(arguments)
+    found = status.observe(spec)
+    if found is None:
+        print("The cluster is down.")
+        local.require_member(spec)
+        return 1
+    from pybernetes.cluster.pki import phases, rotation_state
+    from pybernetes.operations.backup import history
+
+    rotation = rotation_state.load(spec)
+    backups = history.read(spec)
+    expiry, urls, reports, machines = renewal.expiry(spec), status.urls(spec), {}, {}
+    grpc = {} if spec.worker else plan.grpc_access(spec)
+    if arguments.verbose:
+        from pybernetes.operations import details
+
+        reports = details.observe(require_control_plane(spec))
+    if spec.machine:
+        from pybernetes.operations.machines import listing
+
+        machines = listing.observe(spec)
+    if arguments.json:
+        more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport, "urls": urls}
+        more |= {"backup": asdict(backups), "rotation": phases.summary(rotation)}
+        print(orjson.dumps({**found, **more, **machines, **reports}).decode())
+        return 0
+    print(status.format_status(found), renewal.format_expiry(expiry), sep="\n")
+    if progress := phases.describe(rotation):
+        print(progress)
+    backup_lines = () if spec.worker else history.format_history(spec, backups)
+    for line in (*backup_lines, *status.format_grpc(grpc).splitlines(), *status.format_urls(urls)):
+        print(line)
+    if machines:
+        print("", *listing.lines(machines), sep="\n")
+    if arguments.verbose:
+        print(details.format_details(reports))
+    is_silent = any("error" in each for each in reports.values())
+    is_degraded = is_silent or (machines and not listing.is_healthy(machines))
+    return 1 if control.unready(spec, found) or renewal.has_expired(expiry) or is_degraded else 0

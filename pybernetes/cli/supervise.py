@@ -1,0 +1,42 @@
+"""The command `pybernetes supervise`."""
+
+import argparse
+import os
+import sys
+
+from pybernetes.cluster import control, launch, programs, run_dir
+from pybernetes.cluster.spec import ClusterError
+from pybernetes.operations.machines import local
+from pybernetes.operations.systemd import service, unit
+from pybernetes.operations.up import prepare, supervise
+
+from .arguments import Commands, data_dir, existing
+
+
+def add_command(commands: Commands) -> None:
+    help = "Run an existing cluster in the foreground."
+    commands.add_for_cluster("supervise", _supervise, help).add_argument(
+        "--systemd", action="store_true", help="run as the service that `install` creates"
+    )
+
+
+def _supervise(arguments: argparse.Namespace) -> int:
+    if arguments.systemd:
+        try:
+            service.enter(data_dir(arguments))
+            local.require_member(existing(arguments))
+        except ClusterError as error:
+            print(f"pybernetes: {error}", file=sys.stderr)
+            return unit.REFUSED
+    saved = existing(arguments)
+    if (supervisor := run_dir.locked_by(saved.run)) is not None:
+        if not arguments.systemd:
+            raise ClusterError(f"{saved.data_dir}: this cluster is already running")
+        launch.hand_over(saved, supervisor)
+        run_dir.end([supervisor], 0)
+    spec, held = prepare(saved, saved, {})
+    held = [control.listen(spec), *held]
+    os.chdir(spec.data_dir)
+    if arguments.systemd:
+        programs.write_to(spec.logs / "supervisor.log")
+    return supervise(spec, held)

@@ -1,0 +1,94 @@
+"""The command `pybernetes token`, with `create`, `list` and `revoke`."""
+
+import argparse
+import sys
+from collections.abc import Awaitable, Callable
+from datetime import timedelta
+from typing import TYPE_CHECKING, TypeVar
+
+from pybernetes.cluster import ports
+from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.machinery import durations
+from pybernetes.operations.machines import local
+from pybernetes.operations.table import table
+
+from .arguments import Commands, control_plane, require_multi_machine, run_async
+
+if TYPE_CHECKING:
+    from pybernetes.client.objects import ObjectsClient
+
+T = TypeVar("T")
+
+TTL_MAX_S = 365 * 86_400
+
+
+def add_command(commands: Commands) -> None:
+    help = "Manage join tokens. Alone, print a node's bootstrap kubeconfig, valid for 24 hours."
+    tokens = Commands(commands.add_for_cluster("token", _bootstrap, help), required=False)
+    help = "Print a token with which machines can join."
+    add = tokens.add_for_cluster("create", _create, help, is_nested=True).add_argument
+    add("--control-plane", action="store_true", help="also admit control-plane machines")
+    add("--ttl", type=_ttl, default="24h", metavar="DURATION", help="validity (default 24h)")
+    tokens.add_for_cluster("list", _list, "List the valid join tokens.", is_nested=True)
+    help = "Revoke a join token. Machines that have joined with it stay."
+    add = tokens.add_for_cluster("revoke", _revoke, help, is_nested=True).add_argument
+    add("id", metavar="ID", help="the token, or its part before the first dot")
+
+
+def _ttl(text: str) -> timedelta:
+    try:
+        seconds = durations.parse(text) / 1e9
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+    if not 1 <= seconds <= TTL_MAX_S:
+        raise argparse.ArgumentTypeError(f"must be 1s to {TTL_MAX_S // 3600}h")
+    return timedelta(seconds=seconds)
+
+
+def _as_admin(spec: ClusterSpec, work: Callable[["ObjectsClient"], Awaitable[T]]) -> T:
+    from pybernetes.client.connect import connect
+
+    async def connected() -> T:
+        async with connect(spec.kubeconfig) as client:
+            return await work(client)
+
+    return run_async(connected())
+
+
+def _bootstrap(arguments: argparse.Namespace) -> int:
+    from pybernetes.operations.joining import invite
+
+    print(run_async(invite(control_plane(arguments))), end="")
+    return 0
+
+
+def _create(arguments: argparse.Namespace) -> int:
+    from pybernetes.operations.machines import tokens
+
+    spec = require_multi_machine(control_plane(arguments))
+    role = tokens.CONTROL_PLANE if arguments.control_plane else tokens.WORKER
+    token = _as_admin(spec, lambda client: tokens.create(client, spec, role, arguments.ttl))
+    print(token)
+    server = local.own_server(spec).removesuffix(f":{ports.MACHINES_PORT}")
+    command = f"pybernetes join {server} --token {token}"
+    flag = " --control-plane" if arguments.control_plane else ""
+    print(f"On the new machine, run as root:\n\n  {command}{flag}\n", file=sys.stderr)
+    return 0
+
+
+def _list(arguments: argparse.Namespace) -> int:
+    from pybernetes.operations.machines import tokens
+
+    found = _as_admin(require_multi_machine(control_plane(arguments)), tokens.valid)
+    rows = ((each.id, each.role, each.expiration) for each in found)
+    print(*table(("ID", "ROLE", "EXPIRES"), rows), sep="\n")
+    return 0
+
+
+def _revoke(arguments: argparse.Namespace) -> int:
+    from pybernetes.operations.machines import tokens
+
+    spec, id = require_multi_machine(control_plane(arguments)), arguments.id.partition(".")[0]
+    _as_admin(spec, lambda client: tokens.revoke(client, id))
+    print(f"Revoked the token {id}.")
+    return 0

@@ -1,0 +1,40 @@
+"""The command `pybernetes uninstall`."""
+
+import argparse
+import os
+
+from pybernetes.cluster import run_dir
+from pybernetes.operations.systemd import service
+from pybernetes.operations.up import bring_up, require_spare_member
+
+from .arguments import Commands, data_dir, existing
+from .install import add_restart_flags, require_systemd
+
+
+def add_command(commands: Commands) -> None:
+    help = "Remove a cluster's systemd service. A running cluster keeps running."
+    add_restart_flags(commands.add_for_cluster("uninstall", _uninstall, help))
+
+
+def _uninstall(arguments: argparse.Namespace) -> int:
+    require_systemd("uninstall")
+    directory = data_dir(arguments)
+    if (file := service.find(directory)) is None:
+        print(f"No systemd service runs the cluster in {directory}; nothing to remove.")
+        return 0
+    service.require_root_only(directory)
+    service.lock(directory)
+    supervisor = run_dir.locked_by(directory / "run")
+    is_up = supervisor is not None or bool(run_dir.living(directory / "run"))
+    os.environ.update({**service.saved_environment(directory), **os.environ})
+    if is_up and not arguments.force:
+        require_spare_member(existing(arguments))
+    if supervisor is not None:
+        run_dir.end([supervisor], 0)  # on SIGTERM it would stop the pods
+    service.remove(directory)
+    service.unlock()
+    print(f"Removed {file}.", flush=True)
+    if is_up:
+        bring_up(directory, "", {}, arguments.timeout, force=True)
+        print("The cluster is still up; `pybernetes down` stops it.")
+    return 0
