@@ -150,7 +150,7 @@ def test_prometheus_reads_our_metrics(kube: ApiServerProcess, tmp_path: Path) ->
         query = urllib.parse.quote('sum(apiserver_request_total{resource="namespaces",code="201"})')
         kube.add_namespace("counted")
         wait_for_data(
-            f"{api}/query?query={query}", lambda it: it["result"], lambda data: len(data) == 1
+            f"{api}/query?query={query}", lambda data: data["result"], lambda data: len(data) == 1
         )
 
 
@@ -227,7 +227,7 @@ def test_nodes_are_scraped_by_a_service_account(small_cluster: LocalCluster, acc
         wait_for_data(f"{api}/targets", healthy, lambda data: data == expected)
         query = urllib.parse.quote(f"{CPU} > 0")
         wait_for_data(
-            f"{api}/query?query={query}", lambda it: it["result"], lambda data: len(data) == 1
+            f"{api}/query?query={query}", lambda data: data["result"], lambda data: len(data) == 1
         )
 
     jobs = []
@@ -364,7 +364,7 @@ def test_the_store_is_scraped_without_credentials(
     with run_scraper(tmp_path, [job], "prometheus", *flags) as api:
         query = urllib.parse.quote("etcd_server_has_leader == 1 and etcd_mvcc_put_total > 0")
         wait_for_data(
-            f"{api}/query?query={query}", lambda it: it["result"], lambda data: len(data) == 1
+            f"{api}/query?query={query}", lambda data: data["result"], lambda data: len(data) == 1
         )
 
 
