@@ -26,7 +26,7 @@ def two_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def namespace(two_nodes: Cluster) -> Iterator[Pyb]:
+def test_ns(two_nodes: Cluster) -> Iterator[Pyb]:
     """A namespace whose Service `web`, once created, has one endpoint on node-1."""
     with two_nodes.namespace() as pyb, socket.create_server(("127.0.0.1", 0)) as backend:
         endpoints = {
@@ -73,48 +73,48 @@ def warnings(pyb: Pyb) -> list[str]:
     return [each["message"] for each in pyb.list("events") if each["type"] == "Warning"]
 
 
-def test_load_balancer_ip_is_served_and_reserved_until_type_changes(namespace: Pyb) -> None:
-    service = create(namespace, allocateLoadBalancerNodePorts=False)
+def test_load_balancer_ip_is_served_and_reserved_until_type_changes(test_ns: Pyb) -> None:
+    service = create(test_ns, allocateLoadBalancerNodePorts=False)
     (address,) = addresses(service)
     assert listens(address)
     with pytest.raises(Invalid, match="provided IP is already allocated"):
-        create(namespace, "other", type="ClusterIP", clusterIP=address)
+        create(test_ns, "other", type="ClusterIP", clusterIP=address)
     for proxy_name in ("another", None):
         labels = {"service.kubernetes.io/service-proxy-name": proxy_name}
-        assert addresses(patch(namespace, {"metadata": {"labels": labels}})) == [address]
+        assert addresses(patch(test_ns, {"metadata": {"labels": labels}})) == [address]
         assert listens(address) == (proxy_name is None)
-    service = patch(namespace, {"spec": {"type": "ClusterIP"}})
+    service = patch(test_ns, {"spec": {"type": "ClusterIP"}})
     assert (addresses(service), service.metadata.finalizers, listens(address)) == ([], (), False)
-    assert address not in [each.metadata.name for each in namespace.list(IPAddress)]
+    assert address not in [each.metadata.name for each in test_ns.list(IPAddress)]
 
 
-def test_service_waits_until_its_load_balancer_ip_is_free(namespace: Pyb) -> None:
-    (address,) = addresses(create(namespace, "first"))
-    assert addresses(create(namespace, loadBalancerIP=address)) == []
-    assert warnings(namespace) == [f"loadBalancerIP {address} is already in use"]
-    namespace.delete(Service, "first")
-    namespace.settle()
-    assert [addresses(each) for each in namespace.list(Service)] == [[address]]
+def test_service_waits_until_its_load_balancer_ip_is_free(test_ns: Pyb) -> None:
+    (address,) = addresses(create(test_ns, "first"))
+    assert addresses(create(test_ns, loadBalancerIP=address)) == []
+    assert warnings(test_ns) == [f"loadBalancerIP {address} is already in use"]
+    test_ns.delete(Service, "first")
+    test_ns.settle()
+    assert [addresses(each) for each in test_ns.list(Service)] == [[address]]
 
 
-def test_status_written_by_another_controller_is_not_overwritten(namespace: Pyb) -> None:
-    create(namespace)
+def test_status_written_by_another_controller_is_not_overwritten(test_ns: Pyb) -> None:
+    create(test_ns)
     cleared = {"status": {"loadBalancer": {"ingress": None}}}
-    assert [len(addresses(patch(namespace, cleared, "status"))) for _ in range(3)] == [1, 1, 0]
-    node = namespace.get("node", "node-1")["status"]["addresses"][0]["address"]
+    assert [len(addresses(patch(test_ns, cleared, "status"))) for _ in range(3)] == [1, 1, 0]
+    node = test_ns.get("node", "node-1")["status"]["addresses"][0]["address"]
     ingress = [{"ip": node}, {"ip": "203.0.113.1"}]
-    service = patch(namespace, {"status": {"loadBalancer": {"ingress": ingress}}}, "status")
+    service = patch(test_ns, {"status": {"loadBalancer": {"ingress": ingress}}}, "status")
     assert addresses(service) == [node, "203.0.113.1"]
     assert listens(node)
-    assert sorted(warnings(namespace)) == [
+    assert sorted(warnings(test_ns)) == [
         "another controller keeps removing the address; leaving the Service to it",
         "cannot listen on 203.0.113.1:8080: without root, the address must be this machine's",
     ]
 
 
-def test_the_health_check_port_reports_the_endpoints_of_each_node(namespace: Pyb) -> None:
-    port = create(namespace, externalTrafficPolicy="Local").spec.health_check_node_port
-    nodes = [each["status"]["addresses"][0]["address"] for each in namespace.list("nodes")]
+def test_the_health_check_port_reports_the_endpoints_of_each_node(test_ns: Pyb) -> None:
+    port = create(test_ns, externalTrafficPolicy="Local").spec.health_check_node_port
+    nodes = [each["status"]["addresses"][0]["address"] for each in test_ns.list("nodes")]
     for node, status, count in zip(nodes, (200, 503), (1, 0), strict=True):
         with socket.create_connection((node, port)) as flooder:
             flooder.sendall(b"x" * (8 << 10))
@@ -125,11 +125,11 @@ def test_the_health_check_port_reports_the_endpoints_of_each_node(namespace: Pyb
             weight = response.headers["X-Load-Balancing-Endpoint-Weight"]
             assert (response.status, weight) == (status, str(count))
             assert json.load(response) == {
-                "service": {"namespace": namespace.namespace, "name": "web"},
+                "service": {"namespace": test_ns.namespace, "name": "web"},
                 "localEndpoints": count,
                 "serviceProxyHealthy": True,
             }
-    patch(namespace, {"spec": {"externalTrafficPolicy": "Cluster"}})
+    patch(test_ns, {"spec": {"externalTrafficPolicy": "Cluster"}})
     assert not listens(nodes[0], port)
 
 
@@ -137,7 +137,7 @@ def published(text: str | None) -> dict[str, Any]:
     return {"metadata": {"annotations": {ANNOTATION: text}}}
 
 
-def test_publishing_a_port_requires_the_publish_verb(namespace: Pyb) -> None:
+def test_publishing_a_port_requires_the_publish_verb(test_ns: Pyb) -> None:
     def grant(*verbs: str) -> None:
         group = "rbac.authorization.k8s.io"
         rule = {"apiGroups": [""], "resources": ["services", "services/status"], "verbs": verbs}
@@ -146,31 +146,31 @@ def test_publishing_a_port_requires_the_publish_verb(namespace: Pyb) -> None:
             "roleRef": {"apiGroup": group, "kind": "Role", "name": "jo"},
             "subjects": [{"apiGroup": group, "kind": "User", "name": "jo"}],
         }
-        namespace.apply({**common, "kind": "Role", "rules": [rule]})
-        namespace.apply({**common, "kind": "RoleBinding", **binding})
-        namespace.settle()
+        test_ns.apply({**common, "kind": "Role", "rules": [rule]})
+        test_ns.apply({**common, "kind": "RoleBinding", **binding})
+        test_ns.settle()
 
-    create(namespace, type="ClusterIP")
+    create(test_ns, type="ClusterIP")
     port = free_port()
     grant("patch")
     for subresource in ("", "status"):
         with pytest.raises(Forbidden, match='needs the verb "publish" on services'):
-            patch(namespace, published(f"{port}:{PORT}"), subresource, "jo")
+            patch(test_ns, published(f"{port}:{PORT}"), subresource, "jo")
     on_localhost = {"metadata": {"annotations": {LOCALHOST_PORTS: "80=8080"}}}
     with pytest.raises(Forbidden, match=f'{LOCALHOST_PORTS} needs the verb "publish"'):
-        patch(namespace, on_localhost, user="jo")
+        patch(test_ns, on_localhost, user="jo")
     grant("patch", "publish")
-    patch(namespace, on_localhost, user="jo")
-    patch(namespace, published(f"{port}:{PORT}"), user="jo")
+    patch(test_ns, on_localhost, user="jo")
+    patch(test_ns, published(f"{port}:{PORT}"), user="jo")
     assert listens("127.0.0.1", port)
     grant("patch")
-    patch(namespace, {"spec": {"sessionAffinity": "ClientIP"}}, user="jo")
-    patch(namespace, published(None), user="jo")
+    patch(test_ns, {"spec": {"sessionAffinity": "ClientIP"}}, user="jo")
+    patch(test_ns, published(None), user="jo")
     assert not listens("127.0.0.1", port)
 
 
-def test_invalid_or_unbindable_published_port_is_reported(namespace: Pyb) -> None:
-    create(namespace, type="ClusterIP")
+def test_invalid_or_unbindable_published_port_is_reported(test_ns: Pyb) -> None:
+    create(test_ns, type="ClusterIP")
     for text, message in {
         "http": r"must be a comma-separated list of \[ADDRESS:\]HOST_PORT:PORT",
         "0.0.0.0:80:8080": "must name one address of the host",
@@ -179,10 +179,10 @@ def test_invalid_or_unbindable_published_port_is_reported(namespace: Pyb) -> Non
         "80:81": "the Service has no port 81",
     }.items():
         with pytest.raises(Invalid, match=message):
-            patch(namespace, published(text))
-    api_port = namespace.cluster.spec.api_port
-    patch(namespace, published(f"{api_port}:{PORT},203.0.113.1:80:{PORT}"))
-    assert sorted(warnings(namespace)) == [
+            patch(test_ns, published(text))
+    api_port = test_ns.cluster.spec.api_port
+    patch(test_ns, published(f"{api_port}:{PORT},203.0.113.1:80:{PORT}"))
+    assert sorted(warnings(test_ns)) == [
         f"127.0.0.1:{api_port} is already in use",
         "cannot listen on 203.0.113.1:80: this machine does not have the address",
     ]

@@ -123,15 +123,15 @@ def node(small_cluster: LocalCluster) -> Iterator[Node]:
 def test_requests_are_authenticated_and_authorized(node: Node) -> None:
     assert node.request("/healthz", token="") == (401, "Unauthorized")
     assert node.request("/no/such/path", token="nobody's") == (401, "Unauthorized")
-    said = "user=system:serviceaccount:default:{}, verb={}, resource=nodes, subresource(s)=[{}]"
+    template = "user=system:serviceaccount:default:{}, verb={}, resource=nodes, subresource(s)=[{}]"
     stranger, scraper = node.token("stranger"), node.token("scraper")
-    denial = said.format("stranger", "get", "metrics")
+    denial = template.format("stranger", "get", "metrics")
     assert node.request("/metrics/resource", token=stranger) == (403, f"Forbidden ({denial})\n")
     assert node.request("/metrics/resource", token=scraper)[0] == 200
     assert node.request("/stats/summary", token=scraper)[0] == 200
-    denial = said.format("scraper", "get", "pods proxy")
+    denial = template.format("scraper", "get", "pods proxy")
     assert node.request("/pods", token=scraper) == (403, f"Forbidden ({denial})\n")
-    denial = said.format("scraper", "create", "proxy")
+    denial = template.format("scraper", "create", "proxy")
     path = f"/run/{POD}/asked?cmd=id"
     assert node.request(path, "POST", scraper) == (403, f"Forbidden ({denial})\n")
 
@@ -174,8 +174,8 @@ def test_run_and_container_logs_work_without_the_api_server(node: Node) -> None:
     assert node.request(f"/containerLogs/{POD}/asked?tailLines=-1")[0] == 422
     assert node.request(f"/run/{POD}/asked?cmd=echo+hello+you", "POST") == (200, "hello you\n")
     failed = "command 'cat /nowhere' exited with 1: cat"
-    status, said = node.request(f"/run/{POD}/asked?cmd=cat+/nowhere", "POST")
-    assert (status, said[: len(failed)]) == (500, failed)
+    status, body = node.request(f"/run/{POD}/asked?cmd=cat+/nowhere", "POST")
+    assert (status, body[: len(failed)]) == (500, failed)
     assert node.request("/run/default/other/asked?cmd=id", "POST") == (404, "pod does not exist")
 
 
@@ -186,8 +186,8 @@ def test_unsupported_requests_get_descriptive_errors(node: Node) -> None:
     assert node.request("/debug/pprof/heap") == (405, "profiling endpoint is disabled.\n")
     assert node.request("/pods", "DELETE") == (405, "405: Method Not Allowed")
     assert node.request("/nothing") == (404, "404: Page Not Found")
-    said = "you must specify at least 1 of stdin, stdout, stderr"
-    assert node.request(f"/exec/{POD}/asked?command=id") == (400, said)
+    message = "you must specify at least 1 of stdin, stdout, stderr"
+    assert node.request(f"/exec/{POD}/asked?command=id") == (400, message)
     assert node.request(f"/exec/{POD}/asked?command=id&output=1") == (
         400,
         "Upgrade request required",
@@ -217,8 +217,8 @@ def over_websocket(node: Node, path: str, protocol: str, stdin: bytes) -> list[b
 @pytest.mark.parametrize("protocol", [channels.V5, channels.V4])
 def test_exec_and_attach_work_over_websockets(node: Node, protocol: str) -> None:
     path = f"/exec/{POD}/asked?command=head&command=-n1&input=1&output=1"
-    *_, said, outcome = over_websocket(node, path, protocol, b"hello\n")
-    assert said == b"\1hello\n"
+    *_, stdout, outcome = over_websocket(node, path, protocol, b"hello\n")
+    assert stdout == b"\1hello\n"
     assert (outcome[0], json.loads(outcome[1:])["status"]) == (channels.OUTCOME, "Success")
     path = f"/attach/{POD}/echo?input=1&output=1"
     assert over_websocket(node, path, protocol, b"again\n")[-1] == b"\1again\n"
@@ -257,8 +257,8 @@ def over_spdy(
 def test_exec_and_port_forward_work_over_spdy(node: Node) -> None:
     kinds = [{"streamtype": kind} for kind in ("error", "stdout")]
     path = f"/exec/{POD}/asked?command=echo&command=hello&output=1"
-    error, said = over_spdy(node, path, "v4.channel.k8s.io", kinds)
-    assert (json.loads(error)["status"], said) == ("Success", b"hello\n")
+    error, stdout = over_spdy(node, path, "v4.channel.k8s.io", kinds)
+    assert (json.loads(error)["status"], stdout) == ("Success", b"hello\n")
     pair = {"port": "8000", "requestid": "0"}
     streams = [{"streamtype": kind, **pair} for kind in ("error", "data")]
     found = over_spdy(node, f"/portForward/{POD}", "portforward.k8s.io", streams, b"hello")
