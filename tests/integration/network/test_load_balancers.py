@@ -26,7 +26,7 @@ def two_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def test_ns(two_nodes: Cluster) -> Iterator[Pyb]:
+def ns(two_nodes: Cluster) -> Iterator[Pyb]:
     """A namespace whose Service `web`, once created, has one endpoint on node-1."""
     with two_nodes.namespace() as pyb, socket.create_server(("127.0.0.1", 0)) as backend:
         endpoints = {
@@ -73,48 +73,48 @@ def warnings(pyb: Pyb) -> list[str]:
     return [each["message"] for each in pyb.list("events") if each["type"] == "Warning"]
 
 
-def test_load_balancer_ip_is_served_and_reserved_until_type_changes(test_ns: Pyb) -> None:
-    service = create(test_ns, allocateLoadBalancerNodePorts=False)
+def test_load_balancer_ip_is_served_and_reserved_until_type_changes(ns: Pyb) -> None:
+    service = create(ns, allocateLoadBalancerNodePorts=False)
     (address,) = addresses(service)
     assert listens(address)
     with pytest.raises(Invalid, match="provided IP is already allocated"):
-        create(test_ns, "other", type="ClusterIP", clusterIP=address)
+        create(ns, "other", type="ClusterIP", clusterIP=address)
     for proxy_name in ("another", None):
         labels = {"service.kubernetes.io/service-proxy-name": proxy_name}
-        assert addresses(patch(test_ns, {"metadata": {"labels": labels}})) == [address]
+        assert addresses(patch(ns, {"metadata": {"labels": labels}})) == [address]
         assert listens(address) == (proxy_name is None)
-    service = patch(test_ns, {"spec": {"type": "ClusterIP"}})
+    service = patch(ns, {"spec": {"type": "ClusterIP"}})
     assert (addresses(service), service.metadata.finalizers, listens(address)) == ([], (), False)
-    assert address not in [each.metadata.name for each in test_ns.list(IPAddress)]
+    assert address not in [each.metadata.name for each in ns.list(IPAddress)]
 
 
-def test_service_waits_until_its_load_balancer_ip_is_free(test_ns: Pyb) -> None:
-    (address,) = addresses(create(test_ns, "first"))
-    assert addresses(create(test_ns, loadBalancerIP=address)) == []
-    assert warnings(test_ns) == [f"loadBalancerIP {address} is already in use"]
-    test_ns.delete(Service, "first")
-    test_ns.settle()
-    assert [addresses(each) for each in test_ns.list(Service)] == [[address]]
+def test_service_waits_until_its_load_balancer_ip_is_free(ns: Pyb) -> None:
+    (address,) = addresses(create(ns, "first"))
+    assert addresses(create(ns, loadBalancerIP=address)) == []
+    assert warnings(ns) == [f"loadBalancerIP {address} is already in use"]
+    ns.delete(Service, "first")
+    ns.settle()
+    assert [addresses(each) for each in ns.list(Service)] == [[address]]
 
 
-def test_status_written_by_another_controller_is_not_overwritten(test_ns: Pyb) -> None:
-    create(test_ns)
+def test_status_written_by_another_controller_is_not_overwritten(ns: Pyb) -> None:
+    create(ns)
     cleared = {"status": {"loadBalancer": {"ingress": None}}}
-    assert [len(addresses(patch(test_ns, cleared, "status"))) for _ in range(3)] == [1, 1, 0]
-    node = test_ns.get("node", "node-1")["status"]["addresses"][0]["address"]
+    assert [len(addresses(patch(ns, cleared, "status"))) for _ in range(3)] == [1, 1, 0]
+    node = ns.get("node", "node-1")["status"]["addresses"][0]["address"]
     ingress = [{"ip": node}, {"ip": "203.0.113.1"}]
-    service = patch(test_ns, {"status": {"loadBalancer": {"ingress": ingress}}}, "status")
+    service = patch(ns, {"status": {"loadBalancer": {"ingress": ingress}}}, "status")
     assert addresses(service) == [node, "203.0.113.1"]
     assert listens(node)
-    assert sorted(warnings(test_ns)) == [
+    assert sorted(warnings(ns)) == [
         "another controller keeps removing the address; leaving the Service to it",
         "cannot listen on 203.0.113.1:8080: without root, the address must be this machine's",
     ]
 
 
-def test_the_health_check_port_reports_the_endpoints_of_each_node(test_ns: Pyb) -> None:
-    port = create(test_ns, externalTrafficPolicy="Local").spec.health_check_node_port
-    nodes = [each["status"]["addresses"][0]["address"] for each in test_ns.list("nodes")]
+def test_the_health_check_port_reports_the_endpoints_of_each_node(ns: Pyb) -> None:
+    port = create(ns, externalTrafficPolicy="Local").spec.health_check_node_port
+    nodes = [each["status"]["addresses"][0]["address"] for each in ns.list("nodes")]
     for node, status, count in zip(nodes, (200, 503), (1, 0), strict=True):
         with socket.create_connection((node, port)) as flooder:
             flooder.sendall(b"x" * (8 << 10))
@@ -125,11 +125,11 @@ def test_the_health_check_port_reports_the_endpoints_of_each_node(test_ns: Pyb) 
             weight = response.headers["X-Load-Balancing-Endpoint-Weight"]
             assert (response.status, weight) == (status, str(count))
             assert json.load(response) == {
-                "service": {"namespace": test_ns.namespace, "name": "web"},
+                "service": {"namespace": ns.namespace, "name": "web"},
                 "localEndpoints": count,
                 "serviceProxyHealthy": True,
             }
-    patch(test_ns, {"spec": {"externalTrafficPolicy": "Cluster"}})
+    patch(ns, {"spec": {"externalTrafficPolicy": "Cluster"}})
     assert not listens(nodes[0], port)
 
 
@@ -137,7 +137,7 @@ def published(text: str | None) -> dict[str, Any]:
     return {"metadata": {"annotations": {ANNOTATION: text}}}
 
 
-def test_publishing_a_port_requires_the_publish_verb(test_ns: Pyb) -> None:
+def test_publishing_a_port_requires_the_publish_verb(ns: Pyb) -> None:
     def grant(*verbs: str) -> None:
         group = "rbac.authorization.k8s.io"
         rule = {"apiGroups": [""], "resources": ["services", "services/status"], "verbs": verbs}
@@ -146,31 +146,31 @@ def test_publishing_a_port_requires_the_publish_verb(test_ns: Pyb) -> None:
             "roleRef": {"apiGroup": group, "kind": "Role", "name": "jo"},
             "subjects": [{"apiGroup": group, "kind": "User", "name": "jo"}],
         }
-        test_ns.apply({**common, "kind": "Role", "rules": [rule]})
-        test_ns.apply({**common, "kind": "RoleBinding", **binding})
-        test_ns.settle()
+        ns.apply({**common, "kind": "Role", "rules": [rule]})
+        ns.apply({**common, "kind": "RoleBinding", **binding})
+        ns.settle()
 
-    create(test_ns, type="ClusterIP")
+    create(ns, type="ClusterIP")
     port = free_port()
     grant("patch")
     for subresource in ("", "status"):
         with pytest.raises(Forbidden, match='needs the verb "publish" on services'):
-            patch(test_ns, published(f"{port}:{PORT}"), subresource, "jo")
+            patch(ns, published(f"{port}:{PORT}"), subresource, "jo")
     on_localhost = {"metadata": {"annotations": {LOCALHOST_PORTS: "80=8080"}}}
     with pytest.raises(Forbidden, match=f'{LOCALHOST_PORTS} needs the verb "publish"'):
-        patch(test_ns, on_localhost, user="jo")
+        patch(ns, on_localhost, user="jo")
     grant("patch", "publish")
-    patch(test_ns, on_localhost, user="jo")
-    patch(test_ns, published(f"{port}:{PORT}"), user="jo")
+    patch(ns, on_localhost, user="jo")
+    patch(ns, published(f"{port}:{PORT}"), user="jo")
     assert listens("127.0.0.1", port)
     grant("patch")
-    patch(test_ns, {"spec": {"sessionAffinity": "ClientIP"}}, user="jo")
-    patch(test_ns, published(None), user="jo")
+    patch(ns, {"spec": {"sessionAffinity": "ClientIP"}}, user="jo")
+    patch(ns, published(None), user="jo")
     assert not listens("127.0.0.1", port)
 
 
-def test_invalid_or_unbindable_published_port_is_reported(test_ns: Pyb) -> None:
-    create(test_ns, type="ClusterIP")
+def test_invalid_or_unbindable_published_port_is_reported(ns: Pyb) -> None:
+    create(ns, type="ClusterIP")
     for text, message in {
         "http": r"must be a comma-separated list of \[ADDRESS:\]HOST_PORT:PORT",
         "0.0.0.0:80:8080": "must name one address of the host",
@@ -179,10 +179,10 @@ def test_invalid_or_unbindable_published_port_is_reported(test_ns: Pyb) -> None:
         "80:81": "the Service has no port 81",
     }.items():
         with pytest.raises(Invalid, match=message):
-            patch(test_ns, published(text))
-    api_port = test_ns.cluster.spec.api_port
-    patch(test_ns, published(f"{api_port}:{PORT},203.0.113.1:80:{PORT}"))
-    assert sorted(warnings(test_ns)) == [
+            patch(ns, published(text))
+    api_port = ns.cluster.spec.api_port
+    patch(ns, published(f"{api_port}:{PORT},203.0.113.1:80:{PORT}"))
+    assert sorted(warnings(ns)) == [
         f"127.0.0.1:{api_port} is already in use",
         "cannot listen on 203.0.113.1:80: this machine does not have the address",
     ]

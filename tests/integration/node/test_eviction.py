@@ -77,8 +77,8 @@ def test_pod_above_its_request_is_evicted_under_memory_pressure(small_node: Loca
     [disruption] = [each for each in status["conditions"] if each["type"] == "DisruptionTarget"]
     assert disruption["reason"] == "TerminationByKubelet"
     assert small_node.kubectl_json("get", "pod", "modest")["status"]["phase"] == "Running"
-    condition = kubectl("get", "events", "-o", "jsonpath={.items[*].reason}").split()
-    assert {"Evicted", "EvictionThresholdMet", "NodeHasInsufficientMemory"} <= set(condition)
+    reasons = kubectl("get", "events", "-o", "jsonpath={.items[*].reason}").split()
+    assert {"Evicted", "EvictionThresholdMet", "NodeHasInsufficientMemory"} <= set(reasons)
     kubectl("wait", "node/node-1", "--for=condition=MemoryPressure=false", "--timeout=60s")
 
 

@@ -19,7 +19,7 @@ def two_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def test_ns(two_nodes: Cluster) -> Iterator[Pyb]:
+def ns(two_nodes: Cluster) -> Iterator[Pyb]:
     with two_nodes.namespace() as pyb:
         yield pyb
 
@@ -65,30 +65,30 @@ def evict(pyb: Pyb, name: str, body_name: str = "") -> None:
     pyb.cluster.run(post_eviction())
 
 
-def test_min_available_blocks_eviction_until_a_second_pod_is_ready(test_ns: Pyb) -> None:
-    assert deploy(test_ns, 1, {"minAvailable": 1}).status.disruptions_allowed == 0
-    [only] = test_ns.list(Pod)
+def test_min_available_blocks_eviction_until_a_second_pod_is_ready(ns: Pyb) -> None:
+    assert deploy(ns, 1, {"minAvailable": 1}).status.disruptions_allowed == 0
+    [only] = ns.list(Pod)
     with pytest.raises(TooManyRequests, match="violate the pod's disruption budget"):
-        evict(test_ns, only.metadata.name)
+        evict(ns, only.metadata.name)
     with pytest.raises(BadRequest, match="name in URL does not match"):
-        evict(test_ns, only.metadata.name, body_name="other")
-    test_ns.kubectl("scale", "deployment/web", "--replicas=2")
-    test_ns.wait(PodDisruptionBudget, "web", "DisruptionAllowed")
-    evict(test_ns, only.metadata.name)
-    test_ns.settle()
-    assert only.metadata.uid not in [pod.metadata.uid for pod in test_ns.list(Pod)]
-    status = test_ns.get(PodDisruptionBudget, "web").status
+        evict(ns, only.metadata.name, body_name="other")
+    ns.kubectl("scale", "deployment/web", "--replicas=2")
+    ns.wait(PodDisruptionBudget, "web", "DisruptionAllowed")
+    evict(ns, only.metadata.name)
+    ns.settle()
+    assert only.metadata.uid not in [pod.metadata.uid for pod in ns.list(Pod)]
+    status = ns.get(PodDisruptionBudget, "web").status
     assert (status.current_healthy, status.disruptions_allowed) == (2, 1)
     assert status.disrupted_pods == {}
 
 
-def test_eviction_is_rejected_until_the_pdb_allows_it(test_ns: Pyb) -> None:
-    deploy(test_ns, 3, {"minAvailable": 3})
-    name = test_ns.list(Pod)[0].metadata.name
+def test_eviction_is_rejected_until_the_pdb_allows_it(ns: Pyb) -> None:
+    deploy(ns, 3, {"minAvailable": 3})
+    name = ns.list(Pod)[0].metadata.name
 
     def change(spec: str) -> None:
-        test_ns.kubectl("patch", "pdb/web", "--type=merge", f'-p={{"spec":{spec}}}')
-        test_ns.settle()
+        ns.kubectl("patch", "pdb/web", "--type=merge", f'-p={{"spec":{spec}}}')
+        ns.settle()
 
     for blocking, allowing in (
         ('{"minAvailable":3}', '{"minAvailable":2}'),
@@ -96,57 +96,57 @@ def test_eviction_is_rejected_until_the_pdb_allows_it(test_ns: Pyb) -> None:
     ):
         change(blocking)
         with pytest.raises(TooManyRequests) as raised:
-            evict(test_ns, name)
+            evict(ns, name)
         assert raised.value.details["causes"][0]["reason"] == "DisruptionBudget"
         change(allowing)
-        evict(test_ns, name)
-        test_ns.settle()
-        name = test_ns.list(Pod)[0].metadata.name
+        evict(ns, name)
+        ns.settle()
+        name = ns.list(Pod)[0].metadata.name
 
 
 @pytest.mark.parametrize(
     ("policy", "is_evicted"), [("IfHealthyBudget", False), ("AlwaysAllow", True)]
 )
 def test_unhealthy_pod_eviction_policy_applies_to_unready_pods(
-    test_ns: Pyb, policy: str, is_evicted: bool
+    ns: Pyb, policy: str, is_evicted: bool
 ) -> None:
     metadata = {"name": "stuck", "labels": {"app": "web"}}
     spec = {"nodeSelector": {"no": "where"}, "containers": [{"name": "c", "image": "web"}]}
-    test_ns.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+    ns.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
     conditions = '[{"type":"Ready","status":"False"}]'
     status = f'-p={{"status":{{"phase":"Running","conditions":{conditions}}}}}'
-    test_ns.kubectl("patch", "pod/stuck", "--subresource=status", status)
+    ns.kubectl("patch", "pod/stuck", "--subresource=status", status)
     pdb = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "web"}}
     selector = {"matchLabels": {"app": "web"}}
     rules = {"minAvailable": 1, "selector": selector, "unhealthyPodEvictionPolicy": policy}
-    test_ns.apply({**pdb, "spec": rules})
-    test_ns.settle()
+    ns.apply({**pdb, "spec": rules})
+    ns.settle()
     if is_evicted:
-        evict(test_ns, "stuck")
+        evict(ns, "stuck")
     else:
         with pytest.raises(TooManyRequests):
-            evict(test_ns, "stuck")
-    assert len(test_ns.list(Pod)) == (not is_evicted)
+            evict(ns, "stuck")
+    assert len(ns.list(Pod)) == (not is_evicted)
 
 
-def test_evicted_pod_gets_the_disruption_target_condition(test_ns: Pyb) -> None:
+def test_evicted_pod_gets_the_disruption_target_condition(ns: Pyb) -> None:
     metadata = {"name": "held", "finalizers": ["example.com/hold"]}
     spec = {"containers": [{"name": "c", "image": "web"}]}
-    test_ns.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
-    test_ns.wait(Pod, "held", "Ready")
-    evict(test_ns, "held")
-    held = test_ns.get(Pod, "held")
+    ns.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+    ns.wait(Pod, "held", "Ready")
+    evict(ns, "held")
+    held = ns.get(Pod, "held")
     assert held.metadata.deletion_timestamp is not None
     [found] = [each for each in held.status.conditions if each.type == "DisruptionTarget"]
     assert (found.status, found.reason) == ("True", "EvictionByEvictionAPI")
-    test_ns.kubectl(
+    ns.kubectl(
         "patch", "pod/held", "--type=json", '-p=[{"op":"remove","path":"/metadata/finalizers"}]'
     )
 
 
-def test_pdb_sync_fails_if_the_owner_has_no_scale_subresource(test_ns: Pyb) -> None:
-    test_ns.kubectl("create", "cronjob", "yearly", "--image=web", "--schedule=@yearly")
-    owner = test_ns.get("cronjob", "yearly")["metadata"]
+def test_pdb_sync_fails_if_the_owner_has_no_scale_subresource(ns: Pyb) -> None:
+    ns.kubectl("create", "cronjob", "yearly", "--image=web", "--schedule=@yearly")
+    owner = ns.get("cronjob", "yearly")["metadata"]
     ref = {"apiVersion": "batch/v1", "kind": "CronJob", "name": "yearly", "uid": owner["uid"]}
     metadata = {
         "name": "one",
@@ -154,27 +154,27 @@ def test_pdb_sync_fails_if_the_owner_has_no_scale_subresource(test_ns: Pyb) -> N
         "ownerReferences": [{**ref, "controller": True}],
     }
     spec = {"containers": [{"name": "c", "image": "web"}]}
-    test_ns.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
-    test_ns.kubectl("create", "pdb", "web", "--selector=app=web", "--max-unavailable=1")
-    test_ns.settle()
-    [found] = test_ns.get(PodDisruptionBudget, "web").status.conditions
+    ns.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
+    ns.kubectl("create", "pdb", "web", "--selector=app=web", "--max-unavailable=1")
+    ns.settle()
+    [found] = ns.get(PodDisruptionBudget, "web").status.conditions
     text = "cronjobs.batch does not implement the scale subresource"
     assert (found.reason, found.message) == ("SyncFailed", text)
 
 
-def test_percentage_is_relative_to_the_desired_replicas(test_ns: Pyb) -> None:
-    status = deploy(test_ns, 4, {"maxUnavailable": "25%"}).status
+def test_percentage_is_relative_to_the_desired_replicas(ns: Pyb) -> None:
+    status = deploy(ns, 4, {"maxUnavailable": "25%"}).status
     assert (status.expected_pods, status.desired_healthy, status.disruptions_allowed) == (4, 3, 1)
 
 
 @pytest.mark.usefixtures("kubectl")
-def test_drain_empties_the_node_and_respects_the_pdb(test_ns: Pyb) -> None:
-    deploy(test_ns, 2, {"minAvailable": 1}, app="drained", host_port=80)  # one on each node
-    [node] = {pod.spec.node_name for pod in test_ns.list(Pod)[:1]}
+def test_drain_empties_the_node_and_respects_the_pdb(ns: Pyb) -> None:
+    deploy(ns, 2, {"minAvailable": 1}, app="drained", host_port=80)  # one on each node
+    [node] = {pod.spec.node_name for pod in ns.list(Pod)[:1]}
     try:
-        test_ns.kubectl("drain", node, "--pod-selector=app=drained", "--timeout=20s")
-        remaining = [pod for pod in test_ns.list(Pod) if pod.spec.node_name == node]
+        ns.kubectl("drain", node, "--pod-selector=app=drained", "--timeout=20s")
+        remaining = [pod for pod in ns.list(Pod) if pod.spec.node_name == node]
         assert remaining == []
     finally:
-        test_ns.kubectl("uncordon", node)
-    test_ns.wait(Deployment, "web", lambda found: found.status.ready_replicas == 2)
+        ns.kubectl("uncordon", node)
+    ns.wait(Deployment, "web", lambda found: found.status.ready_replicas == 2)

@@ -19,7 +19,7 @@ def one_node(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 
 @pytest.fixture
-def test_ns(one_node: Cluster) -> Iterator[Pyb]:
+def ns(one_node: Cluster) -> Iterator[Pyb]:
     with one_node.namespace() as pyb:
         yield pyb
 
@@ -43,33 +43,31 @@ def pod(name: str, **spec: Any) -> dict[str, Any]:
     return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
 
 
-def test_pod_is_charged_at_admission_and_released_on_deletion(test_ns: Pyb) -> None:
-    create_quota(test_ns, {"pods": "1", "requests.cpu": "1"})
-    test_ns.apply(pod("first", resources={"requests": {"cpu": "600m"}}))
-    assert test_ns.get(ResourceQuota, "small").status.used == {
+def test_pod_is_charged_at_admission_and_released_on_deletion(ns: Pyb) -> None:
+    create_quota(ns, {"pods": "1", "requests.cpu": "1"})
+    ns.apply(pod("first", resources={"requests": {"cpu": "600m"}}))
+    assert ns.get(ResourceQuota, "small").status.used == {
         "pods": "1",
         "requests.cpu": "600m",
     }
     text = "exceeded quota: small, requested: pods=1, used: pods=1, limited: pods=1"
     with pytest.raises(Forbidden, match=text):
-        test_ns.apply(pod("second", resources={"requests": {"cpu": "100m"}}))
+        ns.apply(pod("second", resources={"requests": {"cpu": "100m"}}))
     with pytest.raises(Forbidden, match="must specify requests.cpu for: c"):
-        test_ns.apply(pod("second"))
-    test_ns.delete("pod", "first")
-    assert used(test_ns) == {"pods": "0", "requests.cpu": "0"}
+        ns.apply(pod("second"))
+    ns.delete("pod", "first")
+    assert used(ns) == {"pods": "0", "requests.cpu": "0"}
 
 
-def test_concurrent_creates_cannot_exceed_the_quota(test_ns: Pyb) -> None:
-    create_quota(test_ns, {"count/configmaps": "20"})  # one ConfigMap already exists
+def test_concurrent_creates_cannot_exceed_the_quota(ns: Pyb) -> None:
+    create_quota(ns, {"count/configmaps": "20"})  # one ConfigMap already exists
 
     async def create_all() -> Counter[str]:
-        client = (await test_ns.cluster.access()).client
+        client = (await ns.cluster.access()).client
 
         async def create_one(number: int) -> str:
             try:
-                await client.create(
-                    ConfigMap, {"metadata": {"name": f"m{number}"}}, test_ns.namespace
-                )
+                await client.create(ConfigMap, {"metadata": {"name": f"m{number}"}}, ns.namespace)
             except Forbidden as error:
                 return error.message.partition("exceeded ")[2]
             return ""
@@ -78,15 +76,15 @@ def test_concurrent_creates_cannot_exceed_the_quota(test_ns: Pyb) -> None:
             creates = [tasks.create_task(create_one(number)) for number in range(60)]
         return Counter(task.result() for task in creates)
 
-    before = int(used(test_ns)["count/configmaps"])
+    before = int(used(ns)["count/configmaps"])
     message = "quota: small, requested: count/configmaps=1, used: count/configmaps=20, limited: "
-    results = test_ns.cluster.run(create_all())
+    results = ns.cluster.run(create_all())
     assert results == {"": 20 - before, f"{message}count/configmaps=20": 40 + before}
-    assert len(test_ns.list("configmaps")) == 20
-    assert used(test_ns) == {"count/configmaps": "20"}
+    assert len(ns.list("configmaps")) == 20
+    assert used(ns) == {"count/configmaps": "20"}
 
 
-def test_object_count_quotas_cover_any_resource(test_ns: Pyb) -> None:
+def test_object_count_quotas_cover_any_resource(ns: Pyb) -> None:
     hard = {
         "count/deployments.apps": "2",
         "count/replicasets.apps": "2",
@@ -98,31 +96,31 @@ def test_object_count_quotas_cover_any_resource(test_ns: Pyb) -> None:
         "services.nodeports": "1",
         "count/widgets.example.com": "1",
     }
-    create_quota(test_ns, hard)
-    test_ns.kubectl("create", "deployment", "web", "--image=web")
-    test_ns.kubectl("create", "secret", "generic", "key")
-    test_ns.kubectl("create", "service", "nodeport", "web", "--tcp=80")
+    create_quota(ns, hard)
+    ns.kubectl("create", "deployment", "web", "--image=web")
+    ns.kubectl("create", "secret", "generic", "key")
+    ns.kubectl("create", "service", "nodeport", "web", "--tcp=80")
     template = {"metadata": {"labels": {"a": "b"}}, "spec": pod("")["spec"]}
     spec = {"replicas": 0, "selector": {"a": "b"}, "template": template}
     old = {"apiVersion": "v1", "kind": "ReplicationController", "metadata": {"name": "old"}}
-    test_ns.apply({**old, "spec": spec})
+    ns.apply({**old, "spec": spec})
     load_balancer = {"type": "LoadBalancer", "ports": [{"port": 80}]}
     service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "balanced"}}
     with pytest.raises(Forbidden, match=r"requested: services\.nodeports=1"):
-        test_ns.apply({**service, "spec": load_balancer})
+        ns.apply({**service, "spec": load_balancer})
     counts = {name: "1" for name in hard if "widgets" not in name}
-    assert used(test_ns) == {**counts, "services.loadbalancers": "0"}
+    assert used(ns) == {**counts, "services.loadbalancers": "0"}
     for kind, name in (
         *(("deployment", "web"), ("secret", "key"), ("service", "web")),
         ("replicationcontroller", "old"),
     ):
-        test_ns.delete(kind, name)
-    assert used(test_ns) == {**dict.fromkeys(counts, "0"), "resourcequotas": "1"}
+        ns.delete(kind, name)
+    assert used(ns) == {**dict.fromkeys(counts, "0"), "resourcequotas": "1"}
 
 
-def test_storage_requests_are_charged_to_their_storage_class(test_ns: Pyb) -> None:
+def test_storage_requests_are_charged_to_their_storage_class(ns: Pyb) -> None:
     gold = "gold.storageclass.storage.k8s.io/requests.storage"
-    create_quota(test_ns, {"requests.storage": "5Gi", gold: "1Gi"})
+    create_quota(ns, {"requests.storage": "5Gi", gold: "1Gi"})
 
     def claim(name: str, size: str) -> dict[str, Any]:
         resources = {"requests": {"storage": size}}
@@ -136,53 +134,53 @@ def test_storage_requests_are_charged_to_their_storage_class(test_ns: Pyb) -> No
             "spec": spec,
         }
 
-    test_ns.apply(claim("small", "600Mi"))
+    ns.apply(claim("small", "600Mi"))
     with pytest.raises(Forbidden, match="exceeded quota: small"):
-        test_ns.apply(claim("large", "600Mi"))
-    assert used(test_ns) == {"requests.storage": "600Mi", gold: "600Mi"}
+        ns.apply(claim("large", "600Mi"))
+    assert used(ns) == {"requests.storage": "600Mi", gold: "600Mi"}
 
 
-def test_status_hard_is_reconciled_to_spec_hard(test_ns: Pyb) -> None:
-    create_quota(test_ns, {"cpu": "1"})
+def test_status_hard_is_reconciled_to_spec_hard(ns: Pyb) -> None:
+    create_quota(ns, {"cpu": "1"})
     wrong = '-p={"status":{"hard":{"cpu":"2"}}}'
-    test_ns.kubectl("patch", "quota/small", "--subresource=status", "--type=merge", wrong)
-    test_ns.settle()
-    assert test_ns.get(ResourceQuota, "small").status.hard == {"cpu": "1"}
-    test_ns.kubectl("patch", "quota/small", "--type=merge", '-p={"spec":{"hard":{"cpu":"3"}}}')
-    test_ns.settle()
-    assert test_ns.get(ResourceQuota, "small").status.hard == {"cpu": "3"}
+    ns.kubectl("patch", "quota/small", "--subresource=status", "--type=merge", wrong)
+    ns.settle()
+    assert ns.get(ResourceQuota, "small").status.hard == {"cpu": "1"}
+    ns.kubectl("patch", "quota/small", "--type=merge", '-p={"spec":{"hard":{"cpu":"3"}}}')
+    ns.settle()
+    assert ns.get(ResourceQuota, "small").status.hard == {"cpu": "3"}
 
 
-def test_terminating_scope_counts_only_pods_with_a_deadline(test_ns: Pyb) -> None:
-    create_quota(test_ns, {"pods": "1"}, scopes=["Terminating"])
-    test_ns.apply(pod("endless"))
-    test_ns.apply(pod("short", activeDeadlineSeconds=3600))
+def test_terminating_scope_counts_only_pods_with_a_deadline(ns: Pyb) -> None:
+    create_quota(ns, {"pods": "1"}, scopes=["Terminating"])
+    ns.apply(pod("endless"))
+    ns.apply(pod("short", activeDeadlineSeconds=3600))
     with pytest.raises(Forbidden, match="exceeded quota: small"):
-        test_ns.apply(pod("another", activeDeadlineSeconds=3600))
-    assert used(test_ns) == {"pods": "1"}
+        ns.apply(pod("another", activeDeadlineSeconds=3600))
+    assert used(ns) == {"pods": "1"}
 
 
-def test_best_effort_scope_counts_only_best_effort_pods(test_ns: Pyb) -> None:
-    create_quota(test_ns, {"pods": "1"}, scopes=["BestEffort"])
-    test_ns.apply(pod("burstable", resources={"requests": {"cpu": "1"}}))
-    test_ns.apply(pod("besteffort"))
+def test_best_effort_scope_counts_only_best_effort_pods(ns: Pyb) -> None:
+    create_quota(ns, {"pods": "1"}, scopes=["BestEffort"])
+    ns.apply(pod("burstable", resources={"requests": {"cpu": "1"}}))
+    ns.apply(pod("besteffort"))
     with pytest.raises(Forbidden, match="exceeded quota: small"):
-        test_ns.apply(pod("another"))
-    assert used(test_ns) == {"pods": "1"}
+        ns.apply(pod("another"))
+    assert used(ns) == {"pods": "1"}
 
 
-def test_limit_range_applies_defaults_and_enforces_the_maximum(test_ns: Pyb) -> None:
+def test_limit_range_applies_defaults_and_enforces_the_maximum(ns: Pyb) -> None:
     limits = [{"type": "Container", "default": {"cpu": "200m"}, "max": {"cpu": "1"}}]
     metadata = {"name": "usual"}
-    test_ns.apply(
+    ns.apply(
         {"apiVersion": "v1", "kind": "LimitRange", "metadata": metadata, "spec": {"limits": limits}}
     )
-    create_quota(test_ns, {"limits.cpu": "300m"})
-    test_ns.apply(pod("silent"))
-    [container] = test_ns.get(Pod, "silent").spec.containers
+    create_quota(ns, {"limits.cpu": "300m"})
+    ns.apply(pod("silent"))
+    [container] = ns.get(Pod, "silent").spec.containers
     assert container.resources.limits == container.resources.requests == {"cpu": "200m"}
     text = "maximum cpu usage per Container is 1, but limit is 2"
     with pytest.raises(Forbidden, match=text):
-        test_ns.apply(pod("large", resources={"limits": {"cpu": "2"}}))
+        ns.apply(pod("large", resources={"limits": {"cpu": "2"}}))
     with pytest.raises(Forbidden, match=r"requested: limits\.cpu=200m, used: limits\.cpu=200m"):
-        test_ns.apply(pod("another"))
+        ns.apply(pod("another"))
