@@ -15,7 +15,7 @@ from .core.tables import Objects
 from .mirror import Selection
 
 RETRY_S = 2.0
-"""Between two evictions of a pod that a PDB protects."""
+"""The delay between attempts to evict a pod that a PDB protects."""
 
 
 async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:

@@ -11,7 +11,7 @@ from .core import edits
 from .core.params import Ref, Save
 
 ATTEMPTS_MAX = 10
-"""A patch is for one resourceVersion, so a status update in between makes it necessary again."""
+"""A patch applies to one resourceVersion, so a concurrent status update forces a retry."""
 
 
 async def source(cluster: Cluster, ref: Ref) -> Json:

@@ -1,4 +1,4 @@
-"""Informers that follow whatever the user may list, as RBAC changes."""
+"""Informers for the resources that the user may list, which adapt as RBAC changes."""
 
 import asyncio
 import random
@@ -14,7 +14,7 @@ from pybernetes.machinery import errors
 from .core.model import Model
 
 APPLIED_AT_ONCE: Final = 500
-"""A list lets other tasks run after this many objects."""
+"""Applying a list yields to other tasks after this many objects."""
 
 _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Gone)
 
@@ -51,7 +51,7 @@ class Reader(Informer[Any]):
             self._wait.reschedule(0)
 
     def applied(self) -> list[Any]:
-        """Return the objects that the handlers know, even in the middle of a list."""
+        """Return the objects already delivered to the handlers, even in the middle of a list."""
         return [obj for each in self._indexes["namespace"].values() for obj in each.values()]
 
     async def _list_or_watch(self) -> bool:
@@ -145,7 +145,7 @@ class Feed:
         self._model.set_readable(self._kind, readable)
 
     def recheck(self) -> None:
-        """Find out whether the user has gained or lost access."""
+        """Check whether the user has gained or lost access."""
         for reader, _ in self._readers.values():
             reader.recheck()
 

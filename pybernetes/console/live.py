@@ -38,7 +38,7 @@ GC_THRESHOLDS: Final = (50_000, 20, 100)
 
 @dataclass(frozen=True, slots=True)
 class Sources:
-    """Where the live views get their data."""
+    """The data sources of the live views."""
 
     clients: Connection
     components: Addresses
@@ -140,7 +140,7 @@ class Watcher:
                 was_connected = is_connected
 
     async def _discover(self, tasks: asyncio.TaskGroup) -> None:
-        """Start and stop the feeds of the Gateway API, whose CRDs can come and go."""
+        """Start and stop the feeds of the Gateway API, whose CRDs can be installed or removed."""
         try:
             served = {each.resource for each in (await self._sources.discover()).values()}
         except ApiError:
@@ -171,7 +171,8 @@ class Live:
     async def watch(self, selected: str) -> AsyncIterator[Watcher]:
         """Yield the Watcher for a view of one namespace, or of all.
 
-        What is not readable cluster-wide is read in that namespace, or else in the kubeconfig's.
+        Kinds that are not readable cluster-wide are read in that namespace, or else in the
+        kubeconfig's.
         """
         namespace = selected or self._sources.clients.access.namespace
         if self._running is None or self._running[0].failure is not None:
@@ -199,7 +200,7 @@ class Live:
 def prepare() -> None:
     """Prepare the process, so that the first view is quick and a large list pauses it less."""
     for kind in KINDS:
-        msgspec.json.Decoder(kind)  # msgspec keeps what it learns about each type
+        msgspec.json.Decoder(kind)  # msgspec caches its type information
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
 

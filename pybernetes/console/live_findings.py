@@ -45,7 +45,7 @@ class Diagnosis(NamedTuple):
 
     findings: Sequence[Finding]
     version: int
-    """Of the changes that it reflects."""
+    """The `Changes.version` that the findings reflect."""
     computed_s: float
     cpu_s: float
 
@@ -103,7 +103,7 @@ class _Tail(NamedTuple):
 
 
 class LogTails:
-    """Reads the logs that findings want in the background, once for each run of a container."""
+    """Reads the logs that findings request in the background, once per run of a container."""
 
     def __init__(
         self, snapshot: Snapshot, changes: Changes, rest: Rest, tasks: asyncio.TaskGroup
@@ -140,7 +140,7 @@ class LogTails:
     async def _read(self, key: tuple[str, str], run: tuple[int, bool], request: LogRequest) -> None:
         try:
             lines, is_final = await evidence.log_tail(self._rest, request), run[1]
-        except ApiError:  # the finding stands without its log
+        except ApiError:  # the finding is shown without its log
             lines, is_final = (), False
         self._reading.remove(key)
         self._tails.pop(key, None)

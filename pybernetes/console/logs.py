@@ -19,7 +19,7 @@ TAIL_LINES = 1000
 MESSAGE_LINES_MAX = 2000
 FULL_CHUNK_BYTES = 64 << 10
 FULL_CHUNKS_MAX = 12
-"""After so many in a row the view has fallen behind, and starts again at the end of the log."""
+"""After this many in a row the view has fallen behind, and restarts at the end of the log."""
 RETRY_S = 2.0
 SKIPPED = "The container logs faster than the console shows; some lines were skipped."
 
@@ -75,7 +75,7 @@ class _Log:
         return latest_run(pod, self._container)
 
     async def read(self, run: Run) -> AsyncGenerator[Json, None]:
-        """Yield a log to its end. Reading waits for the page, so nothing piles up."""
+        """Yield a log to its end. The page applies backpressure, so nothing is buffered."""
         query = {"container": self._container, "previous": str(self._params.previous).lower()}
         is_new = self._shown is None or self._shown.identity != run.identity
         if is_new or self.message:  # a followed log may be silent, so check it separately

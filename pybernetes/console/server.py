@@ -38,7 +38,7 @@ HEADERS = {
 }
 
 _HOST = re.compile(r"(127\.0\.0\.1|localhost)(:[0-9]{1,5})?")
-"""Any other name could be DNS rebinding. The port is free, because `ssh -L` may change it."""
+"""Any other name could be DNS rebinding. Any port is allowed, because `ssh -L` may change it."""
 
 
 @asynccontextmanager

@@ -33,18 +33,18 @@ _QUANTITY = re.compile(r"-?[0-9]{1,19}(\.[0-9]{1,19})?([KMGTPE]i|[numkMGTPE])?")
 _TIME_COLUMNS = ("Age", "Created At", "First Seen", "Last Seen")
 _EVENTS = ("events", "events.events.k8s.io")
 _WIDE_COLUMNS = {"pods": ("Node",)}
-"""The columns of `kubectl get -o wide` that a list has too."""
+"""The columns of `kubectl get -o wide` that a list also shows."""
 
 
 class Row(Struct, frozen=True, gc=False):
-    """What is kept of an object: never its annotations or data."""
+    """The stored part of an object: never its annotations or data."""
 
     namespace: str
     name: str
     created: str
     cells: tuple[str, ...]
     text: str
-    """What a search looks at, in lower case."""
+    """The searchable text, in lower case."""
     order: str
     """Sorts by namespace and name."""
 
@@ -86,7 +86,7 @@ def cell_key(text: str, is_duration: bool) -> tuple[int, float, str]:
 
 
 def shown_cell(cell: object, column: Column) -> str:
-    """Return a cell's text. "3 (5m ago)" loses its time, which no event would keep current."""
+    """Return a cell's text. "3 (5m ago)" loses its age, which no watch event would update."""
     text = cell_text(cell)[:CELL_CHARS_MAX]
     return _AGO.sub("", text) if column.name == "Restarts" else text
 
@@ -109,7 +109,7 @@ class Rows:
         self._orders: dict[str, Any] = {}
 
     def set_columns(self, columns: tuple[Column, ...]) -> None:
-        """Take the columns of the rows that follow; rows with other columns are dropped."""
+        """Set the columns of subsequent rows; rows with other columns are dropped."""
         shown = [
             (at, it)
             for at, it in enumerate(columns)
@@ -138,7 +138,7 @@ class Rows:
         return key
 
     def remove(self, key: Key) -> None:
-        """Remove a row, if it is there."""
+        """Remove a row, if present."""
         if (old := self._rows.pop(key, None)) is not None:
             for each in self._orders.values():
                 each.remove(old)

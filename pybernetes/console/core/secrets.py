@@ -1,4 +1,4 @@
-"""Hides a Secret's values, and decodes them for a user who asks."""
+"""Hides a Secret's values, and decodes them on request."""
 
 import base64
 import re

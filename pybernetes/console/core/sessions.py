@@ -13,7 +13,7 @@ SESSIONS_MAX = 64
 
 
 class Sessions:
-    """Decides who may use the console."""
+    """Authenticates the console's clients."""
 
     def __init__(self, new_token: Callable[[], str]) -> None:
         self._new_token = new_token

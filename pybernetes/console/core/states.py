@@ -25,7 +25,7 @@ PodCounts = Mapping[State, int]
 
 
 class Summary(NamedTuple):
-    """What a card shows besides the name."""
+    """The content of a card besides the name."""
 
     state: State
     detail: str

@@ -29,7 +29,7 @@ class Source:
 
 
 def source(kind: Kind, obj: Json) -> Source | None:
-    """Return where an object's usage is; None if it has none."""
+    """Return the source of an object's usage metrics; None if it has none."""
     if kind.name in ("pods", "nodes"):
         return Source(_PODS if kind.name == "pods" else _NODES, obj["metadata"]["name"])
     if kind.name not in _WORKLOADS or not (given := obj["spec"].get("selector")):
@@ -48,7 +48,7 @@ def total(metrics: Sequence[Json]) -> tuple[float, int]:
 
 
 def limits(kind: Kind, obj: Json, pods: int) -> tuple[float, int]:
-    """Return the cores and bytes that a node has, or that so many of an object's pods may use."""
+    """Return a node's allocatable cores and bytes, or the total limits of `pods` pods."""
     amounts: Mapping[str, int]
     if kind.name == "nodes":
         amounts, pods = pod_resources.amounts(obj.get("status", {}).get("allocatable") or {}), 1

@@ -59,7 +59,7 @@ class Workload:
         self._summary: Summary | None = None
 
     def changed(self) -> None:
-        """Forget what was derived from the object and its pods."""
+        """Invalidate the cached summary, and that of the parent."""
         self._summary = None
         if self.parent is not None:
             self.parent.changed()
@@ -110,7 +110,7 @@ class Workload:
 
 
 class Workloads:
-    """All workloads, and which of them have which pod labels."""
+    """All workloads, indexed by pod label."""
 
     def __init__(self) -> None:
         self._all: dict[Key, Workload] = {}
@@ -139,7 +139,7 @@ class Workloads:
         }
 
     def add_pod(self, pod: Pod, state: State) -> None:
-        """Add a pod that is not known."""
+        """Add a new pod."""
         workload = self._ensure(_owner_of_pod(pod))
         workload.pods.setdefault((state, _revision(pod)), {})[pod.metadata.name] = pod
         self._count_labels(workload, pod.metadata.labels, 1)

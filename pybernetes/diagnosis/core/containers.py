@@ -24,11 +24,11 @@ RECOVERY_MAX: Final = timedelta(minutes=2)
 RECOVERY_FACTOR: Final = 1.5
 """A container has recovered when it has outlived its last run by this factor and RECOVERY_MIN."""
 LOOP_RESTARTS_MIN: Final = 2
-"""The first restart has no back-off, and makes no loop."""
+"""The first restart has no back-off, and does not count as a crash loop."""
 LOOP_RUN_MAX: Final = timedelta(minutes=10)
 """A run this long resets the back-off."""
 SIGNAL_EXIT_CODE: Final = 128
-"""Plus the number of the signal."""
+"""The exit code is this plus the signal number."""
 
 _PULL_REASONS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
 _START_REASONS: Final = ("StartError", "ContainerCannotRun")
@@ -41,7 +41,7 @@ _SIGNALS: Final = {SIGNAL_EXIT_CODE + each: f"signal {each.name}" for each in si
 
 
 def check(inquiry: Inquiry, run: Run) -> Cause | None:
-    """Return what is wrong with one container of a pod that is not finished."""
+    """Return the problem of one container of a pod that is not finished."""
     status = run.status
     held, end = status.state.waiting, status.state.terminated
     if held is not None and (restriction := host_restrictions.parse_waiting(held.message)):
@@ -64,7 +64,7 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
 
 
 def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
-    """Return why a container ended."""
+    """Return why a container terminated."""
     pod, container, status, _ = run
     if end.reason in _START_REASONS:
         return _cannot_start(inquiry, run, "RunContainerError", end.message)
@@ -91,7 +91,7 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     elif code in probes.SIGNALLED_EXIT_CODES and (
         probe := container.liveness_probe or container.startup_probe
     ):
-        # Only a Normal event, which is not read, says so for certain.
+        # Only a Normal event, which is not read, would confirm this.
         evidence.append(f"It may have been killed for failing its probe: {probes.describe(probe)}")
         step = f"Look for a Killing event: {kubectl('describe', ref)}"
     elif code == 0:
@@ -101,7 +101,7 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
 
 
 def missing_configuration(pod: Pod, message: str) -> Cause | None:
-    """Return the ConfigMap, Secret or key that the node agent's message says is missing."""
+    """Return the missing ConfigMap, Secret or key that the node agent's message names."""
     if found := _MISSING_OBJECT.search(message):
         kind, name, key = found[1], found[2], ""
     elif found := _MISSING_KEY.search(message):
@@ -120,7 +120,7 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
         what = ["secret", "generic"] if is_secret else ["configmap"]
         create = command(root.namespace, ["create", *what, name, "--from-literal=KEY=VALUE"])
         step = f"Correct the reference, or create the {root.kind}: {create}"
-        if names.dns1123_subdomain(name):  # kubectl could take it for an option
+        if names.dns1123_subdomain(name):  # kubectl could parse it as an option
             step = "Correct the reference, which is not a valid name."
     chain = (Ref.of(pod), root)
     return Cause(reason, summary, chain, [message], step, due=created(pod) + APPLY_GRACE)
@@ -175,7 +175,7 @@ def _out_of_memory(inquiry: Inquiry, run: Run) -> Cause:
 
 
 def _is_final(run: Run) -> bool:
-    """Return whether a container that has failed stays that way."""
+    """Return whether a failed container will not be restarted."""
     never_restarts = run.restart_policy == "Never" and not run.container.restart_policy_rules
     return never_restarts or run.pod.status.phase == "Failed"
 
