@@ -39,12 +39,14 @@ async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:
                     blocked[uid] = await cluster.connection.retrying(evict)
                 retry_at_s = cluster.clock.monotonic_s() + RETRY_S
             present = {it["metadata"]["uid"] for it in (await mirror.current()).objects.values()}
-            seen = mirror.changes.version
+            version = mirror.changes.version
             remaining = {uid: pod for uid, pod in remaining.items() if uid in present}
-            blocked = {uid: why for uid, why in blocked.items() if why and uid in remaining}
+            blocked = {
+                uid: reason for uid, reason in blocked.items() if reason and uid in remaining
+            }
             yield {"total": len(pods), "remaining": len(remaining), "blocked": [*blocked.values()]}
             if remaining:
-                await mirror.changes.after(seen, RETRY_S if blocked else None)
+                await mirror.changes.after(version, RETRY_S if blocked else None)
 
 
 async def _evict(cluster: Cluster, pods: Resource, pod: Json) -> str:

@@ -13,7 +13,7 @@ from pybernetes.machinery import errors
 
 from .core.model import Model
 
-APPLIED_AT_ONCE: Final = 500
+APPLY_BATCH_SIZE: Final = 500
 """Applying a list yields to other tasks after this many objects."""
 
 _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Gone)
@@ -87,15 +87,15 @@ class Reader(Informer[Any]):
         finally:
             self._wait = None
 
-    async def _listed(self, answer: Listed[Any]) -> None:
+    async def _listed(self, response: Listed[Any]) -> None:
         self._set_access(is_readable=self.is_readable, is_refused=False)
-        await self._apply_in_steps(answer)
+        await self._apply_in_steps(response)
         self._set_access(is_readable=True, is_refused=False)
 
-    async def _apply_in_steps(self, answer: Listed[Any]) -> None:
-        for count, change in enumerate(self._reflector.listed(answer), 1):
+    async def _apply_in_steps(self, response: Listed[Any]) -> None:
+        for count, change in enumerate(self._reflector.listed(response), 1):
             self._apply(change)
-            if count % APPLIED_AT_ONCE == 0:
+            if count % APPLY_BATCH_SIZE == 0:
                 await asyncio.sleep(0)
 
     def _set_access(self, *, is_readable: bool, is_refused: bool) -> None:

@@ -16,7 +16,9 @@ from .mirror import Selection
 async def kinds(cluster: Cluster, params: Nothing) -> Json:
     """Return the kinds that can be listed."""
     found = await cluster.kinds()
-    return {"kinds": [to_json(found[it]) for it in sorted(found) if "list" in found[it].verbs]}
+    return {
+        "kinds": [to_json(found[name]) for name in sorted(found) if "list" in found[name].verbs]
+    }
 
 
 async def namespaces(cluster: Cluster, params: Nothing) -> AsyncGenerator[Json, None]:
@@ -38,5 +40,5 @@ async def table(cluster: Cluster, params: Listing) -> AsyncGenerator[Json, None]
     selection = Selection(kind, params.namespace if resource.namespaced else "")
     with cluster.mirrors.shared(selection, partial(Rows, kind.name)) as mirror:
         async for rows in mirror.updates(partial=True):
-            about = {"kind": resource.kind, "namespaced": resource.namespaced}
-            yield {**about, **rows.page(params), "complete": mirror.is_complete}
+            kind_info = {"kind": resource.kind, "namespaced": resource.namespaced}
+            yield {**kind_info, **rows.page(params), "complete": mirror.is_complete}

@@ -75,10 +75,10 @@ class Watcher:
                     snapshot = self.model.snapshot
                     tasks.create_task(follow_reports(snapshot, self.changes, access, components))
                 while True:
-                    seen = self._recheck_wanted.version
+                    version = self._recheck_wanted.version
                     await self._discover(tasks)
                     await asyncio.sleep(RECHECK_MIN_S)
-                    await self._recheck_wanted.after(seen, RECHECK_S - RECHECK_MIN_S)
+                    await self._recheck_wanted.after(version, RECHECK_S - RECHECK_MIN_S)
                     for feed in self._feeds.values():
                         feed.recheck()
         except Exception as error:
@@ -146,8 +146,16 @@ class Watcher:
         except ApiError:
             served = set(self._feeds)  # until the next recheck
         has_changed = self.model.add_resources(served) or not self._is_discovered
-        routes = {it for it in served if it.group == GATEWAY_GROUP and it.kind in GATEWAY_ROUTES}
-        for each in [it for it in self._feeds if it.group == GATEWAY_GROUP and it not in routes]:
+        routes = {
+            resource
+            for resource in served
+            if resource.group == GATEWAY_GROUP and resource.kind in GATEWAY_ROUTES
+        }
+        for each in [
+            resource
+            for resource in self._feeds
+            if resource.group == GATEWAY_GROUP and resource not in routes
+        ]:
             self._feeds.pop(each).close()
         for each in routes - self._feeds.keys():
             self._add(_route_kind(each), tasks)

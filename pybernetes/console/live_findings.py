@@ -33,7 +33,7 @@ GRACE_MAX: Final = timedelta(hours=1)
 """No rule waits longer before it reports a problem."""
 LOG_REFRESH_S: Final = 30.0
 """For the log of a container that still runs, and after a failed read."""
-LOGS_KEPT: Final = 200
+CACHED_LOGS_MAX: Final = 200
 
 
 def _tick_s(cpu_s: float) -> float:
@@ -67,7 +67,9 @@ class Diagnoses:
     def of(self, namespace: str) -> Diagnosis:
         """Return the findings of one namespace or of all. They may be of an earlier version."""
         now_s, version = self._clock.monotonic_s(), self._changes.version
-        self._cached = {key: it for key, it in self._cached.items() if now_s < it.expires_s}
+        self._cached = {
+            key: diagnosis for key, diagnosis in self._cached.items() if now_s < diagnosis.expires_s
+        }
         old = self._cached.get(namespace)
         if old and (old.version == version or now_s - old.computed_s < old.cpu_s / BUSY_CPU_SHARE):
             return old
@@ -145,7 +147,7 @@ class LogTails:
         self._reading.remove(key)
         self._tails.pop(key, None)
         self._tails[key] = _Tail(run, lines, inf if is_final else time.monotonic() + LOG_REFRESH_S)
-        if len(self._tails) > LOGS_KEPT:
+        if len(self._tails) > CACHED_LOGS_MAX:
             del self._tails[next(iter(self._tails))]
         self._changes.notify()
 

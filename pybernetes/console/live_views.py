@@ -37,11 +37,11 @@ async def map_view(cluster: Cluster, scope: params.Searched) -> AsyncGenerator[J
             yield cluster_map(watcher.model, namespace, scope.search, findings)
 
 
-async def relations_view(cluster: Cluster, given: params.Ref) -> AsyncGenerator[Json, None]:
+async def relations_view(cluster: Cluster, target: params.Ref) -> AsyncGenerator[Json, None]:
     """Yield an object's findings and related objects. The object need not exist."""
-    kind, _ = await cluster.locate(given)
-    ref = Ref.to(kind.resource, given.namespace, given.name)
-    namespace = given.name if ref.resource == "namespaces" else given.namespace
+    kind, _ = await cluster.locate(target)
+    ref = Ref.to(kind.resource, target.namespace, target.name)
+    namespace = target.name if ref.resource == "namespaces" else target.namespace
     async with AsyncExitStack() as stack:
         watcher = await stack.enter_async_context(cluster.live.watch(namespace))
         await watcher.settled()

@@ -29,27 +29,27 @@ async def logs(cluster: Cluster, params: Logs) -> AsyncGenerator[Json, None]:
     ref = Ref(resource="pods", namespace=params.namespace, name=params.name)
     kind, path = await cluster.locate(ref, "log")
     log = _Log(cluster, params, path)
-    read: Run | None = None
+    last_read: Run | None = None
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         while True:
             run = log.run_of((await mirror.current()).only())
-            seen, message = mirror.changes.version, "" if params.previous else run.message
+            version, message = mirror.changes.version, "" if params.previous else run.message
             retries = run.is_running and not params.previous
             if not run.has_log:
                 message = run.message
-            elif run != read or retries:
+            elif run != last_read or retries:
                 try:
                     async with aclosing(log.read(run)) as values:
                         async for value in values:
                             yield value
-                    read = run
+                    last_read = run
                 except Forbidden:
                     raise
                 except ApiError as error:
                     message, retries = error.message, retries or is_transient(error)
             if message != log.message:
                 yield log.value([], message)
-            await mirror.changes.after(seen, RETRY_S if retries else None)
+            await mirror.changes.after(version, RETRY_S if retries else None)
 
 
 class _Log:
@@ -95,8 +95,8 @@ class _Log:
                         self.message = SKIPPED
                         break
                     self._resets, is_first = is_first, False
-                    is_cut = len(lines) > MESSAGE_LINES_MAX
-                    message = SKIPPED if is_cut else self.message or ""
+                    is_truncated = len(lines) > MESSAGE_LINES_MAX
+                    message = SKIPPED if is_truncated else self.message or ""
                     yield self.value(lines[-MESSAGE_LINES_MAX:], message)
                 else:
                     return

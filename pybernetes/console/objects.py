@@ -44,14 +44,20 @@ async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
 
 
 async def _allowed_actions(cluster: Cluster, kind: Kind, ref: Ref) -> list[str]:
-    needs = details.required_permissions(kind, ref)
+    required = details.required_permissions(kind, ref)
     allowed = {}
-    for each in dict.fromkeys(it for permissions in needs.values() for it in permissions):
+    for each in dict.fromkeys(
+        permission for permissions in required.values() for permission in permissions
+    ):
         review = {"apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview"}
         body = {**review, "spec": {"resourceAttributes": each._asdict()}}
         response = await cluster.rest.request("POST", _REVIEWS, body=body)
         allowed[each] = response.json()["status"].get("allowed", False)
-    return [action for action, needed in needs.items() if all(allowed[it] for it in needed)]
+    return [
+        action
+        for action, needed in required.items()
+        if all(allowed[permission] for permission in needed)
+    ]
 
 
 async def _replicas(cluster: Cluster, kind: Kind, obj: Json, path: str) -> int | None:

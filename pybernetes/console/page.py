@@ -86,11 +86,11 @@ class Page:
                 raise NotFound(f'there is no view or call "{request.open}"')
             if not isinstance(request.params, dict):
                 raise BadRequest("invalid parameters: expected an object")
-            given = params.parse(request.params, channel.params)
+            arguments = params.parse(request.params, channel.params)
             if isinstance(channel, Call):
-                await self._send({"id": id, "data": await channel.run(self._cluster, given)})
+                await self._send({"id": id, "data": await channel.run(self._cluster, arguments)})
             else:
-                await self._view(id, channel, given)
+                await self._view(id, channel, arguments)
         except ApiError as error:
             end = _failure(error)
         except Exception as error:
@@ -100,9 +100,9 @@ class Page:
         await self._send({"id": id, **end})
         self._channels.pop(id, None)
 
-    async def _view(self, id: int, view: View, given: Any) -> None:
+    async def _view(self, id: int, view: View, arguments: Any) -> None:
         sent = b""
-        async with aclosing(view.run(self._cluster, given)) as values:
+        async with aclosing(view.run(self._cluster, arguments)) as values:
             start_s, start_cpu_s = time.monotonic(), time.process_time()
             async for value in values:
                 encoded = msgspec.json.encode(value)

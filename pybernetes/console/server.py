@@ -133,7 +133,7 @@ class _BytesLimit(asyncio.Protocol):
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
-        self._left = HELLO_BYTES_MAX
+        self._remaining_bytes = HELLO_BYTES_MAX
         protocol = transport.get_protocol()
         assert isinstance(protocol, asyncio.Protocol)
         self._protocol = protocol
@@ -146,8 +146,8 @@ class _BytesLimit(asyncio.Protocol):
             self._transport.set_protocol(self._protocol)
 
     def data_received(self, data: bytes) -> None:
-        self._left -= len(data)
-        if self._left < 0:
+        self._remaining_bytes -= len(data)
+        if self._remaining_bytes < 0:
             self._transport.abort()
         else:
             self._protocol.data_received(data)

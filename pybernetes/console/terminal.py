@@ -50,8 +50,8 @@ def browser(environment: Mapping[str, str]) -> str | None:
 
 def open_link(program: str, link: str) -> None:
     """Start a browser that outlives this process. Raises OSError."""
-    quiet = subprocess.DEVNULL
+    devnull = subprocess.DEVNULL
     process = subprocess.Popen(
-        [program, link], stdin=quiet, stdout=quiet, stderr=quiet, start_new_session=True
+        [program, link], stdin=devnull, stdout=devnull, stderr=devnull, start_new_session=True
     )
     threading.Thread(target=process.wait, name="browser", daemon=True).start()

@@ -111,9 +111,9 @@ class Rows:
     def set_columns(self, columns: tuple[Column, ...]) -> None:
         """Set the columns of subsequent rows; rows with other columns are dropped."""
         shown = [
-            (at, it)
-            for at, it in enumerate(columns)
-            if is_shown(it) and (not it.priority or it.name in self._wide)
+            (index, column)
+            for index, column in enumerate(columns)
+            if is_shown(column) and (not column.priority or column.name in self._wide)
         ]
         if shown != self._columns:
             self._columns, self._rows, self._orders = shown, {}, {}
@@ -125,7 +125,7 @@ class Rows:
         created = meta.creation_timestamp or ""
         if self._of_events:
             created = last_seen(msgspec.json.decode(row.object))
-        cells = tuple([shown_cell(row.cells[at], column) for at, column in self._columns])
+        cells = tuple([shown_cell(row.cells[index], column) for index, column in self._columns])
         labels = [f"{name}={value}" for name, value in (meta.labels or {}).items()]
         text = "\n".join((*key, *cells, *labels)).lower()
         old = self._rows.get(key)
@@ -191,8 +191,8 @@ class Rows:
             return lambda row: row.order.partition("\0")[2]
         if sort == "Age":
             return attrgetter("created", "order")
-        for at, (_, column) in enumerate(self._columns):
+        for index, (_, column) in enumerate(self._columns):
             if column.name == sort:
                 is_duration = column.type == "date" or sort in ("Duration", "Last Schedule")
-                return lambda row: (*cell_key(row.cells[at], is_duration), row.order)
+                return lambda row: (*cell_key(row.cells[index], is_duration), row.order)
         raise BadRequest(f'cannot sort by "{sort}": there is no such column')

@@ -20,13 +20,13 @@ def hidden(secret: Json) -> Json:
     texts = [*data.values(), *(each["value"].strip() for each in values(secret))]
     revealing = [text for text in texts if len(text) >= REVEALING_CHARS_MIN]
 
-    def shown(key: str, value: str) -> str:
+    def redact(key: str, value: str) -> str:
         is_copy = key == _LAST_APPLIED or _MANIFEST.search(value)
         return HIDDEN if is_copy or any(text in value for text in revealing) else value
 
     result = {**secret, **({"data": dict.fromkeys(data, HIDDEN)} if data else {})}
     if annotations := secret["metadata"].get("annotations"):
-        safe = {key: shown(key, value) for key, value in annotations.items()}
+        safe = {key: redact(key, value) for key, value in annotations.items()}
         result["metadata"] = {**secret["metadata"], "annotations": safe}
     return result
 

@@ -40,7 +40,7 @@ class Sessions:
         return session
 
 
-def _find(given: str, known: Iterable[str]) -> str | None:
+def _find(token: str, valid_tokens: Iterable[str]) -> str | None:
     """Compare in constant time, so that a refusal's timing reveals nothing about a token."""
-    found = [each for each in known if hmac.compare_digest(each.encode(), given.encode())]
+    found = [each for each in valid_tokens if hmac.compare_digest(each.encode(), token.encode())]
     return found[0] if found else None

@@ -133,7 +133,7 @@ def _ports(service: Service) -> str:
     return first_of(ports, PORTS_SHOWN)
 
 
-def first_of(words: list[str], shown: int) -> str:
+def first_of(words: list[str], limit: int) -> str:
     """Return the first words, and how many more there are."""
-    more = f" +{len(words) - shown}" if len(words) > shown else ""
-    return ", ".join(words[:shown]) + more
+    more = f" +{len(words) - limit}" if len(words) > limit else ""
+    return ", ".join(words[:limit]) + more

@@ -32,18 +32,18 @@ def source(kind: Kind, obj: Json) -> Source | None:
     """Return the source of an object's usage metrics; None if it has none."""
     if kind.name in ("pods", "nodes"):
         return Source(_PODS if kind.name == "pods" else _NODES, obj["metadata"]["name"])
-    if kind.name not in _WORKLOADS or not (given := obj["spec"].get("selector")):
+    if kind.name not in _WORKLOADS or not (selector := obj["spec"].get("selector")):
         return None
     parse = labels.from_label_selector if kind.resource.group else labels.from_map
-    return Source(_PODS, selector=text) if (text := str(parse(given))) else None
+    return Source(_PODS, selector=text) if (text := str(parse(selector))) else None
 
 
 def total(metrics: Sequence[Json]) -> tuple[float, int]:
     """Return the cores and bytes of NodeMetrics or PodMetrics."""
-    used = [part["usage"] for each in metrics for part in each.get("containers", [each]) or ()]
+    usages = [part["usage"] for each in metrics for part in each.get("containers", [each]) or ()]
     return (
-        float(sum(quantity.parse(each.get("cpu", 0)) for each in used)),
-        sum(quantity.value(each.get("memory", 0)) for each in used),
+        float(sum(quantity.parse(each.get("cpu", 0)) for each in usages)),
+        sum(quantity.value(each.get("memory", 0)) for each in usages),
     )
 
 

@@ -31,42 +31,42 @@ def refusal(ref: Ref, top: Ref, message: str, since: datetime) -> Cause:
     def cause(reason: str, summary: str, step: str, *root: Ref) -> Cause:
         return Cause(reason, summary, (ref, *root), [message], step, due=since + APPLY_GRACE)
 
-    if found := _DENIAL.search(message):
-        summary = f'Admission webhook "{found[1]}" denies the pods of {top.title}.'
+    if match := _DENIAL.search(message):
+        summary = f'Admission webhook "{match[1]}" denies the pods of {top.title}.'
         return cause(
             "WebhookDenied", summary, f"Change the pod template to satisfy the webhook: {edit}"
         )
-    if found := _UNREACHABLE.search(message):
-        summary = f'Admission webhook "{found[1]}" cannot be called, so no pod is created.'
+    if match := _UNREACHABLE.search(message):
+        summary = f'Admission webhook "{match[1]}" cannot be called, so no pod is created.'
         step = f"Repair the webhook's server, or remove its configuration: {_WEBHOOKS}"
         return cause("WebhookUnreachable", summary, step)._replace(is_shared=True)
-    if found := _POLICY.search(message):
-        root = Ref.to(ValidatingAdmissionPolicy.resource, "", found[1])
+    if match := _POLICY.search(message):
+        root = Ref.to(ValidatingAdmissionPolicy.resource, "", match[1])
         summary = f"{root.title} denies the pods of {top.title}."
         return cause(
             "PolicyDenied", summary, f"Change the pod template to satisfy the policy: {edit}", root
         )
-    if found := _QUOTA.search(message):
-        root = Ref.to(ResourceQuota.resource, namespace, found[2])
-        if found[1] == "failed":
+    if match := _QUOTA.search(message):
+        root = Ref.to(ResourceQuota.resource, namespace, match[2])
+        if match[1] == "failed":
             summary = f"{root.title} requires resource requests or limits that are not set."
             step = f"Set the missing requests or limits in the pod template: {edit}"
             return cause("QuotaRequiresResources", summary, step, root)
         step = f"Raise the quota, or request fewer resources: {kubectl('describe', root)}"
         return cause("QuotaExceeded", f'ResourceQuota "{root.name}" is exceeded.', step, root)
-    if found := _POD_SECURITY.search(message):
+    if match := _POD_SECURITY.search(message):
         labels = kubectl("get", Ref.to(Namespace.resource, "", namespace), "--show-labels")
         step = f"Correct the pods' securityContext, or change the namespace's level: {labels}"
-        summary = f'The pods of {top.title} violate PodSecurity "{found[1]}".'
+        summary = f'The pods of {top.title} violate PodSecurity "{match[1]}".'
         return cause("PodSecurityDenied", summary, step)
-    if found := _ACCOUNT.search(message):
-        root = Ref.to(ServiceAccount.resource, namespace, found[1])
+    if match := _ACCOUNT.search(message):
+        root = Ref.to(ServiceAccount.resource, namespace, match[1])
         create = command(namespace, ["create", "serviceaccount", root.name])
         summary = f'ServiceAccount "{root.name}" does not exist.'
         step = f"Correct serviceAccountName, or create the ServiceAccount: {create}"
         return cause("ServiceAccountNotFound", summary, step, root)
-    if found := _PRIORITY.search(message):
-        root = Ref.to(PriorityClass.resource, "", found[1])
+    if match := _PRIORITY.search(message):
+        root = Ref.to(PriorityClass.resource, "", match[1])
         summary = f'PriorityClass "{root.name}" does not exist.'
         step = f"Create the PriorityClass, or correct priorityClassName: {edit}"
         return cause("PriorityClassNotFound", summary, step, root)

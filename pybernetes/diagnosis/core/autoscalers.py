@@ -19,8 +19,10 @@ def target_of(hpa: HorizontalPodAutoscaler) -> Ref | None:
     """Return an HPA's target, if it is a workload of a kind that the rules read."""
     target = hpa.spec.scale_target_ref
     kind = BY_KIND.get((target.api_version, target.kind))
-    is_known = kind is not None and kind in WORKLOADS
-    return Ref.to(kind.resource, hpa.metadata.namespace, target.name) if kind and is_known else None
+    is_workload = kind is not None and kind in WORKLOADS
+    return (
+        Ref.to(kind.resource, hpa.metadata.namespace, target.name) if kind and is_workload else None
+    )
 
 
 def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:

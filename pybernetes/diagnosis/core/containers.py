@@ -43,14 +43,14 @@ _SIGNALS: Final = {SIGNAL_EXIT_CODE + each: f"signal {each.name}" for each in si
 def check(inquiry: Inquiry, run: Run) -> Cause | None:
     """Return the problem of one container of a pod that is not finished."""
     status = run.status
-    held, end = status.state.waiting, status.state.terminated
-    if held is not None and (restriction := host_restrictions.parse_waiting(held.message)):
+    waiting, end = status.state.waiting, status.state.terminated
+    if waiting is not None and (restriction := host_restrictions.parse_waiting(waiting.message)):
         summary = f"{run.title} cannot start on its node: {restriction.cause}."
-        evidence = [held.message.removesuffix(f", but {restriction}")]
+        evidence = [waiting.message.removesuffix(f", but {restriction}")]
         step = f"On the node's host: {restriction.fix}"
         return Cause("HostRestriction", summary, (Ref.of(run.pod),), evidence, step)
-    if held is not None and held.reason != "CrashLoopBackOff" and held.message:
-        return _cannot_start(inquiry, run, held.reason, held.message)
+    if waiting is not None and waiting.reason != "CrashLoopBackOff" and waiting.message:
+        return _cannot_start(inquiry, run, waiting.reason, waiting.message)
     if end is not None and end.exit_code == 0 and run.restart_policy != "Always":
         return None
     if end is not None and _is_final(run):
@@ -78,13 +78,13 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
         return killed._replace(evidence=[*killed.evidence, *restarts], log=log)
     code = end.exit_code
     meaning = _EXIT_CODES.get(code) or _SIGNALS.get(code)
-    how = f"with code {code}" + (f" ({meaning})" if meaning else "")
+    exit_text = f"with code {code}" + (f" ({meaning})" if meaning else "")
     evidence = [*restarts, *([f"Termination message: {end.message.strip()}"] * bool(end.message))]
     logs = kubectl("logs", ref, "-c", container.name, *(["--previous"] * is_running))
     step = f"Look for the error in the container's log: {logs}"
     if _is_final(run):
         return Cause(
-            "ContainerFailed", f"{run.title} exited {how}.", (ref,), evidence, step, log=log
+            "ContainerFailed", f"{run.title} exited {exit_text}.", (ref,), evidence, step, log=log
         )
     if inquiry.warnings(pod, "FailedPostStartHook") and container.lifecycle:
         evidence.append("Its postStart hook has failed, which stops the container.")
@@ -96,7 +96,7 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
         step = f"Look for a Killing event: {kubectl('describe', ref)}"
     elif code == 0:
         step = "Keep the container's command running in the foreground, or run it as a Job."
-    summary = f"{run.title} keeps exiting {how}."
+    summary = f"{run.title} keeps exiting {exit_text}."
     return Cause("CrashLoopBackOff", summary, (ref,), evidence, step, log=log)
 
 
@@ -117,8 +117,8 @@ def missing_configuration(pod: Pod, message: str) -> Cause | None:
         step = f"Add the key, or correct the reference to it: {kubectl('edit', root)}"
     else:
         reason, summary = f"{root.kind}NotFound", f"{root.title} does not exist."
-        what = ["secret", "generic"] if is_secret else ["configmap"]
-        create = command(root.namespace, ["create", *what, name, "--from-literal=KEY=VALUE"])
+        create_args = ["secret", "generic"] if is_secret else ["configmap"]
+        create = command(root.namespace, ["create", *create_args, name, "--from-literal=KEY=VALUE"])
         step = f"Correct the reference, or create the {root.kind}: {create}"
         if names.dns1123_subdomain(name):  # kubectl could parse it as an option
             step = "Correct the reference, which is not a valid name."
@@ -135,7 +135,11 @@ def _source(pod: Pod, volume_name: str, kind: str, key: str) -> str:
             return volume.secret.secret_name
         parts = volume.projected.sources if volume.projected else ()
         sources = (each.secret if kind == "secret" else each.config_map for each in parts)
-        found = {it.name for it in sources if it and any(item.key == key for item in it.items)}
+        found = {
+            source.name
+            for source in sources
+            if source and any(item.key == key for item in source.items)
+        }
         if len(found) == 1:
             return found.pop()
     return ""
@@ -156,16 +160,16 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
         step = f"Check the volume and its source: {kubectl('describe', ref)}"
         summary = f"{inquiry.subject(pod)} cannot mount a volume."
         return Cause("FailedMount", summary, (ref,), [message], step, due=due)
-    what = "command" if reason == "RunContainerError" else "settings"
-    step = f"Correct the container's {what}: {edit}"
+    subject = "command" if reason == "RunContainerError" else "settings"
+    step = f"Correct the container's {subject}: {edit}"
     return Cause(reason, f"{run.title} cannot start.", (ref,), [message], step, due=due)
 
 
 def _out_of_memory(inquiry: Inquiry, run: Run) -> Cause:
     pod, container = run.pod, run.container
-    whole = pod.spec.resources.limits if pod.spec.resources else {}
+    pod_limits = pod.spec.resources.limits if pod.spec.resources else {}
     edit = kubectl("edit", inquiry.top(pod))
-    if limit := container.resources.limits.get("memory") or whole.get("memory"):
+    if limit := container.resources.limits.get("memory") or pod_limits.get("memory"):
         summary = f"{run.title} was OOM-killed; its memory limit is {limit}."
         step = f"Raise resources.limits.memory, or reduce the container's memory use: {edit}"
     else:
@@ -183,8 +187,8 @@ def _is_final(run: Run) -> bool:
 def _has_recovered(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> bool:
     if (running := run.status.state.running) is None:
         return False
-    lasted = probes.duration(end)
-    needed = min(lasted * RECOVERY_FACTOR + RECOVERY_MIN, RECOVERY_MAX)
+    duration = probes.duration(end)
+    needed = min(duration * RECOVERY_FACTOR + RECOVERY_MIN, RECOVERY_MAX)
     return inquiry.now >= moment(running.started_at) + needed
 
 
