@@ -38,7 +38,6 @@ _ATTRIBUTE: Final = struct.Struct("=HH")
 
 
 def encode(attributes: Attributes) -> bytes:
-    """Return netlink attributes."""
     parts = []
     for number, value in attributes.items():
         match value:
@@ -68,7 +67,7 @@ def expression(name: str, data: Attributes) -> bytes:
 
 
 def deletion(table: str) -> list[Message]:
-    """Create the table first, so that deleting it succeeds whether or not it was there."""
+    """Delete a table. It is created first, so the deletion succeeds even if it did not exist."""
     return [(NEW_TABLE, CREATE, {1: table}), (DELETE_TABLE, 0, {1: table})]
 
 
@@ -99,7 +98,7 @@ def address_set(table: str, name: str, addresses: Iterable[IPv4Address]) -> list
 
 
 def in_set(name: str) -> bytes:
-    """Match if a set has what was loaded last."""
+    """Match if the loaded value is in a set."""
     return expression("lookup", {1: name, 2: REGISTER})
 
 
@@ -135,12 +134,12 @@ def priority_as_address() -> bytes:
 
 
 def compare(value: bytes, operator: int = EQUAL) -> bytes:
-    """Match by what was loaded last. A shorter value is compared with its first bytes."""
+    """Compare the loaded value. A shorter `value` is compared with its first bytes."""
     return expression("cmp", {1: REGISTER, 2: operator, 3: {1: value}})
 
 
 def masked(mask: bytes) -> bytes:
-    """Keep only some bits of what was loaded last."""
+    """Apply a bit mask to the loaded value."""
     operands: Attributes = {4: {1: mask}, 5: {1: bytes(len(mask))}}
     return expression("bitwise", {1: REGISTER, 2: REGISTER, 3: len(mask), **operands})
 

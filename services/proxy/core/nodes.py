@@ -1,4 +1,4 @@
-"""What routing needs to know of nodes, and on which of them a client runs."""
+"""The node data that routing needs, and the lookup of a client's node by IP."""
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
@@ -12,8 +12,6 @@ ADDRESS_BITS = 32
 
 
 class NodeInfo(msgspec.Struct, frozen=True):
-    """One node."""
-
     address: str
     """Its InternalIP, on which node ports listen."""
     pod_cidr: str = ""
@@ -43,7 +41,7 @@ class Nodes:
         self._owners: dict[int, dict[int, str]] = {}
         """By the number of host bits, then by prefix."""
         for name in self.here:
-            with suppress(ValueError):  # it has none, or one for IPv6
+            with suppress(ValueError):  # no pod CIDR, or an IPv6 one
                 self._add(IPv4Network(by_name[name].pod_cidr, strict=False), name)
         for network in (services, *map(IPv4Network, machine)):
             self._add(network, HOST)

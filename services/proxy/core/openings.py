@@ -1,8 +1,8 @@
-"""The rules that let a cluster's packets through the host's firewall, and where they go.
+"""The rules that let a cluster's packets through the host's firewall, and their placement.
 
-A packet must pass every base chain of its hook, so an accept in our own table lifts no drop in
-another. The rules therefore go into the chains that deny by default. Each has a comment that
-identifies its cluster and its content.
+A packet must pass every base chain of its hook, so an accept in our own table does not override a
+drop in another. The rules are therefore inserted into the chains that deny by default. Each has a
+comment that identifies its cluster and its content.
 """
 
 import re
@@ -241,7 +241,7 @@ def _tag_in(text: str) -> str:
 
 
 def _end(tags: Sequence[str], is_ending: Sequence[bool]) -> int:
-    """Return the index of the rules that end a chain by logging or denying what is left."""
+    """Return the index of a chain's trailing catch-all rules, which log or deny."""
     foreign = [index for index, tag in enumerate(tags) if not tag]
     return min(takewhile(is_ending.__getitem__, reversed(foreign)), default=len(tags))
 
@@ -249,7 +249,7 @@ def _end(tags: Sequence[str], is_ending: Sequence[bool]) -> int:
 def _is_arranged(
     tags: Sequence[str], end: int, pods: IPv4Network, wanted: Sequence[Opening]
 ) -> bool:
-    """Return whether a chain has just the wanted rules, with the last ones right before its end."""
+    """Whether a chain has exactly the desired rules, with the `is_last` ones right before `end`."""
     ours = sorted(each for each in tags if each.startswith(_prefix(pods)))
     before_end = set(takewhile(bool, reversed(tags[:end])))
     return ours == sorted(_tag(pods, each) for each in wanted) and all(

@@ -7,7 +7,7 @@ from .table import Route
 
 ROUTES_MAX = 500
 BACKENDS_MAX = 5_000
-"""A page ends once its routes have so many: no traffic is forwarded while a page is made."""
+"""Backends per page: no traffic is forwarded while a page is built."""
 
 
 def page(routes: Iterable[Route], token: str, limit: int) -> tuple[list[Route], str]:

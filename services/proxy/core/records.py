@@ -44,7 +44,7 @@ class _Target(NamedTuple):
 def names_of(
     service: Service, slices: tuple[EndpointSlice, ...], own: str
 ) -> dict[bytes, RecordSets]:
-    """Return the Service's name, which is `own`, and all names below it."""
+    """Return the records of the Service's name, `fqdn`, and of all names below it."""
     if service.spec.type == "ExternalName":
         return _alias(service.spec.external_name, own)
     targets: dict[str, list[_Target]] = {}

@@ -45,7 +45,7 @@ from .model import (
 
 
 class Layout(NamedTuple):
-    """What the chains must provide for. Counts are rounded up, so the chains rarely change."""
+    """The dimensions of the chains. Counts are rounded up, so the chains rarely change."""
 
     shapes: frozenset[Shape]
     groups_per_pod: int
@@ -71,7 +71,7 @@ class _Group:
 
 
 class _Membership(NamedTuple):
-    """Of one pod, in one direction."""
+    """The groups of one pod in one direction."""
 
     groups: list[_Group]
     elements: list[Element]
@@ -80,7 +80,7 @@ class _Membership(NamedTuple):
 
 
 class _Grant(NamedTuple):
-    """What a rule of a group allows for each pod that a peer selector matches."""
+    """The ports that a group's rule allows for each pod that a peer selector matches."""
 
     direction: str
     group: int
@@ -98,7 +98,7 @@ class _Grant(NamedTuple):
 
 
 class Compiler:
-    """Holds the inputs, and keeps `elements` in line with them."""
+    """Holds the inputs, and keeps `elements` in sync with them."""
 
     def __init__(self) -> None:
         self.elements = Elements()
@@ -116,7 +116,7 @@ class Compiler:
 
     @property
     def layout(self) -> Layout:
-        """What the chains need for the current elements."""
+        """The layout that the current elements need."""
         shapes = frozenset(self.elements.shapes)
         return Layout(shapes, _rounded(max(self._steps, default=1)), self._backends_per_front)
 
@@ -198,7 +198,7 @@ class Compiler:
                 self._count_rule(group, rule, step)
 
     def _grouping(self, direction: str, selector: Selector) -> frozenset[PortName] | None:
-        """Return all that decides in which groups a selector puts its pods."""
+        """Return the port names that determine the groups of a selector's pods."""
         found = self._selections[direction].get(selector)
         return frozenset(found.port_names) if found is not None and found.policies else None
 

@@ -48,16 +48,16 @@ class Changes(NamedTuple):
 
 
 class Elements:
-    """Counts the reasons for each element, since rules may overlap, and records the changes."""
+    """Reference-counts the elements, since rules may overlap, and records the changes."""
 
     def __init__(self) -> None:
         self.counts: dict[Element, int] = {}
         self.shapes: set[Shape] = set()
-        """All that have had an element."""
+        """Every shape that has ever had an element."""
         self._toggled: set[Element] = set()
 
     def count(self, elements: Iterable[Element], step: int) -> None:
-        """Add (1) or remove (-1) one reason for each element."""
+        """Increment (1) or decrement (-1) the reference count of each element."""
         for element in elements:
             before = self.counts.pop(element, 0)
             if before + step:
@@ -68,7 +68,7 @@ class Elements:
                     self.shapes.add(element[0])
 
     def take_changes(self) -> Changes:
-        """Return what has changed since the last call."""
+        """Return and reset the changes since the last call."""
         toggled, self._toggled = self._toggled, set()
         added = [each for each in toggled if each in self.counts]
         return Changes([each for each in toggled if each not in self.counts], added)

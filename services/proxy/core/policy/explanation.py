@@ -1,4 +1,4 @@
-"""Puts verdicts into words, for a caller who may not be allowed to read every object."""
+"""Formats verdicts as text, for a caller that may not be allowed to read every object."""
 
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
@@ -14,21 +14,21 @@ NAMES_SHOWN: Final = 3
 
 
 class End(NamedTuple):
-    """What the caller knows of one end of a connection."""
+    """One end of a connection, as far as the caller may read it."""
 
     name: str
     namespace: str
     endpoint: Endpoint
     policies: Sequence[Policy] | None = ()
-    """Those of its namespace; None if the caller may not list them."""
+    """The policies of its namespace; None if the caller may not list them."""
     ports: Sequence[NamedPort] = ()
-    """All that it declares, also without a name."""
+    """All declared ports, including unnamed ones."""
     has_namespace_labels: bool = True
     is_node: bool = False
 
 
 class Finding(NamedTuple):
-    """About the connections to one port of a server."""
+    """The outcome for connections to one port of a server."""
 
     server: str
     protocol: str
@@ -38,7 +38,7 @@ class Finding(NamedTuple):
 
 
 def examine(client: End, server: End, protocol: str, port: int) -> Finding:
-    """Return what both ends' policies say."""
+    """Evaluate the client's egress policies and the server's ingress policies."""
     connection = Connection(client.endpoint, server.endpoint, protocol, port)
     if client.is_node or client.endpoint.address == server.endpoint.address:
         why = "a node" if client.is_node else "a pod to itself"

@@ -1,4 +1,4 @@
-"""Tracks which selectors match which pods, without comparing each with each."""
+"""Tracks which selectors match which pods, without comparing all pairs."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping

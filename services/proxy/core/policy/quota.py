@@ -29,7 +29,7 @@ class Quota:
     def __init__(self) -> None:
         self.sizes: dict[Key, _Size] = {}
         self.refused: dict[Key, str] = {}
-        """With the reason, as of the last call of `decide`."""
+        """The rejected policies with their reasons, as of the last call of `decide`."""
         self._entries = 0
         self._groups: Counter[tuple[Selector, PortName]] = Counter()
 

@@ -1,4 +1,4 @@
-"""Everything that the proxy knows about policies: it answers `allows`, and feeds the compiler."""
+"""The proxy's NetworkPolicy state: implements `allows`, and feeds the compiler."""
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Network
@@ -28,7 +28,7 @@ class Update(NamedTuple):
 
 
 class State:
-    """The objects by their keys, and what is derived from them."""
+    """The objects by key, and the indexes derived from them."""
 
     def __init__(
         self, pod_network: IPv4Network, dns_address: str, is_local: Callable[[str], bool]
@@ -82,7 +82,7 @@ class State:
     def put_route(self, front: Front, backends: tuple[Backend, ...]) -> None:
         """Set the distinct backends of a Service port or host port; none removes it.
 
-        `allows` obeys at once. The compiler is not touched before `compile_fronts`.
+        `allows` reflects this at once. The compiler is not updated before `compile_fronts`.
         """
         self._decisions.clear()
         self._routes.pop(front, None)
@@ -212,9 +212,10 @@ class State:
         return bool(ends) and all(self._reaches(client, each, protocol, gateway) for each in ends)
 
     def _behind(self, backend: Backend, protocol: str) -> set[Backend]:
-        """Return where a connection may end if the backend is one of the proxy's own ports.
+        """Return the final destinations, following backends that are the proxy's own ports.
 
-        The proxy would be its own client there, so the real client must be allowed all of these.
+        The proxy would be its own client there, so the real client must be allowed to reach all of
+        them.
         """
         ends, seen, pending = set[Backend](), {backend}, [backend]
         while pending:
@@ -230,7 +231,8 @@ class State:
         self, client: Endpoint, backend: Backend, protocol: str, gateway: Endpoint | None
     ) -> bool:
         selecting = self.compiler.selecting
-        if backend.address == GATEWAY.address:  # it could not apply the client's egress policies
+        # the gateway cannot apply the client's egress policies
+        if backend.address == GATEWAY.address:
             return not any(EGRESS in each.rules for each in selecting(client))
         if (server := self._endpoint(backend.address)) is None:
             return False

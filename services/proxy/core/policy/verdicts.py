@@ -13,7 +13,7 @@ Selecting = Callable[[Endpoint], Iterable[Policy]]
 
 
 class Connection(NamedTuple):
-    """From a client to a port of a server; for a Service, of one of its backends."""
+    """A connection from a client to a server's port; for a Service, to one of its backends."""
 
     client: Endpoint
     server: Endpoint
@@ -22,12 +22,12 @@ class Connection(NamedTuple):
 
 
 class Verdict(NamedTuple):
-    """What the policies of one end say."""
+    """The result of evaluating the policies of one end."""
 
     isolating: tuple[Policy, ...] = ()
-    """Those that select the pod for this direction."""
+    """The policies that select the pod for this direction."""
     allowing: tuple[Policy, int] | None = None
-    """The first that allows the connection, and the index of its rule."""
+    """The first policy that allows the connection, and the index of its rule."""
 
     @property
     def is_allowed(self) -> bool:

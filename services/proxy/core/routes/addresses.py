@@ -25,7 +25,7 @@ _NAME_PREFIX_MAX: Final = 40
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Published:
-    """Where an owner's ports can be reached."""
+    """The addresses at which an owner's ports can be reached."""
 
     address: str = ""
     urls: tuple[str, ...] = ()
@@ -37,7 +37,7 @@ class Published:
 
     @property
     def summary(self) -> str:
-        """The same for people."""
+        """A human-readable description of the addresses."""
         on_host = f"; on the cluster's host at {' and '.join(self.urls)}" if self.urls else ""
         return f"Served at {self.address}{on_host}"
 
@@ -88,12 +88,12 @@ def service_for(metadata: Json, numbers: Iterable[int], on_host: Mapping[int, in
 
 
 def is_ours(service: Service) -> bool:
-    """Return whether we created a Service."""
+    """Return whether this controller manages a Service."""
     return service.metadata.labels.get(PROXY_NAME_LABEL) == CONTROLLER_NAME
 
 
 def has(service: Service, wanted: Json) -> bool:
-    """Return whether a Service has everything that `service_for` asks for."""
+    """Return whether a Service matches the desired one from `service_for`."""
     meta, spec = service.metadata, wanted["spec"]
     return (
         wanted["metadata"]["labels"].items() <= meta.labels.items()
@@ -118,7 +118,7 @@ def addresses_of(service: Service | None) -> list[str]:
 
 
 def urls(ports: Iterable[Port], on_host: Mapping[int, int]) -> Iterator[str]:
-    """Yield the URL of each port on the host; any name below `localhost` leads there too."""
+    """Yield the URL of each port on the host; any subdomain of `localhost` works too."""
     for port in ports:
         if (number := on_host.get(port.number)) is not None:
             scheme = "https" if port.is_tls else "http"

@@ -30,10 +30,10 @@ _REDIRECT_CODES: Final = ("301", "302", "303", "307", "308")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """What an Ingress's annotations ask for."""
+    """The settings from an Ingress's annotations."""
 
     template: Rule
-    """What all its rules have in common."""
+    """The fields that all rules of the Ingress share."""
     protocol: BackendProtocol | None = None
     rewrite_target: str = ""
     use_regex: bool = False
