@@ -112,7 +112,7 @@ class Firewall:
         while True:
             self._changed.clear()
             local = {services, load_balancers or services, *self._further}
-            wanted = openings.needed(pods, sorted(local), self._config.local_bridge)
+            wanted = openings.required_openings(pods, sorted(local), self._config.local_bridge)
             try:
                 closed = await asyncio.to_thread(self._host.apply, wanted)
                 if closed != reported:

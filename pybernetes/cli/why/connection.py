@@ -160,7 +160,9 @@ class _Inquiry:
         lines: list[str] = []
         for each in ports:
             findings = await self._backends(client, service, each)
-            lines += explanation.of_service(client, name, each.protocol or TCP, each.port, findings)
+            lines += explanation.format_service(
+                client, name, each.protocol or TCP, each.port, findings
+            )
         return lines
 
     async def _backends(self, client: End, service: Service, port: ServicePort) -> list[Finding]:
@@ -182,7 +184,7 @@ class _Inquiry:
         if not (ports := [(port.protocol, port.number)] if port.number else known):
             raise ClusterError(f"{server.name} declares no such port; give a number with --port")
         findings = (explanation.examine(client, server, *each) for each in dict.fromkeys(ports))
-        return [line for each in findings for line in explanation.of_direct(client, each)]
+        return [line for each in findings for line in explanation.format_direct(client, each)]
 
     async def _named_pod(self, namespace: str, name: str) -> End:
         pod = await self._client.get(Pod, name, namespace)

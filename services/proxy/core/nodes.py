@@ -29,7 +29,9 @@ class Nodes:
         """`machine`: this machine's addresses on which the ports of its nodes listen too."""
         self.by_name = by_name
         self.machine = machine
-        self.here = [name for name, node in by_name.items() if node.external_ip in ("", *machine)]
+        self.local_names = [
+            name for name, node in by_name.items() if node.external_ip in ("", *machine)
+        ]
         """The names of the nodes on this machine."""
         self.addresses = {node.address for node in by_name.values()}
         self.other_machines = {node.external_ip for node in by_name.values()} - {"", *machine}
@@ -40,7 +42,7 @@ class Nodes:
         }
         self._owners: dict[int, dict[int, str]] = {}
         """By the number of host bits, then by prefix."""
-        for name in self.here:
+        for name in self.local_names:
             with suppress(ValueError):  # no pod CIDR, or an IPv6 one
                 self._add(IPv4Network(by_name[name].pod_cidr, strict=False), name)
         for network in (services, *map(IPv4Network, machine)):

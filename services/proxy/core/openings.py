@@ -125,16 +125,18 @@ class Chain(NamedTuple):
         return f"{nft.FAMILIES[self.family]} {self.table}"
 
 
-def needed(pods: IPv4Network, local: Iterable[IPv4Network], bridge: str) -> list[Opening]:
+def required_openings(
+    pods: IPv4Network, local: Iterable[IPv4Network], bridge: str
+) -> list[Opening]:
     """Return a cluster's rules. It listens in `pods` and `local`.
 
     Without a `bridge`, the cluster is open to other machines, whose pods arrive on any interface.
     """
-    inside = bridge or ANY_BRIDGE
+    interface = bridge or ANY_BRIDGE
     return [
         Opening(nft.INPUT, pods, pods, bridge, socket="bound"),
-        *(Opening(nft.INPUT, pods, each, inside, socket="bound") for each in local),
-        Opening(nft.INPUT, pods, None, inside, socket="transparent"),
+        *(Opening(nft.INPUT, pods, each, interface, socket="bound") for each in local),
+        Opening(nft.INPUT, pods, None, interface, socket="transparent"),
         Opening(nft.FORWARD, pods, pods, bridge),
         Opening(nft.FORWARD, pods, interface_in=bridge, is_last=True),
         Opening(nft.FORWARD, None, pods, interface_out=bridge, is_last=True),
@@ -151,23 +153,23 @@ def iptables_changes(
     old = [f"-A FORWARD {it} -j ACCEPT" for it in (f"-s {pods}", f"-d {pods}")]
     old.append(f"-A FORWARD -s {pods} -d {pods} -j ACCEPT")
     tags = [_prefix(pods) if each in old else _tag_in(each) for each in lines]
-    ours = [line for line, tag in zip(lines, tags, strict=True) if tag.startswith(_prefix(pods))]
+    owned = [line for line, tag in zip(lines, tags, strict=True) if tag.startswith(_prefix(pods))]
     if chain == "DOCKER":
         to_pods = (each for each in openings if each.is_last and each.destination)
-        wanted = [each._replace(is_last=False) for each in to_pods if not each.interface_out]
+        desired = [each._replace(is_last=False) for each in to_pods if not each.interface_out]
         denies = any(map(_DOCKER_DENIES.match, lines))
     else:
-        wanted = [each for each in openings if each.hook == HOOKS[chain]]
+        desired = [each for each in openings if each.hook == HOOKS[chain]]
         denies = f"-P {chain} DROP" in listing or any(map(_DENIES.match, lines))
         denies |= chain == "FORWARD" and not all(each.endswith(" -j ACCEPT") for each in lines)
     # Rules stay while a chain is open, as it is during `ufw reload`.
-    wanted = wanted if denies or ours else []
-    end = _end(tags, [bool(_ENDS.match(each)) for each in lines])
-    if _is_arranged(tags, end, pods, wanted):
+    desired = desired if denies or owned else []
+    end = _catch_all_index(tags, [bool(_ENDS.match(each)) for each in lines])
+    if _is_up_to_date(tags, end, pods, desired):
         return []
-    commands = ["-D" + each.removeprefix("-A") for each in ours]
+    commands = ["-D" + each.removeprefix("-A") for each in owned]
     last = 1 + sum(not each.startswith(_prefix(pods)) for each in tags[:end])
-    for each in sorted(wanted, key=lambda each: not each.is_last):
+    for each in sorted(desired, key=lambda each: not each.is_last):
         rule = f"{each.iptables} -m comment --comment {_tag(pods, each)} -j ACCEPT"
         commands.append(f"-I {chain} {last if each.is_last else 1} {rule}")
     return commands
@@ -177,23 +179,23 @@ def nftables_changes(
     chain: Chain, pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[nft.Message]:
     """Return the messages that give a chain its `openings`."""
-    wanted = [each for each in openings if each.hook == chain.hook and chain.denies]
+    desired = [each for each in openings if each.hook == chain.hook and chain.denies]
     tags = [_tag_in(each.user_data.decode(errors="replace")) for each in chain.rules]
-    end = _end(tags, [each.is_unconditional_end for each in chain.rules])
-    if _is_arranged(tags, end, pods, wanted):
+    end = _catch_all_index(tags, [each.is_unconditional_end for each in chain.rules])
+    if _is_up_to_date(tags, end, pods, desired):
         return []
-    place: nft.Attributes = {1: chain.table, 2: chain.name}
+    location: nft.Attributes = {1: chain.table, 2: chain.name}
     messages: list[nft.Message] = [
-        (nft.DELETE_RULE, 0, place | {3: rule.handle})
+        (nft.DELETE_RULE, 0, location | {3: rule.handle})
         for rule, tag in zip(chain.rules, tags, strict=True)
         if tag.startswith(_prefix(pods))
     ]
     # In a table of the family `ip`, this match would crash `nft list`.
     is_ipv4 = nft.meta(nft.META_NFPROTO) + nft.compare(bytes([nft.IPV4]))
     head = is_ipv4 if chain.family == nft.INET else b""
-    for each in wanted:
+    for each in desired:
         comment = _tag(pods, each).encode() + b"\0"
-        flags, content = nft.CREATE, place | {7: bytes([0, len(comment)]) + comment}
+        flags, content = nft.CREATE, location | {7: bytes([0, len(comment)]) + comment}
         content[4] = head + each.expressions + nft.verdict(nft.ACCEPT)
         if each.is_last and end < len(tags):
             content[6] = chain.rules[end].handle
@@ -240,18 +242,18 @@ def _tag_in(text: str) -> str:
     return found[0] if (found := _TAG.search(text)) else ""
 
 
-def _end(tags: Sequence[str], is_ending: Sequence[bool]) -> int:
+def _catch_all_index(tags: Sequence[str], is_ending: Sequence[bool]) -> int:
     """Return the index of a chain's trailing catch-all rules, which log or deny."""
     foreign = [index for index, tag in enumerate(tags) if not tag]
     return min(takewhile(is_ending.__getitem__, reversed(foreign)), default=len(tags))
 
 
-def _is_arranged(
-    tags: Sequence[str], end: int, pods: IPv4Network, wanted: Sequence[Opening]
+def _is_up_to_date(
+    tags: Sequence[str], end: int, pods: IPv4Network, desired: Sequence[Opening]
 ) -> bool:
     """Whether a chain has exactly the desired rules, with the `is_last` ones right before `end`."""
-    ours = sorted(each for each in tags if each.startswith(_prefix(pods)))
+    owned = sorted(each for each in tags if each.startswith(_prefix(pods)))
     before_end = set(takewhile(bool, reversed(tags[:end])))
-    return ours == sorted(_tag(pods, each) for each in wanted) and all(
-        _tag(pods, each) in before_end for each in wanted if each.is_last
+    return owned == sorted(_tag(pods, each) for each in desired) and all(
+        _tag(pods, each) in before_end for each in desired if each.is_last
     )

@@ -42,13 +42,13 @@ class _Target(NamedTuple):
 
 
 def names_of(
-    service: Service, slices: tuple[EndpointSlice, ...], own: str
+    service: Service, slices: tuple[EndpointSlice, ...], fqdn: str
 ) -> dict[bytes, RecordSets]:
     """Return the records of the Service's name, `fqdn`, and of all names below it."""
     if service.spec.type == "ExternalName":
-        return _alias(service.spec.external_name, own)
+        return _alias(service.spec.external_name, fqdn)
     targets: dict[str, list[_Target]] = {}
-    for name, target in _targets(service, slices, own):
+    for name, target in _targets(service, slices, fqdn):
         targets.setdefault(name, []).append(target)
     names: dict[bytes, RecordSets] = {}
     for name, found in targets.items():
@@ -59,19 +59,19 @@ def names_of(
         except ValueError:  # too long for DNS: a port name may have 63 characters without its "_"
             continue
         names[encoded] = sets
-        if name != own:
+        if name != fqdn:
             names.setdefault(wire.parent_of(encoded), {})
     return names
 
 
 def pointers_of(
-    service: Service, slices: tuple[EndpointSlice, ...], own: str
+    service: Service, slices: tuple[EndpointSlice, ...], fqdn: str
 ) -> Iterator[tuple[bytes, str]]:
     """Yield each address of a Service and of its endpoints, with the name of its PTR record."""
     if service.spec.type != "ExternalName":
         if address := packed(service.spec.cluster_ip):
-            yield address, own
-        for _, host, address in _endpoints(service, slices, own):
+            yield address, fqdn
+        for _, host, address in _endpoints(service, slices, fqdn):
             yield address, host
 
 
@@ -92,57 +92,57 @@ def packed(address: str) -> bytes:
         return b""
 
 
-def _alias(external_name: str, own: str) -> dict[bytes, RecordSets]:
+def _alias(external_name: str, fqdn: str) -> dict[bytes, RecordSets]:
     try:
         cname = wire.record(wire.CNAME, TTL_S, wire.encode_name(external_name))
-        return {wire.encode_name(own): {wire.CNAME: Answer((cname,))}}
+        return {wire.encode_name(fqdn): {wire.CNAME: Answer((cname,))}}
     except ValueError:  # the API accepts labels that are too long for DNS
         return {}
 
 
 def _targets(
-    service: Service, slices: tuple[EndpointSlice, ...], own: str
+    service: Service, slices: tuple[EndpointSlice, ...], fqdn: str
 ) -> Iterator[tuple[str, _Target]]:
     """Yield each name with one address and port that it stands for."""
     if cluster_ip := packed(service.spec.cluster_ip):
-        yield own, _Target(own, cluster_ip)
+        yield fqdn, _Target(fqdn, cluster_ip)
         for port in service.spec.ports:
             yield from _with_port(
-                own, port.name, port.protocol, _Target(own, cluster_ip, port.port)
+                fqdn, port.name, port.protocol, _Target(fqdn, cluster_ip, port.port)
             )
-    for part, host, address in _endpoints(service, slices, own):
-        for name in (host,) if cluster_ip else (host, own):
+    for endpoint_slice, host, address in _endpoints(service, slices, fqdn):
+        for name in (host,) if cluster_ip else (host, fqdn):
             yield name, _Target(host, address)
-        for each in part.ports:
+        for each in endpoint_slice.ports:
             target = _Target(host, address, each.port or 0)
             yield host, target
             if not cluster_ip:
-                yield from _with_port(own, each.name, each.protocol, target)
+                yield from _with_port(fqdn, each.name, each.protocol, target)
 
 
 def _with_port(
-    own: str, name: str | None, protocol: str | None, target: _Target
+    fqdn: str, name: str | None, protocol: str | None, target: _Target
 ) -> Iterator[tuple[str, _Target]]:
-    yield own, target
+    yield fqdn, target
     if name:
-        yield f"_{name}._{protocol or 'TCP'}.{own}", target
+        yield f"_{name}._{protocol or 'TCP'}.{fqdn}", target
 
 
 def _endpoints(
-    service: Service, slices: tuple[EndpointSlice, ...], own: str
+    service: Service, slices: tuple[EndpointSlice, ...], fqdn: str
 ) -> Iterator[tuple[EndpointSlice, str, bytes]]:
     """Yield the slice, host name and address of each ready endpoint."""
     publishes_all = (
         service.spec.publish_not_ready_addresses
         or service.metadata.annotations.get(TOLERATE_UNREADY) == "true"
     )
-    for part in slices:
-        for endpoint in part.endpoints:
+    for endpoint_slice in slices:
+        for endpoint in endpoint_slice.endpoints:
             if publishes_all or endpoint.conditions.ready is not False:
                 for text in endpoint.addresses:
                     if address := packed(text):
                         label = endpoint.hostname or text.replace(".", "-").replace(":", "-")
-                        yield part, f"{label}.{own}", address
+                        yield endpoint_slice, f"{label}.{fqdn}", address
 
 
 def _srv(targets: list[_Target]) -> Answer:

@@ -50,7 +50,9 @@ class SavedPolicies:
                     written = file.write(b"\n" + msgspec.json.encode(update))
                 self._room_bytes = room_bytes - written
             else:
-                content = BOOT_ID.read_bytes().strip() + b"\n" + msgspec.json.encode(state.whole())
+                content = (
+                    BOOT_ID.read_bytes().strip() + b"\n" + msgspec.json.encode(state.as_update())
+                )
                 self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
                 replace_file(self._path, content, 0o600, fsync=False)
                 self._room_bytes = max(len(content), UPDATES_BYTES_MIN)

@@ -98,7 +98,7 @@ class Publisher:
         owner = self._owners.setdefault(name, _Owner(key))
         service = self._lookups.service(metadata["namespace"], metadata["name"])
         what = f"Service {metadata['namespace']}/{metadata['name']}"
-        if service is not None and not addresses.is_ours(service):
+        if service is not None and not addresses.is_managed(service):
             self.withdraw(name)
             return Published(error=f"{what} already exists, and is not managed by Pybernetes")
         numbers = [each.number for each in ports]
@@ -108,9 +108,9 @@ class Publisher:
         owner.on_machine = self._machine_ports(name, owner, numbers if service else [])
         at_service, from_host = self._service_ports(ips, numbers)
         placed = (
-            *addresses.placed(ports, ips, at_service, from_host),
-            *addresses.placed(ports, [LOOPBACK], owner.on_host, {}),
-            *addresses.placed(ports, [self._machine], {x: x for x in owner.on_machine}, {}),
+            *addresses.with_addresses(ports, ips, at_service, from_host),
+            *addresses.with_addresses(ports, [LOOPBACK], owner.on_host, {}),
+            *addresses.with_addresses(ports, [self._machine], {x: x for x in owner.on_machine}, {}),
         )
         listening = {address for port in placed for address in port.addresses}
         owner.unbound = {x: why for x, why in owner.unbound.items() if x in listening}
@@ -151,7 +151,7 @@ class Publisher:
 
         async def delete() -> None:
             service = self._lookups.services.get(namespace, name)
-            if service is not None and addresses.is_ours(service):
+            if service is not None and addresses.is_managed(service):
                 await self._writer.client.delete(Service, name, namespace, uid=service.metadata.uid)
 
         self._writer.add(("Service", namespace, name), delete)
@@ -250,7 +250,11 @@ class Publisher:
     async def _apply_service(self, owner: _Owner, wanted: Json) -> None:
         meta = wanted["metadata"]
         service = self._lookups.services.get(meta["namespace"], meta["name"])
-        if service is not None and wanted == owner.applied and addresses.has(service, wanted):
+        if (
+            service is not None
+            and wanted == owner.applied
+            and addresses.is_up_to_date(service, wanted)
+        ):
             return
         try:
             await self._writer.client.apply(Service, wanted, force=True)

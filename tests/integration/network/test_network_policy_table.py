@@ -159,7 +159,7 @@ async def compare(wire, seed):
             assert wire.passes(client, front.address, front.protocol, front.port) == allowed
     assert outcomes == {True, False}
 
-    snapshot = state.whole()
+    snapshot = state.as_update()
     state.apply(Update(*([(key, None) for key, _ in each] for each in snapshot)))
     for front in FRONTS:
         state.put_route(front, ())

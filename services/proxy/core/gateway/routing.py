@@ -165,10 +165,10 @@ def _matches_decoded_path(match: Match, path: str) -> bool:
     if match.path_type == "regex":
         escaped = quote(unquote_to_bytes(path)) if "%" in match.path else path
         return escaped != path and path_groups(match, escaped) is not None
-    wanted, path = unquote(paths.rule_path(match.path), "latin-1"), unquote(path, "latin-1")
+    rule_path, path = unquote(paths.rule_path(match.path), "latin-1"), unquote(path, "latin-1")
     if match.path_type == "exact":
-        return path == wanted
-    return (path + "/").startswith(wanted.rstrip("/") + "/")
+        return path == rule_path
+    return (path + "/").startswith(rule_path.rstrip("/") + "/")
 
 
 def _matches_conditions(match: Match, query: str, request: Request) -> bool:

@@ -126,8 +126,8 @@ class Compiler:
 
     def selecting(self, pod: Endpoint) -> Iterable[Policy]:
         """Return the policies that select a pod."""
-        own = (self._memberships.get((each, pod.address)) for each in (INGRESS, EGRESS))
-        groups = (group for each in own if each is not None for group in each.groups)
+        memberships = (self._memberships.get((each, pod.address)) for each in (INGRESS, EGRESS))
+        groups = (group for each in memberships if each is not None for group in each.groups)
         found = (it.selection.policies.items() for it in groups if it.port_name == UNNAMED)
         return dict(chain(*found)).values()
 
@@ -179,7 +179,7 @@ class Compiler:
 
     def _count_pod(self, pod: Endpoint, step: int) -> None:
         if pod.uid:
-            self.elements.count(elements.known_pod(pod), step)
+            self.elements.count(elements.pod_elements(pod), step)
         for selector in self._index.matching[pod.address]:
             for grant in self._grants.get(selector, ()):
                 self.elements.count(grant.to(pod), step)

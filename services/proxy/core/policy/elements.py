@@ -99,8 +99,8 @@ def grants(direction: str, group: int, peer: Prefix, ports: Iterable[PortKey]) -
 
 def groups_of(direction: str, address: str, groups: list[int]) -> Iterator[Element]:
     """Yield the linked list of a pod's groups. Without any, it is not isolated."""
-    for this, following in pairwise((START, *(groups or (ALLOWED,)))):
-        yield direction, packed(address) + cursor(this), cursor(following)
+    for current, successor in pairwise((START, *(groups or (ALLOWED,)))):
+        yield direction, packed(address) + cursor(current), cursor(successor)
 
 
 def named_port(address: str, group: int, port: NamedPort) -> Element:
@@ -109,7 +109,7 @@ def named_port(address: str, group: int, port: NamedPort) -> Element:
     return NAMED_PORTS, key, b""
 
 
-def known_pod(pod: Endpoint) -> Iterator[Element]:
+def pod_elements(pod: Endpoint) -> Iterator[Element]:
     """Yield the elements that every pod has."""
     address = packed(pod.address)
     yield SELF, address + address, b""

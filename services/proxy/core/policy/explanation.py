@@ -41,8 +41,10 @@ def examine(client: End, server: End, protocol: str, port: int) -> Finding:
     """Evaluate the client's egress policies and the server's ingress policies."""
     connection = Connection(client.endpoint, server.endpoint, protocol, port)
     if client.is_node or client.endpoint.address == server.endpoint.address:
-        why = "a node" if client.is_node else "a pod to itself"
-        return Finding(server.name, protocol, port, ALLOWED, (f"policies do not apply from {why}",))
+        origin = "a node" if client.is_node else "a pod to itself"
+        return Finding(
+            server.name, protocol, port, ALLOWED, (f"policies do not apply from {origin}",)
+        )
 
     def selecting(pod: Endpoint) -> list[Policy]:
         policies = client.policies if pod is client.endpoint else server.policies
@@ -58,14 +60,14 @@ def examine(client: End, server: End, protocol: str, port: int) -> Finding:
     return Finding(server.name, protocol, port, outcome, reasons)
 
 
-def of_direct(client: End, finding: Finding) -> Iterator[str]:
+def format_direct(client: End, finding: Finding) -> Iterator[str]:
     """Yield the lines about a connection to a pod or an address."""
     server, protocol, port, outcome, reasons = finding
     yield f"{client.name} -> {server}, port {port}/{protocol}: {outcome}"
     yield from (f"  {each}" for each in reasons)
 
 
-def of_service(
+def format_service(
     client: End, service: str, protocol: str, port: int, backends: Sequence[Finding]
 ) -> Iterator[str]:
     """Yield the lines about a Service port. Backends with the same reasons are shown together."""
@@ -76,11 +78,11 @@ def of_service(
     if 0 < outcomes.count(ALLOWED) < len(outcomes):
         summary = f"{ALLOWED} to {outcomes.count(ALLOWED)} of {len(outcomes)} backends"
     yield f"{client.name} -> {service}, port {port}/{protocol}: {summary}"
-    alike: dict[Finding, list[str]] = {}
+    by_finding: dict[Finding, list[str]] = {}
     for each in backends:
-        alike.setdefault(each._replace(server=""), []).append(each.server)
-    for finding, names in alike.items():
-        yield f"  {_some(names)}, port {finding.port}: {finding.outcome}"
+        by_finding.setdefault(each._replace(server=""), []).append(each.server)
+    for finding, names in by_finding.items():
+        yield f"  {_abbreviate(names)}, port {finding.port}: {finding.outcome}"
         yield from (f"    {each}" for each in finding.reasons)
 
 
@@ -95,8 +97,10 @@ def _side(direction: str, verdict: Verdict, pod: End, peer: End) -> tuple[str, s
     if verdict.allowing is not None:
         policy, index = verdict.allowing
         return ALLOWED, f"allowed by NetworkPolicy {policy.name}, spec.{direction}[{index}]"
-    names = [f"{it.name} ({it.error})" if it.error else it.name for it in verdict.isolating]
-    return DENIED, f"denied: isolated by NetworkPolicy {_some(names)}, and no rule matches"
+    names = [
+        f"{each.name} ({each.error})" if each.error else each.name for each in verdict.isolating
+    ]
+    return DENIED, f"denied: isolated by NetworkPolicy {_abbreviate(names)}, and no rule matches"
 
 
 def _needs_namespace_labels(policies: Sequence[Policy], direction: str) -> bool:
@@ -109,6 +113,6 @@ def _needs_namespace_labels(policies: Sequence[Policy], direction: str) -> bool:
     )
 
 
-def _some(names: Sequence[str]) -> str:
+def _abbreviate(names: Sequence[str]) -> str:
     more = len(names) - NAMES_SHOWN
     return ", ".join(names[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")

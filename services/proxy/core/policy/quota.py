@@ -48,7 +48,9 @@ class Quota:
         before, self.refused = self.refused, {}
         if self._entries > NAMESPACE_ENTRIES_MAX or len(self._groups) > NAMESPACE_GROUPS_MAX:
             entries, groups = 0, set[tuple[Selector, PortName]]()
-            for key, size in sorted(self.sizes.items(), key=lambda it: (it[1].entries, it[0])):
+            for key, size in sorted(
+                self.sizes.items(), key=lambda item: (item[1].entries, item[0])
+            ):
                 if entries + size.entries > NAMESPACE_ENTRIES_MAX:
                     self.refused[key] = _exceeded(NAMESPACE_ENTRIES_MAX, "peers times ports")
                 elif len(groups) + len(size.groups - groups) > NAMESPACE_GROUPS_MAX:
@@ -73,5 +75,5 @@ def parse_namespace(specs: Mapping[Key, NetworkPolicySpec]) -> Iterable[Policy]:
     return (parse(key, spec, quota.refused.get(key, "")) for key, spec in specs.items())
 
 
-def _exceeded(limit: int, what: str) -> str:
-    return f"it allows nothing: the policies of its namespace exceed the limit of {limit} {what}"
+def _exceeded(limit: int, unit: str) -> str:
+    return f"it allows nothing: the policies of its namespace exceed the limit of {limit} {unit}"

@@ -140,16 +140,23 @@ def update(
 
 
 def _hooks(table: str, pods: IPv4Network, bridge: str) -> Iterator[nft.Message]:
-    passing = [nft.conntrack_state(nft.CT_ESTABLISHED | nft.CT_RELATED) + nft.verdict(nft.ACCEPT)]
+    established = [
+        nft.conntrack_state(nft.CT_ESTABLISHED | nft.CT_RELATED) + nft.verdict(nft.ACCEPT)
+    ]
     is_local = nft.meta(nft.META_IIFNAME) + nft.compare(LOOPBACK_NAME)
-    first = [*passing, is_local + nft.verdict(nft.ACCEPT)]
+    first = [*established, is_local + nft.verdict(nft.ACCEPT)]
     if bridge:  # other packets to pod IPs are for another bridge, such as kind's, or get dropped
-        first += [each + _go(GOTO, "connection") for each in firewall.arrives_locally(bridge)]
+        first += [
+            each + _chain_verdict(GOTO, "connection") for each in firewall.arrives_locally(bridge)
+        ]
         first.append(nft.destination() + nft.within(pods) + nft.verdict(nft.ACCEPT))
-    first.append(_go(GOTO, "connection"))
+    first.append(_chain_verdict(GOTO, "connection"))
     yield from nft.base_chain(table, "prerouting", "filter", nft.PREROUTING, PRIORITY, first)
     status = _Field("ct", CT_STATUS, cursor(STATUS_DNAT))
-    redirected = [*passing, status.load() + nft.compare(bytes(4), nft.NOT_EQUAL) + _go(GOTO, "to")]
+    redirected = [
+        *established,
+        status.load() + nft.compare(bytes(4), nft.NOT_EQUAL) + _chain_verdict(GOTO, "to"),
+    ]
     yield from nft.base_chain(table, "forward", "filter", nft.FORWARD, PRIORITY, redirected)
 
 
@@ -183,22 +190,26 @@ def _chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
     )
     chains = {
         "connection": [
-            _in(FRONTS, *front) + _go(GOTO, "service"),
+            _in(FRONTS, *front) + _chain_verdict(GOTO, "service"),
             _in(LARGE_FRONTS, *front) + accept,
-            _go(JUMP, "direct_egress"),
+            _chain_verdict(JUMP, "direct_egress"),
             _IS_DENIED + drop,
-            _go(GOTO, "to"),
+            _chain_verdict(GOTO, "to"),
         ],
-        "to": [_in(NODES, _SOURCE) + accept, _go(JUMP, "direct_ingress"), _IS_DENIED + drop],
+        "to": [
+            _in(NODES, _SOURCE) + accept,
+            _chain_verdict(JUMP, "direct_ingress"),
+            _IS_DENIED + drop,
+        ],
         "service": [
             no_backend,
-            *[next_backend + _go(JUMP, "backend")] * layout.backends_per_front,
+            *[next_backend + _chain_verdict(JUMP, "backend")] * layout.backends_per_front,
             drop,
         ],
         "backend": [
             _in(SELF, _SOURCE, _BACKEND) + _POSITION.set(ALLOWED) + no_backend + accept,
-            _go(JUMP, "backend_egress"),
-            _IS_ALLOWED + _go(JUMP, "backend_ingress"),
+            _chain_verdict(JUMP, "backend_egress"),
+            _IS_ALLOWED + _chain_verdict(JUMP, "backend_ingress"),
             _IS_ALLOWED + no_backend + accept,
         ],
     }
@@ -216,15 +227,20 @@ def _chains(pods: IPv4Network, layout: Layout) -> dict[str, list[bytes]]:
 
 def _walk(direction: str, pod: _Field, pods: IPv4Network, grants: str, steps: int) -> list[bytes]:
     """Return a chain that leaves the cursor at ALLOWED if one end allows the connection."""
-    leave = nft.verdict(RETURN)
+    return_verdict = nft.verdict(RETURN)
     network = pod.prefix(pods.prefixlen, ADDRESS_BITS)
-    step = _key(pod, _POSITION) + _map(direction, _POSITION) + _IS_DENIED + _go(JUMP, grants)
+    step = (
+        _key(pod, _POSITION)
+        + _map(direction, _POSITION)
+        + _IS_DENIED
+        + _chain_verdict(JUMP, grants)
+    )
     return [
         _POSITION.set(ALLOWED),
-        network.load() + nft.compare(pods.network_address.packed, nft.NOT_EQUAL) + leave,
-        _in(NODES, pod) + leave,
+        network.load() + nft.compare(pods.network_address.packed, nft.NOT_EQUAL) + return_verdict,
+        _in(NODES, pod) + return_verdict,
         _POSITION.set(START),
-        *[step, _IS_ALLOWED + leave] * steps,
+        *[step, _IS_ALLOWED + return_verdict] * steps,
     ]
 
 
@@ -256,7 +272,7 @@ def _map(name: str, to: _Field) -> bytes:
     return nft.expression("lookup", {1: name, 2: FIRST_FIELD, 3: RESULT}) + to.store(RESULT)
 
 
-def _go(code: int, chain: str) -> bytes:
+def _chain_verdict(code: int, chain: str) -> bytes:
     return nft.expression("immediate", {1: nft.VERDICT_REGISTER, 2: {2: {1: code, 2: chain}}})
 
 

@@ -52,7 +52,7 @@ class State:
         self._nodes_at: dict[str, set[Key]] = {}
         self._decisions: dict[tuple[str, Backend, str, bool], bool] = {}
 
-    def whole(self) -> Update:
+    def as_update(self) -> Update:
         """Return the update that gives an empty state the same objects."""
         return Update(
             [*self.policies.items()],
@@ -208,24 +208,26 @@ class State:
         if protocol == UDP and Front(*backend, UDP) in self._routes:
             return False  # the flow would follow that route to later backends, unchecked
         gateway = self.compiler.pod(GATEWAY.address) if via_gateway else None
-        ends = self._behind(backend, protocol)  # none in a cycle of Services
-        return bool(ends) and all(self._reaches(client, each, protocol, gateway) for each in ends)
+        destinations = self._final_backends(backend, protocol)  # none in a cycle of Services
+        return bool(destinations) and all(
+            self._reaches(client, each, protocol, gateway) for each in destinations
+        )
 
-    def _behind(self, backend: Backend, protocol: str) -> set[Backend]:
+    def _final_backends(self, backend: Backend, protocol: str) -> set[Backend]:
         """Return the final destinations, following backends that are the proxy's own ports.
 
         The proxy would be its own client there, so the real client must be allowed to reach all of
         them.
         """
-        ends, seen, pending = set[Backend](), {backend}, [backend]
+        destinations, seen, pending = set[Backend](), {backend}, [backend]
         while pending:
             last = pending.pop()
-            further = self._backends(Front(*last, protocol))
-            if not further:
-                ends.add(last)
-            pending += (each for each in further if each not in seen)
-            seen.update(further)
-        return ends
+            next_hops = self._backends(Front(*last, protocol))
+            if not next_hops:
+                destinations.add(last)
+            pending += (each for each in next_hops if each not in seen)
+            seen.update(next_hops)
+        return destinations
 
     def _reaches(
         self, client: Endpoint, backend: Backend, protocol: str, gateway: Endpoint | None
@@ -250,7 +252,7 @@ class State:
         return found if found or covers(self._pod_network, address) else Endpoint(address)
 
     def _assign(self, address: str) -> None:
-        claiming = [self.pods[key] for key in self._at_address.get(address, ())]
-        pod = max(claiming, key=lambda each: (each.precedence, each.uid), default=None)
+        candidates = [self.pods[key] for key in self._at_address.get(address, ())]
+        pod = max(candidates, key=lambda each: (each.precedence, each.uid), default=None)
         labels = None if pod is None else self.namespaces.get(("", pod.namespace))
         self.compiler.put_pod(address, pod.endpoint(labels) if pod and labels is not None else None)

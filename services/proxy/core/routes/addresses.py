@@ -58,12 +58,12 @@ def service_name(gateway: str) -> str:
 def gateway_metadata(gateway: Object, api_version: str, infrastructure: Infrastructure) -> Json:
     """Return the metadata of a Gateway's Service."""
     meta = gateway.metadata
-    named = {} if names.label_value(meta.name) else {_GATEWAY_NAME_LABEL: meta.name}
+    name_label = {} if names.label_value(meta.name) else {_GATEWAY_NAME_LABEL: meta.name}
     owner = {"apiVersion": api_version, "kind": "Gateway", "name": meta.name, "uid": meta.uid}
     return {
         "namespace": meta.namespace,
         "name": service_name(meta.name),
-        "labels": infrastructure.labels | named,
+        "labels": infrastructure.labels | name_label,
         "annotations": infrastructure.annotations,
         "ownerReferences": [owner | {"controller": True}],
     }
@@ -87,17 +87,17 @@ def service_for(metadata: Json, numbers: Iterable[int], on_host: Mapping[int, in
     }
 
 
-def is_ours(service: Service) -> bool:
+def is_managed(service: Service) -> bool:
     """Return whether this controller manages a Service."""
     return service.metadata.labels.get(PROXY_NAME_LABEL) == CONTROLLER_NAME
 
 
-def has(service: Service, wanted: Json) -> bool:
+def is_up_to_date(service: Service, desired: Json) -> bool:
     """Return whether a Service matches the desired one from `service_for`."""
-    meta, spec = service.metadata, wanted["spec"]
+    meta, spec = service.metadata, desired["spec"]
     return (
-        wanted["metadata"]["labels"].items() <= meta.labels.items()
-        and wanted["metadata"]["annotations"].items() <= meta.annotations.items()
+        desired["metadata"]["labels"].items() <= meta.labels.items()
+        and desired["metadata"]["annotations"].items() <= meta.annotations.items()
         and {each["port"] for each in spec["ports"]} <= {each.port for each in service.spec.ports}
         and service.spec.type == spec["type"]
     )
@@ -125,7 +125,7 @@ def urls(ports: Iterable[Port], on_host: Mapping[int, int]) -> Iterator[str]:
             yield f"{scheme}://localhost" + (f":{number}" * (number != _WELL_KNOWN_PORTS[scheme]))
 
 
-def placed(
+def with_addresses(
     ports: Sequence[Port],
     ips: Sequence[str],
     numbers: Mapping[int, int],
@@ -135,36 +135,40 @@ def placed(
 
     `aliases` are further numbers under which some clients reach the same listeners.
     """
-    moved = {old: new for old, new in numbers.items() if old != new}
+    remapped = {old: new for old, new in numbers.items() if old != new}
     for port in ports:
         if not ips or (number := numbers.get(port.number)) is None:
             continue
         listeners = port.listeners
-        if moved or aliases:
-            move = partial(_moved_host, number=port.number, moved=moved, aliases=aliases)
+        if remapped or aliases:
+            move = partial(_remap_host, number=port.number, remapped=remapped, aliases=aliases)
             listeners = tuple(replace(x, hosts=tuple(map(move, x.hosts))) for x in listeners)
         addresses = tuple((ip, number) for ip in ips)
         yield replace(port, number=number, addresses=addresses, listeners=listeners)
 
 
-def _moved_host(
-    host: VirtualHost, number: int, moved: Mapping[int, int], aliases: Mapping[int, int]
+def _remap_host(
+    host: VirtualHost, number: int, remapped: Mapping[int, int], aliases: Mapping[int, int]
 ) -> VirtualHost:
     if not any(rule.redirect for rule in host.rules):
         return host
     rules = []
     for rule in host.rules:
-        if number in aliases and (aliased := _moved_rule(rule, number, aliases)) is not rule:
+        if number in aliases and (aliased := _remap_rule(rule, number, aliases)) is not rule:
             via_alias = ValueMatch(name="host", value=f".*:{aliases[number]}", is_regex=True)
             match = replace(rule.match, headers=(*rule.match.headers, via_alias))
             rules.append(replace(aliased, match=match))
-        rules.append(_moved_rule(rule, number, moved))
+        rules.append(_remap_rule(rule, number, remapped))
     return replace(host, rules=tuple(rules))
 
 
-def _moved_rule(rule: Rule, number: int, moved: Mapping[int, int]) -> Rule:
-    to = rule.redirect
-    if to is None or to.location or to.hostname.rpartition(".")[2] not in ("", "localhost"):
+def _remap_rule(rule: Rule, number: int, moved: Mapping[int, int]) -> Rule:
+    redirect = rule.redirect
+    if (
+        redirect is None
+        or redirect.location
+        or redirect.hostname.rpartition(".")[2] not in ("", "localhost")
+    ):
         return rule
-    port = moved.get(to.port or _WELL_KNOWN_PORTS.get(to.scheme, number))
-    return rule if port is None else replace(rule, redirect=replace(to, port=port))
+    port = moved.get(redirect.port or _WELL_KNOWN_PORTS.get(redirect.scheme, number))
+    return rule if port is None else replace(rule, redirect=replace(redirect, port=port))

@@ -58,7 +58,7 @@ def parse(owner: str, annotations: Mapping[str, str]) -> Settings:
         status = read(f"{name}-code", _redirect_code, code)
         if location := read(name, _location, ""):
             redirect = Redirect(status=status, location=location)
-    usual = Rule(owner=owner)
+    defaults = Rule(owner=owner)
     return Settings(
         template=Rule(
             owner=owner,
@@ -66,9 +66,9 @@ def parse(owner: str, annotations: Mapping[str, str]) -> Settings:
             redirect=redirect,
             rewrite_host=read("upstream-vhost", checked_host, ""),
             body_bytes_max=read("proxy-body-size", _size, 0),
-            connect_timeout_s=read("proxy-connect-timeout", _seconds, usual.connect_timeout_s),
-            read_timeout_s=read("proxy-read-timeout", _seconds, usual.read_timeout_s),
-            send_timeout_s=read("proxy-send-timeout", _seconds, usual.send_timeout_s),
+            connect_timeout_s=read("proxy-connect-timeout", _seconds, defaults.connect_timeout_s),
+            read_timeout_s=read("proxy-read-timeout", _seconds, defaults.read_timeout_s),
+            send_timeout_s=read("proxy-send-timeout", _seconds, defaults.send_timeout_s),
         ),
         protocol=read("backend-protocol", _protocol, None),
         rewrite_target=read("rewrite-target", _rewrite_target, ""),

@@ -99,9 +99,9 @@ def test_hosts_with_tls_redirect_to_https(
 def test_a_redirect_to_https_names_the_port_at_which_the_client_reaches_it() -> None:
     ports, _ = merge([compiled(ingress("shop", "a", tls=[{"hosts": ["a"]}]))], DEFAULT)
     on_host = {80: 64080, 443: 64443}
-    moved, _ = addresses.placed(ports, ["127.0.0.1"], on_host, {})
-    same, _ = addresses.placed(ports, ["10.96.0.7"], {80: 80, 443: 443}, {})
-    rootless, _ = addresses.placed(ports, ["127.96.0.7"], {80: 80, 443: 443}, on_host)
+    moved, _ = addresses.with_addresses(ports, ["127.0.0.1"], on_host, {})
+    same, _ = addresses.with_addresses(ports, ["10.96.0.7"], {80: 80, 443: 443}, {})
+    rootless, _ = addresses.with_addresses(ports, ["127.96.0.7"], {80: 80, 443: 443}, on_host)
     by_host_header = [
         ([x.value for x in each.match.headers], each.redirect.port) for each in rules(rootless)
     ]
