@@ -13,7 +13,7 @@ from .findings import WARNING, Ref, kubectl
 from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, moment, some
 
 TERMINATION_GRACE: Final = timedelta(minutes=1)
-"""For what waits for pods to stop, and for a node to confirm that after a pod's grace period."""
+"""How long to wait for pods to stop, and for a node to confirm that after a pod's grace period."""
 _PVC_PROTECTION: Final = "kubernetes.io/pvc-protection"
 _WAITING_FOR_OTHERS: Final = {
     "foregroundDeletion": "its dependents are deleted",
@@ -44,7 +44,7 @@ def check(inquiry: Inquiry, obj: Any) -> Iterator[Cause]:
 
 
 def finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
-    """Yield the finalizers that hold a deleted object."""
+    """Yield the finalizers that block an object's deletion."""
     since, obj = moment(meta.deletion_timestamp), inquiry.snapshot.find(ref)
     subject = inquiry.subject(obj) if isinstance(obj, Pod) else ref.title
     # A PV's other finalizers are not removed before its PVC is gone either.

@@ -1,4 +1,4 @@
-"""What is wrong with a cluster, or with one object.
+"""Diagnoses a cluster, or one object.
 
 Each rule examines one object and yields causes. Here the causes that have the same root become one
 finding, and symptoms of a known cause are dropped.
@@ -58,7 +58,7 @@ _RULES: Final[Mapping[type[Any], Callable[[Inquiry, Any], Iterable[Cause]]]] = {
 
 
 class _Placed(NamedTuple):
-    """A cause among the objects that it affects."""
+    """A cause with its path and the objects that it affects."""
 
     cause: Cause
     path: Path
@@ -79,7 +79,7 @@ def everything(snapshot: Snapshot, now: datetime, namespace: str = "") -> list[F
 
 
 def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
-    """Return what is wrong with one object, or else what it still waits for.
+    """Return one object's faults, or else the reason why it is still waiting.
 
     Each chain starts at `ref`. The list is empty if the object is healthy or not in the snapshot.
     """
@@ -100,7 +100,7 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
     elif not causes and isinstance(obj, Job):
         causes += jobs.failed(inquiry, obj)
     if not isinstance(obj, Namespace):
-        # That the old pods of a rollout are terminating is no news about their workload.
+        # Terminating old pods of a rollout are expected, and are not reported for their workload.
         causes = [
             each
             for each in causes
@@ -112,7 +112,7 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
 
 
 def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> list[Finding]:
-    """Like `explain`, for an object of a kind outside `KINDS`; its metadata alone will do."""
+    """Like `explain`, for an object of a kind outside `KINDS`; its metadata is enough."""
     inquiry = Inquiry(snapshot, now, is_explaining=True)
     placed = [_Placed(it, (), frozenset()) for it in other.check(inquiry, ref, obj)]
     below: dict[Ref, Path] = {}
@@ -148,7 +148,7 @@ def _examine(inquiry: Inquiry, obj: Any) -> Iterable[Cause]:
         return deletion.check(inquiry, obj)
     namespace = inquiry.snapshot.get(Namespace, "", obj.metadata.namespace)
     if namespace is not None and namespace.metadata.deletion_timestamp is not None:
-        return ()  # it is about to be deleted, like what it refers to
+        return ()  # the object is about to be deleted, as are the objects it refers to
     rule = _RULES.get(type(obj))
     return rule(inquiry, obj) if rule else ()
 
@@ -213,7 +213,7 @@ def _finding(inquiry: Inquiry, group: list[_Placed]) -> Finding:
 
 
 def _rank(finding: Finding) -> tuple[Any, ...]:
-    """Errors first; among them nodes, then what clients notice, then what affects the most."""
+    """Sort errors first; then nodes, Ingresses and Services; then by number of affected objects."""
     reach = ("Node", "Ingress", "Service")
     kind = finding.chain[0].kind
     return (

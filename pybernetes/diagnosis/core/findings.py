@@ -20,7 +20,7 @@ class Object(Protocol):
 
     @property
     def metadata(self) -> ObjectMeta:
-        """The object's metadata."""
+        """The object's standard metadata."""
 
 
 def resource_name(resource: Resource) -> str:
@@ -52,7 +52,7 @@ class Ref(NamedTuple):
 
     @property
     def title(self) -> str:
-        """The subject of a sentence about it."""
+        """The kind and quoted name, for use in messages."""
         return f'{self.kind} "{self.name}"'
 
     def __str__(self) -> str:

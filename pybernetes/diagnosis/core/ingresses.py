@@ -14,7 +14,7 @@ from .snapshot import backends_of
 
 
 def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
-    """Yield what is wrong with an Ingress itself. Its Services are examined on their own."""
+    """Yield the faults of an Ingress itself. Its Services are examined separately."""
     snapshot, ref, due = inquiry.snapshot, Ref.of(ingress), created(ingress) + APPLY_GRACE
     classes, name = snapshot.list(IngressClass), served.class_name(ingress)
     has_classes = snapshot.has_read(IngressClass)

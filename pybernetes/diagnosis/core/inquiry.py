@@ -1,4 +1,4 @@
-"""What all rules share: the state of one diagnosis, the grace periods, and their result."""
+"""Shared by all rules: the state of one diagnosis, the grace periods, and `Cause`."""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
@@ -18,21 +18,24 @@ CONTROLLER_GRACE: Final = timedelta(seconds=10)
 EVENT_LIFETIME: Final = timedelta(minutes=20)
 """A retry that keeps failing renews its event within this time, despite backoff and rate limits."""
 LONG_AGO: Final = datetime(1970, 1, 1, tzinfo=UTC)
-"""Stands for a time that is not set."""
+"""The placeholder for an unset timestamp."""
 _FAR_OFF: Final = datetime(9000, 1, 1, tzinfo=UTC)
 _SECONDS_MAX: Final = 1 << 31
 NAMES_SHOWN: Final = 3
 WAITING: Final = "Waiting"
-"""The reason of what is no fault. Only `explain` reports it."""
+"""The reason for a state that is not a fault. Only `explain` reports it."""
 _COMBINED: Final = "(combined from similar events): "
 
 
 class Cause(NamedTuple):
-    """What a rule says about one object. Equal reason, summary and root make one finding."""
+    """A rule's result for one object.
+
+    Causes with equal reason, summary and root form one finding.
+    """
 
     reason: str
     summary: str
-    """It has nothing that differs between the pods of one workload."""
+    """Identical for all pods of one workload."""
     chain: tuple[Ref, ...]
     """From the object that was examined to the root."""
     evidence: Sequence[str] = ()
@@ -42,7 +45,7 @@ class Cause(NamedTuple):
     """The end of its grace period. Until then only `explain` reports it, as a warning."""
     log: LogRequest | None = None
     unless: Ref | None = None
-    """It is a mere symptom if another cause affects this object."""
+    """The cause is only a symptom if another cause affects this object."""
     is_shared: bool = False
     """The summary names the root, which is the same for all objects and is not in the chain."""
 
@@ -52,22 +55,22 @@ class Cause(NamedTuple):
 
 
 def waiting(ref: Ref, summary: str, evidence: Iterable[str] = (), next: str = "") -> Cause:
-    """Return what an object waits for, if nothing else can be said of it."""
+    """Return a Waiting cause, which is reported only if the object has no other cause."""
     return Cause(WAITING, summary, (ref,), tuple(evidence), next, WARNING, unless=ref)
 
 
 class Inquiry:
-    """One diagnosis. It lasts no longer than the snapshot stays the same."""
+    """One diagnosis. Valid until the snapshot changes."""
 
     def __init__(self, snapshot: Snapshot, now: datetime, *, is_explaining: bool) -> None:
         self.snapshot = snapshot
         self.now = now
         self.is_explaining = is_explaining
-        """Whether the rules also say what an object waits for."""
+        """Whether the rules also report Waiting causes."""
         self._known: dict[Hashable, Any] = {}
 
     def once(self, key: Hashable, compute: Callable[[], T]) -> T:
-        """Return what `compute` returned when it was first called for `key`."""
+        """Return the result of `compute`, cached by `key`."""
         if key not in self._known:
             self._known[key] = compute()
         found: T = self._known[key]
@@ -85,11 +88,11 @@ class Inquiry:
         return owners[0] if owners else Ref.of(obj)
 
     def subject(self, pod: Object) -> str:
-        """Return how a sentence names a pod; it is the same for all pods of a workload."""
+        """Return a pod's name for messages; it is the same for all pods of a workload."""
         return f"A pod of {self.top(pod).title}" if self.owners(pod) else Ref.of(pod).title
 
     def warnings(self, obj: Object, *reasons: str) -> list[Event]:
-        """Return the Warning events of this very object, the newest first."""
+        """Return the Warning events with this object's UID or none, the newest first."""
         found = [
             each
             for each in self.snapshot.events_of(Ref.of(obj))
@@ -107,12 +110,12 @@ class Inquiry:
 
 
 def moment(time: datetime | None) -> datetime:
-    """Return a time of an object, limited so that adding `seconds` cannot overflow."""
+    """Clamp an object's timestamp so that adding `seconds` cannot overflow."""
     return LONG_AGO if time is None else min(max(time, LONG_AGO), _FAR_OFF)
 
 
 def seconds(number: int) -> timedelta:
-    """Return a duration of an object, limited like `moment`."""
+    """Return a duration from an object's field, clamped like `clamp_time`."""
     return timedelta(seconds=min(number, _SECONDS_MAX))
 
 

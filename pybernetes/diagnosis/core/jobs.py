@@ -16,7 +16,7 @@ RETRY_GRACE: Final = timedelta(seconds=30)
 
 
 def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
-    """Yield what is wrong with a Job, unless a later Job of its CronJob has finished."""
+    """Yield a Job's faults, unless a later Job of its CronJob has finished."""
     if _is(job, "Complete") or _is(job, "SuccessCriteriaMet"):
         return
     ref, status = Ref.of(job), job.status
@@ -114,7 +114,7 @@ def _last_failed_pod(inquiry: Inquiry, job: Job) -> Pod | None:
 
 
 def _is_retrying(inquiry: Inquiry, job: Job, last_failed: Pod) -> bool:
-    """Return whether no later pod has succeeded, or has run for long."""
+    """Return whether no later pod has succeeded, or has run for RETRY_GRACE."""
     return not any(
         isinstance(each, Pod)
         and created(each) > created(last_failed)

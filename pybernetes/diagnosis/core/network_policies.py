@@ -19,7 +19,7 @@ from .inquiry import APPLY_GRACE, Cause, Inquiry, created, some
 
 
 def of_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
-    """Yield the policy that admits no client to any port of a Service."""
+    """Yield the policy that blocks all clients on all ports of a Service."""
     if found := _denial(inquiry, service, service.spec.ports, lambda _: True):
         cause, policy = found
         summary = f"{policy.title} blocks all traffic to {Ref.of(service).title}."
@@ -50,7 +50,9 @@ def of_backend(inquiry: Inquiry, service: Service, port: ServicePort) -> Iterato
 def _denial(
     inquiry: Inquiry, service: Service, ports: Sequence[ServicePort], admits: Callable[[Rule], bool]
 ) -> tuple[Cause, Ref] | None:
-    """Return the cause if no pod admits the gateway, or has a rule that `admits`, on any port."""
+    """Return the cause if no pod allows the gateway, or has a rule that `admits` accepts, on any
+    port.
+    """
     snapshot, namespace = inquiry.snapshot, service.metadata.namespace
     listed = snapshot.list(NetworkPolicy, namespace)
     if not (listed and ports and snapshot.has_read(NetworkPolicy, namespace)):

@@ -17,7 +17,7 @@ _PRESSURES: Final = {
 
 
 def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
-    """Yield what is wrong with a node. A cordoned node is healthy."""
+    """Yield a node's faults. A cordoned node is healthy."""
     if not _is_ready(node):
         yield _down(inquiry, node)
         return

@@ -27,7 +27,7 @@ _BY_CONTROLLER: Final[dict[str, type[Any]]] = {
 
 
 def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
-    """Yield what the metadata, conditions and events of any object show."""
+    """Yield the faults in the metadata, conditions and events of any object."""
     meta = msgspec.convert(obj.get("metadata") or {}, ObjectMeta)
     if meta.deletion_timestamp is not None:
         yield from deletion.finalizers(inquiry, ref, meta)
@@ -52,7 +52,10 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
 
 
 def _conditions(obj: Json) -> list[Json]:
-    """Return those that are True when all is well. A custom resource's status can be anything."""
+    """Return the conditions that are True when healthy.
+
+    A custom resource's status can have any shape.
+    """
     status = obj.get("status")
     listed = status.get("conditions") if isinstance(status, dict) else None
     if not isinstance(listed, list):

@@ -1,4 +1,4 @@
-"""The paths between objects: down to what they depend on, and up to what a fault affects."""
+"""Paths between objects: down to their dependencies, and up to the objects that a fault affects."""
 
 from collections.abc import Iterable, Iterator
 from typing import Any

@@ -27,7 +27,7 @@ from .probes import Run
 from .snapshot import controller_reference, is_plainly_healthy, is_ready
 
 SCHEDULER_GRACE: Final = timedelta(minutes=1)
-"""For a pod that no scheduler has looked at: thousands may be queued before it."""
+"""For a pod that no scheduler has processed: thousands may be queued before it."""
 START_GRACE: Final = timedelta(minutes=5)
 """For a pod that shows no error: pulling an image or running a migration takes long."""
 
@@ -42,7 +42,10 @@ _SCHEDULING_STEPS: Final = (
 
 
 def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
-    """Yield what is wrong with a pod. A failed pod that has a controller is left to that."""
+    """Yield a pod's faults.
+
+    A failed pod that has a controller is reported by the controller's rule.
+    """
     if pod.status.phase == "Succeeded":
         return
     if pod.status.phase == "Failed":
@@ -178,7 +181,9 @@ def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
 
 
 def _awaited(inquiry: Inquiry, pod: Pod) -> Cause | None:
-    """Return what a pod that shows no error waits for. None: only finished containers."""
+    """Return the Waiting cause of a pod without errors; None if all containers are ready or
+    finished.
+    """
     ref, runs = Ref.of(pod), [*_runs(pod)]
     describe = f"Check the pod's events: {kubectl('describe', ref)}"
     if not runs:

@@ -47,7 +47,7 @@ class Run(NamedTuple):
 
     @property
     def title(self) -> str:
-        """The subject of a sentence about it."""
+        """The container's type and quoted name, for use in messages."""
         return f'{"Init container" if self.is_init else "Container"} "{self.container.name}"'
 
     @property
@@ -79,7 +79,7 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
     if inquiry.now < first:
         return None
     event = _failure(inquiry, run, "Readiness")
-    if startup := container.startup_probe:  # the status does not say when startup ended
+    if startup := container.startup_probe:  # the status does not record when startup ended
         is_of_run = event is not None and last_seen(event) >= started
         latest = first + seconds(_last_attempt_s(startup))
         first = max(first, first_seen(event)) if event and is_of_run else latest
@@ -92,7 +92,7 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
 
 
 def killed(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause | None:
-    """Return the probe for which a container was stopped."""
+    """Return the cause if a container was killed for failing a probe."""
     container = run.container
     for kind, probe in ("Liveness", container.liveness_probe), ("Startup", container.startup_probe):
         if probe is None or (event := _failure(inquiry, run, kind)) is None:
@@ -116,7 +116,7 @@ def duration(end: ContainerStateTerminated) -> timedelta:
 
 
 def describe(probe: Probe) -> str:
-    """Return what a probe does."""
+    """Return a description of a probe's action."""
     if probe.http_get is not None:
         return f"GET {probe.http_get.path or '/'} on port {probe.http_get.port}"
     if probe.tcp_socket is not None:

@@ -15,12 +15,12 @@ from .inquiry import APPLY_GRACE, Cause, Inquiry, created, some, waiting
 from .snapshot import WORKLOADS, is_ready, template_of
 
 CANDIDATES_MAX: Final = 1_000
-"""Of each kind, among which the nearest labels are sought."""
+"""Per kind, for the search for similar labels."""
 SEARCHES_MAX: Final = 10
-"""One diagnosis seeks the nearest labels for only so many Services."""
+"""One diagnosis searches for similar labels for at most this many Services."""
 SIMILARITY_MIN: Final = 0.6
 PODS_SAMPLED: Final = 5
-"""A target port is sought in so many pods of a Service, and in one pod of each workload."""
+"""A target port is looked up in this many pods of a Service, and in one pod of each workload."""
 _NOT_PERMITTED: Final = "Permission denied"
 _LABELLED: Final[tuple[type[Any], ...]] = (*WORKLOADS, Pod)
 _POD_LABELS: Final = (
@@ -32,7 +32,7 @@ _POD_LABELS: Final = (
 
 
 def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
-    """Yield what is wrong with a Service itself. Its pods are examined on their own."""
+    """Yield the faults of a Service itself. Its pods are examined separately."""
     ref, spec = Ref.of(service), service.spec
     yield from _unbound(inquiry, service)
     if not spec.selector or spec.type == "ExternalName":
@@ -81,7 +81,7 @@ def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
 
 def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     ref, selector = Ref.of(service), service.spec.selector
-    # Without the workloads, one that is scaled to zero cannot be told from a wrong selector.
+    # Without the workloads, one that is scaled to zero is indistinguishable from a wrong selector.
     needed = (Pod,) if inquiry.is_explaining else _LABELLED
     is_known = all(inquiry.snapshot.has_read(each, ref.namespace) for each in needed)
     if not is_known or workloads_of(inquiry, service):

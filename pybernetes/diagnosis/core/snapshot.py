@@ -51,7 +51,10 @@ KINDS: Final[tuple[type[Any], ...]] = (
     Namespace,
     Event,
 )
-"""What the rules read. Never Secrets or ConfigMaps: a missing one shows in the pod's status."""
+"""The kinds that the rules read.
+
+Never Secrets or ConfigMaps: a missing one shows in the pod's status.
+"""
 FIELD_SELECTORS: Final[Mapping[type[Any], str]] = {Event: "type=Warning"}
 """The rules need no other objects of these kinds."""
 BY_RESOURCE: Final = {resource_name(each.resource): each for each in KINDS}
@@ -80,7 +83,10 @@ class SyncError(NamedTuple):
 
 
 class Snapshot:
-    """What the caller has read. Results are live views: use them before the next `put`."""
+    """The objects that the caller has read.
+
+    Results are live views: use them before the next `put`.
+    """
 
     def __init__(self) -> None:
         self.routes: Mapping[str, Sequence[RouteReport]] = {}
@@ -93,9 +99,9 @@ class Snapshot:
         self._indexes: dict[object, dict[Hashable, Any]] = {}
 
     def mark_read(self, kind: type[Any], namespace: str = "") -> None:
-        """Record that all objects of a kind have been put: of one namespace, or of all.
+        """Record that all objects of a kind have been added: of one namespace, or of all.
 
-        Until then no rule calls an object of that kind missing.
+        Until then no rule reports an object of that kind as missing.
         """
         self._read.add((kind, namespace if kind.resource.namespaced else ""))
         self.unreadable.discard(resource_name(kind.resource))

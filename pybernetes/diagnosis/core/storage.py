@@ -16,7 +16,7 @@ _NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
 
 
 def of_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
-    """Yield what is wrong with the PVCs of a pod."""
+    """Yield the faults of a pod's PVCs."""
     snapshot, namespace = inquiry.snapshot, pod.metadata.namespace
     for name in claims_of(pod):
         if (claim := snapshot.get(PersistentVolumeClaim, namespace, name)) is not None:

@@ -27,7 +27,7 @@ FAILED_POD_LIFETIME: Final = timedelta(minutes=1)
 
 
 def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause]:
-    """Yield what is wrong with a Deployment itself."""
+    """Yield the faults of a Deployment itself."""
     wanted, status = _wanted(deployment), deployment.status
     is_done = status.replicas == status.updated_replicas == status.available_replicas == wanted
     if is_done and _is_observed(deployment):
@@ -57,13 +57,13 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
 
 
 def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
-    """Yield what is wrong with a ReplicaSet or a ReplicationController."""
+    """Yield the faults of a ReplicaSet or a ReplicationController."""
     wanted, status = _wanted(replica_set), replica_set.status
     if status.available_replicas >= wanted:
         return
     ref, failure = Ref.of(replica_set), condition(replica_set, "ReplicaFailure")
     if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
-        # The condition keeps its first message, though the next obstacle may be another.
+        # The condition keeps its first message, even if a later attempt fails for another reason.
         events = inquiry.warnings(replica_set, "FailedCreate")[:1]
         newer = [message_of(each) for each in events if last_seen(each) > changed(failure)]
         message = newer[0].removeprefix("Error creating: ") if newer else failure.message
@@ -74,7 +74,7 @@ def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
 
 
 def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[Cause]:
-    """Yield what is wrong with a StatefulSet itself."""
+    """Yield the faults of a StatefulSet itself."""
     wanted, spec, status = _wanted(stateful_set), stateful_set.spec, stateful_set.status
     is_its_turn = (
         spec.pod_management_policy == "Parallel" or status.ready_replicas >= status.replicas
@@ -92,7 +92,7 @@ def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[
 
 
 def check_daemon_set(inquiry: Inquiry, daemon_set: DaemonSet) -> Iterator[Cause]:
-    """Yield what is wrong with a DaemonSet itself."""
+    """Yield the faults of a DaemonSet itself."""
     status = daemon_set.status
     wanted, updated = status.desired_number_scheduled, status.updated_number_scheduled
     if status.current_number_scheduled < wanted:
