@@ -38,7 +38,9 @@ async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:
                     evict = partial(_evict, cluster, kind.resource, remaining[uid])
                     blocked[uid] = await cluster.connection.retrying(evict)
                 retry_at_s = cluster.clock.monotonic_s() + RETRY_S
-            present = {it["metadata"]["uid"] for it in (await mirror.current()).objects.values()}
+            present = {
+                item["metadata"]["uid"] for item in (await mirror.current()).objects.values()
+            }
             version = mirror.changes.version
             remaining = {uid: pod for uid, pod in remaining.items() if uid in present}
             blocked = {

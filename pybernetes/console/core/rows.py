@@ -164,12 +164,12 @@ class Rows:
             "columns": [column.name for _, column in self._columns],
             "rows": [
                 {
-                    "namespace": it.namespace,
-                    "name": it.name,
-                    "created": it.created,
-                    "cells": it.cells,
+                    "namespace": entry.namespace,
+                    "name": entry.name,
+                    "created": entry.created,
+                    "cells": entry.cells,
                 }
-                for it in islice(rows, params.offset, params.offset + PAGE_ROWS)
+                for entry in islice(rows, params.offset, params.offset + PAGE_ROWS)
             ],
             "total": len(ordered),
             "matched": matched,

@@ -8,7 +8,15 @@ from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.core_v1 import Pod, PodSpec
 
 from .findings import WARNING, Ref, kubectl
-from .inquiry import APPLY_GRACE, CONTROLLER_GRACE, Cause, Inquiry, changed, condition, created
+from .inquiry import (
+    APPLY_GRACE,
+    CONTROLLER_GRACE,
+    Cause,
+    Inquiry,
+    condition,
+    created,
+    last_transition,
+)
 from .snapshot import BY_KIND, WORKLOADS, template_of
 
 METRICS_GRACE: Final = timedelta(minutes=1)
@@ -48,14 +56,14 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
         if not (workload and able.message.endswith("not found")):
             summary, due = (
                 f'HPA "{ref.name}" cannot scale its target.',
-                changed(able) + CONTROLLER_GRACE,
+                last_transition(able) + CONTROLLER_GRACE,
             )
             step = f"Check the HPA's conditions and events: {kubectl('describe', ref)}"
             yield Cause(able.reason, summary, (ref,), [able.message], step, due=due)
     elif active is not None and active.status == "False" and active.reason != "ScalingDisabled":
         is_resource = active.reason.endswith("ResourceMetric")
         is_early = is_resource and (workload or "missing request" not in active.message)
-        due = changed(active) + (METRICS_GRACE if is_early else CONTROLLER_GRACE)
+        due = last_transition(active) + (METRICS_GRACE if is_early else CONTROLLER_GRACE)
         summary, evidence = f'HPA "{ref.name}" cannot read its metrics.', [active.message]
         step = f"Check the HPA's metrics and the API that serves them: {kubectl('describe', ref)}"
         unless = target if is_resource else None

@@ -16,7 +16,7 @@ from pybernetes.machinery import host_restrictions, names
 
 from . import probes
 from .findings import LogRequest, Ref, command, kubectl
-from .inquiry import APPLY_GRACE, Cause, Inquiry, counted, created, message_of, moment
+from .inquiry import APPLY_GRACE, Cause, Inquiry, clamp_time, created, message_of, pluralize
 from .probes import Run
 
 RECOVERY_MIN: Final = timedelta(seconds=10)
@@ -54,7 +54,7 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
     if end is not None and end.exit_code == 0 and run.restart_policy != "Always":
         return None
     if end is not None and _is_final(run):
-        return ended(inquiry, run, end)._replace(due=moment(end.finished_at) + APPLY_GRACE)
+        return ended(inquiry, run, end)._replace(due=clamp_time(end.finished_at) + APPLY_GRACE)
     end = end or status.last_state.terminated
     if end is not None and not _has_recovered(inquiry, run, end):
         is_failed = end.reason in ("OOMKilled", *_START_REASONS)
@@ -71,7 +71,7 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
     ref, is_running = Ref.of(pod), status.state.running is not None
     log = LogRequest(ref.namespace, ref.name, container.name, previous=is_running)
     count = status.restart_count
-    restarts = [f"It has restarted {counted(count, 'time')}."] if count else []
+    restarts = [f"It has restarted {pluralize(count, 'time')}."] if count else []
     if end.reason == "OOMKilled":
         return _out_of_memory(inquiry, run)._replace(evidence=restarts, log=log)
     if killed := probes.killed(inquiry, run, end):
@@ -189,7 +189,7 @@ def _has_recovered(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) ->
         return False
     duration = probes.duration(end)
     needed = min(duration * RECOVERY_FACTOR + RECOVERY_MIN, RECOVERY_MAX)
-    return inquiry.now >= moment(running.started_at) + needed
+    return inquiry.now >= clamp_time(running.started_at) + needed
 
 
 def _is_looping(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> bool:

@@ -36,7 +36,7 @@ from . import (
     workloads,
 )
 from .findings import ERROR, WARNING, Finding, Ref
-from .inquiry import WAITING, Cause, Inquiry, some
+from .inquiry import WAITING, Cause, Inquiry, abbreviate
 from .paths import Path
 from .snapshot import Snapshot
 
@@ -57,7 +57,7 @@ _RULES: Final[Mapping[type[Any], Callable[[Inquiry, Any], Iterable[Cause]]]] = {
 }
 
 
-class _Placed(NamedTuple):
+class _LocatedCause(NamedTuple):
     """A cause with its path and the objects that it affects."""
 
     cause: Cause
@@ -72,10 +72,12 @@ def everything(snapshot: Snapshot, now: datetime, namespace: str = "") -> list[F
     With a namespace, a node is reported only if that namespace has pods on it.
     """
     inquiry = Inquiry(snapshot, now, is_explaining=False)
-    causes = [it for obj in _candidates(snapshot, namespace) for it in _examine(inquiry, obj)]
-    causes += (it for it in other.sync_errors(inquiry) if namespace in ("", it.chain[0].namespace))
-    placed = [_Placed(each, *paths.above(inquiry, each.chain[0])) for each in causes]
-    return _fold(inquiry, [each for each in _without_symptoms(placed) if each.cause.due <= now])
+    causes = [item for obj in _candidates(snapshot, namespace) for item in _examine(inquiry, obj)]
+    causes += (
+        item for item in other.sync_errors(inquiry) if namespace in ("", item.chain[0].namespace)
+    )
+    located = [_LocatedCause(each, *paths.above(inquiry, each.chain[0])) for each in causes]
+    return _fold(inquiry, [each for each in _without_symptoms(located) if each.cause.due <= now])
 
 
 def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
@@ -92,7 +94,7 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
     if isinstance(obj, Namespace):
         content = (each for each in snapshot.terminating() if each.metadata.namespace == ref.name)
         below |= {Ref.of(each): (ref,) for each in content}
-    causes = [it for each in below for it in _examine(inquiry, snapshot.find(each))]
+    causes = [item for each in below for item in _examine(inquiry, snapshot.find(each))]
     causes += (each for each in other.sync_errors(inquiry) if each.chain[0] in below)
     # `everything` leaves these out once they have been replaced.
     if not causes and isinstance(obj, Pod) and obj.status.phase == "Failed":
@@ -107,22 +109,22 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
             if each.reason != "Terminating" or each.due <= now or each.chain[0] == ref
         ]
     found = ((each, below.get(each.chain[0], (ref,))) for each in causes)
-    placed = [_Placed(cause, path, frozenset(path)) for cause, path in found]
-    return _fold(inquiry, _without_symptoms(placed))
+    located = [_LocatedCause(cause, path, frozenset(path)) for cause, path in found]
+    return _fold(inquiry, _without_symptoms(located))
 
 
 def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> list[Finding]:
     """Like `explain`, for an object of a kind outside `KINDS`; its metadata is enough."""
     inquiry = Inquiry(snapshot, now, is_explaining=True)
-    placed = [_Placed(it, (), frozenset()) for it in other.check(inquiry, ref, obj)]
+    located = [_LocatedCause(item, (), frozenset()) for item in other.check(inquiry, ref, obj)]
     below: dict[Ref, Path] = {}
     for dependent in snapshot.dependents_of(obj.get("metadata", {}).get("uid", "")):
         below |= paths.below(inquiry, dependent)
     for each, path in below.items():
         for cause in _examine(inquiry, snapshot.find(each)):
             if cause.reason != "Terminating" or cause.due <= now:
-                placed.append(_Placed(cause, (ref, *path), frozenset((ref, *path))))
-    return _fold(inquiry, _without_symptoms(placed))
+                located.append(_LocatedCause(cause, (ref, *path), frozenset((ref, *path))))
+    return _fold(inquiry, _without_symptoms(located))
 
 
 def _candidates(snapshot: Snapshot, namespace: str) -> Iterator[Any]:
@@ -153,28 +155,28 @@ def _examine(inquiry: Inquiry, obj: Any) -> Iterable[Cause]:
     return rule(inquiry, obj) if rule else ()
 
 
-def _without_symptoms(placed: list[_Placed]) -> list[_Placed]:
+def _without_symptoms(located: list[_LocatedCause]) -> list[_LocatedCause]:
     """Drop each cause that has `unless`, if a better one affects that object.
 
     A cause without `unless` is better, then one that is a fault, then one about a lower object.
     """
-    if not any(each.cause.unless for each in placed):
-        return placed
+    if not any(each.cause.unless for each in located):
+        return located
     explained: set[Ref] = set()
-    kept = []
-    symptoms = [each for each in placed if each.cause.unless]
+    retained = []
+    symptoms = [each for each in located if each.cause.unless]
     symptoms.sort(key=lambda each: (each.cause.reason == WAITING, -len(each.path)))
-    for each in (*(each for each in placed if not each.cause.unless), *symptoms):
+    for each in (*(each for each in located if not each.cause.unless), *symptoms):
         if each.cause.unless not in explained:
-            kept.append(each)
+            retained.append(each)
             explained.add(each.cause.chain[0])
             explained |= each.affected
-    return kept
+    return retained
 
 
-def _fold(inquiry: Inquiry, placed: Iterable[_Placed]) -> list[Finding]:
-    groups: dict[Hashable, list[_Placed]] = {}
-    for each in placed:
+def _fold(inquiry: Inquiry, located: Iterable[_LocatedCause]) -> list[Finding]:
+    groups: dict[Hashable, list[_LocatedCause]] = {}
+    for each in located:
         cause = each.cause
         root: Ref | None = None if cause.is_shared else cause.chain[-1]
         if root is not None and (obj := inquiry.snapshot.find(root)) is not None:
@@ -183,8 +185,8 @@ def _fold(inquiry: Inquiry, placed: Iterable[_Placed]) -> list[Finding]:
     return sorted((_finding(inquiry, each) for each in groups.values()), key=_rank)
 
 
-def _finding(inquiry: Inquiry, group: list[_Placed]) -> Finding:
-    def preference(each: _Placed) -> tuple[Any, ...]:
+def _finding(inquiry: Inquiry, group: list[_LocatedCause]) -> Finding:
+    def preference(each: _LocatedCause) -> tuple[Any, ...]:
         chain = each.cause.chain
         is_due, length = each.cause.due <= inquiry.now, len(each.path) + len(chain)
         return not is_due, chain[0].kind != "Node", -length, chain
@@ -198,13 +200,13 @@ def _finding(inquiry: Inquiry, group: list[_Placed]) -> Finding:
         for each in affected.difference(chain)
         if (obj := inquiry.snapshot.find(each)) is not None and not inquiry.owners(obj)
     )
-    also = [f"It also affects {some(map(str, others))}."] if others else []
+    also_affects = [f"It also affects {abbreviate(map(str, others))}."] if others else []
     return Finding(
         severity=cause.severity if cause.due <= inquiry.now else WARNING,
         reason=cause.reason,
         summary=cause.summary,
         chain=chain,
-        evidence=(*cause.evidence, *also),
+        evidence=(*cause.evidence, *also_affects),
         next=cause.next,
         count=sum(each.kind == cause.chain[0].kind for each in examined),
         wants_log=cause.log,
@@ -214,12 +216,12 @@ def _finding(inquiry: Inquiry, group: list[_Placed]) -> Finding:
 
 def _rank(finding: Finding) -> tuple[Any, ...]:
     """Sort errors first; then nodes, Ingresses and Services; then by number of affected objects."""
-    reach = ("Node", "Ingress", "Service")
+    kind_order = ("Node", "Ingress", "Service")
     kind = finding.chain[0].kind
     return (
         finding.severity != ERROR,
         finding.reason == WAITING,
-        reach.index(kind) if kind in reach else len(reach),
+        kind_order.index(kind) if kind in kind_order else len(kind_order),
         -finding.count - len(finding.also_affects),
         finding.chain,
         finding.summary,

@@ -9,7 +9,7 @@ from pybernetes.services.proxy.core.routes import ingress as served
 
 from . import network_policies
 from .findings import Ref, command, kubectl
-from .inquiry import APPLY_GRACE, Cause, Inquiry, created, some, waiting
+from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created, waiting
 from .snapshot import backends_of
 
 
@@ -20,16 +20,14 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     has_classes = snapshot.has_read(IngressClass)
     if has_classes and name != CLASS and any(served.missing_class(ingress, classes)):
         root = Ref.to(IngressClass.resource, "", name)
-        known = some([CLASS, *(each.metadata.name for each in classes)])
+        class_names = abbreviate([CLASS, *(each.metadata.name for each in classes)])
         summary = f'IngressClass "{name}" does not exist, so no controller serves {ref.title}.'
-        step = (
-            f"Create the class, or set ingressClassName to one of {known}: {kubectl('edit', ref)}"
-        )
+        step = f"Create the class, or set ingressClassName to one of {class_names}: {kubectl('edit', ref)}"
         yield Cause("IngressClassNotFound", summary, (ref, root), (), step, due=due)
     # Another controller's pods are clients like any other.
-    is_ours = (has_classes or name == CLASS) and served.is_ours(ingress, classes)
+    is_builtin = (has_classes or name == CLASS) and served.is_ours(ingress, classes)
     for backend in dict.fromkeys(backends_of(ingress)):
-        for cause in _backend(inquiry, ref, backend, is_ours=is_ours):
+        for cause in _backend(inquiry, ref, backend, is_builtin=is_builtin):
             yield cause._replace(due=max(due, cause.due))
     if inquiry.is_explaining and not ingress.status.load_balancer.ingress:
         step = f"Check the Ingress's events: {kubectl('describe', ref)}"
@@ -37,7 +35,7 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
 
 
 def _backend(
-    inquiry: Inquiry, ref: Ref, backend: IngressServiceBackend, *, is_ours: bool
+    inquiry: Inquiry, ref: Ref, backend: IngressServiceBackend, *, is_builtin: bool
 ) -> Iterator[Cause]:
     root = Ref.to(Service.resource, ref.namespace, backend.name)
     service = inquiry.snapshot.get(Service, ref.namespace, backend.name)
@@ -50,21 +48,23 @@ def _backend(
             )
         return
     if service.spec.type == "ExternalName":
-        if is_ours:
+        if is_builtin:
             summary = (
                 f'Service "{root.name}" is of type ExternalName, which is not a valid backend.'
             )
             step = "Use a Service without a selector, and give it an EndpointSlice."
             yield Cause("InvalidBackend", summary, (ref, root), (), step)
         return
-    wanted = backend.port.name or backend.port.number
+    backend_port = backend.port.name or backend.port.number
     for port in service.spec.ports:
-        if wanted in (port.port, port.name) and port.protocol in ("", "TCP"):
-            denials = network_policies.of_backend(inquiry, service, port) if is_ours else ()
+        if backend_port in (port.port, port.name) and port.protocol in ("", "TCP"):
+            denials = network_policies.of_backend(inquiry, service, port) if is_builtin else ()
             yield from (each.through(ref) for each in denials)
             return
-    ports = some(f"{it.port} ({it.name})" if it.name else str(it.port) for it in service.spec.ports)
-    summary = f"An Ingress routes to TCP port {wanted}, which {root.title} does not have."
+    ports = abbreviate(
+        f"{it.port} ({it.name})" if it.name else str(it.port) for it in service.spec.ports
+    )
+    summary = f"An Ingress routes to TCP port {backend_port}, which {root.title} does not have."
     step = f"Correct the backend's port: {kubectl('edit', ref)}"
     yield Cause(
         "ServicePortNotFound",

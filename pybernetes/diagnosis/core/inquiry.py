@@ -17,9 +17,9 @@ CONTROLLER_GRACE: Final = timedelta(seconds=10)
 """How long a provisioner, a finalizer's controller or the like may take."""
 EVENT_LIFETIME: Final = timedelta(minutes=20)
 """A retry that keeps failing renews its event within this time, despite backoff and rate limits."""
-LONG_AGO: Final = datetime(1970, 1, 1, tzinfo=UTC)
+EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 """The placeholder for an unset timestamp."""
-_FAR_OFF: Final = datetime(9000, 1, 1, tzinfo=UTC)
+_TIME_MAX: Final = datetime(9000, 1, 1, tzinfo=UTC)
 _SECONDS_MAX: Final = 1 << 31
 NAMES_SHOWN: Final = 3
 WAITING: Final = "Waiting"
@@ -41,7 +41,7 @@ class Cause(NamedTuple):
     evidence: Sequence[str] = ()
     next: str = ""
     severity: Severity = ERROR
-    due: datetime = LONG_AGO
+    due: datetime = EPOCH
     """The end of its grace period. Until then only `explain` reports it, as a warning."""
     log: LogRequest | None = None
     unless: Ref | None = None
@@ -67,13 +67,13 @@ class Inquiry:
         self.now = now
         self.is_explaining = is_explaining
         """Whether the rules also report Waiting causes."""
-        self._known: dict[Hashable, Any] = {}
+        self._cache: dict[Hashable, Any] = {}
 
     def once(self, key: Hashable, compute: Callable[[], T]) -> T:
         """Return the result of `compute`, cached by `key`."""
-        if key not in self._known:
-            self._known[key] = compute()
-        found: T = self._known[key]
+        if key not in self._cache:
+            self._cache[key] = compute()
+        found: T = self._cache[key]
         return found
 
     def owners(self, obj: Object) -> tuple[Ref, ...]:
@@ -109,9 +109,9 @@ class Inquiry:
         return tuple(reversed(found))
 
 
-def moment(time: datetime | None) -> datetime:
+def clamp_time(time: datetime | None) -> datetime:
     """Clamp an object's timestamp so that adding `seconds` cannot overflow."""
-    return LONG_AGO if time is None else min(max(time, LONG_AGO), _FAR_OFF)
+    return EPOCH if time is None else min(max(time, EPOCH), _TIME_MAX)
 
 
 def seconds(number: int) -> timedelta:
@@ -121,7 +121,7 @@ def seconds(number: int) -> timedelta:
 
 def created(obj: Object) -> datetime:
     """Return when an object was created."""
-    return moment(obj.metadata.creation_timestamp)
+    return clamp_time(obj.metadata.creation_timestamp)
 
 
 def condition(obj: Any, type_: str) -> Any:
@@ -132,20 +132,20 @@ def condition(obj: Any, type_: str) -> Any:
     return None
 
 
-def changed(found: Any) -> datetime:
+def last_transition(status_condition: Any) -> datetime:
     """Return when a condition, which may be None, last changed."""
-    return moment(found.last_transition_time if found else None)
+    return clamp_time(status_condition.last_transition_time if status_condition else None)
 
 
 def first_seen(event: Event) -> datetime:
     """Return when an event first occurred."""
-    return moment(event.first_timestamp or event.event_time or created(event))
+    return clamp_time(event.first_timestamp or event.event_time or created(event))
 
 
 def last_seen(event: Event) -> datetime:
     """Return when an event last occurred."""
     series = event.series and event.series.last_observed_time
-    return moment(series or event.last_timestamp or first_seen(event))
+    return clamp_time(series or event.last_timestamp or first_seen(event))
 
 
 def message_of(event: Event) -> str:
@@ -153,13 +153,13 @@ def message_of(event: Event) -> str:
     return event.message.removeprefix(_COMBINED).strip()
 
 
-def some(names: Iterable[str]) -> str:
+def abbreviate(names: Iterable[str]) -> str:
     """Return the first few names in order, and how many more there are."""
     ordered = sorted(set(names))
     more = len(ordered) - NAMES_SHOWN
     return ", ".join(ordered[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
-def counted(number: int, noun: str) -> str:
+def pluralize(number: int, noun: str) -> str:
     """Return `1 pod` or `2 pods`."""
     return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -9,7 +9,7 @@ from pybernetes.api.core_v1 import Pod
 
 from . import pods, workloads
 from .findings import WARNING, Ref, kubectl
-from .inquiry import Cause, Inquiry, changed, condition, counted, created, waiting
+from .inquiry import Cause, Inquiry, condition, created, last_transition, pluralize, waiting
 
 RETRY_GRACE: Final = timedelta(seconds=30)
 """A Job has recovered when its pods have run for this long after one failed."""
@@ -17,7 +17,7 @@ RETRY_GRACE: Final = timedelta(seconds=30)
 
 def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
     """Yield a Job's faults, unless a later Job of its CronJob has finished."""
-    if _is(job, "Complete") or _is(job, "SuccessCriteriaMet"):
+    if _true_condition(job, "Complete") or _true_condition(job, "SuccessCriteriaMet"):
         return
     ref, status = Ref.of(job), job.status
     if _failure(job):
@@ -29,7 +29,7 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
             resume = kubectl("patch", ref, "-p", '{"spec":{"suspend":false}}')
             yield waiting(ref, f"{ref.title} is suspended.", (), f"Resume the Job: {resume}")
         return
-    if status.active < _wanted(job):
+    if status.active < _desired_pods(job):
         yield from workloads.refused(inquiry, job)
     counts = f"Pods: {status.active} active, {status.succeeded} succeeded, {status.failed} failed."
     if (
@@ -55,33 +55,38 @@ def failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
     """Yield why a Job has failed, if it has."""
     if (found := _failure(job)) is None:
         return
-    ref, said = Ref.of(job), f"{found.reason}: {found.message}"
+    ref, condition_text = Ref.of(job), f"{found.reason}: {found.message}"
     pod = _last_failed_pod(inquiry, job)
     if pod is None or found.reason == "DeadlineExceeded":
-        evidence = [said, f"It has {counted(job.status.failed, 'failed pod')}."]
+        evidence = [condition_text, f"It has {pluralize(job.status.failed, 'failed pod')}."]
         step = f"Fix the cause and create the Job again: {kubectl('describe', ref)}"
         yield Cause(
             "JobFailed", f"{ref.title} has failed ({found.reason}).", (ref,), evidence, step
         )
         return
     cause = pods.failure(inquiry, pod)
-    why = cause.summary.replace(inquiry.subject(pod), "a pod")
-    summary = f"{ref.title} has failed: {why[0].lower()}{why[1:]}"
+    detail = cause.summary.replace(inquiry.subject(pod), "a pod")
+    summary = f"{ref.title} has failed: {detail[0].lower()}{detail[1:]}"
     yield Cause(
-        "JobFailed", summary, cause.chain, [said, *cause.evidence], cause.next, log=cause.log
+        "JobFailed",
+        summary,
+        cause.chain,
+        [condition_text, *cause.evidence],
+        cause.next,
+        log=cause.log,
     )
 
 
-def _is(job: Job, type_: str) -> Any:
+def _true_condition(job: Job, type_: str) -> Any:
     found = condition(job, type_)
     return found if found is not None and found.status == "True" else None
 
 
 def _failure(job: Job) -> Any:
-    return _is(job, "Failed") or _is(job, "FailureTarget")
+    return _true_condition(job, "Failed") or _true_condition(job, "FailureTarget")
 
 
-def _wanted(job: Job) -> int:
+def _desired_pods(job: Job) -> int:
     spec = job.spec
     parallelism = 1 if spec.parallelism is None else spec.parallelism
     if spec.completions is None:
@@ -95,8 +100,8 @@ def _is_superseded(inquiry: Inquiry, job: Job) -> bool:
         return False
     succeeded = owner.status.last_successful_time
     others = (each for each in inquiry.snapshot.owned_by(owner) if isinstance(each, Job))
-    return bool(succeeded and succeeded > changed(_failure(job))) or any(
-        created(each) > created(job) and (_is(each, "Complete") or _failure(each))
+    return bool(succeeded and succeeded > last_transition(_failure(job))) or any(
+        created(each) > created(job) and (_true_condition(each, "Complete") or _failure(each))
         for each in others
     )
 

@@ -15,7 +15,7 @@ from pybernetes.services.proxy.core.policy.model import GATEWAY, INGRESS, Policy
 from pybernetes.services.proxy.core.table import TCP
 
 from .findings import WARNING, Ref, kubectl
-from .inquiry import APPLY_GRACE, Cause, Inquiry, created, some
+from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created
 
 
 def of_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
@@ -29,13 +29,15 @@ def of_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
 
 def of_backend(inquiry: Inquiry, service: Service, port: ServicePort) -> Iterator[Cause]:
     """Yield the policy that admits neither the built-in gateway nor clients from outside."""
-    can_tell = inquiry.snapshot.get(Namespace, "", GATEWAY.namespace) is not None
+    has_gateway_namespace = inquiry.snapshot.get(Namespace, "", GATEWAY.namespace) is not None
 
     def may_admit(rule: Rule) -> bool:
         keys = (each.key for selector in rule.selectors for each in selector.requirements)
-        known = (model.NAMESPACE, model.NAMESPACE + NAME_LABEL)
-        needs_labels = any(key.startswith(model.NAMESPACE) and key not in known for key in keys)
-        return bool(rule.networks) or (needs_labels and not can_tell)
+        known_keys = (model.NAMESPACE, model.NAMESPACE + NAME_LABEL)
+        needs_labels = any(
+            key.startswith(model.NAMESPACE) and key not in known_keys for key in keys
+        )
+        return bool(rule.networks) or (needs_labels and not has_gateway_namespace)
 
     found = _denial(inquiry, service, [port], may_admit)
     if found and not any(of_service(inquiry, service)):
@@ -54,10 +56,10 @@ def _denial(
     port.
     """
     snapshot, namespace = inquiry.snapshot, service.metadata.namespace
-    listed = snapshot.list(NetworkPolicy, namespace)
-    if not (listed and ports and snapshot.has_read(NetworkPolicy, namespace)):
+    network_policies = snapshot.list(NetworkPolicy, namespace)
+    if not (network_policies and ports and snapshot.has_read(NetworkPolicy, namespace)):
         return None
-    specs = ((each.metadata.name, each.spec) for each in listed)
+    specs = ((each.metadata.name, each.spec) for each in network_policies)
     policies = inquiry.once(
         (NetworkPolicy, namespace),
         lambda: [*quota.parse_namespace({(namespace, name): spec for name, spec in specs})],
@@ -72,7 +74,9 @@ def _denial(
         if (member := model.member(pod)) is None:
             continue
         last, server = pod, member.endpoint(_labels(inquiry, namespace))
-        selecting = [it for it in policies if INGRESS in it.rules and verdicts.selects(it, server)]
+        selecting = [
+            item for item in policies if INGRESS in item.rules and verdicts.selects(item, server)
+        ]
         opened = [_opened(each, admits) for each in selecting]
         if any(_is_allowed(inquiry, opened, server, port) for port in ports):
             return None
@@ -81,7 +85,9 @@ def _denial(
 
 
 def _opened(policy: Policy, admits: Callable[[Rule], bool]) -> Policy:
-    rules = (replace(it, is_any_peer=True) if admits(it) else it for it in policy.rules[INGRESS])
+    rules = (
+        replace(item, is_any_peer=True) if admits(item) else item for item in policy.rules[INGRESS]
+    )
     return replace(policy, rules={INGRESS: tuple(rules)})
 
 
@@ -112,8 +118,10 @@ def _cause(
     # A policy that has rules is more likely the one to correct than a default deny.
     name = min(isolating, key=lambda each: (not isolating[each].rules[INGRESS], each))
     root = Ref.to(NetworkPolicy.resource, service.metadata.namespace, name)
-    targets = some(str(each.target_port or each.port) for each in ports)
-    evidence = [f"The pods are isolated by {some(isolating)}; their target port is {targets}."]
+    targets = abbreviate(str(each.target_port or each.port) for each in ports)
+    evidence = [
+        f"The pods are isolated by {abbreviate(isolating)}; their target port is {targets}."
+    ]
     evidence += (f"{each.name}: {each.error}" for each in isolating.values() if each.error)
     due = max(created(service), created(inquiry.snapshot.find(root))) + APPLY_GRACE
     cause = Cause("NetworkPolicyDenies", "", (Ref.of(service), root), evidence, due=due)

@@ -6,7 +6,7 @@ from typing import Final
 from pybernetes.api.core_v1 import Node
 
 from .findings import WARNING, Ref, kubectl
-from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, condition, counted, created
+from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, condition, created, pluralize
 
 _PRESSURES: Final = {
     "MemoryPressure": ("is low on memory", "Free memory, or set the pods' memory requests"),
@@ -19,16 +19,16 @@ _PRESSURES: Final = {
 def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
     """Yield a node's faults. A cordoned node is healthy."""
     if not _is_ready(node):
-        yield _down(inquiry, node)
+        yield _not_ready_cause(inquiry, node)
         return
     for each in node.status.conditions:
         if each.status == "True" and each.type in _PRESSURES:
-            ref, (what, advice) = Ref.of(node), _PRESSURES[each.type]
+            ref, (problem, advice) = Ref.of(node), _PRESSURES[each.type]
             evidence = [f"{each.reason}: {each.message}"]
             pods = inquiry.snapshot.pods_on(ref.name)
             if evicted := sum(pod.status.reason == "Evicted" for pod in pods):
-                evidence.append(f"It has evicted {counted(evicted, 'pod')}.")
-            summary, step = f'Node "{ref.name}" {what}.', f"{advice}: {kubectl('describe', ref)}"
+                evidence.append(f"It has evicted {pluralize(evicted, 'pod')}.")
+            summary, step = f'Node "{ref.name}" {problem}.', f"{advice}: {kubectl('describe', ref)}"
             yield Cause(each.type, summary, (ref,), evidence, step, WARNING)
 
 
@@ -37,7 +37,7 @@ def not_ready(inquiry: Inquiry, name: str) -> Cause | None:
 
     def examine() -> Cause | None:
         node = inquiry.snapshot.get(Node, "", name)
-        return None if node is None or _is_ready(node) else _down(inquiry, node)
+        return None if node is None or _is_ready(node) else _not_ready_cause(inquiry, node)
 
     return inquiry.once((Node, name), examine)
 
@@ -59,12 +59,12 @@ def _is_ready(node: Node) -> bool:
     return ready is not None and ready.status == "True"
 
 
-def _down(inquiry: Inquiry, node: Node) -> Cause:
+def _not_ready_cause(inquiry: Inquiry, node: Node) -> Cause:
     ref, ready = Ref.of(node), condition(node, "Ready")
     evidence = [f"{ready.reason}: {ready.message}" if ready else "It has reported no status."]
     pods = inquiry.snapshot.pods_on(ref.name)
     if count := sum(each.status.phase not in ("Succeeded", "Failed") for each in pods):
-        evidence.append(f"It has {counted(count, 'pod')}.")
+        evidence.append(f"It has {pluralize(count, 'pod')}.")
     step = f"Check the machine and its node agent (kubelet): {kubectl('describe', ref)}"
     summary, due = f'Node "{ref.name}" is not ready.', created(node) + CONTROLLER_GRACE
     return Cause("NodeNotReady", summary, (ref,), evidence, step, due=due)

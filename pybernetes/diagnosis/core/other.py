@@ -43,9 +43,9 @@ def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:
     step, conditions = f"Check its status: {kubectl('describe', ref)}", _conditions(obj)
     for each in (each for each in conditions if each.get("status") != "True"):
         summary = f"Condition {each['type']} of {ref.title} is {each.get('status')}."
-        said = [str(each["message"])] if each.get("message") else []
+        messages = [str(each["message"])] if each.get("message") else []
         reason = str(each.get("reason") or f"Not{each['type']}")
-        yield Cause(reason, summary, (ref,), [*said, *evidence], step)
+        yield Cause(reason, summary, (ref,), [*messages, *evidence], step)
     if events and not conditions:
         summary = f"{ref.title} has recent Warning events."
         yield Cause(events[0].reason, summary, (ref,), evidence, step, WARNING)
@@ -57,11 +57,13 @@ def _conditions(obj: Json) -> list[Json]:
     A custom resource's status can have any shape.
     """
     status = obj.get("status")
-    listed = status.get("conditions") if isinstance(status, dict) else None
-    if not isinstance(listed, list):
+    conditions = status.get("conditions") if isinstance(status, dict) else None
+    if not isinstance(conditions, list):
         return []
     return [
-        each for each in listed if isinstance(each, dict) and each.get("type") in _GOOD_CONDITIONS
+        each
+        for each in conditions
+        if isinstance(each, dict) and each.get("type") in _GOOD_CONDITIONS
     ]
 
 

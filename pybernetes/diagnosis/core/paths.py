@@ -25,8 +25,8 @@ def below(inquiry: Inquiry, obj: Any) -> dict[Ref, Path]:
         for child in _dependencies(inquiry, parent):
             if Ref.of(child) not in found:
                 # A Service leads to a pod through the pod's owners.
-                between = inquiry.owners(child) if isinstance(parent, Service) else ()
-                found[Ref.of(child)] = (*path, *between)
+                owners = inquiry.owners(child) if isinstance(parent, Service) else ()
+                found[Ref.of(child)] = (*path, *owners)
                 stack.append(child)
     return found
 
@@ -35,7 +35,7 @@ def _dependencies(inquiry: Inquiry, obj: Any) -> Iterable[Any]:
     snapshot = inquiry.snapshot
     if isinstance(obj, Ingress):
         names = (each.name for each in backends_of(obj))
-        return filter(None, (snapshot.get(Service, obj.metadata.namespace, it) for it in names))
+        return filter(None, (snapshot.get(Service, obj.metadata.namespace, name) for name in names))
     if isinstance(obj, Service):
         return [*snapshot.backing(obj)] or services.workloads_of(inquiry, obj)
     if isinstance(obj, HorizontalPodAutoscaler):
@@ -53,8 +53,8 @@ def above(inquiry: Inquiry, ref: Ref) -> tuple[Path, frozenset[Ref]]:
     if not isinstance(obj, Pod):
         return _above(inquiry, obj)
     is_serving = meta.deletion_timestamp is None and obj.status.phase != "Failed"
-    alike = (meta.namespace, meta.owner_references, is_serving, *meta.labels.items())
-    return inquiry.once(alike, lambda: _above(inquiry, obj))
+    cache_key = (meta.namespace, meta.owner_references, is_serving, *meta.labels.items())
+    return inquiry.once(cache_key, lambda: _above(inquiry, obj))
 
 
 def _above(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
@@ -64,12 +64,12 @@ def _above(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
         if namespace is not None and namespace.metadata.deletion_timestamp is not None:
             owners = (Ref.of(namespace), *owners)
         return owners, frozenset(owners)
-    fronts = [*_fronts(inquiry, obj)]
-    path = min(fronts, key=lambda each: (-len(each), each), default=())
-    return (*path, *owners), frozenset((*owners, *(ref for each in fronts for ref in each)))
+    frontends = [*_frontends(inquiry, obj)]
+    path = min(frontends, key=lambda each: (-len(each), each), default=())
+    return (*path, *owners), frozenset((*owners, *(ref for each in frontends for ref in each)))
 
 
-def _fronts(inquiry: Inquiry, obj: Any) -> Iterator[Path]:
+def _frontends(inquiry: Inquiry, obj: Any) -> Iterator[Path]:
     """Yield the paths of Ingresses and Services that lead to an object."""
     snapshot = inquiry.snapshot
     if isinstance(obj, Service):
@@ -83,4 +83,4 @@ def _fronts(inquiry: Inquiry, obj: Any) -> Iterator[Path]:
         return
     for service in snapshot.services_of(obj.metadata.namespace, labels):
         yield (Ref.of(service),)
-        yield from ((*each, Ref.of(service)) for each in _fronts(inquiry, service))
+        yield from ((*each, Ref.of(service)) for each in _frontends(inquiry, service))

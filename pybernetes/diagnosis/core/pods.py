@@ -16,11 +16,11 @@ from .inquiry import (
     WAITING,
     Cause,
     Inquiry,
-    changed,
+    abbreviate,
     condition,
     created,
+    last_transition,
     message_of,
-    some,
     waiting,
 )
 from .probes import Run
@@ -51,18 +51,18 @@ def check(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     if pod.status.phase == "Failed":
         if controller_reference(pod) is None:
             yield failure(inquiry, pod)
-    elif down := nodes.not_ready(inquiry, pod.spec.node_name):
-        yield down.through(Ref.of(pod))
+    elif node_cause := nodes.not_ready(inquiry, pod.spec.node_name):
+        yield node_cause.through(Ref.of(pod))
     elif not is_plainly_healthy(pod) or inquiry.snapshot.events_of(Ref.of(pod)):
         causes = _unfinished(inquiry, pod)
         if _blocks_rollout(inquiry, pod):
             note = "The StatefulSet has a newer template, but waits for this pod to be ready."
             step = f"Delete the pod to apply that template: {kubectl('delete', Ref.of(pod))}"
             causes = (
-                it
-                if it.reason == WAITING
-                else it._replace(evidence=[*it.evidence, note], next=step)
-                for it in causes
+                item
+                if item.reason == WAITING
+                else item._replace(evidence=[*item.evidence, note], next=step)
+                for item in causes
             )
         yield from causes
 
@@ -76,8 +76,8 @@ def failure(inquiry: Inquiry, pod: Pod) -> Cause:
             if (end := run.status.state.terminated) is not None and end.exit_code:
                 return containers.ended(inquiry, run, end)
     reason = status.reason or "PodFailed"
-    what = "was evicted" if reason == "Evicted" else f"has failed ({reason})"
-    summary = f"{inquiry.subject(pod)} {what}."
+    outcome = "was evicted" if reason == "Evicted" else f"has failed ({reason})"
+    summary = f"{inquiry.subject(pod)} {outcome}."
     step = f"A failed pod never restarts. Check the cause in its events: {kubectl('describe', ref)}"
     return Cause(reason, summary, (ref,), [status.message.strip()] * bool(status.message), step)
 
@@ -99,24 +99,26 @@ def _unfinished(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         yield from causes
     elif not pod.spec.node_name:
         yield _unscheduled(inquiry, pod)
-    elif causes := [it for run in _runs(pod) if (it := containers.check(inquiry, run))]:
+    elif causes := [item for run in _runs(pod) if (item := containers.check(inquiry, run))]:
         yield from causes
     elif not is_ready(pod):
         yield from _starting(inquiry, pod)
 
 
 def _runs(pod: Pod) -> Iterator[Run]:
-    for is_init, listed, statuses in (
+    for is_init, specs, statuses in (
         (True, pod.spec.init_containers, pod.status.init_container_statuses),
         (False, pod.spec.containers, pod.status.container_statuses),
     ):
         for status in statuses:
-            yield from (Run(pod, it, status, is_init) for it in listed if it.name == status.name)
+            yield from (
+                Run(pod, item, status, is_init) for item in specs if item.name == status.name
+            )
 
 
 def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
     ref, scheduled, subject = Ref.of(pod), condition(pod, "PodScheduled"), inquiry.subject(pod)
-    if gates := some(each.name for each in pod.spec.scheduling_gates):
+    if gates := abbreviate(each.name for each in pod.spec.scheduling_gates):
         remove = kubectl("patch", ref, "--type=merge", "-p", '{"spec":{"schedulingGates":null}}')
         step = f"Check the controller that should remove the gate, or remove it yourself: {remove}"
         summary = f"{subject} is waiting for scheduling gate {gates}."
@@ -128,14 +130,14 @@ def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
         is_default = pod.spec.scheduler_name in ("", "default-scheduler")
         due = created(pod) + (SCHEDULER_GRACE if is_default else CONTROLLER_GRACE)
         return Cause("NotScheduled", summary, (ref,), (), step, due=due)
-    if down := nodes.all_not_ready(inquiry):
-        return down.through(ref)
+    if node_cause := nodes.all_not_ready(inquiry):
+        return node_cause.through(ref)
     message = scheduled.message
     reasons = inquiry.once(("unschedulable", message), lambda: _reasons(message))
     advice = next((step for word, step in _SCHEDULING_STEPS if word in reasons), "Check the nodes")
     # Preempted pods, or the old pods of a rollout, are about to make room.
     is_making_room = pod.status.nominated_node_name or inquiry.top(pod) in _shrinking(inquiry)
-    due = changed(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
+    due = last_transition(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
     summary = f"{subject} cannot be scheduled: {reasons}."
     step = f"{advice}: {command('', ['describe', Node.resource.plural])}"
     return Cause("Unschedulable", summary, (ref,), [message], step, due=due)
@@ -166,14 +168,17 @@ def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     if ready is not None and ready.reason == "ReadinessGatesNotReady":
         step = "Check the controller that should set the gate's condition."
         summary = f"{inquiry.subject(pod)} is not ready because of a readiness gate."
-        due = changed(ready) + CONTROLLER_GRACE
+        due = last_transition(ready) + CONTROLLER_GRACE
         yield Cause(ready.reason, summary, (ref,), [ready.message], step, WARNING, due)
         return
-    is_late = inquiry.now >= max(created(pod), changed(ready), changed(sandbox)) + START_GRACE
+    is_late = (
+        inquiry.now
+        >= max(created(pod), last_transition(ready), last_transition(sandbox)) + START_GRACE
+    )
     has_deadline = any(
-        it.container.startup_probe and it.status.state.running
-        for it in _runs(pod)
-        if not it.status.started
+        item.container.startup_probe and item.status.state.running
+        for item in _runs(pod)
+        if not item.status.started
     )
     is_stuck = is_late and pod.status.phase != "Running" and not has_deadline
     if (is_stuck or inquiry.is_explaining) and (found := _awaited(inquiry, pod)):

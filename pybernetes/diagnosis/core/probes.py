@@ -18,12 +18,12 @@ from .inquiry import (
     EVENT_LIFETIME,
     Cause,
     Inquiry,
-    changed,
+    clamp_time,
     condition,
     first_seen,
     last_seen,
+    last_transition,
     message_of,
-    moment,
     seconds,
 )
 
@@ -64,7 +64,7 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
     running, container = run.status.state.running, run.container
     if running is None or run.status.started is False:
         return None
-    started = moment(running.started_at)
+    started = clamp_time(running.started_at)
     if probe := container.liveness_probe:
         # A container that ignores SIGTERM runs on for its whole termination grace period.
         stopping_s = run.pod.spec.termination_grace_period_seconds or 0
@@ -80,11 +80,11 @@ def check(inquiry: Inquiry, run: Run) -> Cause | None:
         return None
     event = _failure(inquiry, run, "Readiness")
     if startup := container.startup_probe:  # the status does not record when startup ended
-        is_of_run = event is not None and last_seen(event) >= started
+        is_in_run = event is not None and last_seen(event) >= started
         latest = first + seconds(_last_attempt_s(startup))
-        first = max(first, first_seen(event)) if event and is_of_run else latest
+        first = max(first, first_seen(event)) if event and is_in_run else latest
     attempts_s = (probe.period_seconds or _PERIOD_S) * max(probe.success_threshold, 1) + SLACK_S
-    due = max(first, changed(condition(run.pod, "Ready")))
+    due = max(first, last_transition(condition(run.pod, "Ready")))
     due += seconds(max(READINESS_GRACE_S, attempts_s))
     if event is None and inquiry.now < due:
         return None
@@ -98,14 +98,14 @@ def killed(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause |
         if probe is None or (event := _failure(inquiry, run, kind)) is None:
             continue
         stopping = seconds(run.pod.spec.termination_grace_period_seconds or 0)
-        if last_seen(event) + EVENT_LIFETIME + stopping < moment(end.finished_at):
+        if last_seen(event) + EVENT_LIFETIME + stopping < clamp_time(end.finished_at):
             continue
         # Events are rate-limited, so those of a later run may be missing.
-        is_of_run = last_seen(event) >= moment(end.started_at)
+        is_in_run = last_seen(event) >= clamp_time(end.started_at)
         is_stopped = end.exit_code in (0, *SIGNALLED_EXIT_CODES) and run.status.restart_count > 1
         is_long_enough = duration(end).total_seconds() >= _last_attempt_s(probe)
-        is_enough = _count(event) >= (probe.failure_threshold or _FAILURES)
-        if is_long_enough and is_enough and (is_of_run or is_stopped):
+        has_enough_failures = _count(event) >= (probe.failure_threshold or _FAILURES)
+        if is_long_enough and has_enough_failures and (is_in_run or is_stopped):
             return _cause(inquiry, run, kind, probe, event)
     return None
 
@@ -128,8 +128,8 @@ def describe(probe: Probe) -> str:
 
 def _failure(inquiry: Inquiry, run: Run, kind: str) -> Event | None:
     for event in inquiry.warnings(run.pod, "Unhealthy"):
-        is_ours = event.involved_object.field_path.endswith(f"{{{run.container.name}}}")
-        if is_ours and message_of(event).startswith(kind):
+        is_for_container = event.involved_object.field_path.endswith(f"{{{run.container.name}}}")
+        if is_for_container and message_of(event).startswith(kind):
             return event
     return None
 
@@ -148,8 +148,8 @@ def _is_consecutive(event: Event, probe: Probe) -> bool:
     """Return whether an event counts enough failures, with no success between them."""
     attempt_s = (probe.period_seconds or _PERIOD_S) + probe.timeout_seconds
     span_s = (last_seen(event) - first_seen(event)).total_seconds()
-    is_enough = _count(event) >= (probe.failure_threshold or _FAILURES)
-    return is_enough and span_s <= (_count(event) - 1) * attempt_s + 1
+    has_enough_failures = _count(event) >= (probe.failure_threshold or _FAILURES)
+    return has_enough_failures and span_s <= (_count(event) - 1) * attempt_s + 1
 
 
 def _cause(inquiry: Inquiry, run: Run, kind: str, probe: Probe, event: Event | None) -> Cause:

@@ -11,7 +11,7 @@ from pybernetes.machinery import labels
 
 from . import network_policies
 from .findings import ERROR, WARNING, Ref, Severity, command, kubectl
-from .inquiry import APPLY_GRACE, Cause, Inquiry, created, some, waiting
+from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created, waiting
 from .snapshot import WORKLOADS, is_ready, template_of
 
 CANDIDATES_MAX: Final = 1_000
@@ -40,7 +40,7 @@ def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     if next(inquiry.snapshot.backing(service), None) is None:
         yield from _without_pods(inquiry, service)
         return
-    causes = [it for port in spec.ports if (it := _target_port(inquiry, service, port))]
+    causes = [item for port in spec.ports if (item := _target_port(inquiry, service, port))]
     yield from causes or network_policies.of_service(inquiry, service)
     if inquiry.is_explaining and not any(map(is_ready, inquiry.snapshot.backing(service))):
         yield waiting(ref, f"{ref.title} has no ready pod yet.")
@@ -70,12 +70,12 @@ def _unbound(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
 def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
     """Return the outermost workloads whose pods a Service selects, even if they have none."""
     selector = service.spec.selector
-    wanted = {key: value for key, value in selector.items() if key not in _POD_LABELS}
+    template_selector = {key: value for key, value in selector.items() if key not in _POD_LABELS}
     namespace = service.metadata.namespace
-    if not wanted and (pod_name := selector.get(_POD_LABELS[0])):
+    if not template_selector and (pod_name := selector.get(_POD_LABELS[0])):
         owner = inquiry.snapshot.get(StatefulSet, namespace, pod_name.rpartition("-")[0])
         return [owner] if owner else []
-    found = inquiry.snapshot.workloads_for(namespace, wanted)
+    found = inquiry.snapshot.workloads_for(namespace, template_selector)
     return [each for each in found if not inquiry.owners(each)]
 
 
@@ -83,20 +83,20 @@ def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     ref, selector = Ref.of(service), service.spec.selector
     # Without the workloads, one that is scaled to zero is indistinguishable from a wrong selector.
     needed = (Pod,) if inquiry.is_explaining else _LABELLED
-    is_known = all(inquiry.snapshot.has_read(each, ref.namespace) for each in needed)
-    if not is_known or workloads_of(inquiry, service):
+    has_read_all = all(inquiry.snapshot.has_read(each, ref.namespace) for each in needed)
+    if not has_read_all or workloads_of(inquiry, service):
         return
     if next(inquiry.snapshot.selected_by(ref.namespace, selector), None) is not None:
         if inquiry.is_explaining:
             yield waiting(ref, f"All pods of {ref.title} have finished or are terminating.")
         return
-    show = command(ref.namespace, ["get", "pods", "--show-labels"])
-    evidence, step = [], f"Correct the selector, or create pods that match it: {show}"
+    get_pods = command(ref.namespace, ["get", "pods", "--show-labels"])
+    evidence, step = [], f"Correct the selector, or create pods that match it: {get_pods}"
     searches = inquiry.once("searches", count)
     if next(searches) < SEARCHES_MAX and (nearest := _nearest(inquiry, service)):
-        owner, near = nearest
-        evidence = [f"{owner.title} has similar labels: {labels.from_map(near)}"]
-        change = kubectl("set selector", ref, str(labels.from_map(near)))
+        owner, similar_labels = nearest
+        evidence = [f"{owner.title} has similar labels: {labels.from_map(similar_labels)}"]
+        change = kubectl("set selector", ref, str(labels.from_map(similar_labels)))
         step = f"If the Service is meant for {owner.title}, change its selector: {change}"
     summary = f"The selector {labels.from_map(selector)} of {ref.title} matches no pod."
     due = created(service) + APPLY_GRACE
@@ -116,20 +116,23 @@ def _nearest(inquiry: Inquiry, service: Service) -> tuple[Ref, dict[str, str]] |
         )
 
     best, found = SIMILARITY_MIN * len(selector), None
-    for ref, has in inquiry.once(("labels", namespace), candidates):
-        pairs = [_nearest_label(key, value, has) for key, value in selector.items()]
+    for ref, candidate_labels in inquiry.once(("labels", namespace), candidates):
+        pairs = [_nearest_label(key, value, candidate_labels) for key, value in selector.items()]
         # A label that the candidate lacks altogether counts as half a match.
         score = sum(pair[0] if pair[1] else 0.5 for pair in pairs)
         if score > best:
-            best, found = score, (ref, {key: has[key] for _, key in pairs if key})
+            best, found = score, (ref, {key: candidate_labels[key] for _, key in pairs if key})
     return found
 
 
-def _nearest_label(key: str, value: str, has: Mapping[str, str]) -> tuple[float, str]:
+def _nearest_label(key: str, value: str, candidate_labels: Mapping[str, str]) -> tuple[float, str]:
     """Return a similarity from 0 to 1, and the key of the label; empty if there is none."""
-    if key in has:
-        return (1 + 3 * SequenceMatcher(None, value, has[key]).ratio()) / 4, key
-    return next(((0.75, other) for other in sorted(has) if has[other] == value), (0, ""))
+    if key in candidate_labels:
+        return (1 + 3 * SequenceMatcher(None, value, candidate_labels[key]).ratio()) / 4, key
+    return next(
+        ((0.75, other) for other in sorted(candidate_labels) if candidate_labels[other] == value),
+        (0, ""),
+    )
 
 
 def _target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause | None:
@@ -147,10 +150,13 @@ def _target_port(inquiry: Inquiry, service: Service, port: ServicePort) -> Cause
     is_declared = any(_serves(each, port) for each in _sample(inquiry, service))
     if is_declared and not refusing:
         return None
-    shown = some(
-        f"{it.container_port} ({it.name})" if it.name else str(it.container_port) for it in declared
+    port_list = abbreviate(
+        f"{item.container_port} ({item.name})" if item.name else str(item.container_port)
+        for item in declared
     )
-    evidence = [f"Its pods declare {f'port {shown}' if shown else f'no {port.protocol} port'}."]
+    evidence = [
+        f"Its pods declare {f'port {port_list}' if port_list else f'no {port.protocol} port'}."
+    ]
     edit, due = kubectl("edit", ref), created(service) + APPLY_GRACE
     step = f"Set targetPort to the port that the pods listen on: {edit}"
     if isinstance(target, str) and not is_declared:
@@ -175,15 +181,17 @@ def _sample(inquiry: Inquiry, service: Service) -> Iterator[Pod]:
     snapshot = inquiry.snapshot
     yield from islice(snapshot.backing(service), PODS_SAMPLED)
     for workload in snapshot.workloads_for(service.metadata.namespace, service.spec.selector):
-        yield from islice((it for it in snapshot.owned_by(workload) if isinstance(it, Pod)), 1)
+        yield from islice(
+            (item for item in snapshot.owned_by(workload) if isinstance(item, Pod)), 1
+        )
 
 
 def _leaves_port_unused(inquiry: Inquiry, pod: Pod, declared: list[ContainerPort]) -> bool:
     """Return whether an undeclared target port is suspect, although declaring ports is optional."""
     if not declared or not all(each.ports for each in pod.spec.containers):
         return False
-    fronts = inquiry.snapshot.services_of(pod.metadata.namespace, pod.metadata.labels)
-    targets = {port.target_port or port.port for each in fronts for port in each.spec.ports}
+    services = inquiry.snapshot.services_of(pod.metadata.namespace, pod.metadata.labels)
+    targets = {port.target_port or port.port for each in services for port in each.spec.ports}
     return any(not {each.container_port, each.name} & targets for each in declared)
 
 
@@ -200,10 +208,12 @@ def _serves(pod: Pod, port: ServicePort) -> bool:
     """Return whether a pod declares a Service's target port, or has a probe on it."""
     target = port.target_port or port.port
     if any(
-        target in (it.container_port, it.name) and it.protocol == port.protocol
-        for it in _ports(pod)
+        target in (item.container_port, item.name) and item.protocol == port.protocol
+        for item in _ports(pod)
     ):
         return True
-    probes = (it for each in _containers(pod) for it in (each.readiness_probe, each.liveness_probe))
+    probes = (
+        item for each in _containers(pod) for item in (each.readiness_probe, each.liveness_probe)
+    )
     actions = (each.http_get or each.tcp_socket or each.grpc for each in probes if each)
     return isinstance(target, int) and any(each and each.port == target for each in actions)

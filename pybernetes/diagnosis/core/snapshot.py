@@ -181,9 +181,9 @@ class Snapshot:
 
     def selected_by(self, namespace: str, selector: Mapping[str, str]) -> Iterator[Pod]:
         """Yield the pods that have all these labels; none if the selector is empty."""
-        wanted = selector.items()
-        pods = self._fewest("label", namespace, selector)
-        return (pod for pod in pods if wanted <= pod.metadata.labels.items())
+        required = selector.items()
+        pods = self._smallest_group("label", namespace, selector)
+        return (pod for pod in pods if required <= pod.metadata.labels.items())
 
     def backing(self, service: Service) -> Iterator[Pod]:
         """Yield the pods that are a Service's endpoints, or will be when they are ready."""
@@ -194,9 +194,9 @@ class Snapshot:
 
     def workloads_for(self, namespace: str, selector: Mapping[str, str]) -> Iterator[Any]:
         """Yield the workloads whose pod template has all these labels."""
-        wanted = selector.items()
-        found = self._fewest("template", namespace, selector)
-        return (each for each in found if wanted <= template_of(each).metadata.labels.items())
+        required = selector.items()
+        found = self._smallest_group("template", namespace, selector)
+        return (each for each in found if required <= template_of(each).metadata.labels.items())
 
     def services_of(self, namespace: str, labels: Mapping[str, str]) -> Iterator[Service]:
         """Yield the Services that select pods with these labels."""
@@ -219,8 +219,8 @@ class Snapshot:
 
     def doubtful_pods(self) -> Iterator[Pod]:
         """Yield the pods that are plainly healthy, but have failed a liveness probe."""
-        about = (each.involved_object for each in self._members("liveness"))
-        for namespace, name in dict.fromkeys((each.namespace, each.name) for each in about):
+        involved = (each.involved_object for each in self._members("liveness"))
+        for namespace, name in dict.fromkeys((each.namespace, each.name) for each in involved):
             if (pod := self.get(Pod, namespace, name)) is not None and is_plainly_healthy(pod):
                 yield pod
 
@@ -228,7 +228,9 @@ class Snapshot:
         """Return the objects that have a deletion timestamp."""
         return self._members("terminating")
 
-    def _fewest(self, index: str, namespace: str, selector: Mapping[str, str]) -> Collection[Any]:
+    def _smallest_group(
+        self, index: str, namespace: str, selector: Mapping[str, str]
+    ) -> Collection[Any]:
         groups = (self._members((index, namespace, *each)) for each in selector.items())
         return min(groups, key=len, default=())
 
@@ -302,12 +304,14 @@ def _indexes_of(obj: Object) -> Iterable[Hashable]:
     elif isinstance(obj, Service) and obj.spec.selector:
         found.append(("selector", namespace, *min(obj.spec.selector.items())))
     elif isinstance(obj, Event):
-        about = obj.involved_object
-        found.append(("events", about.kind, about.namespace, about.name))
-        if about.kind == "Pod" and "Liveness probe failed" in obj.message:
+        involved = obj.involved_object
+        found.append(("events", involved.kind, involved.namespace, involved.name))
+        if involved.kind == "Pod" and "Liveness probe failed" in obj.message:
             found.append("liveness")
     elif isinstance(obj, Ingress):
         found += [("backend", namespace, each.name) for each in backends_of(obj)]
     elif isinstance(obj, WORKLOADS):
-        found += [("template", namespace, *it) for it in template_of(obj).metadata.labels.items()]
+        found += [
+            ("template", namespace, *label) for label in template_of(obj).metadata.labels.items()
+        ]
     return found

@@ -8,7 +8,7 @@ from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.machinery import volumes
 
 from .findings import Ref, command, kubectl
-from .inquiry import APPLY_GRACE, CONTROLLER_GRACE, Cause, Inquiry, created, message_of, some
+from .inquiry import APPLY_GRACE, CONTROLLER_GRACE, Cause, Inquiry, abbreviate, created, message_of
 from .snapshot import claims_of
 
 _FAILURES: Final = ("ProvisioningFailed", "FailedBinding", "VolumeMismatch")
@@ -19,8 +19,8 @@ def of_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
     """Yield the faults of a pod's PVCs."""
     snapshot, namespace = inquiry.snapshot, pod.metadata.namespace
     for name in claims_of(pod):
-        if (claim := snapshot.get(PersistentVolumeClaim, namespace, name)) is not None:
-            yield from (each.through(Ref.of(pod)) for each in check(inquiry, claim))
+        if (pvc := snapshot.get(PersistentVolumeClaim, namespace, name)) is not None:
+            yield from (each.through(Ref.of(pod)) for each in check(inquiry, pvc))
         elif snapshot.has_read(PersistentVolumeClaim, namespace):
             chain = (Ref.of(pod), Ref.to(PersistentVolumeClaim.resource, namespace, name))
             step = f"Create the PVC, or correct claimName: {command(namespace, ['get', 'pvc'])}"
@@ -28,17 +28,17 @@ def of_pod(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
             yield Cause("PersistentVolumeClaimNotFound", summary, chain, (), step, due=due)
 
 
-def check(inquiry: Inquiry, claim: PersistentVolumeClaim) -> list[Cause]:
+def check(inquiry: Inquiry, pvc: PersistentVolumeClaim) -> list[Cause]:
     """Return why a PVC is not bound. One that waits for its first consumer is healthy."""
-    if claim.status.phase == "Bound":
+    if pvc.status.phase == "Bound":
         return []
-    return inquiry.once(Ref.of(claim), lambda: [*_unbound(inquiry, claim)])
+    return inquiry.once(Ref.of(pvc), lambda: [*_unbound(inquiry, pvc)])
 
 
-def _unbound(inquiry: Inquiry, claim: PersistentVolumeClaim) -> Iterator[Cause]:
-    snapshot, ref, due = inquiry.snapshot, Ref.of(claim), created(claim) + APPLY_GRACE
-    volume, class_name = claim.spec.volume_name, volumes.class_of(claim)
-    if claim.status.phase == "Lost":
+def _unbound(inquiry: Inquiry, pvc: PersistentVolumeClaim) -> Iterator[Cause]:
+    snapshot, ref, due = inquiry.snapshot, Ref.of(pvc), created(pvc) + APPLY_GRACE
+    volume, class_name = pvc.spec.volume_name, volumes.class_of(pvc)
+    if pvc.status.phase == "Lost":
         summary = f'PVC "{ref.name}" has lost its PersistentVolume "{volume}".'
         step = f"Restore the PersistentVolume, or replace the PVC: {kubectl('describe', ref)}"
         yield Cause("ClaimLost", summary, (ref,), (), step)
@@ -47,49 +47,49 @@ def _unbound(inquiry: Inquiry, claim: PersistentVolumeClaim) -> Iterator[Cause]:
         summary = f'PersistentVolume "{volume}" does not exist.'
         step = "Create the PersistentVolume, or recreate the PVC without volumeName."
         yield Cause("PersistentVolumeNotFound", summary, chain, (), step, due=due)
-    elif not volume and class_name and _lacks_class(inquiry, claim, class_name):
+    elif not volume and class_name and _lacks_class(inquiry, pvc, class_name):
         chain = (ref, Ref.to(StorageClass.resource, "", class_name))
-        known = some(each.metadata.name for each in snapshot.list(StorageClass))
-        evidence = [f"Existing StorageClasses: {known}."] * bool(known)
+        class_names = abbreviate(each.metadata.name for each in snapshot.list(StorageClass))
+        evidence = [f"Existing StorageClasses: {class_names}."] * bool(class_names)
         summary = f'StorageClass "{class_name}" does not exist.'
         step = "Create the StorageClass, or recreate the PVC with another storageClassName."
         yield Cause("StorageClassNotFound", summary, chain, evidence, step, due=due)
     else:
-        yield from _pending(inquiry, claim, snapshot.get(StorageClass, "", class_name))
+        yield from _pending(inquiry, pvc, snapshot.get(StorageClass, "", class_name))
 
 
-def _lacks_class(inquiry: Inquiry, claim: PersistentVolumeClaim, name: str) -> bool:
+def _lacks_class(inquiry: Inquiry, pvc: PersistentVolumeClaim, name: str) -> bool:
     if inquiry.snapshot.has_read(StorageClass):
         return inquiry.snapshot.is_missing(StorageClass, "", name)
-    newest = inquiry.warnings(claim, *_FAILURES)[:1]
+    newest = inquiry.warnings(pvc, *_FAILURES)[:1]
     return any(each.message.endswith(f'"{name}" not found') for each in newest)
 
 
 def _pending(
-    inquiry: Inquiry, claim: PersistentVolumeClaim, storage_class: StorageClass | None
+    inquiry: Inquiry, pvc: PersistentVolumeClaim, storage_class: StorageClass | None
 ) -> Iterator[Cause]:
-    ref, class_name, since = Ref.of(claim), volumes.class_of(claim), created(claim)
-    failures = [message_of(each) for each in inquiry.warnings(claim, *_FAILURES)]
+    ref, class_name, since = Ref.of(pvc), volumes.class_of(pvc), created(pvc)
+    failures = [message_of(each) for each in inquiry.warnings(pvc, *_FAILURES)]
     failures = [each for each in failures if not each.startswith("storageclass.")][:1]
     may_wait = (
         storage_class is None
         or storage_class.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
     )
-    if class_name and may_wait and not claim.spec.volume_name:
+    if class_name and may_wait and not pvc.spec.volume_name:
         users = inquiry.snapshot.pods_using(ref.namespace, ref.name)
-        if not (volumes.SELECTED_NODE in claim.metadata.annotations or (failures and users)):
+        if not (volumes.SELECTED_NODE in pvc.metadata.annotations or (failures and users)):
             return
         since = max(since, min(map(created, users), default=since))
     step = f"Check the PVC's events: {kubectl('describe', ref)}"
-    if failures or claim.spec.volume_name:
-        why = "its volume cannot be provisioned or bound"
+    if failures or pvc.spec.volume_name:
+        reason = "its volume cannot be provisioned or bound"
     elif not class_name:
-        why = "it has no StorageClass, and no PersistentVolume matches it"
+        reason = "it has no StorageClass, and no PersistentVolume matches it"
         step = "Create a matching PersistentVolume, or recreate the PVC with a storageClassName."
     elif storage_class is not None and storage_class.provisioner != _NO_PROVISIONER:
-        why = f'provisioner "{storage_class.provisioner}" has not created its volume'
+        reason = f'provisioner "{storage_class.provisioner}" has not created its volume'
         step = f"Check that the provisioner is running: {kubectl('describe', ref)}"
     else:
-        why = f'it has no volume of StorageClass "{class_name}" yet'
-    summary, due = f'PVC "{ref.name}" is not bound: {why}.', since + CONTROLLER_GRACE
+        reason = f'it has no volume of StorageClass "{class_name}" yet'
+    summary, due = f'PVC "{ref.name}" is not bound: {reason}.', since + CONTROLLER_GRACE
     yield Cause("UnboundPersistentVolumeClaim", summary, (ref,), failures, step, due=due)

@@ -13,11 +13,11 @@ from .inquiry import (
     EVENT_LIFETIME,
     Cause,
     Inquiry,
-    changed,
     condition,
     created,
     first_seen,
     last_seen,
+    last_transition,
     message_of,
     waiting,
 )
@@ -28,8 +28,8 @@ FAILED_POD_LIFETIME: Final = timedelta(minutes=1)
 
 def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause]:
     """Yield the faults of a Deployment itself."""
-    wanted, status = _wanted(deployment), deployment.status
-    is_done = status.replicas == status.updated_replicas == status.available_replicas == wanted
+    desired, status = _desired_replicas(deployment), deployment.status
+    is_done = status.replicas == status.updated_replicas == status.available_replicas == desired
     if is_done and _is_observed(deployment):
         return
     ref = Ref.of(deployment)
@@ -37,12 +37,14 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
         condition(deployment, "Progressing"),
         condition(deployment, "ReplicaFailure"),
     )
-    counts = _counts(wanted, status.updated_replicas, status.available_replicas)
+    counts = _counts(desired, status.updated_replicas, status.available_replicas)
     if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
-        yield admission.refusal(ref, ref, failure.message, changed(failure))._replace(unless=ref)
+        yield admission.refusal(ref, ref, failure.message, last_transition(failure))._replace(
+            unless=ref
+        )
     elif progress is not None and progress.status == "False" and _is_observed(deployment):
         if progress.reason == "ReplicaSetCreateError":
-            yield admission.refusal(ref, ref, progress.message, changed(progress))
+            yield admission.refusal(ref, ref, progress.message, last_transition(progress))
             return
         summary = f"The rollout of {ref.title} has exceeded its progress deadline."
         step = (
@@ -58,49 +60,51 @@ def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause
 
 def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
     """Yield the faults of a ReplicaSet or a ReplicationController."""
-    wanted, status = _wanted(replica_set), replica_set.status
-    if status.available_replicas >= wanted:
+    desired, status = _desired_replicas(replica_set), replica_set.status
+    if status.available_replicas >= desired:
         return
     ref, failure = Ref.of(replica_set), condition(replica_set, "ReplicaFailure")
     if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
         # The condition keeps its first message, even if a later attempt fails for another reason.
         events = inquiry.warnings(replica_set, "FailedCreate")[:1]
-        newer = [message_of(each) for each in events if last_seen(each) > changed(failure)]
+        newer = [message_of(each) for each in events if last_seen(each) > last_transition(failure)]
         message = newer[0].removeprefix("Error creating: ") if newer else failure.message
-        yield admission.refusal(ref, inquiry.top(replica_set), message, changed(failure))
+        yield admission.refusal(ref, inquiry.top(replica_set), message, last_transition(failure))
     yield from _rejected_pods(inquiry, replica_set)
     if inquiry.is_explaining:
-        yield _rolling(replica_set, f"{status.available_replicas} of {wanted} pods are available.")
+        yield _rolling(replica_set, f"{status.available_replicas} of {desired} pods are available.")
 
 
 def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[Cause]:
     """Yield the faults of a StatefulSet itself."""
-    wanted, spec, status = _wanted(stateful_set), stateful_set.spec, stateful_set.status
-    is_its_turn = (
+    desired, spec, status = _desired_replicas(stateful_set), stateful_set.spec, stateful_set.status
+    can_create_next = (
         spec.pod_management_policy == "Parallel" or status.ready_replicas >= status.replicas
     )
-    if status.replicas < wanted and is_its_turn:
+    if status.replicas < desired and can_create_next:
         yield from refused(inquiry, stateful_set)
     if inquiry.is_explaining:
         rolling = spec.update_strategy.rolling_update
-        kept = wanted if spec.update_strategy.type == "OnDelete" else rolling and rolling.partition
-        is_updated = status.updated_replicas >= wanted - (kept or 0)
-        is_complete = status.replicas == status.available_replicas == wanted
+        partition = (
+            desired if spec.update_strategy.type == "OnDelete" else rolling and rolling.partition
+        )
+        is_updated = status.updated_replicas >= desired - (partition or 0)
+        is_complete = status.replicas == status.available_replicas == desired
         if not (is_updated and is_complete and _is_observed(stateful_set)):
-            counts = _counts(wanted, status.updated_replicas, status.available_replicas)
+            counts = _counts(desired, status.updated_replicas, status.available_replicas)
             yield _rolling(stateful_set, counts)
 
 
 def check_daemon_set(inquiry: Inquiry, daemon_set: DaemonSet) -> Iterator[Cause]:
     """Yield the faults of a DaemonSet itself."""
     status = daemon_set.status
-    wanted, updated = status.desired_number_scheduled, status.updated_number_scheduled
-    if status.current_number_scheduled < wanted:
+    desired, updated = status.desired_number_scheduled, status.updated_number_scheduled
+    if status.current_number_scheduled < desired:
         yield from refused(inquiry, daemon_set)
-    is_updated = updated >= wanted or daemon_set.spec.update_strategy.type == "OnDelete"
-    is_done = is_updated and status.number_available >= wanted and _is_observed(daemon_set)
+    is_updated = updated >= desired or daemon_set.spec.update_strategy.type == "OnDelete"
+    is_done = is_updated and status.number_available >= desired and _is_observed(daemon_set)
     if inquiry.is_explaining and not is_done:
-        yield _rolling(daemon_set, _counts(wanted, updated, status.number_available))
+        yield _rolling(daemon_set, _counts(desired, updated, status.number_available))
 
 
 def refused(inquiry: Inquiry, owner: Object, succeeded: datetime | None = None) -> Iterator[Cause]:
@@ -125,7 +129,7 @@ def _rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
         found: dict[str, list[Pod]] = {}
         for pod in inquiry.snapshot.suspect_pods():
             if pod.status.phase == "Failed" and pod.metadata.deletion_timestamp is None:
-                ended = max(created(pod), changed(condition(pod, "Ready")))
+                ended = max(created(pod), last_transition(condition(pod, "Ready")))
                 if inquiry.now < ended + FAILED_POD_LIFETIME:
                     for each in pod.metadata.owner_references:
                         found.setdefault(each.uid, []).append(pod)
@@ -136,7 +140,7 @@ def _rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
         yield pods.failure(inquiry, pod)._replace(severity=WARNING, next=step)
 
 
-def _wanted(workload: Any) -> int:
+def _desired_replicas(workload: Any) -> int:
     return 1 if workload.spec.replicas is None else int(workload.spec.replicas)
 
 
@@ -144,8 +148,8 @@ def _is_observed(workload: Any) -> bool:
     return bool(workload.status.observed_generation >= workload.metadata.generation)
 
 
-def _counts(wanted: int, updated: int, available: int) -> str:
-    return f"Pods: {wanted} desired, {updated} up to date, {available} available."
+def _counts(desired: int, updated: int, available: int) -> str:
+    return f"Pods: {desired} desired, {updated} up to date, {available} available."
 
 
 def _rolling(workload: Any, counts: str) -> Cause:
