@@ -24,7 +24,7 @@ log = get_logger("dns")
 
 
 class DnsConfig:
-    """Keeps a forwarder at the ConfigMap's last valid content."""
+    """Applies the ConfigMap's last valid content to a forwarder."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class DnsConfig:
     async def run(self) -> None:
         """Look for forwarding loops after each change, until cancelled."""
         await self._maps.synced.wait()
-        if not self._maps.list():  # it was deleted while the proxy was down
+        if not self._maps.list():  # the ConfigMap was deleted while the proxy was down
             self._apply(None, None)
         while True:
             await self._changed.wait()

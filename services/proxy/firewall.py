@@ -1,4 +1,4 @@
-"""Keeps the host's firewall as the pod network needs it; `core.firewall` has the rules.
+"""Maintains the host's firewall rules for the pod network; `core.firewall` builds them.
 
 Like the routes, the tables outlive the process, so pods stay connected while it restarts.
 """
@@ -22,11 +22,11 @@ from .host_firewall import HostFirewall
 from .nftables import Nftables, foreign_change
 
 CHECK_S: Final = 30.0
-"""Between two checks of what sends no notifications, and two attempts after a failure."""
+"""The interval for polling state that sends no notifications, and for retries."""
 PAUSE_S: Final = 0.1
 """After a change of the host's firewall, to batch those of a reload."""
 REPORT_FILE: Final = "firewall.json"
-"""What stays closed, for `up`, `why` and `doctor`."""
+"""Lists the remaining firewall restrictions, for `up`, `why` and `doctor`."""
 BRIDGE_SYSCTLS: Final = Path("/proc/sys/net/bridge")
 FORWARDING: Final = Path("/proc/sys/net/ipv4/ip_forward")
 CLOSE_WAIT: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
@@ -179,7 +179,7 @@ def is_bridge_filtered() -> bool:
 
 
 def _load_bridge_filter() -> None:
-    """Load br_netfilter for our bridges only: they ask for it, and others stay unfiltered."""
+    """Load br_netfilter, with filtering off by default: only our bridges enable it."""
     if is_bridge_filtered():
         return
     try:

@@ -55,13 +55,13 @@ class Resolvers:
 
 
 class Forwarder:
-    """Each exchange is a task with a deadline."""
+    """Forwards queries; each upstream exchange is a task with a deadline."""
 
     def __init__(
         self, host: Resolvers, tasks: asyncio.TaskGroup, rng: random.Random, network: Network = HOST
     ) -> None:
         self.forwarding: Forwarding = {}
-        """Names that it does not cover go to the host's servers."""
+        """Servers by domain. Other names go to the host's servers."""
         self._host = host
         self._tasks = tasks
         self._rng = rng
@@ -69,7 +69,7 @@ class Forwarder:
         self._waiting: dict[tuple[bytes, bool], list[tuple[Forward | Chase, Send]]] = {}
         self._count = 0
         self._probes: dict[bytes, bool] = {}
-        """The name of each running probe, and whether it has come back."""
+        """The name of each running loop probe, and whether this server has received it."""
 
     def forward(self, verdict: Forward | Chase, message: bytes, send: Send) -> None:
         """Respond through `send`, now or later."""
@@ -96,7 +96,7 @@ class Forwarder:
             self._count += 1
 
     async def comes_back(self, domain: bytes, server: Server) -> bool:
-        """Tell whether a server forwards a random name in that domain back to us."""
+        """Return whether a server forwards a random name in `domain` back to cluster DNS."""
         name = wire.encode_name(self._rng.randbytes(8).hex())[:-1] + domain
         self._probes[name] = False
         await self._exchange(server, wire.build_query(b"", name, wire.TXT), by_tcp=False)
@@ -113,7 +113,7 @@ class Forwarder:
             send(_response(verdict, response))
 
     async def _exchange(self, server: Server, body: bytes, *, by_tcp: bool) -> bytes | None:
-        """Send a query that lacks its ID, from a new port: two things for a forger to guess."""
+        """Send a query with a random ID from a new source port, to resist spoofing."""
         query = self._rng.randbytes(2) + body
         kind = socket.SOCK_STREAM if by_tcp else socket.SOCK_DGRAM
         try:

@@ -56,7 +56,7 @@ class Http2Backend(ClientConnection):
 
     @property
     def has_room(self) -> bool:
-        """Whether another request can be sent now."""
+        """Whether another stream can be opened now."""
         try:
             allowed = self.engine.remote_settings.get(Setting.MAX_CONCURRENT_STREAMS, STREAMS_MAX)
         except NGH2Error:  # the backend broke the protocol, and the connection is about to close
@@ -88,7 +88,6 @@ class Http2Backend(ClientConnection):
             handler.trailers_received(())
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Register the connection."""
         self._connections.add(self)
         super().connection_made(transport)
 
@@ -131,7 +130,7 @@ class Http2Upstream:
             self.send(body, is_end=is_end)
 
     def send(self, data: bytes, *, is_end: bool = False) -> None:
-        """Send a piece of the body."""
+        """Send a chunk of the body."""
         if self._stream is not None and self._exchange is not None:
             self._stream.send(data, end=is_end)
             if not self._stream.is_writable:
@@ -145,22 +144,22 @@ class Http2Upstream:
             self._stream.trailers(http2.format_fields(trailers))
 
     def pause_reading(self) -> None:
-        """Let the stream's window close."""
+        """Stop replenishing the stream's flow-control window."""
         self._is_paused = True
 
     def resume_reading(self) -> None:
-        """Open the window."""
+        """Replenish the stream's flow-control window."""
         self._is_paused = False
         if self._stream is not None:
             self._stream.consumed(self._stream.unconsumed)
 
     def cancel(self) -> None:
-        """Give up the request."""
+        """Cancel the request with RST_STREAM."""
         self._exchange = None
         if self._stream is not None:
             self._stream.reset(ErrorCode.CANCEL)
 
-    # --- what the stream calls ---
+    # --- stream callbacks ---
 
     def headers_received(self, headers: http2.Block, is_end: bool = False) -> None:
         """Forward the head of a response."""
@@ -177,7 +176,7 @@ class Http2Upstream:
         exchange.response_head(response, b"", is_end)
 
     def data_received(self, data: bytes) -> None:
-        """Forward a piece of the body."""
+        """Forward a chunk of the body."""
         if self._exchange is not None:
             self._exchange.response_data(data)
         if not self._is_paused:
@@ -196,12 +195,12 @@ class Http2Upstream:
             stream.reset(ErrorCode.CANCEL)
 
     def writable(self) -> None:
-        """Let the client go on."""
+        """Resume reading the request from the client."""
         if self._exchange is not None:
             self._exchange.resume_request()
 
     def closed(self, error_code: int | None) -> None:
-        """Tell the exchange, if the response is not complete."""
+        """Notify the exchange if the response is incomplete."""
         exchange, self._exchange, self._stream = self._exchange, None, None
         if exchange is not None:
             is_refused = error_code == ErrorCode.REFUSED_STREAM  # also after a GOAWAY

@@ -34,7 +34,7 @@ def dispatch(
     body: bytes,
     is_end: bool,
 ) -> None:
-    """Serve a request, of whose body `body` has arrived."""
+    """Serve a request; `body` is the part of its body that has arrived."""
     owner, began_s = NO_OWNER, monotonic()
     try:
         rule, path, query = router.route(request, origin.server_name)
@@ -133,19 +133,19 @@ class _Mirror:
         self._lag_bytes = None
 
     def inform(self, response: Response) -> None:
-        """Discard it."""
+        """Discard the informational response."""
 
     def respond(self, response: Response, body: bytes, is_end: bool) -> None:
-        """Discard it."""
+        """Discard the response."""
 
     def send(self, data: bytes) -> None:
-        """Discard it."""
+        """Discard the body chunk."""
 
     def finish(self, trailers: Fields) -> None:
-        """Discard them."""
+        """Discard the trailers."""
 
     def interrupt(self, error: HttpError) -> None:
-        """Ignore it."""
+        """Ignore the error."""
 
     def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
         raise AssertionError("upgrades are not mirrored")

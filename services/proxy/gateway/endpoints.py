@@ -23,7 +23,7 @@ TRIES_MAX: Final = 5
 
 _INDEX: Final = "gateway-service"
 _NO_FRONT: Final = Front("0.0.0.0", 1)
-"""A balancer's route has a front; requests come from any."""
+"""A placeholder: a balancer's route needs a front, but requests come from any."""
 _OUR_FAULT: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL}
 )
@@ -86,7 +86,7 @@ class Endpoints:
         return backend, pool
 
     def refused(self, backend: Backend, error: OSError, now_s: float) -> None:
-        """Avoid an endpoint for a while. Raises HttpError if the failure is not the endpoint's."""
+        """Eject an endpoint for a while. Raises HttpError if the failure is local."""
         if error.errno in _OUR_FAULT:
             raise HttpError(503, f"cannot open a backend connection: {error.strerror}")
         if not self.outliers.has_failed(backend):
@@ -101,7 +101,7 @@ class Endpoints:
         key = f"{service.namespace}/{service.name}"
         route = self._route(key, service)
         port = _ServicePort(route, Balancer(route, self.load, self.outliers, self._rng))
-        if self._slices.by_index(_INDEX, key):  # otherwise nothing might ever remove the entry
+        if self._slices.by_index(_INDEX, key):  # otherwise the entry might never be removed
             self._ports[service] = port
             self._by_service.setdefault(key, []).append(service)
         return port
@@ -131,7 +131,7 @@ class Endpoints:
         port.route = route
         port.balancer.swap(route)
         for backend in removed:
-            self.outliers.record_success(backend)  # forget it
+            self.outliers.record_success(backend)  # clears its failure record
             for protocol in POOLS:
                 if (pool := port.pools.pop((backend, protocol), None)) is not None:
                     pool.close()

@@ -33,12 +33,12 @@ FEATURES: Final = (
     *("HTTPRouteResponseHeaderModification", "HTTPRouteSchemeRedirect"),
     *("ReferenceGrant", "TLSRoute", "TLSRouteModeMixed", "TLSRouteModeTerminate"),
 )
-"""The names that Gateway API's conformance suite gives to what we implement, sorted."""
+"""The supported features, by their names in Gateway API's conformance suite; sorted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Compiled:
-    """What a Gateway serves, and what there is to report."""
+    """A Gateway's ports, and the data for its own and its routes' statuses."""
 
     generation: int
     spec: GatewaySpec
@@ -130,7 +130,8 @@ def _compile(
 def _unsupported(spec: GatewaySpec) -> Problem | None:
     if spec.infrastructure.parameters_ref is not None:
         return Problem("InvalidParameters", "infrastructure.parametersRef is not supported")
-    if published_ports.ANNOTATION in spec.infrastructure.annotations:  # it would use our right
+    # it would act with the proxy's permission
+    if published_ports.ANNOTATION in spec.infrastructure.annotations:
         return Problem("Invalid", f"the annotation {published_ports.ANNOTATION} is not supported")
     if any(each.value or each.type != "IPAddress" for each in spec.addresses):
         return Problem("UnsupportedAddress", "addresses are assigned, and cannot be chosen")
@@ -158,7 +159,7 @@ def _parent_status(route: Route, ref: Json, refused: Problem | None) -> Json:
 
 
 def gateway_status(compiled: Compiled, published: Published) -> Json:
-    """Return a Gateway's status, given what became of its ports."""
+    """Return a Gateway's status, including the result of publishing its ports."""
     generation = compiled.generation
     accepted = condition("Accepted", generation, compiled.refused)
     bad = [each.spec.name for each in compiled.listeners if each.refused or each.conflict]

@@ -58,12 +58,12 @@ class Entry(NamedTuple):
     over_http: Rule
     over_https: Rule
     is_implied: bool = False
-    """The Ingress does not name this host and path, so losing it is no conflict."""
+    """The Ingress does not name this host and path, so being overridden is not a conflict."""
 
 
 @dataclass(frozen=True, slots=True)
 class Compiled:
-    """What one Ingress asks for."""
+    """The rules, certificates and problems of one Ingress."""
 
     age: Age
     entries: tuple[Entry, ...]
@@ -88,7 +88,7 @@ def status_writers(ingress: Ingress) -> set[str]:
 def is_ours(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
     """Return whether the built-in controller serves an Ingress.
 
-    One without a class is ours, unless another class is the default or another controller has
+    It serves one without a class, unless another class is the default or another controller has
     written its status.
     """
     if name := class_name(ingress):
@@ -106,7 +106,7 @@ def is_ours(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
 
 
 def missing_class(ingress: Ingress, classes: Collection[IngressClass]) -> Iterator[Problem]:
-    """Yield advice if nobody serves an Ingress because its class does not exist."""
+    """Yield a problem if an Ingress is not served because its IngressClass does not exist."""
     name = class_name(ingress)
     is_known = any(each.metadata.name == name for each in classes)
     if name and not is_known and not ingress.status.load_balancer.ingress:
@@ -122,7 +122,7 @@ def where(ingress: Ingress, urls: Collection[str]) -> str:
 
 
 def compile_ingress(ingress: Ingress, cluster: Cluster) -> Compiled:
-    """Return the rules and certificates of one Ingress, and what is wrong with it."""
+    """Return the rules, certificates and problems of one Ingress."""
     try:
         with errors_as_invalid():
             return _compile(ingress, cluster)
@@ -210,7 +210,7 @@ def _settings(ingress: Ingress, problems: list[Problem]) -> Settings:
 
 
 def _closed_settings(ingress: Ingress) -> Settings:
-    """Return settings that respond with 503, and read paths as the annotations ask."""
+    """Return settings that respond with 503, and keep the annotations' path matching mode."""
     meta, nginx = ingress.metadata, ingress_annotations.NGINX
     target = meta.annotations.get(nginx + "rewrite-target")
     return Settings(

@@ -43,7 +43,7 @@ class ListenerState:
 
     @property
     def is_served(self) -> bool:
-        """Whether it takes connections."""
+        """Whether it accepts connections."""
         has_certificate = bool(self.certificates) or not self.terminates_tls
         return self.refused is None and self.conflict is None and has_certificate
 
@@ -119,7 +119,7 @@ def _certificates(
 def attach(
     route: Route, ref: ParentRef, gateway: Object, listeners: list[ListenerState], cluster: Cluster
 ) -> Problem | None:
-    """Attach a route to the listeners that `ref` selects; return why none takes it."""
+    """Attach a route to the listeners that `ref` selects; return the problem if none accepts it."""
     selected = [
         each
         for each in listeners
@@ -165,7 +165,7 @@ def _intersection(listener: str, hostnames: Sequence[str]) -> Iterator[str]:
 
 
 def model_of(listener: ListenerState) -> Listener:
-    """Return what the gateway serves for a listener."""
+    """Convert a listener and its routes to the gateway's routing model."""
     ranked: dict[str, list[tuple[Rank, Rule]]] = {}
     streams: dict[str, tuple[Target, ...]] = {}
     for route, hostnames in listener.routes.values():

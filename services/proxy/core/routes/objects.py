@@ -95,7 +95,7 @@ class ListenerSpec(Strict, frozen=True):
 
 
 class Address(Strict, frozen=True):
-    """An address that a Gateway asks for."""
+    """An address that a Gateway requests."""
 
     type: str = "IPAddress"
     value: str = ""
@@ -116,8 +116,6 @@ class AllowedListeners(Strict, frozen=True):
 
 
 class GatewaySpec(Strict, frozen=True):
-    """The spec of a Gateway."""
-
     gateway_class_name: str = ""
     listeners: tuple[ListenerSpec, ...] = ()
     addresses: tuple[Address, ...] = ()
@@ -126,7 +124,7 @@ class GatewaySpec(Strict, frozen=True):
 
 
 class ParentRef(Lenient, frozen=True):
-    """What a route attaches to."""
+    """A route's reference to its parent."""
 
     name: str
     group: str = GROUP
@@ -137,7 +135,10 @@ class ParentRef(Lenient, frozen=True):
 
 
 class RouteSpec(Strict, frozen=True):
-    """The spec of a route. Rules are converted one by one, so that a bad one spares the rest."""
+    """The spec of a route.
+
+    Rules are converted separately, so an invalid one does not affect others.
+    """
 
     parent_refs: tuple[Any, ...] = ()
     hostnames: tuple[str, ...] = ()
@@ -288,7 +289,5 @@ class GrantEntry(Lenient, frozen=True):
 
 
 class GrantSpec(Strict, frozen=True):
-    """The spec of a ReferenceGrant."""
-
     sources: tuple[GrantEntry, ...] = msgspec.field(name="from")
     to: tuple[GrantEntry, ...]

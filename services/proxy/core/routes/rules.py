@@ -87,7 +87,7 @@ class Route:
     hostnames: tuple[str, ...] = ()
     rules: tuple[tuple[Rank, Rule], ...] = ()
     invalid: tuple[str, ...] = ()
-    """What is wrong with each rule that is not served."""
+    """The error of each rule that is not served."""
     is_valid: bool = False
     """Whether any rule is served."""
     unresolved: tuple[Problem, ...] = ()
@@ -153,7 +153,7 @@ class _RuleCompiler:
         self._regexes = 0
 
     def add_matches(self, rule: Json, matches: list[tuple[Rank, Match]]) -> None:
-        """Append all valid matches of a rule. Then raises Invalid if there is another."""
+        """Append all valid matches of a rule, then raise Invalid if any was invalid."""
         errors: list[Invalid] = []
         for tree in parse(rule.get("matches") or [{}], list[object]):
             try:

@@ -26,7 +26,7 @@ def require_grant(cluster: Cluster, source: Object, kind: str, namespace: str, n
         return
     wanted = (GROUP, source.kind, source.metadata.namespace)
     for grant in cluster.grants(namespace):
-        with suppress(Invalid):  # a grant that we do not understand grants nothing
+        with suppress(Invalid):  # an invalid ReferenceGrant grants nothing
             spec = parse(grant.spec, GrantSpec)
             is_from = any((x.group, x.kind, x.namespace) == wanted for x in spec.sources)
             if is_from and any(

@@ -53,7 +53,7 @@ def parents_patch(current: Json, ours: Iterable[Json], now: datetime) -> Json:
 
 
 def _with_conditions(new: Json, old: Json, now: datetime) -> Json:
-    """Give the conditions their transition times, and keep those of types that are not ours."""
+    """Set the conditions' transition times, and keep conditions of other controllers' types."""
     before = _entries(old, "conditions")
     since = {(x.get("type"), x.get("status")): x.get("lastTransitionTime") for x in before}
     ours = [
