@@ -49,7 +49,7 @@ def configure_dns(
     tasks: asyncio.TaskGroup,
 ) -> "DnsServer":
     """Build the DNS server, and start watching the kube-dns ConfigMap once it exists."""
-    host = Resolvers(config.resolv_conf, ours=(config.dns_address,))
+    host = Resolvers(config.resolv_conf, own_addresses=(config.dns_address,))
     forwarder = Forwarder(host, tasks, random.SystemRandom(), network)
     maps = informers.of(ConfigMap, namespace="kube-system", field_selector="metadata.name=kube-dns")
     saved = None if config.data_dir is None else config.data_dir / SETTINGS_FILE

@@ -65,8 +65,10 @@ class DnsConfig:
         self._changed.set()
 
     def _use(self, data: Mapping[str, str]) -> None:
-        ours = self._config.dns_address, self._config.dns_port
-        self._forwarder.forwarding = stub_domains.parse(data, self._config.cluster_domain, ours)
+        own_server = self._config.dns_address, self._config.dns_port
+        self._forwarder.forwarding = stub_domains.parse(
+            data, self._config.cluster_domain, own_server
+        )
         log.info("forwarding settings applied", domains=len(self._forwarder.forwarding))
 
     async def _report_loops(self, subject: ConfigMap) -> None:
@@ -74,7 +76,7 @@ class DnsConfig:
             for address, port in servers:
                 if self._changed.is_set():
                     return
-                if await self._forwarder.comes_back(domain, (address, port)):
+                if await self._forwarder.detects_loop(domain, (address, port)):
                     names = ".".join(wire.labels_of(domain)) or "external names"
                     text = f"{address} port {port} forwards queries for {names} back to cluster DNS"
                     self._warn(subject, "DNSForwardingLoop", text)

@@ -44,7 +44,7 @@ class Firewall:
         self._pods = IPv4Network(config.cluster_cidr)
         self._exempt = tuple(map(IPv4Network, config.no_masquerade))
         self._nftables = Nftables()
-        self._further: frozenset[IPv4Network] = frozenset()
+        self._extra_networks: frozenset[IPv4Network] = frozenset()
         self._host = HostFirewall(self._pods, config.local_bridge)
         self._changed = asyncio.Event()
         self.opened = asyncio.Event()
@@ -55,24 +55,26 @@ class Firewall:
         async with asyncio.TaskGroup() as tasks:
             if protected_networks(self._config):
                 table = firewall.isolation_table(self._config.local_bridge)
-                lost = "other machines with a route can reach pods and Services"
-                tasks.create_task(_keep(self._nftables, table, self._isolation, lost))
+                consequence = "other machines with a route can reach pods and Services"
+                tasks.create_task(
+                    _maintain_table(self._nftables, table, self._isolation, consequence)
+                )
             if has_host_bridge(self._config):
                 await asyncio.to_thread(_load_bridge_filter)
-                lost = "pods cannot reach other machines, and backends do not see client IPs"
+                consequence = "pods cannot reach other machines, and backends do not see client IPs"
                 table = firewall.nat_table(self._pods)
-                tasks.create_task(_keep(self._nftables, table, self._nat, lost))
+                tasks.create_task(_maintain_table(self._nftables, table, self._nat, consequence))
                 tasks.create_task(self._watch_host())
-                tasks.create_task(self._keep_open())
-                tasks.create_task(_keep_sysctls())
+                tasks.create_task(self._maintain_openings())
+                tasks.create_task(_maintain_sysctls())
             else:
                 self.opened.set()
 
     def protect(self, networks: Iterable[IPv4Network]) -> None:
         """Isolate these networks like the first Service network. Blocks. Raises OSError."""
-        further = frozenset(networks)
-        if further != self._further:
-            self._further = further
+        extra_networks = frozenset(networks)
+        if extra_networks != self._extra_networks:
+            self._extra_networks = extra_networks
             self._changed.set()
             if protected_networks(self._config):
                 self._nftables.commit(self._isolation())
@@ -87,7 +89,7 @@ class Firewall:
             self._host.remove()
 
     def _isolation(self) -> list[nft.Message]:
-        networks = (*protected_networks(self._config), *sorted(self._further))
+        networks = (*protected_networks(self._config), *sorted(self._extra_networks))
         return firewall.isolation(self._config.local_bridge, networks)
 
     def _nat(self) -> list[nft.Message]:
@@ -105,19 +107,19 @@ class Firewall:
         except OSError as error:
             log.warning("cannot watch the host's firewall", error=str(error), check_s=CHECK_S)
 
-    async def _keep_open(self) -> None:
+    async def _maintain_openings(self) -> None:
         """Open the host's firewall now and after each of its changes, until cancelled."""
         services, pods, load_balancers = cluster_networks(self._config)
         last_error, reported = "", None
         while True:
             self._changed.clear()
-            local = {services, load_balancers or services, *self._further}
-            wanted = openings.required_openings(pods, sorted(local), self._config.local_bridge)
+            local = {services, load_balancers or services, *self._extra_networks}
+            desired = openings.required_openings(pods, sorted(local), self._config.local_bridge)
             try:
-                closed = await asyncio.to_thread(self._host.apply, wanted)
-                if closed != reported:
-                    self._report(closed)
-                last_error, reported = "", closed
+                restrictions = await asyncio.to_thread(self._host.apply, desired)
+                if restrictions != reported:
+                    self._report(restrictions)
+                last_error, reported = "", restrictions
             except OSError as error:
                 if str(error) != last_error:
                     log.error("the host's firewall may drop the packets of pods", error=str(error))
@@ -128,19 +130,19 @@ class Firewall:
                     await self._changed.wait()
             await asyncio.sleep(PAUSE_S)
 
-    def _report(self, closed: list[Restriction]) -> None:
-        for each in closed:
+    def _report(self, restrictions: list[Restriction]) -> None:
+        for each in restrictions:
             log.error(each.cause, fix=each.fix)
         if (directory := self._config.data_dir) is None:
             return
-        if closed:
+        if restrictions:
             directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-            replace_file(directory / REPORT_FILE, json.dumps(closed).encode(), fsync=False)
+            replace_file(directory / REPORT_FILE, json.dumps(restrictions).encode(), fsync=False)
         elif (directory / REPORT_FILE).exists():
             (directory / REPORT_FILE).unlink()
 
 
-async def _keep(
+async def _maintain_table(
     nftables: Nftables, table: str, messages: Callable[[], list[nft.Message]], consequence: str
 ) -> None:
     """Write a table now and whenever it is missing, until cancelled."""
@@ -159,7 +161,7 @@ async def _keep(
             await asyncio.sleep(CHECK_S)
 
 
-async def _keep_sysctls() -> None:
+async def _maintain_sysctls() -> None:
     """Set the sysctls regularly, until cancelled: reloading a firewall may undo them."""
     last_error = ""
     while True:
@@ -191,6 +193,6 @@ def _load_bridge_filter() -> None:
 
 
 def _set_sysctls() -> None:
-    for path, least in ((FORWARDING, 1), (CLOSE_WAIT, CLOSE_WAIT_S)):
-        if int(path.read_text()) < least:
-            path.write_text(str(least))
+    for path, minimum in ((FORWARDING, 1), (CLOSE_WAIT, CLOSE_WAIT_S)):
+        if int(path.read_text()) < minimum:
+            path.write_text(str(minimum))

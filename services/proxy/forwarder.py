@@ -31,9 +31,9 @@ log = get_logger("dns")
 class Resolvers:
     """The host's name servers, read again when the file changes."""
 
-    def __init__(self, path: Path, ours: tuple[str, ...], port: int = DNS_PORT) -> None:
+    def __init__(self, path: Path, own_addresses: tuple[str, ...], port: int = DNS_PORT) -> None:
         self._path = path
-        self._ours = ours
+        self._own_addresses = own_addresses
         self._port = port
         self._stamp: tuple[int, int] | None = None
         self._addresses: tuple[str, ...] = ()
@@ -44,7 +44,9 @@ class Resolvers:
             status = self._path.stat()
             stamp = (status.st_mtime_ns, status.st_ino)
             if stamp != self._stamp:
-                self._addresses = resolvers.parse(self._path.read_text("utf-8"), self._ours)
+                self._addresses = resolvers.parse(
+                    self._path.read_text("utf-8"), self._own_addresses
+                )
                 self._stamp = stamp
                 log.info("resolvers", addresses=self._addresses, path=str(self._path))
         except OSError as error:
@@ -95,7 +97,7 @@ class Forwarder:
             self._waiting[key].append((verdict, send))
             self._count += 1
 
-    async def comes_back(self, domain: bytes, server: Server) -> bool:
+    async def detects_loop(self, domain: bytes, server: Server) -> bool:
         """Return whether a server forwards a random name in `domain` back to cluster DNS."""
         name = wire.encode_name(self._rng.randbytes(8).hex())[:-1] + domain
         self._probes[name] = False
@@ -130,12 +132,12 @@ class Forwarder:
         return self._network.socket_for(address, kind)
 
 
-def _response(verdict: Forward | Chase, heard: bytes | None) -> bytes:
-    if heard is not None:
+def _response(verdict: Forward | Chase, response: bytes | None) -> bytes:
+    if response is not None:
         if isinstance(verdict, Forward):
-            return verdict.query.ident + heard[2:]
+            return verdict.query.ident + response[2:]
         try:
-            return chase_response(verdict, heard)
+            return chase_response(verdict, response)
         except wire.Malformed as error:
             log.debug("malformed response of a resolver", error=str(error))
     return wire.build_answer(verdict.query, wire.SERVER_FAILURE)
@@ -155,9 +157,9 @@ async def _by_tcp(sock: socket.socket, server: Server, query: bytes) -> bytes:
     await loop.sock_connect(sock, server)
     await loop.sock_sendall(sock, len(query).to_bytes(2) + query)
     while len(received) < (end := 2 + int.from_bytes(received[:2])):
-        if not (more := await loop.sock_recv(sock, wire.TCP_BYTES_MAX)):
+        if not (chunk := await loop.sock_recv(sock, wire.TCP_BYTES_MAX)):
             raise EOFError("the server closed the connection")
-        received += more
+        received += chunk
     if not wire.responds_to(query, received[2:end]):
         raise EOFError("the server sent no response to our query")
     return received[2:end]

@@ -25,7 +25,7 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         step = f"Create the class, or set ingressClassName to one of {class_names}: {kubectl('edit', ref)}"
         yield Cause("IngressClassNotFound", summary, (ref, root), (), step, due=due)
     # Another controller's pods are clients like any other.
-    is_builtin = (has_classes or name == CLASS) and served.is_ours(ingress, classes)
+    is_builtin = (has_classes or name == CLASS) and served.is_managed(ingress, classes)
     for backend in dict.fromkeys(backends_of(ingress)):
         for cause in _backend(inquiry, ref, backend, is_builtin=is_builtin):
             yield cause._replace(due=max(due, cause.due))

@@ -150,7 +150,7 @@ def iptables_changes(
     """Return the commands that give a chain its `openings`; `listing` is from `iptables -S`."""
     lines = [each for each in listing if each.startswith(f"-A {chain} ")]
     # Earlier releases wrote these without a comment.
-    old = [f"-A FORWARD {it} -j ACCEPT" for it in (f"-s {pods}", f"-d {pods}")]
+    old = [f"-A FORWARD {item} -j ACCEPT" for item in (f"-s {pods}", f"-d {pods}")]
     old.append(f"-A FORWARD -s {pods} -d {pods} -j ACCEPT")
     tags = [_prefix(pods) if each in old else _tag_in(each) for each in lines]
     owned = [line for line, tag in zip(lines, tags, strict=True) if tag.startswith(_prefix(pods))]
@@ -207,7 +207,7 @@ def nftables_changes(
 
 def guard(table: str, pods: IPv4Network, openings: Iterable[Opening]) -> list[nft.Message]:
     """Return a table that limits pods to the `openings`, where firewalld trusts their bridge."""
-    accept, inputs = nft.verdict(nft.ACCEPT), [it for it in openings if it.hook == nft.INPUT]
+    accept, inputs = nft.verdict(nft.ACCEPT), [item for item in openings if item.hook == nft.INPUT]
     bridge = inputs[0].interface_in
     from_pods = Opening(nft.INPUT, None if bridge else pods, None, bridge or ANY_BRIDGE)
     rules = [

@@ -94,14 +94,14 @@ class ServiceRoutes:
                 if number == port.port and address not in self._nodes.other_machines:
                     clients = self._by_client(endpoints.cluster)
                     self._add(Rank.PUBLISHED, port, address, host_port, clients, Origin.HOST)
-            for name in self._nodes.here if spec.health_check_node_port else ():
+            for name in self._nodes.local_names if spec.health_check_node_port else ():
                 ready.setdefault(name, set()).update(x.address for x in endpoints.ready_on([name]))
         if spec.health_check_node_port:
             self._health_checks(ready)
         return self._results
 
     def _cluster_ip(self, port: ServicePort, endpoints: Endpoints) -> None:
-        spec, clients = self._service.spec, endpoints.cluster(self._nodes.here)
+        spec, clients = self._service.spec, endpoints.cluster(self._nodes.local_names)
         is_local = spec.internal_traffic_policy == "Local"
         is_outside_service_cidr = _parse_ipv4(spec.cluster_ip) not in self._networks.services
         origin = Origin.EXTERNAL if is_outside_service_cidr else Origin.CLUSTER
@@ -152,7 +152,7 @@ class ServiceRoutes:
 
     def _health_checks(self, ready: Mapping[str, Collection[str]]) -> None:
         counts = dict.fromkeys(self._nodes.machine, sum(map(len, ready.values())))
-        for name in self._nodes.here:
+        for name in self._nodes.local_names:
             counts[self._nodes.by_name[name].address] = len(ready.get(name, ()))
         for address, count in counts.items():
             front = Front(address, self._service.spec.health_check_node_port)
@@ -171,7 +171,7 @@ class ServiceRoutes:
         return found
 
     def _by_client(self, select: Callable[[Collection[str]], Backends]) -> Clients:
-        here = self._nodes.here
+        here = self._nodes.local_names
         return Clients(self._nodes, {name: select([name]) for name in here}, select(here))
 
     def _external_clients(self, endpoints: Endpoints) -> Clients:
@@ -180,7 +180,7 @@ class ServiceRoutes:
         if not self._is_local:
             return clients
         by_node = {**clients.by_node, HOST: clients.others}
-        return Clients(self._nodes, by_node, endpoints.local(self._nodes.here))
+        return Clients(self._nodes, by_node, endpoints.local(self._nodes.local_names))
 
     def _add(
         self,

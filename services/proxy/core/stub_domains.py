@@ -23,16 +23,16 @@ _WITH_PORT = re.compile(r"(?:\[(.+)\]|([^:]+)):([0-9]{1,5})")
 T = TypeVar("T")
 
 
-def parse(data: Mapping[str, str], cluster_domain: str, ours: Server) -> Forwarding:
+def parse(data: Mapping[str, str], cluster_domain: str, own_server: Server) -> Forwarding:
     """Return the servers by domain. Raises ValueError, which names the key and the fault."""
     if unknown := sorted(data.keys() - {STUB_DOMAINS, UPSTREAM}):
         raise ValueError(f"{unknown[0]}: unknown key; supported: {STUB_DOMAINS}, {UPSTREAM}")
     found = {}
     if upstream := _decode(data, UPSTREAM, list[str]):
-        found[ROOT] = _servers(UPSTREAM, upstream, ours)
+        found[ROOT] = _servers(UPSTREAM, upstream, own_server)
     for domain, servers in (_decode(data, STUB_DOMAINS, dict[str, list[str]]) or {}).items():
         path = f"{STUB_DOMAINS}[{domain}]"
-        found[_domain(path, domain, cluster_domain)] = _servers(path, servers, ours)
+        found[_domain(path, domain, cluster_domain)] = _servers(path, servers, own_server)
     return found
 
 
@@ -46,8 +46,8 @@ def _decode(data: Mapping[str, str], key: str, shape: type[T]) -> T | None:
 
 def _domain(path: str, domain: str, cluster_domain: str) -> bytes:
     name = domain.removesuffix(".").lower()
-    if faults := names.dns1123_subdomain(name):
-        raise ValueError(f"{path}: {faults[0]}")
+    if errors := names.dns1123_subdomain(name):
+        raise ValueError(f"{path}: {errors[0]}")
     if f".{name}".endswith(f".{cluster_domain}"):
         raise ValueError(f"{path}: must be outside the cluster domain {cluster_domain}")
     try:
@@ -56,12 +56,12 @@ def _domain(path: str, domain: str, cluster_domain: str) -> bytes:
         raise ValueError(f"{path}: {error}") from error
 
 
-def _servers(path: str, texts: list[str], ours: Server) -> tuple[Server, ...]:
+def _servers(path: str, texts: list[str], own_server: Server) -> tuple[Server, ...]:
     if not 1 <= len(texts) <= RESOLVERS_MAX:
         raise ValueError(f"{path}: must have 1 to {RESOLVERS_MAX} servers")
     servers = tuple(_server(path, text) for text in texts)
-    if ours in servers:
-        raise ValueError(f"{path}: {ours[0]} is cluster DNS itself, so queries would loop")
+    if own_server in servers:
+        raise ValueError(f"{path}: {own_server[0]} is cluster DNS itself, so queries would loop")
     return servers
 
 

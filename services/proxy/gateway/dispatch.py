@@ -35,18 +35,20 @@ def dispatch(
     is_end: bool,
 ) -> None:
     """Serve a request; `body` is the part of its body that has arrived."""
-    owner, began_s = NO_OWNER, monotonic()
+    owner, started_s = NO_OWNER, monotonic()
     try:
         rule, path, query = router.route(request, origin.server_name)
         owner, port = rule.owner, router.port.number
         if rule.status:
             raise HttpError(rule.status, "the route is closed or invalid; see its status or events")
         if rule.redirect is not None:
-            where = filters.changed_target(rule.redirect.path, rule.match, path, query)
-            response = filters.redirect_response(rule.redirect, request, origin, port, where)
+            path_and_query = filters.changed_target(rule.redirect.path, rule.match, path, query)
+            response = filters.redirect_response(
+                rule.redirect, request, origin, port, path_and_query
+            )
             if rule.response_headers is not None:
                 response.headers = filters.changed_headers(response.headers, rule.response_headers)
-            gateway.metrics.observe(owner, response.status, monotonic() - began_s)
+            gateway.metrics.observe(owner, response.status, monotonic() - started_s)
             respond_directly(client, response)
             return
         if 0 < rule.body_bytes_max < (request.length or len(body)):
@@ -54,18 +56,20 @@ def dispatch(
         target = filters.pick_target(rule.targets, gateway.rng)
         if target is None or target.service is None:
             raise HttpError(rule.invalid_status, "the route has no valid backend")
-        where = filters.changed_target(rule.rewrite_path, rule.match, path, query)
-        sent = filters.backend_request(request, origin, port, rule, target, where)
-        mirrors = _mirrors(gateway, origin, request, port, rule, where) if rule.mirrors else ()
+        path_and_query = filters.changed_target(rule.rewrite_path, rule.match, path, query)
+        forwarded = filters.backend_request(request, origin, port, rule, target, path_and_query)
+        mirrors = (
+            _mirrors(gateway, origin, request, port, rule, path_and_query) if rule.mirrors else ()
+        )
     except HttpError as error:
-        refuse(gateway, client, error, is_grpc=request.is_grpc, owner=owner, began_s=began_s)
+        refuse(gateway, client, error, is_grpc=request.is_grpc, owner=owner, started_s=started_s)
         return
     except Exception:
         log.exception("cannot route a request", route=owner)
         failure = HttpError(500, "internal error")
-        refuse(gateway, client, failure, is_grpc=request.is_grpc, owner=owner, began_s=began_s)
+        refuse(gateway, client, failure, is_grpc=request.is_grpc, owner=owner, started_s=started_s)
         return
-    exchange = Exchange(gateway, client, origin.client_ip, sent, rule, target)
+    exchange = Exchange(gateway, client, origin.client_ip, forwarded, rule, target)
     exchange.owes_continue = request.expects_continue and not is_end
     if mirrors:
         exchange.mirrors = mirrors
@@ -81,24 +85,26 @@ def refuse(
     *,
     is_grpc: bool = False,
     owner: str = NO_OWNER,
-    began_s: float = 0.0,
+    started_s: float = 0.0,
 ) -> None:
     """Respond with an error to a request that has no exchange."""
-    gateway.metrics.observe(owner, error.status, monotonic() - began_s if began_s else 0.0)
+    gateway.metrics.observe(owner, error.status, monotonic() - started_s if started_s else 0.0)
     respond_directly(client, *error_response(error, is_grpc=is_grpc))
 
 
 def _mirrors(
-    gateway: Gateway, origin: Origin, request: Request, port: int, rule: Rule, where: str
+    gateway: Gateway, origin: Origin, request: Request, port: int, rule: Rule, path_and_query: str
 ) -> tuple["_Mirror", ...]:
     mirrors = []
     for target, fraction in rule.mirrors:
         is_possible = target.service and not request.upgrade and gateway.mirrors < MIRRORS_MAX
         if is_possible and gateway.rng.random() < fraction:
-            sent = filters.backend_request(request, origin, port, rule, target, where)
+            forwarded = filters.backend_request(request, origin, port, rule, target, path_and_query)
             limited = replace(rule, request_timeout_s=MIRROR_TIMEOUT_S)
             mirror = _Mirror(gateway)
-            mirror.forwarding = Exchange(gateway, mirror, origin.client_ip, sent, limited, target)
+            mirror.forwarding = Exchange(
+                gateway, mirror, origin.client_ip, forwarded, limited, target
+            )
             mirrors.append(mirror)
     return tuple(mirrors)
 

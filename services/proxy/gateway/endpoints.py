@@ -24,7 +24,7 @@ TRIES_MAX: Final = 5
 _INDEX: Final = "gateway-service"
 _NO_FRONT: Final = Front("0.0.0.0", 1)
 """A placeholder: a balancer's route needs a front, but requests come from any."""
-_OUR_FAULT: Final = frozenset(
+_LOCAL_ERRORS: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL}
 )
 
@@ -87,7 +87,7 @@ class Endpoints:
 
     def refused(self, backend: Backend, error: OSError, now_s: float) -> None:
         """Eject an endpoint for a while. Raises HttpError if the failure is local."""
-        if error.errno in _OUR_FAULT:
+        if error.errno in _LOCAL_ERRORS:
             raise HttpError(503, f"cannot open a backend connection: {error.strerror}")
         if not self.outliers.has_failed(backend):
             log.info(
@@ -115,7 +115,12 @@ class Endpoints:
             return Route(key, service.port_name, _NO_FRONT, ())
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        for key in {key for part in (old, new) if part is not None for key in _service_of(part)}:
+        for key in {
+            key
+            for endpoint_slice in (old, new)
+            if endpoint_slice is not None
+            for key in _service_of(endpoint_slice)
+        }:
             for service in self._by_service.pop(key, ()):
                 self._update(key, service)
                 if self._slices.by_index(_INDEX, key):
@@ -137,6 +142,6 @@ class Endpoints:
                     pool.close()
 
 
-def _service_of(part: EndpointSlice) -> Iterator[str]:
-    if name := part.metadata.labels.get("kubernetes.io/service-name"):
-        yield f"{part.metadata.namespace}/{name}"
+def _service_of(endpoint_slice: EndpointSlice) -> Iterator[str]:
+    if name := endpoint_slice.metadata.labels.get("kubernetes.io/service-name"):
+        yield f"{endpoint_slice.metadata.namespace}/{name}"

@@ -79,7 +79,7 @@ class Ingresses:
         """Recompile one Ingress; return whether the result differs."""
         old, found = self._compiled.pop(key, None), self._ingresses.get(*key[1:])
         with self._lookups.reading(key):
-            if found is not None and ingress.is_ours(found, self._classes.list()):
+            if found is not None and ingress.is_managed(found, self._classes.list()):
                 self._compiled[key] = ingress.compile_ingress(found, self._lookups)
         return old != self._compiled.get(key)
 
@@ -114,7 +114,7 @@ class Ingresses:
             if published.error:
                 notes.append(Problem("FailedService", published.error))
             if published.urls:
-                notes.append(Problem(SERVING, ingress.where(found, published.urls)))
+                notes.append(Problem(SERVING, ingress.access_hint(found, published.urls)))
         for note in notes:
             if note not in before or uid != found.metadata.uid:
                 type_ = "Normal" if note.reason == SERVING else "Warning"
@@ -126,7 +126,7 @@ class Ingresses:
         if found is None:
             return
         # Decided anew: another controller may have written the status since it was compiled.
-        is_ours = key in self._compiled and ingress.is_ours(found, self._classes.list())
+        is_ours = key in self._compiled and ingress.is_managed(found, self._classes.list())
         if is_ours and self._published.address:
             wanted = [self._published.address]
         elif not is_ours and CONTROLLER_NAME in ingress.status_writers(found):

@@ -102,7 +102,7 @@ async def world(tmp_path: Path) -> AsyncIterator[World]:
     upstream, ready = Upstream(), asyncio.get_running_loop().create_future()
     async with asyncio.TaskGroup() as tasks:
         upstream_task = tasks.create_task(upstream.run(ready))
-        resolvers = Resolvers(resolv_conf, ours=("127.0.0.53",), port=await ready)
+        resolvers = Resolvers(resolv_conf, own_addresses=("127.0.0.53",), port=await ready)
         zone = Zone("cluster.local", "127.0.0.53")
         server = DnsServer("127.0.0.53", 0, zone, Forwarder(resolvers, tasks, random.Random(1)))
         server_task = tasks.create_task(server.run())

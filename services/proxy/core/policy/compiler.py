@@ -128,7 +128,7 @@ class Compiler:
         """Return the policies that select a pod."""
         memberships = (self._memberships.get((each, pod.address)) for each in (INGRESS, EGRESS))
         groups = (group for each in memberships if each is not None for group in each.groups)
-        found = (it.selection.policies.items() for it in groups if it.port_name == UNNAMED)
+        found = (item.selection.policies.items() for item in groups if item.port_name == UNNAMED)
         return dict(chain(*found)).values()
 
     def count_node(self, address: str, step: int) -> None:

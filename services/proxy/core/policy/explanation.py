@@ -73,7 +73,7 @@ def format_service(
     """Yield the lines about a Service port. Backends with the same reasons are shown together."""
     outcomes = [each.outcome for each in backends]
     summary = next(
-        (it for it in (ALLOWED, UNKNOWN, DENIED) if it in outcomes), "no ready endpoints"
+        (item for item in (ALLOWED, UNKNOWN, DENIED) if item in outcomes), "no ready endpoints"
     )
     if 0 < outcomes.count(ALLOWED) < len(outcomes):
         summary = f"{ALLOWED} to {outcomes.count(ALLOWED)} of {len(outcomes)} backends"

@@ -135,20 +135,20 @@ def with_addresses(
 
     `aliases` are further numbers under which some clients reach the same listeners.
     """
-    remapped = {old: new for old, new in numbers.items() if old != new}
+    moved = {old: new for old, new in numbers.items() if old != new}
     for port in ports:
         if not ips or (number := numbers.get(port.number)) is None:
             continue
         listeners = port.listeners
-        if remapped or aliases:
-            move = partial(_remap_host, number=port.number, remapped=remapped, aliases=aliases)
+        if moved or aliases:
+            move = partial(_remap_host, number=port.number, moved=moved, aliases=aliases)
             listeners = tuple(replace(x, hosts=tuple(map(move, x.hosts))) for x in listeners)
         addresses = tuple((ip, number) for ip in ips)
         yield replace(port, number=number, addresses=addresses, listeners=listeners)
 
 
 def _remap_host(
-    host: VirtualHost, number: int, remapped: Mapping[int, int], aliases: Mapping[int, int]
+    host: VirtualHost, number: int, moved: Mapping[int, int], aliases: Mapping[int, int]
 ) -> VirtualHost:
     if not any(rule.redirect for rule in host.rules):
         return host
@@ -158,7 +158,7 @@ def _remap_host(
             via_alias = ValueMatch(name="host", value=f".*:{aliases[number]}", is_regex=True)
             match = replace(rule.match, headers=(*rule.match.headers, via_alias))
             rules.append(replace(aliased, match=match))
-        rules.append(_remap_rule(rule, number, remapped))
+        rules.append(_remap_rule(rule, number, moved))
     return replace(host, rules=tuple(rules))
 
 

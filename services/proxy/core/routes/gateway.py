@@ -162,10 +162,14 @@ def gateway_status(compiled: Compiled, published: Published) -> Json:
     """Return a Gateway's status, including the result of publishing its ports."""
     generation = compiled.generation
     accepted = condition("Accepted", generation, compiled.refused)
-    bad = [each.spec.name for each in compiled.listeners if each.refused or each.conflict]
-    if bad and compiled.refused is None:
-        some = Problem("ListenersNotValid", f"invalid listeners: {', '.join(bad)}")
-        accepted = condition("Accepted", generation, some, holds=True)
+    invalid_listeners = [
+        each.spec.name for each in compiled.listeners if each.refused or each.conflict
+    ]
+    if invalid_listeners and compiled.refused is None:
+        partly_invalid = Problem(
+            "ListenersNotValid", f"invalid listeners: {', '.join(invalid_listeners)}"
+        )
+        accepted = condition("Accepted", generation, partly_invalid, holds=True)
     problem = None
     if not compiled.ports:
         problem = Problem(
@@ -188,15 +192,15 @@ def gateway_status(compiled: Compiled, published: Published) -> Json:
 
 
 def _listener_status(
-    listener: ListenerState, generation: int, of_gateway: Problem | None, published: Published
+    listener: ListenerState, generation: int, gateway_problem: Problem | None, published: Published
 ) -> Json:
     refused, problem = listener.refused or listener.conflict, None
     if unbound := published.unbound.get(listener.spec.port):
         refused = refused or Problem("PortUnavailable", unbound)
     if cause := refused or (None if listener.is_served else listener.unresolved):
         problem = Problem("Invalid", cause.message)
-    elif of_gateway is not None:
-        problem = Problem("Pending", of_gateway.message)
+    elif gateway_problem is not None:
+        problem = Problem("Pending", gateway_problem.message)
     conflict = listener.conflict or Problem("NoConflicts", "")
     return {
         "name": listener.spec.name,

@@ -85,7 +85,7 @@ def status_writers(ingress: Ingress) -> set[str]:
     }
 
 
-def is_ours(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
+def is_managed(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
     """Return whether the built-in controller serves an Ingress.
 
     It serves one without a class, unless another class is the default or another controller has
@@ -108,12 +108,12 @@ def is_ours(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
 def missing_class(ingress: Ingress, classes: Collection[IngressClass]) -> Iterator[Problem]:
     """Yield a problem if an Ingress is not served because its IngressClass does not exist."""
     name = class_name(ingress)
-    is_known = any(each.metadata.name == name for each in classes)
-    if name and not is_known and not ingress.status.load_balancer.ingress:
+    class_exists = any(each.metadata.name == name for each in classes)
+    if name and not class_exists and not ingress.status.load_balancer.ingress:
         yield Problem("IngressClassNotFound", ingress_annotations.class_advice(name))
 
 
-def where(ingress: Ingress, urls: Collection[str]) -> str:
+def access_hint(ingress: Ingress, urls: Collection[str]) -> str:
     """Return how to open an Ingress from the host, given the controller's localhost URLs."""
     local = [each for each in _hosts(ingress) if each.endswith(".localhost") and "*" not in each]
     if not local:
@@ -180,8 +180,8 @@ def _compile(ingress: Ingress, cluster: Cluster) -> Compiled:
                 if not settings.template.status:
                     continue
                 match, rewrite = _stem_match(path, settings), None
-            made = replace(forwarding(path.backend), match=match, rewrite_path=rewrite)
-            add(rule.host, _rank(path), made)
+            path_rule = replace(forwarding(path.backend), match=match, rewrite_path=rewrite)
+            add(rule.host, _rank(path), path_rule)
     if spec.default_backend is not None:
         fallback = forwarding(spec.default_backend)
         for host in dict.fromkeys((*_hosts(ingress), "")):
@@ -309,20 +309,20 @@ def merge(
     certificates: dict[str, tuple[Certificate, str]] = {}
     conflicts: dict[tuple[str, str], list[Problem]] = {}
     for ingress in sorted(ingresses, key=lambda each: each.age):
-        lost: list[str] = []
+        messages: list[str] = []
         _, namespace, name = ingress.age
         for entry in ingress.entries:
             rule = entry.over_https
             winner = hosts.setdefault(entry.host, {}).setdefault((entry.rank[0], rule.match), entry)
             if winner.over_https.owner != rule.owner and not entry.is_implied:
-                what = f"{entry.host or '*'}{rule.match.path}"
-                lost.append(f"{what} is served by the older {winner.over_https.owner}")
+                location = f"{entry.host or '*'}{rule.match.path}"
+                messages.append(f"{location} is served by the older {winner.over_https.owner}")
         for host, certificate in ingress.certificates:
             used, owner = certificates.setdefault(host, (certificate, f"{namespace}/{name}"))
             if used != certificate:
-                lost.append(f"{host or '*'} uses the certificate of Ingress {owner}")
-        if lost:
-            conflicts[namespace, name] = [Problem("Conflict", text) for text in lost]
+                messages.append(f"{host or '*'} uses the certificate of Ingress {owner}")
+        if messages:
+            conflicts[namespace, name] = [Problem("Conflict", text) for text in messages]
     plain, secure = [], []
     for host, by_match in hosts.items():
         entries = sorted(by_match.values(), key=lambda each: each.rank)

@@ -68,17 +68,17 @@ def validate(
 
 def _validated(gateway: Object, spec: ListenerSpec, cluster: Cluster) -> ListenerState:
     listener = ListenerState(spec)
-    possible = _KINDS.get(spec.protocol)
-    if possible is None:
+    supported = _KINDS.get(spec.protocol)
+    if supported is None:
         text = f"protocol {spec.protocol} is not supported, only {', '.join(_KINDS)}"
         listener.refused = Problem("UnsupportedProtocol", text)
         return listener
-    wanted = [(x.group, x.kind) for x in spec.allowed_routes.kinds] or [
-        (GROUP, x) for x in possible
+    requested = [(x.group, x.kind) for x in spec.allowed_routes.kinds] or [
+        (GROUP, x) for x in supported
     ]
-    listener.kinds = tuple(kind for kind in possible if (GROUP, kind) in wanted)
-    if len(listener.kinds) < len(set(wanted)):
-        text = f"protocol {spec.protocol} supports only {' and '.join(possible)}"
+    listener.kinds = tuple(kind for kind in supported if (GROUP, kind) in requested)
+    if len(listener.kinds) < len(set(requested)):
+        text = f"protocol {spec.protocol} supports only {' and '.join(supported)}"
         listener.unresolved = Problem("InvalidRouteKinds", text)
     if not 0 < spec.port <= PORT_MAX:
         listener.refused = Problem("PortUnavailable", f"{spec.port} is not a port")

@@ -101,14 +101,14 @@ class Route:
 def compile_route(route: Object, cluster: Cluster) -> Route:
     """Return a route's rules. Requests that match an invalid rule get 500, not another rule."""
     meta = route.metadata
-    made = Route(
+    base = Route(
         kind=route.kind, age=age(meta), generation=meta.generation, parents=tuple(_parents(route))
     )
     try:
         with errors_as_invalid():
             spec = parse(route.spec, RouteSpec)
     except Invalid as error:
-        return replace(made, invalid=(f"spec: {error}",))
+        return replace(base, invalid=(f"spec: {error}",))
     compiler = _RuleCompiler(route, cluster)
     rules: list[tuple[Rank, Rule]] = []
     invalid: list[str] = []
@@ -123,7 +123,7 @@ def compile_route(route: Object, cluster: Cluster) -> Route:
             rule = Rule(owner=compiler.owner, status=500)
         rules += ((rank, replace(rule, match=match)) for rank, match in matches)
     return replace(
-        made,
+        base,
         hostnames=tuple(each.lower() for each in spec.hostnames),
         rules=tuple(rules),
         invalid=tuple(invalid),
@@ -193,13 +193,13 @@ class _RuleCompiler:
         if (rewrite := spec.url_rewrite) is not None:
             host, path = checked_host(rewrite.hostname), _path(rewrite.path, matches)
             return replace(rule, rewrite_host=host, rewrite_path=path)
-        if (to := spec.request_redirect) is not None:
+        if (redirect_spec := spec.request_redirect) is not None:
             redirect = Redirect(
-                status=to.status_code,
-                scheme=to.scheme,
-                hostname=checked_host(to.hostname),
-                port=to.port,
-                path=_path(to.path, matches),
+                status=redirect_spec.status_code,
+                scheme=redirect_spec.scheme,
+                hostname=checked_host(redirect_spec.hostname),
+                port=redirect_spec.port,
+                path=_path(redirect_spec.path, matches),
             )
             return replace(rule, redirect=redirect)
         if (mirror := spec.request_mirror) is None:
@@ -236,18 +236,20 @@ class _RuleCompiler:
 def _filters(trees: Iterable[Json], supported: tuple[str, ...]) -> Iterator[Filter]:
     for tree in trees:
         if tree.get("type") not in supported:
-            known = ", ".join(supported)
-            raise Invalid(f"filter {tree.get('type')} is not supported here, only {known}")
+            supported_text = ", ".join(supported)
+            raise Invalid(f"filter {tree.get('type')} is not supported here, only {supported_text}")
         yield parse(tree, Filter)
 
 
 def _timeout_s(timeouts: Timeouts) -> float:
     """A request that reached a backend is not retried, so the shorter timeout decides."""
     try:
-        both = [durations.parse(each) for each in (timeouts.request, timeouts.backend_request)]
+        timeouts_ns = [
+            durations.parse(each) for each in (timeouts.request, timeouts.backend_request)
+        ]
     except ValueError as error:
         raise Invalid(f"timeouts: {error}") from error
-    return min((each for each in both if each > 0), default=0) / 1e9
+    return min((each for each in timeouts_ns if each > 0), default=0) / 1e9
 
 
 def _path(spec: PathModifier | None, matches: list[Match]) -> PathChange | None:
@@ -261,7 +263,7 @@ def _path(spec: PathModifier | None, matches: list[Match]) -> PathChange | None:
 
 
 def _changes(spec: HeaderModifier) -> HeaderChanges:
-    remove = tuple(map(_changeable, spec.remove))
+    remove = tuple(map(_checked_modifiable, spec.remove))
     return HeaderChanges(set=_headers(spec.set), add=_headers(spec.add), remove=remove)
 
 
@@ -270,11 +272,11 @@ def _headers(headers: Iterable[Header]) -> Headers:
     for each in headers:
         if _CONTROL_CHARACTER.search(each.value):
             raise Invalid(f"the value of header {each.name!r} contains a control character")
-        first.setdefault(_changeable(each.name), each.value.strip())
+        first.setdefault(_checked_modifiable(each.name), each.value.strip())
     return tuple(first.items())
 
 
-def _changeable(name: str) -> str:
+def _checked_modifiable(name: str) -> str:
     lower = checked_header_name(name)
     if lower in _PROTECTED_HEADERS:
         hint = "; use the filter URLRewrite" if lower == "host" else ""

@@ -24,11 +24,11 @@ def require_grant(cluster: Cluster, source: Object, kind: str, namespace: str, n
     """Raise Invalid unless `source` may refer to this Service or Secret."""
     if namespace == source.metadata.namespace:
         return
-    wanted = (GROUP, source.kind, source.metadata.namespace)
+    referrer = (GROUP, source.kind, source.metadata.namespace)
     for grant in cluster.grants(namespace):
         with suppress(Invalid):  # an invalid ReferenceGrant grants nothing
             spec = parse(grant.spec, GrantSpec)
-            is_from = any((x.group, x.kind, x.namespace) == wanted for x in spec.sources)
+            is_from = any((x.group, x.kind, x.namespace) == referrer for x in spec.sources)
             if is_from and any(
                 (x.group, x.kind) == ("", kind) and x.name in ("", name) for x in spec.to
             ):

@@ -27,21 +27,21 @@ def condition(type_: str, generation: int, problem: Problem | None, *, holds: bo
     }
 
 
-def status_patch(current: Json, wanted: Json, now: datetime) -> Json:
+def status_patch(current: Json, desired: Json, now: datetime) -> Json:
     """Return the fields of a Gateway's or GatewayClass's status that have to change."""
-    merged = _with_conditions(wanted, current, now)
-    if "listeners" in wanted:
+    merged = _with_conditions(desired, current, now)
+    if "listeners" in desired:
         before = {each.get("name"): each for each in _entries(current, "listeners")}
         merged["listeners"] = [
             _with_conditions(each, before.get(each["name"], {}), now)
-            for each in wanted["listeners"]
+            for each in desired["listeners"]
         ]
     return {name: value for name, value in merged.items() if value != current.get(name, [])}
 
 
-def parents_patch(current: Json, ours: Iterable[Json], now: datetime) -> Json:
+def parents_patch(current: Json, desired: Iterable[Json], now: datetime) -> Json:
     """Return the change to a route's status. Other controllers' entries keep their place."""
-    missing, parents = list(ours), []
+    missing, parents = list(desired), []
     for old in _entries(current, "parents"):
         if old.get("controllerName") != CONTROLLER:
             parents.append(old)
@@ -55,16 +55,18 @@ def parents_patch(current: Json, ours: Iterable[Json], now: datetime) -> Json:
 def _with_conditions(new: Json, old: Json, now: datetime) -> Json:
     """Set the conditions' transition times, and keep conditions of other controllers' types."""
     before = _entries(old, "conditions")
-    since = {(x.get("type"), x.get("status")): x.get("lastTransitionTime") for x in before}
-    ours = [
+    transition_times = {
+        (x.get("type"), x.get("status")): x.get("lastTransitionTime") for x in before
+    }
+    conditions = [
         each
         | {
-            "lastTransitionTime": since.get((each["type"], each["status"]))
+            "lastTransitionTime": transition_times.get((each["type"], each["status"]))
             or timestamps.format(now)
         }
         for each in new["conditions"]
     ]
-    return new | {"conditions": ours + [x for x in before if x.get("type") not in _TYPES]}
+    return new | {"conditions": conditions + [x for x in before if x.get("type") not in _TYPES]}
 
 
 def _entries(tree: Json, name: str) -> list[Json]:

@@ -22,7 +22,7 @@ from pybernetes.services.proxy.core.routes import addresses
 from pybernetes.services.proxy.core.routes.ingress import (
     Compiled,
     compile_ingress,
-    is_ours,
+    is_managed,
     merge,
     missing_class,
 )
@@ -244,14 +244,14 @@ def test_which_ingresses_are_ours() -> None:
         ingress_class("traefik", "t"),
         ingress_class("nginx", ingress_annotations.CONTROLLER),
     )
-    assert is_ours(classified(None), [traefik])
-    assert is_ours(classified(None, "pybernetes-gateway"), [traefik])
-    assert is_ours(classified("pybernetes", "traefik"), [])
-    assert is_ours(classified("nginx"), [alias])
-    assert not is_ours(classified("nginx"), [])
-    assert not is_ours(classified("traefik"), [traefik])
-    assert not is_ours(classified(None, "traefik"), [])
-    assert not is_ours(classified(None), [ingress_class("traefik", "t", is_default=True)])
+    assert is_managed(classified(None), [traefik])
+    assert is_managed(classified(None, "pybernetes-gateway"), [traefik])
+    assert is_managed(classified("pybernetes", "traefik"), [])
+    assert is_managed(classified("nginx"), [alias])
+    assert not is_managed(classified("nginx"), [])
+    assert not is_managed(classified("traefik"), [traefik])
+    assert not is_managed(classified(None, "traefik"), [])
+    assert not is_managed(classified(None), [ingress_class("traefik", "t", is_default=True)])
 
 
 def test_a_missing_class_gets_advice_unless_another_controller_serves_it() -> None:
