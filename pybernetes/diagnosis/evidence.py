@@ -33,7 +33,7 @@ LOG_LINES: Final = 10
 LOG_LINE_CHARS_MAX: Final = 500
 LOG_BYTES_MAX: Final = 256 << 10
 LOGS_MAX: Final = 20
-"""Only so many of the worst findings get a log."""
+"""Only this many of the worst findings get a log."""
 TIMEOUT_S: Final = 3.0
 """For one log or report: a frozen node or component must not hold up the diagnosis."""
 FORBIDDEN: Final = "forbidden"
@@ -43,7 +43,7 @@ Addresses = Mapping[str, str]
 
 
 class Gap(NamedTuple):
-    """Something that could not be read, and was therefore not checked."""
+    """A resource or report that could not be read, and was therefore not checked."""
 
     what: str
     """A resource such as `nodes` or `pods/log`, or a component."""
@@ -51,12 +51,12 @@ class Gap(NamedTuple):
 
     @classmethod
     def of(cls, what: str, error: errors.ApiError) -> "Gap":
-        """Return the gap that an error leaves."""
+        """Return the gap for an API error."""
         return cls(what, FORBIDDEN if isinstance(error, errors.Forbidden) else error.message)
 
 
 async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Finding], list[Gap]]:
-    """Return the findings with the last lines of the logs that they want."""
+    """Return the findings with the last lines of the logs that they request."""
     wanted = list(dict.fromkeys(each.wants_log for each in findings if each.wants_log))
     logs: dict[LogRequest | None, tuple[str, ...]] = {}
     gaps: set[Gap] = set()

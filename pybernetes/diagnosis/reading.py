@@ -1,4 +1,4 @@
-"""Reads a snapshot once: of all that the caller may list, or of what concerns one object."""
+"""Reads a snapshot once: of all objects that the caller may list, or of those related to one."""
 
 import asyncio
 from collections.abc import Collection, Coroutine, Iterable, Iterator
@@ -52,7 +52,7 @@ async def together(work: Iterable[Coroutine[Any, Any, None]]) -> None:
 
 
 class Reader:
-    """Fills one snapshot. Its methods raise ApiError if the API server is of no use at all."""
+    """Fills one snapshot. Its methods raise ApiError if the API server is unusable."""
 
     def __init__(self, client: ObjectsClient) -> None:
         self.snapshot = Snapshot()
@@ -61,9 +61,9 @@ class Reader:
         self._read_in: dict[type[Any], set[str]] = {}
 
     async def cluster(self, own_namespace: str) -> None:
-        """Read everything. What is forbidden cluster-wide is read namespace by namespace.
+        """Read all kinds. Kinds that are forbidden cluster-wide are read namespace by namespace.
 
-        A user who may not list namespaces is only known to work in `own_namespace`.
+        For a user who may not list namespaces, only `own_namespace` is tried.
         """
         await together(self._list(each) for each in KINDS)
         names = [each.metadata.name for each in self.snapshot.list(Namespace)] or [own_namespace]
@@ -92,7 +92,7 @@ class Reader:
         self._finish()
 
     async def around(self, ref: Ref) -> None:
-        """Read what can explain the problems of one object."""
+        """Read the objects that can explain the problems of one object."""
         if ref.namespace or ref.resource == "namespaces":
             await self.namespace(ref.namespace or ref.name)
             return

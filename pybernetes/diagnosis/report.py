@@ -21,7 +21,7 @@ from .reading import Reader
 
 
 class Report(NamedTuple):
-    """The findings, worst first, and what could not be read."""
+    """The findings, worst first, and the resources that could not be read."""
 
     findings: list[Finding]
     gaps: list[Gap]
@@ -51,7 +51,7 @@ async def of_object(
     tree = await connection.client.get_raw(kind.resource if kind else resource, name, namespace)
     reader = Reader(connection.client)
     snapshot = reader.snapshot
-    if kind:  # for a caller who may get it, but not list its kind
+    if kind:  # the caller may be allowed to get the object, but not to list its kind
         snapshot.put(msgspec.convert(tree, kind))
     await reader.around(ref)
     gaps = reader.gaps()

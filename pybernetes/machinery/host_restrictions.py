@@ -1,11 +1,11 @@
-"""Things that a host may forbid, as events, `up`, `why` and `doctor` report them."""
+"""Host restrictions and their fixes, as events, `up`, `why` and `doctor` report them."""
 
 import re
 from typing import Final, NamedTuple
 
 
 class Restriction(NamedTuple):
-    """What the host forbids, and how to allow it."""
+    """A host restriction and its fix."""
 
     cause: str
     """A clause without a final period."""

@@ -55,7 +55,7 @@ def warnings(keys: Iterable[str]) -> Iterator[str]:
 
 
 def class_advice(name: str) -> str:
-    """Return what to do about an Ingress whose class does not exist."""
+    """Return advice for an Ingress whose class does not exist."""
     return (
         f'IngressClass "{name}" does not exist. To use the built-in Ingress controller, set'
         f' ingressClassName to "{CLASS}", or create the class with controller "{CONTROLLER}"'

@@ -31,7 +31,7 @@ class Target:
 
     @property
     def url(self) -> str:
-        """What to scrape."""
+        """The URL to scrape."""
         return f"{self.scheme}://{self.address}{self.path}"
 
 

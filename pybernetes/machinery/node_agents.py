@@ -1,4 +1,4 @@
-"""Node annotations that say where a node and its agent (the kubelet endpoint) are."""
+"""Node annotations with the addresses of a node and its agent (the kubelet endpoint)."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""What the proxy, node agents and the API server agree on about NetworkPolicy enforcement."""
+"""NetworkPolicy enforcement names shared by the proxy, node agents and the API server."""
 
 from ipaddress import IPv4Network
 from typing import Final

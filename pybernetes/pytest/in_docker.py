@@ -1,4 +1,4 @@
-"""What a test cannot do from the host of a cluster in Docker runs in its container.
+"""Runs test helpers inside the container of a cluster in Docker.
 
 The host reaches the API, but no Service, pod or node agent. `docker exec` runs this module.
 """

@@ -42,7 +42,7 @@ class TypedMethod:
     """The name without the subresource: one of VERBS' or STREAMS' values, or `Apply`."""
     subresource: str
     type: Type
-    """Of the object that it reads or writes."""
+    """The type of the object that the method reads or writes."""
 
 
 def service_name(served: ResourceType) -> str:

@@ -1,4 +1,4 @@
-"""Bounds the connections of clients that have not authenticated, so that others still get in."""
+"""Limits unauthenticated connections, so that they cannot lock out other clients."""
 
 import resource
 import time
@@ -9,7 +9,7 @@ from .log import get_logger
 
 ANONYMOUS_MAX: Final = 4_096
 DESCRIPTOR_SHARE: Final = 4
-"""They may also hold no more than a quarter of the process' file descriptors, on each listener."""
+"""Per listener, they may also hold at most a quarter of the process's file descriptors."""
 ANONYMOUS_IDLE_S: Final = 30.0
 """How long such a connection may stay without a request."""
 LOG_PAUSE_S: Final = 10.0
@@ -18,7 +18,10 @@ log = get_logger("connections")
 
 
 class AnonymousConnections:
-    """Those of one listener. At the limit, a new one closes the oldest."""
+    """The unauthenticated connections of one listener.
+
+    At the limit, a new one closes the oldest.
+    """
 
     def __init__(self, limit: int = ANONYMOUS_MAX) -> None:
         descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -28,7 +31,6 @@ class AnonymousConnections:
         self._log_at_s = 0.0
 
     def __contains__(self, connection: object) -> bool:
-        """Say whether a connection is counted."""
         return connection in self._closers
 
     def add(self, connection: object, close: Callable[[], None]) -> None:

@@ -12,7 +12,7 @@ from .log import get_logger
 from .memory_files import path_to
 
 CHECK_S: Final = 1.0
-"""Between two checks for a changed bundle, where no new connection prompts one."""
+"""The polling interval for a changed bundle; new connections also trigger a check."""
 
 _CERTIFICATE: Final = re.compile(
     rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-----\r?\n?", re.DOTALL
@@ -50,7 +50,7 @@ class CaBundle:
         return self._pem
 
     def removals(self) -> int:
-        """Return how often the file has lost a CA."""
+        """Return how many times a CA was removed from the file."""
         self.newest()
         return self._removals
 
@@ -85,7 +85,7 @@ class _Poller:
     def __init__(self, version: Callable[[], object]) -> None:
         self._version = version
         self.followers: dict[Callable[[], None], object] = {}
-        """The version that each has seen."""
+        """The last version delivered to each follower."""
         self.timer = asyncio.get_running_loop().call_later(CHECK_S, self._check)
 
     def _check(self) -> None:

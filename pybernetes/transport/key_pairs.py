@@ -52,13 +52,13 @@ class KeyPair:
 
 
 def load(context: ssl.SSLContext, pem: tuple[bytes, bytes]) -> None:
-    """Give a context a certificate and its key. Raises OSError, of which ssl.SSLError is one."""
+    """Load a certificate and key into a context. Raises OSError, including ssl.SSLError."""
     with path_to(pem[0]) as cert, path_to(pem[1]) as key:
         context.load_cert_chain(cert, key, password="")
 
 
 class ReloadingContext(ssl.SSLContext):
-    """Uses on each new connection the certificate and the CAs that are in its files by then.
+    """An SSLContext that reloads its certificate and CAs for each new connection.
 
     OpenSSL cannot remove a CA from a context, so new connections go to a successor once the CAs
     have changed. It has its own session cache and ticket keys: no earlier session is resumed.
@@ -92,11 +92,11 @@ class ReloadingContext(ssl.SSLContext):
             self._successor.set_alpn_protocols(self._protocols)
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> ssl.SSLObject:
-        """Begin a connection of an event loop."""
+        """Start an event loop's connection with the current context."""
         return ssl.SSLContext.wrap_bio(self._current(), *arguments, **options)
 
     def wrap_socket(self, *arguments: Any, **options: Any) -> ssl.SSLSocket:
-        """Begin a blocking connection."""
+        """Start a blocking connection with the current context."""
         return ssl.SSLContext.wrap_socket(self._current(), *arguments, **options)
 
     def successor(self, ca: bytes) -> "ReloadingContext":

@@ -19,7 +19,7 @@ from .peer import Check, Peer, peer_of
 SCHEME: Final = "unix-abstract:"
 """gRPC's name for abstract Unix sockets, which leave no file behind."""
 CLOSE_TIMEOUT_S: Final = 1.0
-"""For the last bytes to a client that may not read."""
+"""The time to flush the last bytes to a client that may not be reading."""
 
 log = get_logger("relay")
 
@@ -35,14 +35,14 @@ class Relay:
         self._name = _random_name()
         self.address = SCHEME + self._name
         self.check: Check | None = None
-        """Asked about every call whose client has no certificate."""
+        """Authenticates every call whose client has no certificate."""
         self._connections: dict[str, RelayedConnection] = {}
         self._connecting: set[asyncio.Task[None]] = set()
         self._is_empty = asyncio.Event()
         self._is_empty.set()
 
     def peer(self, name: str) -> Peer | None:
-        """Return the client of what gRPC calls `name`; None if that is no connection of ours."""
+        """Return the client behind a gRPC peer name; None if the connection is not relayed."""
         connection = self._connections.get(name)
         return None if connection is None else connection.peer
 
@@ -66,7 +66,7 @@ class Relay:
         task.add_done_callback(self._connecting.discard)
 
     def closed(self, connection: "RelayedConnection") -> None:
-        """Forget a client."""
+        """Unregister a client connection."""
         del self._connections[SCHEME + connection.name]
         if not self._connections:
             self._is_empty.set()
@@ -116,7 +116,7 @@ class _End(asyncio.Protocol):
 
 
 class RelayedConnection(_End):
-    """The client's end, as a front sees it."""
+    """The client side of a relayed connection."""
 
     peer: Peer
 
@@ -126,16 +126,16 @@ class RelayedConnection(_End):
         anonymous: AnonymousConnections,
         release: "Callable[[RelayedConnection], None]",
     ) -> None:
-        """`release` tells the front that it need not wait for this connection."""
+        """`release` notifies the front that it need not wait for this connection."""
         self.name = _random_name()
         self._relay = relay
         self._anonymous = anonymous
         self._release = release
         self._early: list[bytes] | None = []
-        """What arrives in the few turns of the loop until the server is connected."""
+        """Data received in the few loop iterations before the server is connected."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Note the client, and have the server connected."""
+        """Record the peer, and connect to the server."""
         self.transport = cast("asyncio.Transport", transport)
         self.peer = peer_of(transport, partial(self._anonymous.discard, self.name))
         if self.peer.certificate is None:
@@ -143,7 +143,7 @@ class RelayedConnection(_End):
         self._relay.opened(self)
 
     def data_received(self, data: bytes) -> None:
-        """Pass bytes on, or keep them until that is possible."""
+        """Forward data, or buffer it until the server is connected."""
         if self._early is None:
             super().data_received(data)
         else:
@@ -166,7 +166,7 @@ class RelayedConnection(_End):
         super().connection_lost(exc)
 
     def drain(self) -> None:
-        """Leave it to the server, which knows the calls in flight, and stops next."""
+        """Leave draining to the gRPC server, which tracks the calls in flight and stops next."""
         self._release(self)
 
     def abort(self) -> None:

@@ -20,10 +20,12 @@ class Revocations:
         self._trusted = b""
         self._unfollow = bundle.follow(self._check)
         self.any = False
-        """Whether a CA was removed so far; until then, the handshake's verdict stands."""
+        """Whether a CA has been removed; until then, the handshake's verification is still
+        valid.
+        """
 
     def refuses(self, chain: list[bytes]) -> bool:
-        """Say whether a certificate (DER), with its intermediates, is no longer trusted."""
+        """Return whether a certificate (DER), with its intermediates, is no longer trusted."""
         if self._judge is None or not self._judge.refusal(chain):
             return False
         if (ca := self._bundle.newest()) != self._trusted:  # its CA may have been added since

@@ -82,7 +82,7 @@ class Targets:
         self._failed_at[address] = time.monotonic()
 
     def connected(self) -> None:
-        """Note that a server was chosen just now."""
+        """Record that a server has just been chosen."""
         self._connected_at = time.monotonic()
 
     def may_switch(self) -> bool:

@@ -14,7 +14,7 @@ def end_when_unacknowledged(
     """
     connection = transport.get_extra_info("socket")
     if connection is not None and hasattr(socket, "TCP_USER_TIMEOUT"):
-        with suppress(OSError, ValueError):  # it has closed already, and its protocol is told
+        with suppress(OSError, ValueError):  # already closed; its protocol is notified
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, probes)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 1)
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 1)

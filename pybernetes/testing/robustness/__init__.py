@@ -1,5 +1,6 @@
 """Robustness tests: inject faults into real store processes under load, and check the history.
 
-Four nouns: `traffic` asks, `faults` break, `history` remembers, `check` judges. A `run` puts them
-together from one seed; `python -m pybernetes.testing.robustness` does many runs.
+`traffic` sends requests, `faults` injects failures, `history` records operations, and `check`
+validates them. A `run` combines them from one seed; `python -m pybernetes.testing.robustness` does
+many runs.
 """

@@ -72,7 +72,7 @@ class _Held:
         self._pieces: list[bytes] = []
         self._has_ended = False
         self.task: asyncio.Task[None] | None = None
-        """The check, while it waits."""
+        """The pending authentication check."""
 
     def release(self, handler: StreamHandler) -> None:
         self._handler = handler

@@ -18,7 +18,7 @@ from .chain import Attributes
 
 
 class ResourceClaimStatus:
-    """The plugin."""
+    """The admission plugin."""
 
     name = "ResourceClaimStatus"
 

@@ -24,7 +24,10 @@ _POD_CONTROLLERS: Final = {
     user_of("kube-system", name) for name in ("endpoint-controller", "endpointslice-controller")
 }
 _HOST: Final = IPv4Network("127.0.0.0/24")
-"""Where the host's own servers listen. No pod is there, whatever its status says."""
+"""The range in which the host's own servers listen.
+
+No pod has such an address, despite its status.
+"""
 
 
 class LoopbackEndpoints:
@@ -53,7 +56,7 @@ class LoopbackEndpoints:
             raise errors.invalid(attributes.resource, attributes.shown_name, causes)
 
     def basis(self, attributes: Attributes) -> str:
-        """Beside the object, the user decides."""
+        """The result depends on the user as well as on the object."""
         return attributes.user.name if attributes.user else ""
 
 

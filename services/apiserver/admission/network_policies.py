@@ -19,7 +19,7 @@ _POLICIES: Final = ("networking.k8s.io", "networkpolicies")
 
 
 class NetworkPolicyEnforcement:
-    """Reads what node agents say in an annotation."""
+    """Reads the enforcement annotation that node agents set."""
 
     name = "NetworkPolicyEnforcement"
 

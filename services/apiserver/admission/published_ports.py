@@ -1,6 +1,6 @@
 """PublishedPorts: only users with the verb `publish` may put a Service on a port of the host.
 
-The right to edit Services is not enough: it would let any namespace listen on the host's loopback.
+Permission to edit Services is not enough: it would let any namespace listen on the host's loopback.
 """
 
 from pybernetes.machinery import errors, published_ports
@@ -34,7 +34,7 @@ class PublishedPorts:
         )
 
     async def validate(self, attributes: Attributes) -> None:
-        """Raise Forbidden without the right, and Invalid for a value that cannot be served."""
+        """Raise Forbidden without the permission, and Invalid for a value that cannot be served."""
         new, old = trees.annotations_of(attributes.new), trees.annotations_of(attributes.old)
         changed = [key for key in _ANNOTATIONS if new.get(key) not in (None, old.get(key))]
         if not changed:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Filters:
-    """What follows the authentication of a request."""
+    """The request filters that run after authentication."""
 
     def __init__(self, authorizers: Authorizers, auditor: "Auditor | None") -> None:
         self._authorizers = authorizers

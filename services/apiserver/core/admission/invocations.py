@@ -27,7 +27,7 @@ class Invocation(Generic[H]):
 
     hook: H
     resource: Resource
-    """The resource and version in which it wants to see the object."""
+    """The resource and version in which the hook receives the object."""
 
 
 class HookIndex(Generic[H]):
@@ -41,7 +41,7 @@ class HookIndex(Generic[H]):
     def invocations(
         self, place: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]
     ) -> Sequence[Invocation[H]]:
-        """Return the hooks whose rules match requests at a place; computed once."""
+        """Return the hooks whose rules match a request target; cached."""
         found = self._invocations.get(place)
         if found is None:
             found = self._invocations[place] = tuple(self._matching(place, equivalents))

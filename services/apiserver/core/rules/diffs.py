@@ -6,7 +6,7 @@ from pybernetes.machinery.resource import Json
 
 CONTEXT_LINES = 3
 CHANGED_LINES_MAX = 50
-"""Of each side; the rest is left out."""
+"""Per side; further lines are omitted."""
 
 
 def unified(old: Json, new: Json) -> str:

@@ -41,7 +41,7 @@ _TARGET_TYPES: Final = {
 
 
 def to_v2(metrics: Any, member: str) -> list[Json]:
-    """Return an annotation's metrics as v2 has them; those in v2's form already are kept."""
+    """Convert an annotation's metrics to v2; those already in v2's form are kept."""
     listed = metrics if isinstance(metrics, list) else []
     return [
         {key: _source_to_v2(key, part, member) for key, part in metric.items()}
@@ -51,7 +51,7 @@ def to_v2(metrics: Any, member: str) -> list[Json]:
 
 
 def to_v1(metrics: list[Json], member: str) -> list[Json]:
-    """Return v2's metrics as an annotation has them."""
+    """Convert v2 metrics to the form of v1's annotations."""
     return [
         {key: _source_to_v1(key, part, member) for key, part in metric.items()}
         for metric in metrics
