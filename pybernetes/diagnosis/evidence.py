@@ -57,10 +57,10 @@ class Gap(NamedTuple):
 
 async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Finding], list[Gap]]:
     """Return the findings with the last lines of the logs that they request."""
-    wanted = list(dict.fromkeys(each.wants_log for each in findings if each.wants_log))
+    requests = list(dict.fromkeys(each.wants_log for each in findings if each.wants_log))
     logs: dict[LogRequest | None, tuple[str, ...]] = {}
     gaps: set[Gap] = set()
-    if len(wanted) > LOGS_MAX:
+    if len(requests) > LOGS_MAX:
         gaps.add(Gap("pods/log", f"only the first {LOGS_MAX} logs are read"))
 
     async def read(request: LogRequest) -> None:
@@ -70,7 +70,7 @@ async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Findi
             gaps.add(Gap.of("pods/log", error))
 
     async with asyncio.TaskGroup() as tasks:
-        for each in wanted[:LOGS_MAX]:
+        for each in requests[:LOGS_MAX]:
             tasks.create_task(read(each))
     return [replace(each, log=logs.get(each.wants_log, ())) for each in findings], sorted(gaps)
 
@@ -86,12 +86,12 @@ async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:
     path = path_of(Pod.resource, request.namespace, request.pod, "log")
     body = (await rest.request("GET", path, query, timeout_s=TIMEOUT_S)).body
     lines = (each.decode(errors="replace") for each in body.splitlines()[-LOG_LINES:])
-    return tuple(_shown(line, len([*repeats])) for line, repeats in groupby(lines))
+    return tuple(_format_line(line, len([*repeats])) for line, repeats in groupby(lines))
 
 
-def _shown(line: str, count: int) -> str:
-    cut = line if len(line) <= LOG_LINE_CHARS_MAX else f"{line[:LOG_LINE_CHARS_MAX]}..."
-    return cut if count == 1 else f"{cut} [{count} times]"
+def _format_line(line: str, count: int) -> str:
+    truncated = line if len(line) <= LOG_LINE_CHARS_MAX else f"{line[:LOG_LINE_CHARS_MAX]}..."
+    return truncated if count == 1 else f"{truncated} [{count} times]"
 
 
 async def read_reports(
@@ -108,7 +108,7 @@ async def read_reports(
 
     async def read(name: str, call: Callable[[grpc.aio.Channel], Awaitable[None]]) -> None:
         try:
-            await ask(name, access, addresses, call)
+            await call_component(name, access, addresses, call)
         except errors.ApiError as error:
             gaps.append(Gap.of(name, error))
 
@@ -119,7 +119,7 @@ async def read_reports(
     return sorted(gaps)
 
 
-async def ask(
+async def call_component(
     component: str,
     access: Access,
     addresses: Addresses,
@@ -153,7 +153,7 @@ async def _routes(channel: grpc.aio.Channel, namespace: str) -> dict[str, list[R
     while True:
         reply = await RoutesStub(channel).List(request, timeout=TIMEOUT_S)
         for each in reply.routes:
-            unhealthy = tuple(it.address for it in each.backends if not it.healthy)
+            unhealthy = tuple(backend.address for backend in each.backends if not backend.healthy)
             counts = (each.backend_count, each.healthy_backend_count)
             report = RouteReport(each.port_name, each.address, *counts, unhealthy, each.error)
             routes.setdefault(each.service, []).append(report)

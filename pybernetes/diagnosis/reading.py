@@ -32,7 +32,7 @@ _FATAL: Final = (errors.Unauthorized, errors.Unavailable, errors.Timeout)
 """Other errors concern one resource, and leave a gap."""
 
 
-async def together(work: Iterable[Coroutine[Any, Any, None]]) -> None:
+async def run_concurrently(work: Iterable[Coroutine[Any, Any, None]]) -> None:
     """Run calls concurrently. The first ApiError cancels the others, and is raised on its own."""
     failures = []
 
@@ -65,11 +65,13 @@ class Reader:
 
         For a user who may not list namespaces, only `own_namespace` is tried.
         """
-        await together(self._list(each) for each in KINDS)
+        await run_concurrently(self._list(each) for each in KINDS)
         names = [each.metadata.name for each in self.snapshot.list(Namespace)] or [own_namespace]
-        refused = [it for it in NAMESPACED if isinstance(self._failures.get(it), errors.Forbidden)]
+        refused = [
+            item for item in NAMESPACED if isinstance(self._failures.get(item), errors.Forbidden)
+        ]
         for name in names:
-            await together(self._list(kind, name) for kind in refused)
+            await run_concurrently(self._list(kind, name) for kind in refused)
         for kind in refused:
             if self.snapshot.has_read(Namespace) and len(self._read_in.get(kind, ())) == len(names):
                 del self._failures[kind]
@@ -78,9 +80,12 @@ class Reader:
     async def namespace(self, name: str) -> None:
         """Read a namespace, and the cluster-scoped objects that can explain its problems."""
         lists = [self._list(each, name) for each in (*NAMESPACED, *CLASSES)]
-        await together([*lists, self._get(Namespace, [name])])
+        await run_concurrently([*lists, self._get(Namespace, [name])])
         snapshot = self.snapshot
-        pods = [*snapshot.suspect_pods(), *(it for it in snapshot.terminating() if type(it) is Pod)]
+        pods = [
+            *snapshot.suspect_pods(),
+            *(item for item in snapshot.terminating() if type(item) is Pod),
+        ]
         work = []
         if snapshot.list(NetworkPolicy):  # which a node may not enforce, or which block the gateway
             pods += snapshot.list(Pod)
@@ -88,7 +93,7 @@ class Reader:
         work.append(self._nodes({each.spec.node_name for each in pods}))
         if any(each.status.phase != "Bound" for each in snapshot.list(PersistentVolumeClaim)):
             work.append(self._list(PersistentVolume))
-        await together(work)
+        await run_concurrently(work)
         self._finish()
 
     async def around(self, ref: Ref) -> None:
@@ -99,7 +104,7 @@ class Reader:
         work = [self._list(Event, selector=f"involvedObject.kind={ref.kind}")]
         if ref.resource == "nodes":
             work.append(self._list(Pod, selector=f"spec.nodeName={ref.name}"))
-        await together(work)
+        await run_concurrently(work)
         self._finish()
 
     def require_any(self) -> None:
@@ -113,18 +118,18 @@ class Reader:
         for kind, error in self._failures.items():
             gap = Gap.of(resource_name(kind.resource), error)
             if gap.reason == FORBIDDEN and (names := sorted(self._read_in.get(kind, ()))):
-                shown = ", ".join(names[:NAMESPACES_SHOWN])
+                name_list = ", ".join(names[:NAMESPACES_SHOWN])
                 if (more := len(names) - NAMESPACES_SHOWN) > 0:
-                    shown += f" and {more} more"
-                gap = gap._replace(reason=f"only read in namespace {shown}")
+                    name_list += f" and {more} more"
+                gap = gap._replace(reason=f"only read in namespace {name_list}")
             found.append(gap)
         return sorted(found)
 
     async def _list(self, kind: type[Any], namespace: str = "", selector: str = "") -> None:
         fields = ",".join(filter(None, (FIELD_SELECTORS.get(kind), selector)))
         with self._reading(kind):
-            listed = await self._client.list(kind, namespace, field_selector=fields)
-            for each in listed.items:
+            response = await self._client.list(kind, namespace, field_selector=fields)
+            for each in response.items:
                 self.snapshot.put(each)
             if not selector:
                 self.snapshot.mark_read(kind, namespace)
@@ -153,7 +158,7 @@ class Reader:
                 self.snapshot.put(await self._client.get(kind, name))
 
         with self._reading(kind):
-            await (self._list(kind) if len(names) > GETS_MAX else together(map(get, names)))
+            await (self._list(kind) if len(names) > GETS_MAX else run_concurrently(map(get, names)))
 
     @contextmanager
     def _reading(self, kind: type[Any]) -> Iterator[None]:

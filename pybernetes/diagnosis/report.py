@@ -71,8 +71,8 @@ def blocks(report: Report) -> Iterator[str]:
     """Yield a terminal-safe paragraph for each finding, and one for the gaps."""
     yield from map(findings.format, report.findings)
     by_reason: dict[str, list[str]] = {}
-    for what, reason in report.gaps:
-        by_reason.setdefault(reason, []).append(what)
+    for resource, reason in report.gaps:
+        by_reason.setdefault(reason, []).append(resource)
     lines = [f"Not checked: {', '.join(each)} ({reason})" for reason, each in by_reason.items()]
     if lines:
         yield "\n".join(map(findings.printable, lines))

@@ -22,7 +22,7 @@ SUPPORTED: Final = frozenset(
     )
 )
 
-_OF_A_CONTROLLER: Final = (
+_CONTROLLER_PREFIX: Final = (
     r"([^/]+\.)?(ingress\.kubernetes\.io|nginx\.org|nginx\.com|haproxy\.org|konghq\.com"
     r"|haproxy-ingress\.github\.io|projectcontour\.io)/"
 )
@@ -35,7 +35,7 @@ _RESTRICTS: Final = (
 
 def unsupported(keys: Iterable[str]) -> list[str]:
     """Return the annotations that configure a third-party Ingress controller."""
-    return sorted(key for key in keys if key not in SUPPORTED and re.match(_OF_A_CONTROLLER, key))
+    return sorted(key for key in keys if key not in SUPPORTED and re.match(_CONTROLLER_PREFIX, key))
 
 
 def restricts_access(key: str) -> bool:

@@ -24,9 +24,9 @@ def _command(container: str, *arguments: str) -> list[str]:
 def settle(container: str, timeout_s: float) -> None:
     """Block until no work is pending. Raises AssertionError."""
     command = _command(container, "settle", str(timeout_s))
-    done = subprocess.run(command, input="", capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise AssertionError(done.stderr.strip())
+    result = subprocess.run(command, input="", capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise AssertionError(result.stderr.strip())
 
 
 @contextmanager
@@ -72,8 +72,8 @@ async def _settle(timeout_s: float) -> None:
 
     spec = load(data_dirs.home())
     assert spec is not None
-    async with AsyncExitStack() as held:
-        await settling.settle(await settling.components_of(spec, held), timeout_s)
+    async with AsyncExitStack() as stack:
+        await settling.settle(await settling.components_of(spec, stack), timeout_s)
 
 
 if __name__ == "__main__":

@@ -7,7 +7,7 @@ from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import LOOPBACK, ClusterSpec
 from pybernetes.component.tls import TlsFiles
 
-SILENT = ("store-", "apiserver")
+SYNCHRONOUS_COMPONENTS = ("store-", "apiserver")
 """Components that have no pending work once they have responded to a request."""
 
 
@@ -17,7 +17,7 @@ async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
     addresses = {
         process.name: process.health
         for process in processes(spec)
-        if not process.name.startswith(SILENT)
+        if not process.name.startswith(SYNCHRONOUS_COMPONENTS)
     }
     apiserver = f"{LOOPBACK}:{spec.ports['apiserver-grpc']}"
     return await held.enter_async_context(components(apiserver, addresses, administrator))

@@ -46,7 +46,9 @@ class KeyPair:
 
     def _stamp_now(self) -> object:
         try:
-            return [(it.st_ino, it.st_size, it.st_mtime_ns) for it in map(os.stat, self._files)]
+            return [
+                (stat.st_ino, stat.st_size, stat.st_mtime_ns) for stat in map(os.stat, self._files)
+            ]
         except OSError:
             return None
 
@@ -101,12 +103,12 @@ class ReloadingContext(ssl.SSLContext):
 
     def successor(self, ca: bytes) -> "ReloadingContext":
         """Return a context like this one that trusts other CAs."""
-        made = ReloadingContext(self.protocol)
+        context = ReloadingContext(self.protocol)
         for name in _SETTINGS:
-            setattr(made, name, getattr(self, name))
-        trust(made, ca)
-        made.follow(self.pair)
-        return made
+            setattr(context, name, getattr(self, name))
+        trust(context, ca)
+        context.follow(self.pair)
+        return context
 
     def _current(self) -> "ReloadingContext":
         if self.bundle is not None and (ca := self.bundle.newest()) != self._trusted:

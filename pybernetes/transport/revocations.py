@@ -16,7 +16,7 @@ class Revocations:
         self._own = own
         self._on_removal = on_removal
         self._removals = bundle.removals()
-        self._judge: ClientCertVerifier | None = None
+        self._verifier: ClientCertVerifier | None = None
         self._trusted = b""
         self._unfollow = bundle.follow(self._check)
         self.any = False
@@ -26,11 +26,11 @@ class Revocations:
 
     def refuses(self, chain: list[bytes]) -> bool:
         """Return whether a certificate (DER), with its intermediates, is no longer trusted."""
-        if self._judge is None or not self._judge.refusal(chain):
+        if self._verifier is None or not self._verifier.refusal(chain):
             return False
         if (ca := self._bundle.newest()) != self._trusted:  # its CA may have been added since
-            self._judge, self._trusted = ClientCertVerifier(ca, self._own), ca
-        return bool(self._judge.refusal(chain))
+            self._verifier, self._trusted = ClientCertVerifier(ca, self._own), ca
+        return bool(self._verifier.refusal(chain))
 
     def close(self) -> None:
         """Stop checking."""
@@ -39,6 +39,6 @@ class Revocations:
     def _check(self) -> None:
         if (removals := self._bundle.removals()) != self._removals:
             ca = self._bundle.newest()
-            self._judge, self._trusted, self.any = ClientCertVerifier(ca, self._own), ca, True
+            self._verifier, self._trusted, self.any = ClientCertVerifier(ca, self._own), ca, True
             self._removals = removals
             self._on_removal()

@@ -17,7 +17,7 @@ STAGGER_S: Final = 0.25
 AVOIDED_S: Final = 30.0
 """How long a server that failed is tried after the others."""
 
-KEPT_S: Final = 0.5
+MIN_CONNECTION_AGE_S: Final = 0.5
 """How long a new connection is kept: errors that arrive sooner may be from the previous server."""
 
 PORT_MAX: Final = 65_535
@@ -87,7 +87,10 @@ class Targets:
 
     def may_switch(self) -> bool:
         """Return whether an error of the chosen server is a reason to try another."""
-        return time.monotonic() >= self._connected_at + KEPT_S and len(self.in_order()) > 1
+        return (
+            time.monotonic() >= self._connected_at + MIN_CONNECTION_AGE_S
+            and len(self.in_order()) > 1
+        )
 
     def _read(self) -> None:
         if self._file is not None:

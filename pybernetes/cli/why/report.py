@@ -181,7 +181,9 @@ class _Inquiry:
 
     async def _scheduler(self) -> ExplainReply:
         call = partial(scheduling.ask, namespace=self._namespace, name=self._name)
-        return await evidence.ask("scheduler", self._connection.access, self._addresses, call)
+        return await evidence.call_component(
+            "scheduler", self._connection.access, self._addresses, call
+        )
 
     async def _output(self, found: Report, subject: str, reply: ExplainReply | None = None) -> str:
         if (spec := self._spec) and not data_dirs.is_in_docker(spec.data_dir):

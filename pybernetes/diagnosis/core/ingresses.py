@@ -62,7 +62,10 @@ def _backend(
             yield from (each.through(ref) for each in denials)
             return
     ports = abbreviate(
-        f"{it.port} ({it.name})" if it.name else str(it.port) for it in service.spec.ports
+        f"{service_port.port} ({service_port.name})"
+        if service_port.name
+        else str(service_port.port)
+        for service_port in service.spec.ports
     )
     summary = f"An Ingress routes to TCP port {backend_port}, which {root.title} does not have."
     step = f"Correct the backend's port: {kubectl('edit', ref)}"

@@ -44,47 +44,47 @@ def authenticated(
     `run` starts a coroutine; it may take the first step immediately.
     """
 
-    async def decide(stream: ServerStream, held: _Held) -> None:
+    async def decide(stream: ServerStream, buffer: _BufferedStream) -> None:
         try:
             peer = await check(stream.peer, stream.path.decode("latin-1"), stream.headers)
-            held.task, stream.checked_peer = None, peer
-            held.release(grpc(stream) if peer is not None and stream.is_open else refuse(stream))
+            buffer.task, stream.checked_peer = None, peer
+            buffer.release(grpc(stream) if peer is not None and stream.is_open else refuse(stream))
         except Exception as error:
             log.warning("cannot authenticate a call", error=repr(error))
             stream.respond(_UNAVAILABLE, end=True)
-            held.release(CLOSED_HANDLER)
+            buffer.release(CLOSED_HANDLER)
 
     def accept(stream: ServerStream) -> StreamHandler:
         if stream.peer.certificate is not None:
             return grpc(stream)
-        held = _Held()
-        held.task = run(decide(stream, held))
-        return held
+        buffer = _BufferedStream()
+        buffer.task = run(decide(stream, buffer))
+        return buffer
 
     return accept
 
 
-class _Held:
+class _BufferedStream:
     """Holds a stream's events until its handler is known, then forwards them."""
 
     def __init__(self) -> None:
         self._handler: StreamHandler | None = None
-        self._pieces: list[bytes] = []
+        self._chunks: list[bytes] = []
         self._has_ended = False
         self.task: asyncio.Task[None] | None = None
         """The pending authentication check."""
 
     def release(self, handler: StreamHandler) -> None:
         self._handler = handler
-        pieces, self._pieces = self._pieces, []
-        for piece in pieces:
-            handler.data_received(piece)
+        chunks, self._chunks = self._chunks, []
+        for chunk in chunks:
+            handler.data_received(chunk)
         if self._has_ended:
             handler.end_received()
 
     def data_received(self, data: bytes) -> None:
         if self._handler is None:
-            self._pieces.append(data)
+            self._chunks.append(data)
         else:
             self._handler.data_received(data)
 
@@ -98,7 +98,7 @@ class _Held:
             self._handler.writable()
 
     def closed(self, error_code: int | None) -> None:
-        self._pieces.clear()
+        self._chunks.clear()
         if self.task is not None:
             self.task.cancel()
         if self._handler is not None:

@@ -38,18 +38,20 @@ class ResourceClaimStatus:
         new, old = trees.members(attributes.new, "status"), trees.members(attributes.old, "status")
         verb = "patch" if attributes.is_patch else "update"
         is_binding = any(new.get(part) != old.get(part) for part in ("allocation", "reservedFor"))
-        if is_binding and (why := await self._refusal(user, _access(verb, "binding"))):
-            needs = f'resource="resourceclaims/binding", verb="{verb}" permission: {why}'
-            detail = f"changing status.allocation or status.reservedFor requires {needs}"
+        if is_binding and (denial := await self._refusal(user, _access(verb, "binding"))):
+            requirement = f'resource="resourceclaims/binding", verb="{verb}" permission: {denial}'
+            detail = f"changing status.allocation or status.reservedFor requires {requirement}"
             causes.append(checks.forbidden("status.allocation", detail))
         verbs = [f"arbitrary-node:{verb}"]
         if _is_on_allocated_node(user, new):
             verbs.insert(0, f"associated-node:{verb}")
         for driver in _changed_drivers(new, old) if new.get("allocation") is not None else ():
             accesses = [_access(each, "driver", attributes.namespace, driver) for each in verbs]
-            if why := await self._refusal(user, *accesses):
-                needs = f'resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" permission'
-                detail = f"changing status.devices requires {needs}: {why}"
+            if denial := await self._refusal(user, *accesses):
+                requirement = (
+                    f'resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" permission'
+                )
+                detail = f"changing status.devices requires {requirement}: {denial}"
                 causes.append(checks.forbidden("status.devices", detail))
         if causes:
             raise errors.invalid(attributes.resource, attributes.shown_name, causes)

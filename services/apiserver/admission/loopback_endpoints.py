@@ -66,6 +66,6 @@ def _addresses(tree: Json | None) -> Iterator[tuple[str, str]]:
         for index, address in enumerate(trees.items(endpoint, "addresses")):
             yield f"{path}.addresses[{index}]", address
     for path, subset in trees.indexed(tree or {}, "subsets"):
-        for listed in ("addresses", "notReadyAddresses"):
-            for place, address in trees.indexed(subset, listed, f"{path}."):
-                yield f"{place}.ip", trees.text(address, "ip")
+        for field in ("addresses", "notReadyAddresses"):
+            for address_path, address in trees.indexed(subset, field, f"{path}."):
+                yield f"{address_path}.ip", trees.text(address, "ip")

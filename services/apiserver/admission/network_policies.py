@@ -42,9 +42,9 @@ class NetworkPolicyEnforcement:
             warn("NetworkPolicies are not enforced: the cluster has no node that runs containers")
         for state in sorted({*states} - {policy_table.ENFORCED}, key=str):
             count = states.count(state)
-            where = "" if count == len(states) else f" on {count} of {len(states)} nodes"
+            scope = "" if count == len(states) else f" on {count} of {len(states)} nodes"
             cause = state or "the node agent does not support them"
-            warn(f"NetworkPolicies are not enforced{where}: {cause}")
+            warn(f"NetworkPolicies are not enforced{scope}: {cause}")
 
     def basis(self, attributes: Attributes) -> None:
         """The nodes may have changed."""

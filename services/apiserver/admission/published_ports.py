@@ -42,8 +42,8 @@ class PublishedPorts:
         resource, name, user = attributes.resource, attributes.shown_name, attributes.user
         access = Access(verb=VERB, resource="services", namespace=attributes.namespace, name=name)
         if user is not None and not (await self._authorizers.authorize(user, access)).allowed:
-            why = f'the annotation {changed[0]} needs the verb "{VERB}" on services'
-            raise errors.forbidden(resource, name, why)
+            reason = f'the annotation {changed[0]} needs the verb "{VERB}" on services'
+            raise errors.forbidden(resource, name, reason)
         if ANNOTATION not in changed:
             return
         text = new[ANNOTATION]

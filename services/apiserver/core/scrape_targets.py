@@ -22,9 +22,9 @@ def agent_address(node: Json) -> str:
     if shared:
         return str(shared)
     port = trees.count(node, "status.daemonEndpoints.kubeletEndpoint.Port")
-    for wanted in ("InternalIP", "Hostname"):
+    for address_type in ("InternalIP", "Hostname"):
         for address in trees.items(node, "status.addresses"):
-            if address.get("type") == wanted and port and (host := address.get("address")):
+            if address.get("type") == address_type and port and (host := address.get("address")):
                 return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
     return ""
 

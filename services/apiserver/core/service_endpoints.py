@@ -38,7 +38,7 @@ def kubernetes_slices(servers: Iterable[Endpoint]) -> list[Json]:
     return [
         {
             "metadata": {
-                "name": f"{SERVICE}-ipv{family}-{port}" if at else SERVICE,
+                "name": f"{SERVICE}-ipv{family}-{port}" if index else SERVICE,
                 "labels": {SERVICE_LABEL: SERVICE},
             },
             "addressType": f"IPv{family}",
@@ -47,7 +47,7 @@ def kubernetes_slices(servers: Iterable[Endpoint]) -> list[Json]:
             ],
             "ports": [{"name": PORT_NAME, "port": port, "protocol": "TCP"}],
         }
-        for at, ((family, port), addresses) in enumerate(groups)
+        for index, ((family, port), addresses) in enumerate(groups)
     ]
 
 

@@ -39,21 +39,21 @@ class HookIndex(Generic[H]):
         self._invocations: dict[RequestTarget, Sequence[Invocation[H]]] = {}
 
     def invocations(
-        self, place: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]
+        self, target: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]
     ) -> Sequence[Invocation[H]]:
         """Return the hooks whose rules match a request target; cached."""
-        found = self._invocations.get(place)
+        found = self._invocations.get(target)
         if found is None:
-            found = self._invocations[place] = tuple(self._matching(place, equivalents))
+            found = self._invocations[target] = tuple(self._matching(target, equivalents))
         return found
 
     def _matching(
-        self, place: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]
+        self, target: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]
     ) -> Iterator[Invocation[H]]:
-        if not self._hooks or self._is_exempt(place.resource):
+        if not self._hooks or self._is_exempt(target.resource):
             return
-        others = equivalents(place)
+        others = equivalents(target)
         for hook in self._hooks:
-            resource = hook.matcher.matched(place, others)
+            resource = hook.matcher.matched(target, others)
             if resource is not None:
                 yield Invocation(hook, resource)

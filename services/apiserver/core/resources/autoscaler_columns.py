@@ -15,10 +15,10 @@ from ..writing import convert
 _METRICS_SHOWN_MAX = 2
 
 
-def _targets(autoscaler: Json) -> str:
-    if autoscaler.get("apiVersion") == convert.OLD_AUTOSCALERS.api_version:
-        autoscaler = convert.to_storage(autoscaler, convert.OLD_AUTOSCALERS)
-    texts = list(_metric_texts(autoscaler))
+def _targets(hpa: Json) -> str:
+    if hpa.get("apiVersion") == convert.OLD_AUTOSCALERS.api_version:
+        hpa = convert.to_storage(hpa, convert.OLD_AUTOSCALERS)
+    texts = list(_metric_texts(hpa))
     if not texts:
         return cols.NONE
     rest = len(texts) - _METRICS_SHOWN_MAX
@@ -27,31 +27,33 @@ def _targets(autoscaler: Json) -> str:
     return ", ".join(texts)
 
 
-def _metric_texts(autoscaler: Json) -> Iterator[str]:
-    current = trees.items(autoscaler, "status.currentMetrics")
-    for index, metric in enumerate(trees.items(autoscaler, "spec.metrics")):
+def _metric_texts(hpa: Json) -> Iterator[str]:
+    current = trees.items(hpa, "status.currentMetrics")
+    for index, metric in enumerate(trees.items(hpa, "spec.metrics")):
         type_ = metric.get("type") or ""
         key = type_[:1].lower() + type_[1:]
         target = trees.members(metric, f"{key}.target")
-        found = trees.members(current[index], f"{key}.current") if index < len(current) else {}
-        yield _metric_text(type_, trees.text(metric, f"{key}.name"), target, found)
+        current_status = (
+            trees.members(current[index], f"{key}.current") if index < len(current) else {}
+        )
+        yield _metric_text(type_, trees.text(metric, f"{key}.name"), target, current_status)
 
 
-def _metric_text(type_: str, name: str, wanted: Json, found: Json) -> str:
+def _metric_text(type_: str, name: str, target_spec: Json, current_status: Json) -> str:
     prefix = f"{name}: " if type_ in ("Resource", "ContainerResource") else ""
-    if prefix and wanted.get("averageValue") is None:
-        utilization = wanted.get("averageUtilization")
+    if prefix and target_spec.get("averageValue") is None:
+        utilization = target_spec.get("averageUtilization")
         target = "<auto>" if utilization is None else f"{utilization}%"
-        now = found.get("averageUtilization")
-        return f"{prefix}{cols.UNKNOWN if now is None else f'{now}%'}/{target}"
-    if wanted.get("averageValue") is not None:
+        current_utilization = current_status.get("averageUtilization")
+        return f"{prefix}{cols.UNKNOWN if current_utilization is None else f'{current_utilization}%'}/{target}"
+    if target_spec.get("averageValue") is not None:
         suffix = " (avg)" if type_ in ("Object", "External") else ""
-        return f"{prefix}{_or_unknown(found, 'averageValue')}/{wanted['averageValue']}{suffix}"
-    return f"{_or_unknown(found, 'value')}/{wanted.get('value', cols.UNKNOWN)}"
+        return f"{prefix}{_or_unknown(current_status, 'averageValue')}/{target_spec['averageValue']}{suffix}"
+    return f"{_or_unknown(current_status, 'value')}/{target_spec.get('value', cols.UNKNOWN)}"
 
 
-def _or_unknown(found: Json, key: str) -> Any:
-    return found.get(key) or cols.UNKNOWN
+def _or_unknown(current_status: Json, key: str) -> Any:
+    return current_status.get(key) or cols.UNKNOWN
 
 
 COLUMNS = (

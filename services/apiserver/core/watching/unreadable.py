@@ -58,7 +58,7 @@ class _Version(msgspec.Struct, gc=False):
     storage: bool = False
 
 
-class _DefinitionSpec(msgspec.Struct, gc=False):
+class _CrdSpec(msgspec.Struct, gc=False):
     group: str
     scope: str
     names: _Names
@@ -69,12 +69,12 @@ class _DefinitionSpec(msgspec.Struct, gc=False):
             raise ValueError("no version is the storage version")
 
 
-class _Definition(_Object, gc=False):
-    spec: _DefinitionSpec
+class _Crd(_Object, gc=False):
+    spec: _CrdSpec
 
 
 _OBJECT: Final = msgspec.json.Decoder(_Object)
-_DEFINITION: Final = msgspec.json.Decoder(_Definition)
+_CRD: Final = msgspec.json.Decoder(_Crd)
 
 
 def decoding_fault(key: str, value: bytes, kind: str) -> str:
@@ -83,7 +83,7 @@ def decoding_fault(key: str, value: bytes, kind: str) -> str:
     `kind` is empty for custom resources.
     """
     try:
-        found = (_DEFINITION if kind == "CustomResourceDefinition" else _OBJECT).decode(value)
+        found = (_CRD if kind == "CustomResourceDefinition" else _OBJECT).decode(value)
         if not value.isascii():
             value.decode()  # the decoder does not check the strings that it skips
     except (ValueError, RecursionError) as error:
@@ -118,16 +118,16 @@ class StoredVersions:
 
 def read_error(group: str, plural: str, found: Sequence[Unreadable]) -> StorageReadError:
     """Return the error for a request that needs unreadable objects."""
-    shown = found[:KEYS_SHOWN_MAX]
-    listed = "; ".join(f"{each.key}: {each.why}" for each in shown)
-    if len(found) > len(shown):
-        listed += f"; and {len(found) - len(shown)} more"
+    reported = found[:KEYS_SHOWN_MAX]
+    summary = "; ".join(f"{each.key}: {each.why}" for each in reported)
+    if len(found) > len(reported):
+        summary += f"; and {len(found) - len(reported)} more"
     causes = [
         {"reason": "UnexpectedServerResponse", "field": each.key, "message": each.why}
-        for each in shown
+        for each in reported
     ]
     return StorageReadError(
-        f"failed to read one or more {qualified(group, plural)} from the storage: {listed}"
+        f"failed to read one or more {qualified(group, plural)} from the storage: {summary}"
         f" (restore what is missing, or delete with the option {OPTION})",
         details={"group": group, "kind": plural, "causes": causes},
     )

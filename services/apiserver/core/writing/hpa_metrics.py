@@ -42,10 +42,10 @@ _TARGET_TYPES: Final = {
 
 def to_v2(metrics: Any, member: str) -> list[Json]:
     """Convert an annotation's metrics to v2; those already in v2's form are kept."""
-    listed = metrics if isinstance(metrics, list) else []
+    items = metrics if isinstance(metrics, list) else []
     return [
         {key: _source_to_v2(key, part, member) for key, part in metric.items()}
-        for metric in listed
+        for metric in items
         if isinstance(metric, dict)
     ]
 
