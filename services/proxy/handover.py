@@ -82,14 +82,14 @@ class Predecessor:
         return not waiting.cancelled()
 
     async def release(self, settled: Callable[[], Awaitable[object]]) -> None:
-        """Let the old proxy go once we serve all its sockets, or have `settled` without some."""
+        """Release the old proxy once all its sockets are claimed, or else after `settled`."""
         try:
             await asyncio.wait_for(self._bound.is_all_claimed.wait(), UNCLAIMED_S)
         except TimeoutError:
             await settled()
         log.info("took over", unclaimed=len(self._bound.inherited))
         self._bound.close_inherited()
-        with self._connection, suppress(ConnectionError):  # it has exited already
+        with self._connection, suppress(ConnectionError):  # the old proxy has already exited
             self._connection.send(DONE)
 
 

@@ -1,4 +1,4 @@
-"""Serves `healthCheckNodePort`, which tells a load balancer whether a node has ready endpoints.
+"""Serves `healthCheckNodePort`, where load balancers check a node for ready endpoints.
 
 Source: kube-proxy, pkg/proxy/healthcheck/service_health.go.
 """
@@ -17,7 +17,7 @@ REQUEST_TIMEOUT_S: Final = 5.0
 CLIENTS_MAX: Final = 256
 """Beyond this, the oldest connection is closed."""
 REST_S: Final = 0.1
-"""Without descriptors, a listener rests this long."""
+"""How long a listener pauses when out of file descriptors."""
 
 
 class HealthChecks:
@@ -29,7 +29,7 @@ class HealthChecks:
         self._clients: dict[socket.socket, asyncio.TimerHandle] = {}
 
     def open(self, sock: socket.socket, route: Callable[[], Route]) -> None:
-        """Serve a listening, non-blocking socket, which is ours from now on."""
+        """Serve a listening, non-blocking socket, and take ownership of it."""
         self._listeners[sock] = route
         self._resume(sock)
 
@@ -66,7 +66,7 @@ class HealthChecks:
         self._loop.add_reader(client, self._read, client, bytearray(), self._listeners[sock]())
 
     def _read(self, client: socket.socket, request: bytearray, route: Route) -> None:
-        with suppress(OSError):  # the client is gone
+        with suppress(OSError):  # the client has disconnected
             try:
                 request += (received := client.recv(REQUEST_BYTES_MAX))
             except BlockingIOError:

@@ -42,10 +42,10 @@ class HostFirewall:
         self._guard = f"pybernetes-firewalld-{pods.network_address}"
         self._guarded: Sequence[Opening] = ()
         self._pods_in_rule = b"\1\0" + pods.network_address.packed[:2]
-        """How a comparison with the pod network looks in a rule."""
+        """The byte pattern of a comparison with the pod network in a rule."""
 
     def apply(self, wanted: Sequence[Opening]) -> list[Restriction]:
-        """Make these our only rules; return what stays closed. Raises OSError."""
+        """Replace the cluster's rules; return the remaining restrictions. Raises OSError."""
         chains = filter_chains()
         found: list[Restriction] = []
         for backend in _backends(chains):
@@ -98,7 +98,7 @@ class HostFirewall:
         script = "; ".join(openings.manual_rules(closed, self._bridge))
         cause, fix = "", f"sudo nft {shlex.quote(script)}"
         is_kill_switch = any(each.hook == nft.OUTPUT for each in closed)
-        if is_kill_switch and wanted:  # pods must not get out where the host may not
+        if is_kill_switch and wanted:  # pods must not bypass the host's own egress restrictions
             cause = "is left unchanged because it also restricts the host's own connections"
         allowed = () if is_kill_switch else wanted
         changes = [x for it in chains for x in openings.nftables_changes(it, self._pods, allowed)]
@@ -207,7 +207,7 @@ def _find(program: str) -> str | None:
 
 
 def _run(program: str, *arguments: str, stdin: str = "") -> str:
-    """Return what a program prints. Raises OSError."""
+    """Run a program and return its stdout. Raises OSError."""
     if (path := _find(program)) is None:
         raise OSError(f"{program} is not installed")
     try:

@@ -1,4 +1,4 @@
-"""When the proxy begins to serve and when it stops: on SIGTERM, or by a handover."""
+"""The proxy's startup and shutdown, on SIGTERM or by a handover."""
 
 import asyncio
 import signal
@@ -22,7 +22,7 @@ RESPONSES_S: Final = 2.0
 SETTLE_S: Final = 30.0
 """The longest wait for Ingresses and Gateways that may want an inherited socket."""
 FIRST_REVISION: Final = 1
-"""Every cache that has listed is past it."""
+"""Every cache that has completed its initial list is past this revision."""
 
 log = get_logger("app")
 
@@ -50,7 +50,7 @@ class Lifecycle:
         self._is_frozen = self._is_replaced = False
 
     def serve_dns(self) -> None:
-        """Start responding from the zone as it is."""
+        """Start serving DNS from the current zone."""
         if self._dns is not None:
             self._proxy.tasks.create_task(self._dns.run(), name="dns")
 
@@ -73,7 +73,7 @@ class Lifecycle:
         signal.raise_signal(signal.SIGTERM)
 
     async def drain(self) -> None:
-        """Finish what is in flight, after SIGTERM."""
+        """Finish in-flight requests after SIGTERM."""
         if not self._is_frozen:
             await self._status.drain(RPC_GRACE_S)
         if not self._is_replaced:

@@ -35,7 +35,7 @@ SO_SNDBUFFORCE: Final = 32
 NFGENMSG: Final = struct.Struct(">BBH")
 """Family, version, subsystem."""
 OURS: Final = "pybernetes"
-"""How the names of our tables begin."""
+"""The name prefix of our tables."""
 NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL)
 
 
@@ -56,7 +56,7 @@ class Nftables:
         self._request(b"".join((_frame(BATCH_BEGIN), *changes, _frame(BATCH_END))))
 
     def filter_chains(self) -> list[Chain]:
-        """Return the base chains that can drop IPv4 packets, in others' tables. Blocks."""
+        """Return the base chains of other programs that can drop IPv4 packets. Blocks."""
         found = []
         for family, chain in self._dump(nft.GET_CHAIN, {}):
             table, name = _text(chain[1]), _text(chain[3])
@@ -121,7 +121,7 @@ class Nftables:
                     yield body[0], attributes_in(body[NFGENMSG.size :])
 
     def _request(self, frames: bytes) -> None:
-        """The kernel handles them within `send`, and has queued any error by then."""
+        """Send frames. The kernel handles them within `send`, and has queued any error by then."""
         with self._connect() as kernel:
             kernel.setsockopt(SOL_NETLINK, NETLINK_CAP_ACK, 1)
             if len(frames) >= RESPONSE_BYTES_MAX:
@@ -169,7 +169,7 @@ async def foreign_change(events: socket.socket) -> None:
 
 
 async def _notified(events: socket.socket, matters: Callable[[int, bytes], bool]) -> None:
-    """Return after a notification that matters, or if notifications were lost."""
+    """Return after a relevant notification, or if notifications were lost."""
     loop = asyncio.get_running_loop()
     while True:
         try:

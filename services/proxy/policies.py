@@ -25,7 +25,7 @@ FILE_NAME: Final = "policies.json"
 
 
 class Policies:
-    """Does nothing where pods share the host's network."""
+    """Starts the enforcer on demand. Does nothing where pods share the host's network."""
 
     name = "network policies"
 
@@ -38,7 +38,7 @@ class Policies:
         network: Network,
         listeners: Listeners,
     ) -> None:
-        """If an earlier run had policies, `network` obeys them from now on. Blocks."""
+        """If an earlier run had policies, `network` enforces them from now on. Blocks."""
         self._policies: Informer[NetworkPolicy] | None = None
         self._enforcer: Enforcer | None = None
         if (nftables := network.nftables) is None:
@@ -57,7 +57,7 @@ class Policies:
             self._enforcer = create()
 
     def left(self) -> Iterator[str]:
-        """Say whether a change is not in force yet."""
+        """Yield a description of any change that is not enforced yet."""
         if self._enforcer is not None:
             yield from self._enforcer.left()
         elif self._policies is not None and self._policies.list():
@@ -84,6 +84,6 @@ def remove(config: Config) -> None:
 
 
 def _has_table(nftables: Nftables, config: Config) -> bool:
-    with suppress(OSError):  # without nftables, or the right to use it, we cannot have made one
+    with suppress(OSError):  # without nftables, or permission to use it, no table was created
         return nftables.has_table(policy_table.name(IPv4Network(config.cluster_cidr)))
     return False

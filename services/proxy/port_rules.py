@@ -72,7 +72,7 @@ class PortRules:
         self._fronts.add(front)
 
     def restore(self) -> None:
-        """Add the rules again that another program has deleted, as systemd-networkd does."""
+        """Reinstall rules that another program, such as systemd-networkd, has deleted."""
         with Netlink() as kernel:
             for front in self._fronts - self._installed(kernel):
                 self._install(kernel, front)
@@ -85,7 +85,7 @@ class PortRules:
                 kernel.change(RTM_DELRULE, 0, self._rule(front))
 
     def sweep(self) -> None:
-        """Remove what an earlier process added, and this one has not."""
+        """Remove stale rules left by an earlier process."""
         with Netlink() as kernel:
             for front in self._installed(kernel) - self._fronts:
                 kernel.change(RTM_DELRULE, 0, self._rule(front))

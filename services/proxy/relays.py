@@ -37,7 +37,7 @@ class GatewayRelay:
             self._slices.add_handler(self._slice_changed)
 
     async def synced(self) -> None:
-        """Wait until `routes` knows everything."""
+        """Wait until the caches that `routes` reads have synced."""
         await self._services.synced.wait()
         await self._slices.synced.wait()
 

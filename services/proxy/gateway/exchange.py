@@ -1,4 +1,4 @@
-"""One request on its way to a backend, and the response on its way back."""
+"""One proxied request and its response."""
 
 import asyncio
 from email.utils import formatdate
@@ -33,7 +33,7 @@ _HTTP1_FOR: Final = {"h2c": "http", "h2": "https"}
 
 
 def respond_directly(client: Client, response: Response, body: bytes = b"") -> None:
-    """Send a response of the gateway's own."""
+    """Send a response that the gateway generated itself."""
     response.headers.append((b"Date", formatdate(usegmt=True).encode()))
     client.respond(response, body, True)
 
@@ -76,7 +76,7 @@ class Exchange:
         rule: Rule,
         target: Target,
     ) -> None:
-        """`request` is as the backend gets it."""
+        """`request` is the rewritten request for the backend."""
         self.mirrors: tuple[Mirror, ...] = ()
         self.is_counted = True
         self.owes_continue = False
@@ -91,7 +91,7 @@ class Exchange:
         self._tried: tuple[Backend, ...] = ()
         self._tries = 0
         self._body: bytes | bytearray | None = b""
-        """All of it so far; None once a retry is impossible."""
+        """The body so far, buffered for retries; None once a retry is impossible."""
         self._body_bytes = 0
         self._trailers: Fields | None = None
         """None until the request is complete."""
@@ -104,7 +104,7 @@ class Exchange:
         client.exchange = self
 
     def start(self, body: bytes, is_end: bool) -> None:
-        """Begin, with as much of the body as has arrived."""
+        """Start forwarding, with the part of the body that has arrived."""
         self._gateway.exchanges.add(self)
         self._body, self._body_bytes = body, len(body)
         if is_end:
@@ -140,7 +140,6 @@ class Exchange:
         pool.connect(self, self._rule.connect_timeout_s)
 
     def connected(self, upstream: Upstream) -> None:
-        """Send the request on a new connection."""
         if self._backend is None:
             upstream.cancel()
             return
@@ -166,7 +165,6 @@ class Exchange:
             self._client.inform(Response(CONTINUE, []))
 
     def not_connected(self, error: OSError) -> None:
-        """Try another endpoint."""
         if self._backend is None:
             return
         try:
@@ -188,7 +186,7 @@ class Exchange:
         backend, self._backend = self._backend, None
         assert backend is not None
         self._gateway.endpoints.load.closed(backend)
-        if not is_reused:  # a pooled connection that was closed says nothing about its endpoint
+        if not is_reused:  # a closed pooled connection does not count against its endpoint
             self._tried += (backend,)
         if self._tries >= TRIES_MAX:
             self.fail(HttpError(502, "no endpoint of the Service responded"))
@@ -199,7 +197,7 @@ class Exchange:
     # --- the request ---
 
     def request_data(self, data: bytes) -> None:
-        """Forward a piece of the body."""
+        """Forward a chunk of the body."""
         self._active_s = monotonic()
         self._body_bytes += len(data)
         if 0 < self._rule.body_bytes_max < self._body_bytes:
@@ -230,12 +228,10 @@ class Exchange:
             self._upstream.finish(trailers)
 
     def pause_request(self) -> None:
-        """Stop reading from the client."""
         self._is_request_paused = True
         self._client.pause_reading()
 
     def resume_request(self) -> None:
-        """Go on reading from the client."""
         self._active_s = monotonic()
         if self._is_request_paused:
             self._is_request_paused = False
@@ -271,7 +267,7 @@ class Exchange:
                 response.headers = changed_headers(response.headers, changes)
 
     def response_data(self, data: bytes) -> None:
-        """Forward a piece of the body."""
+        """Forward a chunk of the body."""
         self._active_s = monotonic()
         self._client.send(data)
 
@@ -281,7 +277,7 @@ class Exchange:
         self._client.finish(trailers)
 
     def switched(self, response: Response, transport: asyncio.Transport, rest: bytes) -> None:
-        """Join the two connections."""
+        """Tunnel the client and backend connections after a protocol upgrade."""
         try:
             if not self._request.upgrade or not response.upgrade:
                 raise HttpError(502, "the backend switched protocols unexpectedly")
@@ -303,22 +299,20 @@ class Exchange:
         tunnel.backend.adopt(transport, rest)
 
     def pause_response(self) -> None:
-        """Stop reading from the backend."""
         self._is_response_paused = True
         if self._upstream is not None:
             self._upstream.pause_reading()
 
     def resume_response(self) -> None:
-        """Go on reading from the backend."""
         self._active_s = monotonic()
         self._is_response_paused = False
         if self._upstream is not None:
             self._upstream.resume_reading()
 
-    # --- the end ---
+    # --- timeouts and completion ---
 
     def check(self, now_s: float) -> None:
-        """Fail if the side that it waits for has been silent for too long."""
+        """Fail if the client or the backend has exceeded its idle timeout."""
         if self._is_response_paused:
             limit_s, status, reason = self._gateway.limits.stall_s, 408, "the client is not reading"
         elif self._upstream is None:
@@ -333,7 +327,6 @@ class Exchange:
             self.fail(HttpError(status, reason))
 
     def fail(self, error: HttpError) -> None:
-        """Respond with an error, or break off the response."""
         if self._is_done:
             return
         has_responded = self._status != 0
@@ -345,7 +338,7 @@ class Exchange:
             respond_directly(self._client, *error_response(error, is_grpc=self._request.is_grpc))
 
     def cancel(self) -> None:
-        """Give up the request."""
+        """Cancel the request."""
         if not self._is_done:
             if self._upstream is not None:
                 self._upstream.cancel()

@@ -15,13 +15,13 @@ NO_OWNER: Final = ""
 
 
 class RequestMetrics:
-    """The figures of all finished requests."""
+    """The metrics of all finished requests."""
 
     def __init__(self) -> None:
         self._owners: dict[str, tuple[Counter[int], Histogram]] = {}
 
     def __len__(self) -> int:
-        """Return the number of owners that have figures."""
+        """Return the number of owners that have metrics."""
         return len(self._owners)
 
     def observe(self, owner: str, status: int, duration_s: float) -> None:
@@ -33,7 +33,7 @@ class RequestMetrics:
         found[1].observe(duration_s)
 
     def retain(self, owners: Collection[str]) -> None:
-        """Forget the figures of deleted routes."""
+        """Drop the metrics of deleted routes."""
         self._owners = {
             owner: found
             for owner, found in self._owners.items()
@@ -41,7 +41,6 @@ class RequestMetrics:
         }
 
     def collect(self) -> "Iterator[Metric]":
-        """Yield the metrics."""
         yield labelled(
             "pybernetes_gateway_requests_total",
             "HTTP requests by Ingress or route, and status code.",

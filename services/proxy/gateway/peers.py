@@ -8,7 +8,7 @@ from ..core.gateway.messages import Fields, HttpError, Request, Response
 
 
 class Connection(Protocol):
-    """What the server needs to enforce timeouts and to stop."""
+    """A connection, as the server uses it for timeouts and shutdown."""
 
     def check(self, now_s: float) -> None:
         """Enforce timeouts."""
@@ -24,22 +24,22 @@ class RequestSink(Protocol):
     """An exchange, as its client sees it."""
 
     def request_data(self, data: bytes) -> None:
-        """Take a piece of the request's body."""
+        """Receive a chunk of the request body."""
 
     def request_end(self, trailers: Fields) -> None:
-        """Take the end of the request."""
+        """Receive the end of the request."""
 
     def pause_response(self) -> None:
         """Stop reading from the backend: the client is slower."""
 
     def resume_response(self) -> None:
-        """Go on reading from the backend."""
+        """Resume reading from the backend."""
 
     def fail(self, error: HttpError) -> None:
-        """Respond with an error, or break off the response."""
+        """Respond with an error, or abort a response that has started."""
 
     def cancel(self) -> None:
-        """Stop: the client is gone."""
+        """Cancel the request: the client has disconnected."""
 
 
 class ResponseSink(Protocol):
@@ -52,13 +52,13 @@ class ResponseSink(Protocol):
         """Try another endpoint."""
 
     def response_head(self, response: Response, body: bytes, is_end: bool) -> None:
-        """Take the head of a response, and as much of its body as has arrived."""
+        """Receive the head of a response, and the part of its body that has arrived."""
 
     def response_data(self, data: bytes) -> None:
-        """Take a piece of the response's body."""
+        """Receive a chunk of the response body."""
 
     def response_end(self, trailers: Fields) -> None:
-        """Take the end of the response."""
+        """Receive the end of the response."""
 
     def switched(self, response: Response, transport: asyncio.Transport, rest: bytes) -> None:
         """Take over a connection that now speaks another protocol, of which `rest` has arrived."""
@@ -67,33 +67,35 @@ class ResponseSink(Protocol):
         """Stop reading from the client: the backend is slower."""
 
     def resume_request(self) -> None:
-        """Go on reading from the client."""
+        """Resume reading from the client."""
 
     def disconnected(self, *, is_reused: bool, is_unprocessed: bool) -> None:
         """Retry or fail. `is_unprocessed`: the backend has certainly not acted on the request."""
 
     def fail(self, error: HttpError) -> None:
-        """Respond with an error, or break off the response."""
+        """Respond with an error, or abort a response that has started."""
 
 
 class Peer(Protocol):
-    """Where the body of a message goes."""
+    """The destination of a message body."""
 
     def send(self, data: bytes) -> None:
-        """Send a piece of the body."""
+        """Send a chunk of the body."""
 
     def finish(self, trailers: Fields) -> None:
         """End the message."""
 
     def pause_reading(self) -> None:
-        """Deliver no more of the other message's body than has been received."""
+        """Stop reading the peer's message; data that was already received may still be
+        delivered.
+        """
 
     def resume_reading(self) -> None:
-        """Go on delivering."""
+        """Resume reading the peer's message."""
 
 
 class Client(Peer, Protocol):
-    """Where a request came from. It forgets its exchange when the response ends."""
+    """The client's connection or stream. It clears `exchange` when the response ends."""
 
     exchange: RequestSink | None
 
@@ -104,10 +106,10 @@ class Client(Peer, Protocol):
         """Send the head of the response and the beginning of its body."""
 
     def interrupt(self, error: HttpError) -> None:
-        """End a response so that the client can tell that it is incomplete."""
+        """Abort a response so that the client can detect that it is incomplete."""
 
     def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
-        """Send a 101 response; give up the connection, and what was received after the request."""
+        """Send a 101 response; return the transport and any bytes received after the request."""
 
 
 class Mirror(Protocol):
@@ -116,7 +118,7 @@ class Mirror(Protocol):
     exchange: RequestSink | None
 
     def copy(self, data: bytes) -> None:
-        """Forward a piece of the body, or give up if the backend is too slow."""
+        """Forward a chunk of the body, or cancel the mirror if its backend is too slow."""
 
 
 class Upstream(Peer, Protocol):
@@ -126,7 +128,7 @@ class Upstream(Peer, Protocol):
         """Send the head of the request and the beginning of its body."""
 
     def cancel(self) -> None:
-        """Give up the request, without a further call to the exchange."""
+        """Cancel the request, without a further call to the exchange."""
 
 
 Spawn = Callable[..., None]

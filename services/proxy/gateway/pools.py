@@ -1,4 +1,4 @@
-"""Connections to backends: opening them, and keeping them for the next request."""
+"""Backend connection pools, and the dialer that opens their connections."""
 
 import asyncio
 import errno
@@ -21,7 +21,10 @@ class Dialer:
     def __init__(self, network: Network, limits: GatewayLimits, spawn: Spawn, room: int) -> None:
         self.connections: set[Connection] = set()
         self.own_addresses: set[tuple[str, int]] = set()
-        """Where the gateway listens. A request sent there would loop and use up all connections."""
+        """The gateway's own addresses.
+
+        A request sent there would loop and use up all connections.
+        """
         self.idle_s = limits.backend_idle_s
         self.spawn = spawn
         self._network = network
@@ -76,7 +79,7 @@ class Http1Pool:
         return None
 
     def connect(self, exchange: ResponseSink, timeout_s: float) -> None:
-        """Open a connection, and tell the exchange the result."""
+        """Open a connection, and report the result to the exchange."""
         self._dialer.spawn(self._connect, exchange, timeout_s)
 
     async def _connect(self, exchange: ResponseSink, timeout_s: float) -> None:
@@ -88,7 +91,8 @@ class Http1Pool:
             if not connection.is_usable:
                 raise ConnectionResetError(errno.ECONNRESET, "closed by the backend")
         except OSError as error:
-            dialer.connections.discard(connection)  # after a timeout, uvloop does not tell it
+            # after a timeout, uvloop does not call connection_lost
+            dialer.connections.discard(connection)
             exchange.not_connected(error)
         else:
             exchange.connected(connection)
@@ -109,7 +113,7 @@ class Http2Pool:
         self._is_tls = is_tls
         self._connections: list[Http2Backend] = []
         self._waiting: list[ResponseSink] = []
-        """Those that will share the connection being opened."""
+        """The exchanges that will share the connection being opened."""
         self._is_open = True
 
     def take(self) -> Upstream | None:
@@ -120,7 +124,7 @@ class Http2Pool:
         return None
 
     def connect(self, exchange: ResponseSink, timeout_s: float) -> None:
-        """Wait for a new connection, and tell the exchange the result."""
+        """Wait for a new connection, and report the result to the exchange."""
         if not 0 < len(self._waiting) < STREAMS_MAX:
             self._waiting = []
             self._dialer.spawn(self._connect, self._waiting, timeout_s)

@@ -35,12 +35,12 @@ if TYPE_CHECKING:
 
 Address = tuple[str, int]
 Report = Callable[[str, Address, OSError | None], None]
-"""Takes an owner, an address of it, and why it cannot be bound; None once it is bound again."""
+"""Called with an owner, an address and its bind error; with None once it is bound again."""
 
 ACCEPTS_MAX: Final = 64
 """In one turn of the event loop."""
 ACCEPT_PAUSE_S: Final = 0.1
-"""Without file descriptors or memory; the backlog keeps the clients."""
+"""The pause when out of file descriptors or memory; clients wait in the backlog."""
 DESCRIPTOR_SHARE: Final = 4
 DRAIN_POLL_S: Final = 0.02
 PRUNE_MIN: Final = 16
@@ -112,7 +112,7 @@ class GatewayServer:
             self._prune()
 
     def freeze(self) -> None:
-        """Keep the ports as they are, and stop trying those that could not be bound."""
+        """Ignore further port changes, and stop retrying failed binds."""
         self._is_serving = False
         self._unbound.clear()
 
@@ -199,7 +199,7 @@ class GatewayServer:
                     self._loop.remove_reader(listener.fileno())
                     self._loop.call_later(ACCEPT_PAUSE_S, self._listen, listener, site)
                     return
-                continue  # this client is gone already
+                continue  # this client has already disconnected
             if len(self._gateway.clients) + len(self._accepted) + self._handshakes >= self._room:
                 self._refused += 1
                 sock.close()
@@ -260,7 +260,7 @@ class GatewayServer:
         except RuntimeError:  # the task group is stopping, and `_run` closes everything
             coroutine.close()
 
-    # --- timeouts, and the end ---
+    # --- timeouts and shutdown ---
 
     async def _run(self) -> None:
         gateway = self._gateway

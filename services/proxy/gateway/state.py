@@ -13,10 +13,10 @@ from .peers import Connection
 
 
 class Timed(Protocol):
-    """Something with timeouts."""
+    """A connection or exchange with timeouts."""
 
     def check(self, now_s: float) -> None:
-        """Enforce them."""
+        """Enforce timeouts."""
 
 
 class Gateway:
@@ -39,8 +39,8 @@ class Site:
     def __init__(self, router: Router) -> None:
         self.router = router
         self.connections: set[Connection] = set()
-        """Those that speak HTTP, to drain when the port is removed."""
+        """The HTTP connections, to drain when the port is removed."""
         self.is_open = True
         self.sockets: dict[Place, socket.socket] = {}
         self.error: OSError | None = None
-        """Why it does not listen everywhere."""
+        """The bind error, if any socket could not be bound."""

@@ -1,4 +1,4 @@
-"""What the gateway needs to know about a TCP connection, and asyncio does not tell."""
+"""TCP connection state that asyncio does not expose."""
 
 import asyncio
 import fcntl
@@ -11,12 +11,12 @@ _ESTABLISHED: Final = b"\x01"
 
 
 def has_peer_closed(sock: socket.socket) -> bool:
-    """Tell whether a FIN or a reset has arrived, even behind unread bytes."""
+    """Return whether a FIN or a reset has arrived, even behind unread bytes."""
     return sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != _ESTABLISHED
 
 
 def has_unacknowledged_bytes(transport: asyncio.Transport) -> bool:
-    """Tell whether something that was written has not reached the peer."""
+    """Return whether any written bytes have not reached the peer."""
     if transport.get_write_buffer_size():
         return True
     descriptor = transport.get_extra_info("socket").fileno()
@@ -24,7 +24,7 @@ def has_unacknowledged_bytes(transport: asyncio.Transport) -> bool:
 
 
 def half_close(transport: asyncio.Transport) -> None:
-    """Send a FIN after what is buffered."""
+    """Send a FIN after the buffered data."""
     try:
         transport.write_eof()
     except OSError:  # the peer has reset the connection

@@ -10,7 +10,7 @@ from .peers import Connection
 
 
 class Tunnel:
-    """Two ends. Each is attached to a transport as its protocol."""
+    """A pair of ends, each attached to a transport as its protocol."""
 
     def __init__(
         self,
@@ -32,7 +32,7 @@ class Tunnel:
         connections.add(self)
 
     def close(self) -> None:
-        """Close both ends, after what is buffered for them."""
+        """Close both ends after flushing their buffers."""
         self.is_closing = True
         for end in (self.client, self.backend):
             if end.transport is not None and not end.transport.is_closing():
@@ -41,16 +41,14 @@ class Tunnel:
             self._forget()
 
     def check(self, now_s: float) -> None:
-        """Enforce timeouts."""
         limit_s = self._stall_s if self.is_closing else self._idle_s
         if limit_s and now_s - self.active_s > limit_s:
             self.abort()
 
     def drain(self) -> None:
-        """Go on: only the two peers know when they are done."""
+        """Do nothing: only the two peers know when a tunnel is finished."""
 
     def abort(self) -> None:
-        """Close at once."""
         self.is_closing = True
         for end in (self.client, self.backend):
             if end.transport is not None:
@@ -84,7 +82,7 @@ class End(asyncio.Protocol):
             self.data_received(received)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Send what the other end has received so far."""
+        """Flush the data that the other end has received so far."""
         self.transport = cast("asyncio.Transport", transport)
         other = self.other
         if other._early and other.transport is not None and not other._is_eof:
@@ -126,7 +124,7 @@ class End(asyncio.Protocol):
             source.pause_reading()
 
     def resume_writing(self) -> None:
-        """Go on reading from the other end."""
+        """Resume reading from the other end."""
         if (source := self._source()) is not None:
             source.resume_reading()
 

@@ -65,7 +65,7 @@ class _Followed(Generic[T, V]):
 
 
 class Enforcer:
-    """Until the caches have synced, the kernel keeps the table of the last run."""
+    """Enforces policies. Until the caches have synced, the kernel keeps the last run's table."""
 
     def __init__(
         self,
@@ -101,7 +101,7 @@ class Enforcer:
         self._fronts_changed(listeners.routes)
 
     def left(self) -> Iterator[str]:
-        """Say whether a change is not in force yet."""
+        """Yield a description of any change that is not enforced yet."""
         if self._changed.is_set() or self._is_busy or not self._is_synced:
             yield self._error or "applying changes"
 
@@ -123,7 +123,10 @@ class Enforcer:
                 self._client.progress.moved()
 
     def _restore(self) -> None:
-        """With a table but no saved state, every pod is unknown, and so closed."""
+        """Load the saved state.
+
+        With a table but no saved state, every pod is unknown, and so blocked.
+        """
         for update in () if self._saved is None else self._saved.load():
             self._state.apply(update)
         self._policies.stale.update(self._state.policies)
@@ -143,7 +146,7 @@ class Enforcer:
         self._changed.set()
 
     def _service_changed(self, old: Service | None, new: Service | None) -> None:
-        """Likewise for the gateway's listeners."""
+        """Update the gateway's listeners at once, as `_fronts_changed` does for routes."""
         if new is not None and (fronts := gateway_fronts(new)) is not None:
             self._state.put_gateway(key_of(new), fronts)
 
@@ -165,7 +168,7 @@ class Enforcer:
             self._changed.set()
 
     async def _read(self) -> bool:
-        """Apply what has changed in the caches; return False if that has to be tried again."""
+        """Apply the changes in the caches; return False if a retry is needed."""
         state, pods = self._state, self._pods.take()
         is_starting = not self._is_synced or (not state.policies and bool(self._policies.stale))
         is_opening = bool(state.policies) and any(state.is_new(*each) for each in pods)
@@ -205,7 +208,7 @@ class Enforcer:
             self._events.event(policy, "Warning", "PolicyTooLarge", error)
 
     async def _write(self) -> bool:
-        """Bring the kernel up to date; return False if that has to be tried again."""
+        """Update the kernel's table; return False if a retry is needed."""
         self._state.compile_fronts()
         compiler = self._state.compiler
         try:

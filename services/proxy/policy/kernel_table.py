@@ -63,7 +63,7 @@ class KernelTable:
             return self.exists()
         try:
             self._nftables.commit(messages)
-        except OSError as error:  # somebody has edited the table, or the change is too large
+        except OSError as error:  # the table was edited externally, or the change is too large
             log.info("cannot update the nftables table, will replace it", error=str(error))
             return False
         return True

@@ -1,7 +1,7 @@
-"""The last known policies and pods on disk, which a restarted proxy obeys until it has synced.
+"""The last known policies and pods on disk, which a restarted proxy enforces until it has synced.
 
 As in `snapshot`, a line with the whole state is followed by updates, and a file from before a
-reboot is ignored. Here the boot ID has the first line.
+reboot is ignored. Here the first line is the boot ID.
 """
 
 import os
@@ -21,14 +21,14 @@ log = get_logger("policy")
 
 
 class SavedPolicies:
-    """The file. Its methods block."""
+    """The state file. Its methods block."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
         self._room_bytes = 0
 
     def load(self) -> Iterator[Update]:
-        """Yield what is readable; a crash can cut off the last line."""
+        """Yield the readable updates; a crash can truncate the last line."""
         try:
             boot_id, *lines = self._path.read_bytes().split(b"\n")
             if boot_id == BOOT_ID.read_bytes().strip():
@@ -58,5 +58,5 @@ class SavedPolicies:
                 self._room_bytes = max(len(content), UPDATES_BYTES_MIN)
         except OSError as error:
             log.warning("cannot save the policies", path=str(self._path), error=str(error))
-            with suppress(OSError):  # an outdated file would allow what is denied by now
+            with suppress(OSError):  # an outdated file could allow traffic that is now denied
                 self._path.unlink()
