@@ -117,8 +117,8 @@ async def wait_for_successor(
 
 def _send(connection: socket.socket, sockets: list[tuple[Key, socket.socket]]) -> None:
     for first in range(0, len(sockets), SOCKETS_MAX):
-        keys, some = zip(*sockets[first : first + SOCKETS_MAX], strict=True)
-        socket.send_fds(connection, [msgspec.json.encode(keys)], [each.fileno() for each in some])
+        keys, batch = zip(*sockets[first : first + SOCKETS_MAX], strict=True)
+        socket.send_fds(connection, [msgspec.json.encode(keys)], [each.fileno() for each in batch])
     connection.send(b"[]")
 
 

@@ -16,7 +16,7 @@ REQUEST_BYTES_MAX: Final = 8 << 10
 REQUEST_TIMEOUT_S: Final = 5.0
 CLIENTS_MAX: Final = 256
 """Beyond this, the oldest connection is closed."""
-REST_S: Final = 0.1
+ACCEPT_PAUSE_S: Final = 0.1
 """How long a listener pauses when out of file descriptors."""
 
 
@@ -44,7 +44,7 @@ class HealthChecks:
         for sock in list(self._listeners):
             self.close(sock)
         for client in list(self._clients):
-            self._end(client)
+            self._close_client(client)
 
     def _resume(self, sock: socket.socket) -> None:
         if sock in self._listeners:
@@ -57,12 +57,12 @@ class HealthChecks:
             return
         except OSError:
             self._loop.remove_reader(sock)
-            self._loop.call_later(REST_S, self._resume, sock)
+            self._loop.call_later(ACCEPT_PAUSE_S, self._resume, sock)
             return
         if len(self._clients) >= CLIENTS_MAX:
-            self._end(next(iter(self._clients)))
+            self._close_client(next(iter(self._clients)))
         client.setblocking(False)
-        self._clients[client] = self._loop.call_later(REQUEST_TIMEOUT_S, self._end, client)
+        self._clients[client] = self._loop.call_later(REQUEST_TIMEOUT_S, self._close_client, client)
         self._loop.add_reader(client, self._read, client, bytearray(), self._listeners[sock]())
 
     def _read(self, client: socket.socket, request: bytearray, route: Route) -> None:
@@ -76,9 +76,9 @@ class HealthChecks:
                 client.send(head if request.startswith(b"HEAD ") else head + body)
             elif received and len(request) < REQUEST_BYTES_MAX:
                 return
-        self._end(client)
+        self._close_client(client)
 
-    def _end(self, client: socket.socket) -> None:
+    def _close_client(self, client: socket.socket) -> None:
         self._clients.pop(client).cancel()
         self._loop.remove_reader(client)
         client.close()

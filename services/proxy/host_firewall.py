@@ -44,17 +44,17 @@ class HostFirewall:
         self._pods_in_rule = b"\1\0" + pods.network_address.packed[:2]
         """The byte pattern of a comparison with the pod network in a rule."""
 
-    def apply(self, wanted: Sequence[Opening]) -> list[Restriction]:
+    def apply(self, desired: Sequence[Opening]) -> list[Restriction]:
         """Replace the cluster's rules; return the remaining restrictions. Raises OSError."""
         chains = filter_chains()
         found: list[Restriction] = []
         for backend in _backends(chains):
             try:
-                found += self._apply_iptables(backend, _iptables(backend), wanted)
+                found += self._apply_iptables(backend, _iptables(backend), desired)
             except OSError as error:
                 if INCOMPATIBLE.search(str(error)):
                     continue  # only nft can edit it; otherwise its rules would break iptables
-                if wanted and (
+                if desired and (
                     backend == "legacy" or any(x.is_iptables and x.denies for x in chains)
                 ):
                     cause = f"cannot open the host's iptables-{backend} rules for pods: {error}"
@@ -63,9 +63,9 @@ class HostFirewall:
                 chains = [each for each in chains if not each.is_iptables]
         for (_, table), group in groupby(chains, lambda each: (each.family, each.table)):
             if table == FIREWALLD:
-                found += self._apply_firewalld(wanted)
+                found += self._apply_firewalld(desired)
             elif not table.startswith(FIREWALLD):
-                found += self._apply_nftables([*group], wanted)
+                found += self._apply_nftables([*group], desired)
         if not any(each.table.startswith(FIREWALLD) for each in chains):
             self._set_guard(())
         return found
@@ -76,10 +76,10 @@ class HostFirewall:
             raise OSError("; ".join(each.cause for each in failures))
 
     def _apply_iptables(
-        self, backend: str, listing: Sequence[str], wanted: Sequence[Opening]
+        self, backend: str, listing: Sequence[str], desired: Sequence[Opening]
     ) -> Iterator[Restriction]:
         for chain in (*openings.HOOKS, "DOCKER"):
-            if commands := openings.iptables_changes(listing, chain, self._pods, wanted):
+            if commands := openings.iptables_changes(listing, chain, self._pods, desired):
                 script = "\n".join(("*filter", *commands, "COMMIT\n"))
                 try:
                     _run(f"{_iptables_program(backend)}-restore", "-w", "--noflush", stdin=script)
@@ -87,52 +87,56 @@ class HostFirewall:
                 except OSError as error:
                     flags = {"INPUT": "i", "FORWARD": "io"}.get(chain, "o")
                     rules = [f"{chain} -{x} {self._bridge or ANY_BRIDGE} -j ACCEPT" for x in flags]
-                    if not wanted or any(f"-A {each}" not in listing for each in rules):
+                    if not desired or any(f"-A {each}" not in listing for each in rules):
                         fix = " && ".join(f"sudo iptables-{backend} -I {each}" for each in rules)
                         yield Restriction(f"cannot change the iptables chain {chain}: {error}", fix)
 
     def _apply_nftables(
-        self, chains: Sequence[Chain], wanted: Sequence[Opening]
+        self, chains: Sequence[Chain], desired: Sequence[Opening]
     ) -> Iterator[Restriction]:
-        first, closed = chains[0], [each for each in chains if each.denies]
-        script = "; ".join(openings.manual_rules(closed, self._bridge))
+        first, denying = chains[0], [each for each in chains if each.denies]
+        script = "; ".join(openings.manual_rules(denying, self._bridge))
         cause, fix = "", f"sudo nft {shlex.quote(script)}"
-        is_kill_switch = any(each.hook == nft.OUTPUT for each in closed)
-        if is_kill_switch and wanted:  # pods must not bypass the host's own egress restrictions
+        is_kill_switch = any(each.hook == nft.OUTPUT for each in denying)
+        if is_kill_switch and desired:  # pods must not bypass the host's own egress restrictions
             cause = "is left unchanged because it also restricts the host's own connections"
-        allowed = () if is_kill_switch else wanted
-        changes = [x for it in chains for x in openings.nftables_changes(it, self._pods, allowed)]
+        allowed = () if is_kill_switch else desired
+        changes = [
+            x for chain in chains for x in openings.nftables_changes(chain, self._pods, allowed)
+        ]
         if changes:
             try:
                 self._nftables.commit(changes, first.family)
                 log.info("changed nftables rules", table=first.table_name)
             except OSError as error:
-                if not wanted:
+                if not desired:
                     raise
                 cause = f"cannot be changed ({error.strerror})"
                 if isinstance(error, PermissionError):
                     cause = "can be changed only by the program that owns it"
                     fix = f"add these rules to that program's configuration: {script}"
-        marks = (self._pods_in_rule, (self._bridge or ANY_BRIDGE[:-1]).encode())
-        if cause and not any(self._nftables.mentions(first.family, first.table, *marks)):
+        patterns = (self._pods_in_rule, (self._bridge or ANY_BRIDGE[:-1]).encode())
+        if cause and not any(self._nftables.mentions(first.family, first.table, *patterns)):
             name = f"the nftables table {first.table_name}"
             yield Restriction(f"{name} drops the packets of pods, and {cause}", fix)
 
-    def _apply_firewalld(self, wanted: Sequence[Opening]) -> Iterator[Restriction]:
+    def _apply_firewalld(self, desired: Sequence[Opening]) -> Iterator[Restriction]:
         """Put the bridge into the zone `trusted`; firewalld's table is closed to other programs.
 
         As a pattern, the name does not conflict with the zone that Docker gives its bridges.
         """
         name = (self._bridge or ANY_BRIDGE[:-1]).encode()
-        marks = (nft.encode({1: each}) for each in (name, name.ljust(INTERFACE_NAME_BYTES, b"\0")))
-        is_trusted, *has_zone = self._nftables.mentions(
-            nft.INET, FIREWALLD, *marks, self._pods_in_rule
+        patterns = (
+            nft.encode({1: each}) for each in (name, name.ljust(INTERFACE_NAME_BYTES, b"\0"))
         )
-        is_ours_to_open = bool(wanted) and not any(has_zone)
+        is_trusted, *has_zone = self._nftables.mentions(
+            nft.INET, FIREWALLD, *patterns, self._pods_in_rule
+        )
+        should_open = bool(desired) and not any(has_zone)
         try:
-            self._set_guard(wanted if is_ours_to_open else ())
-            if (is_ours_to_open and not is_trusted) or (is_trusted and not wanted):
-                option = f"--{'add' if wanted else 'remove'}-interface={name.decode()}+"
+            self._set_guard(desired if should_open else ())
+            if (should_open and not is_trusted) or (is_trusted and not desired):
+                option = f"--{'add' if desired else 'remove'}-interface={name.decode()}+"
                 _run("firewall-cmd", "--zone=trusted", option)
                 log.info("changed firewalld's zone trusted", option=option)
         except OSError as error:
@@ -140,13 +144,13 @@ class HostFirewall:
             cause = f"cannot change firewalld's zone for the packets of pods: {error}"
             yield Restriction(cause, f"{fix} && sudo firewall-cmd --reload")
 
-    def _set_guard(self, wanted: Sequence[Opening]) -> None:
+    def _set_guard(self, desired: Sequence[Opening]) -> None:
         exists = self._nftables.has_table(self._guard)
-        if wanted and not (exists and wanted == self._guarded):
-            self._nftables.commit(openings.guard(self._guard, self._pods, wanted))
-        elif exists and not wanted:
+        if desired and not (exists and desired == self._guarded):
+            self._nftables.commit(openings.guard(self._guard, self._pods, desired))
+        elif exists and not desired:
             self._nftables.remove(self._guard)
-        self._guarded = wanted
+        self._guarded = desired
 
 
 def active() -> list[str]:
@@ -211,7 +215,7 @@ def _run(program: str, *arguments: str, stdin: str = "") -> str:
     if (path := _find(program)) is None:
         raise OSError(f"{program} is not installed")
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [path, *arguments],
             input=stdin,
             capture_output=True,
@@ -222,6 +226,6 @@ def _run(program: str, *arguments: str, stdin: str = "") -> str:
         )
     except subprocess.TimeoutExpired as error:
         raise OSError(f"{program} did not finish within {PROGRAM_TIMEOUT_S:.0f} s") from error
-    if done.returncode:
-        raise OSError(f"{program}: {' '.join(done.stderr.split()).removesuffix('.')}")
-    return done.stdout
+    if result.returncode:
+        raise OSError(f"{program}: {' '.join(result.stderr.split()).removesuffix('.')}")
+    return result.stdout

@@ -34,7 +34,7 @@ SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NETLINK_CAP_ACK = 270, 1, 10
 SO_SNDBUFFORCE: Final = 32
 NFGENMSG: Final = struct.Struct(">BBH")
 """Family, version, subsystem."""
-OURS: Final = "pybernetes"
+TABLE_PREFIX: Final = "pybernetes"
 """The name prefix of our tables."""
 NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL)
 
@@ -52,7 +52,9 @@ class Nftables:
 
     def commit(self, messages: Sequence[nft.Message], family: int = nft.IPV4) -> None:
         """Apply all changes or none. Blocks."""
-        changes = (_frame(SUBSYSTEM << 8 | kind, how, body, family) for kind, how, body in messages)
+        changes = (
+            _frame(SUBSYSTEM << 8 | kind, flags, body, family) for kind, flags, body in messages
+        )
         self._request(b"".join((_frame(BATCH_BEGIN), *changes, _frame(BATCH_END))))
 
     def filter_chains(self) -> list[Chain]:
@@ -61,10 +63,12 @@ class Nftables:
         for family, chain in self._dump(nft.GET_CHAIN, {}):
             table, name = _text(chain[1]), _text(chain[3])
             is_filter = family in nft.FAMILIES and _text(chain.get(7, b"")) == "filter"
-            if is_filter and not table.startswith(OURS):
+            if is_filter and not table.startswith(TABLE_PREFIX):
                 hook = int.from_bytes(attributes_in(chain[4])[1])
                 rules = self._dump(nft.GET_RULE, {1: table, 2: name}, family)
-                listed = tuple(Rule(it[3], it.get(4, b""), it.get(7, b"")) for _, it in rules)
+                listed = tuple(
+                    Rule(rule[3], rule.get(4, b""), rule.get(7, b"")) for _, rule in rules
+                )
                 drops = int.from_bytes(chain[5]) == nft.DROP
                 found.append(Chain(family, table, name, hook, drops, listed))
         return sorted(found)
@@ -108,15 +112,15 @@ class Nftables:
             yield events
 
     def _dump(
-        self, kind: int, only: nft.Attributes, family: int = 0
+        self, kind: int, selector: nft.Attributes, family: int = 0
     ) -> Iterator[tuple[int, Mapping[int, bytes]]]:
         """Yield the family and the attributes of each object."""
         with self._connect() as kernel:
-            kernel.send(_frame(SUBSYSTEM << 8 | kind, NLM_F_DUMP, only, family))
+            kernel.send(_frame(SUBSYSTEM << 8 | kind, NLM_F_DUMP, selector, family))
             while True:
                 _raise_errors(received := kernel.recv(RESPONSE_BYTES_MAX))
-                for told, body in messages_in(received):
-                    if told == NLMSG_DONE:
+                for message_type, body in messages_in(received):
+                    if message_type == NLMSG_DONE:
                         return
                     yield body[0], attributes_in(body[NFGENMSG.size :])
 
@@ -159,16 +163,16 @@ def _raise_errors(received: bytes) -> None:
 async def foreign_change(events: socket.socket) -> None:
     """Return once a table was deleted, or another program's table, chain or rule has changed."""
 
-    def matters(kind: int, body: bytes) -> bool:
+    def is_relevant(kind: int, body: bytes) -> bool:
         if kind > nft.DELETE_RULE:
             return False
         table = _text(attributes_in(body[NFGENMSG.size :])[1])
-        return kind == nft.DELETE_TABLE or not table.startswith(OURS)
+        return kind == nft.DELETE_TABLE or not table.startswith(TABLE_PREFIX)
 
-    await _notified(events, matters)
+    await _notified(events, is_relevant)
 
 
-async def _notified(events: socket.socket, matters: Callable[[int, bytes], bool]) -> None:
+async def _notified(events: socket.socket, is_relevant: Callable[[int, bytes], bool]) -> None:
     """Return after a relevant notification, or if notifications were lost."""
     loop = asyncio.get_running_loop()
     while True:
@@ -178,5 +182,5 @@ async def _notified(events: socket.socket, matters: Callable[[int, bytes], bool]
             if error.errno != errno.ENOBUFS:
                 raise
             return
-        if any(matters(kind ^ SUBSYSTEM << 8, body) for kind, body in messages_in(received)):
+        if any(is_relevant(kind ^ SUBSYSTEM << 8, body) for kind, body in messages_in(received)):
             return

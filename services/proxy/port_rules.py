@@ -1,6 +1,6 @@
 """Delivers one port of an address that this machine does not have to the proxy's listener.
 
-Making the address local would let anybody who can create a Service cut the host off from it, and
+Making the address local would let any user who can create a Service cut the host off from it, and
 have the host answer ARP for it. A policy routing rule takes only the Service's port, as
 kube-proxy's rules do:
 

@@ -42,16 +42,16 @@ class GatewayRelay:
         await self._slices.synced.wait()
 
     def routes(
-        self, paths: Iterable[Path], here: Collection[IPv4Address]
+        self, paths: Iterable[Path], local_addresses: Collection[IPv4Address]
     ) -> dict[IPv4Network, Path]:
         """Return the route of each address."""
-        part = self._slices.get(*API_SERVERS)
-        if not self._addresses or part is None or part.address_type != "IPv4":
+        endpoint_slice = self._slices.get(*API_SERVERS)
+        if not self._addresses or endpoint_slice is None or endpoint_slice.address_type != "IPv4":
             return {}
-        ready = (each for each in part.endpoints if is_ready(each.conditions))
+        ready = (each for each in endpoint_slice.endpoints if is_ready(each.conditions))
         servers = {IPv4Address(address) for each in ready for address in each.addresses}
         addresses = (address for each in self._addresses.values() for address in each)
-        return dict(machines.relays(addresses, servers, paths, here))
+        return dict(machines.relays(addresses, servers, paths, local_addresses))
 
     def _service_changed(self, old: Service | None, new: Service | None) -> None:
         if old is not None and self._addresses.pop(key_of(old), None) is not None:
@@ -59,8 +59,8 @@ class GatewayRelay:
         if new is not None and new.metadata.labels.get(PROXY_NAME_LABEL) == CONTROLLER_NAME:
             texts = (new.spec.cluster_ip, *(each.ip for each in new.status.load_balancer.ingress))
             found = (IPv4Address(each) for each in texts if "." in each and ":" not in each)
-            ours = (self._networks.services, self._networks.load_balancers or ())
-            self._addresses[key_of(new)] = [x for x in found if any(x in each for each in ours)]
+            networks = (self._networks.services, self._networks.load_balancers or ())
+            self._addresses[key_of(new)] = [x for x in found if any(x in each for each in networks)]
             self._changed()
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:

@@ -35,15 +35,15 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
     while True:
         leaf = pair[0].decode().partition(ssl.PEM_FOOTER)[0] + ssl.PEM_FOOTER
         der = ssl.PEM_cert_to_DER_cert(leaf)
-        user, (begins, ends) = names_of(der).common_name, validity_of(der)
+        user, (not_before, not_after) = names_of(der).common_name, validity_of(der)
         if not user.startswith(signers.PROXY_USER):
             log.warning(
                 "this certificate cannot be renewed; get a renewable one with `pybernetes token`",
-                expires=timestamps.format(ends),
+                expires=timestamps.format(not_after),
             )
             return
         try:
-            if clock.now() >= begins + (ends - begins) * RENEWED_AT:
+            if clock.now() >= not_before + (not_after - not_before) * RENEWED_AT:
                 tree, key = _request(user)
                 pair = (await ByClient(client).sign(tree), key)
             if pair != in_use:  # without an await in between: connections see both or neither
@@ -56,8 +56,12 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
                 log.info("certificate renewed", user=user)
         except (ApiError, Refused, OSError, kubeconfigs.KubeconfigError) as error:
             reason = str(error) or "the request was not approved"
-            log.error("cannot renew the certificate", error=reason, expires=timestamps.format(ends))
-        await asyncio.sleep(min(CHECK_MAX_S, (ends - begins).total_seconds() / CHECKS_PER_LIFETIME))
+            log.error(
+                "cannot renew the certificate", error=reason, expires=timestamps.format(not_after)
+            )
+        await asyncio.sleep(
+            min(CHECK_MAX_S, (not_after - not_before).total_seconds() / CHECKS_PER_LIFETIME)
+        )
 
 
 def _request(user: str) -> tuple[Json, bytes]:
@@ -81,5 +85,5 @@ def _request(user: str) -> tuple[Json, bytes]:
         "usages": list(signers.PROXY_USAGES),
     }
     tree = {"metadata": {"name": f"proxy-csr-{secrets.token_hex(10)}"}, "spec": spec}
-    plain = serialization.NoEncryption()
-    return tree, key.private_bytes(pem, serialization.PrivateFormat.PKCS8, plain)
+    no_encryption = serialization.NoEncryption()
+    return tree, key.private_bytes(pem, serialization.PrivateFormat.PKCS8, no_encryption)

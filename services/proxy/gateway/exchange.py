@@ -44,7 +44,6 @@ class Exchange:
     __slots__ = (
         "_active_s",
         "_backend",
-        "_began_s",
         "_body",
         "_body_bytes",
         "_client",
@@ -55,6 +54,7 @@ class Exchange:
         "_is_response_paused",
         "_request",
         "_rule",
+        "_started_s",
         "_status",
         "_target",
         "_timer",
@@ -100,7 +100,7 @@ class Exchange:
         self._is_request_paused = False
         self._is_response_paused = False
         self._timer: asyncio.TimerHandle | None = None
-        self._began_s = self._active_s = monotonic()
+        self._started_s = self._active_s = monotonic()
         client.exchange = self
 
     def start(self, body: bytes, is_end: bool) -> None:
@@ -169,8 +169,8 @@ class Exchange:
             return
         try:
             self._gateway.endpoints.refused(self._backend, error, monotonic())
-        except HttpError as ours:
-            self.fail(ours)
+        except HttpError as local_error:
+            self.fail(local_error)
         else:
             self._retry(is_reused=False)
 
@@ -360,6 +360,6 @@ class Exchange:
                     mirror.exchange.cancel()
         if self.is_counted:
             status = self._status or CLIENT_CLOSED
-            gateway.metrics.observe(self._rule.owner, status, monotonic() - self._began_s)
+            gateway.metrics.observe(self._rule.owner, status, monotonic() - self._started_s)
         else:
             gateway.mirrors -= 1

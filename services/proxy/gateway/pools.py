@@ -28,7 +28,7 @@ class Dialer:
         self.idle_s = limits.backend_idle_s
         self.spawn = spawn
         self._network = network
-        self._room = room
+        self._connections_max = room
         self._dialing = 0
 
     async def dial(
@@ -37,16 +37,16 @@ class Dialer:
         """Connect a protocol, with TLS if `alpn` is given. Raises OSError."""
         if backend in self.own_addresses:
             raise OSError(errno.ELOOP, "the endpoint is the gateway itself")
-        if len(self.connections) + self._dialing >= self._room:
+        if len(self.connections) + self._dialing >= self._connections_max:
             raise OSError(errno.EMFILE, "too many backend connections")
         loop = asyncio.get_running_loop()
         context, name = (_unverified_context(alpn), "") if alpn else (None, None)
         self._dialing += 1
         try:
-            with ExitStack() as held:
-                sock = held.enter_context(backend_socket(self._network, backend.address))
+            with ExitStack() as cleanup:
+                sock = cleanup.enter_context(backend_socket(self._network, backend.address))
                 await loop.sock_connect(sock, backend)
-                held.pop_all()  # from here on the event loop closes it
+                cleanup.pop_all()  # from here on the event loop closes it
             await loop.create_connection(protocol, sock=sock, ssl=context, server_hostname=name)
         finally:
             self._dialing -= 1

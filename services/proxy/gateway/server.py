@@ -67,9 +67,9 @@ class GatewayServer:
     ) -> None:
         limits = limits or GatewayLimits()
         descriptors, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-        self._room = min(limits.connections_max, descriptors // DESCRIPTOR_SHARE)
+        self._connections_max = min(limits.connections_max, descriptors // DESCRIPTOR_SHARE)
         rng = random.Random(rng.random())  # a SystemRandom would cost system calls per request
-        self._dialer = Dialer(network, limits, self._spawn, self._room)
+        self._dialer = Dialer(network, limits, self._spawn, self._connections_max)
         endpoints = Endpoints(network, slices, load, outliers, rng, self._dialer)
         self._gateway = Gateway(endpoints, limits, rng)
         self._loop = asyncio.get_running_loop()
@@ -137,7 +137,9 @@ class GatewayServer:
     def _prune(self) -> None:
         routers = {site.router for sites in self._sites.values() for site in sites.values()}
         listeners = [listener for router in routers for listener in router.port.listeners]
-        self._contexts.retain({it for each in listeners for _, it in each.certificates})
+        self._contexts.retain(
+            {certificate for each in listeners for _, certificate in each.certificates}
+        )
         hosts = (host for listener in listeners for host in listener.hosts)
         self._gateway.metrics.retain({rule.owner for host in hosts for rule in host.rules})
         self._prune_at = 2 * (len(self._contexts) + len(self._gateway.metrics)) + PRUNE_MIN
@@ -146,7 +148,7 @@ class GatewayServer:
 
     def _bind(self, owner: str, address: Address) -> None:
         site = self._sites[owner][address]
-        before, site.error = site.error, None
+        previous_error, site.error = site.error, None
         try:
             for place in self._network.places(Front(*address)):
                 if place not in site.sockets:
@@ -159,7 +161,7 @@ class GatewayServer:
             self._has_work.set()
         else:
             self._unbound.discard((owner, address))
-        if str(site.error) != str(before):
+        if str(site.error) != str(previous_error):
             self._report(owner, address, site.error)
 
     def _listen(self, sock: socket.socket, site: Site) -> None:
@@ -200,7 +202,10 @@ class GatewayServer:
                     self._loop.call_later(ACCEPT_PAUSE_S, self._listen, listener, site)
                     return
                 continue  # this client has already disconnected
-            if len(self._gateway.clients) + len(self._accepted) + self._handshakes >= self._room:
+            if (
+                len(self._gateway.clients) + len(self._accepted) + self._handshakes
+                >= self._connections_max
+            ):
                 self._refused += 1
                 sock.close()
                 continue
@@ -292,7 +297,9 @@ class GatewayServer:
             if (owner, address) in self._unbound:  # a report may have led to `apply`
                 self._bind(owner, address)
         if self._refused:
-            log.warning("too many client connections", limit=self._room, refused=self._refused)
+            log.warning(
+                "too many client connections", limit=self._connections_max, refused=self._refused
+            )
             self._refused = 0
 
 

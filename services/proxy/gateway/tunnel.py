@@ -109,8 +109,8 @@ class End(asyncio.Protocol):
     def eof_received(self) -> bool:
         """Pass on a half-close where both connections allow it: TLS does not."""
         self._is_eof = True
-        own, target = self.transport, self.other.transport
-        stays_open = own is not None and own.can_write_eof()
+        transport, target = self.transport, self.other.transport
+        stays_open = transport is not None and transport.can_write_eof()
         if target is not None and not target.is_closing():
             if stays_open and target.can_write_eof() and not self.other._is_eof:
                 tcp.half_close(target)

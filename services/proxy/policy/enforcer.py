@@ -39,7 +39,7 @@ V = TypeVar("V")
 log = get_logger("policy")
 
 
-class _Followed(Generic[T, V]):
+class _Watched(Generic[T, V]):
     """A collection, and the keys of the objects whose relevant part has changed."""
 
     def __init__(
@@ -49,7 +49,7 @@ class _Followed(Generic[T, V]):
         self.stale: set[Key] = set()
         self._part = part
         self._changed = changed
-        informer.add_handler(self._notice)
+        informer.add_handler(self._on_event)
 
     def take(self) -> list[tuple[Key, V | None]]:
         stale, self.stale = self.stale, set()
@@ -58,7 +58,7 @@ class _Followed(Generic[T, V]):
     def _part_of(self, found: T | None) -> V | None:
         return None if found is None else self._part(found)
 
-    def _notice(self, old: T | None, new: T | None) -> None:
+    def _on_event(self, old: T | None, new: T | None) -> None:
         if self._part_of(old) != self._part_of(new):
             self.stale.update(key_of(each) for each in (old, new) if each is not None)
             self._changed()
@@ -89,12 +89,16 @@ class Enforcer:
         self._changed, self._is_written = asyncio.Event(), asyncio.Event()
         self._is_synced = self._is_busy = False
         self._error = ""
-        poke = self._changed.set
-        self._policies = _Followed(informers.of(NetworkPolicy), lambda it: it.spec, poke)
-        self._namespaces = _Followed(informers.of(Namespace), lambda it: it.metadata.labels, poke)
-        self._pods = _Followed(informers.of(Pod), member, poke)
-        self._nodes = _Followed(informers.of(Node, label_selector=MACHINES), node_addresses, poke)
-        self._gateways = _Followed(informers.of(Service), gateway_fronts, poke)
+        on_change = self._changed.set
+        self._policies = _Watched(informers.of(NetworkPolicy), lambda obj: obj.spec, on_change)
+        self._namespaces = _Watched(
+            informers.of(Namespace), lambda obj: obj.metadata.labels, on_change
+        )
+        self._pods = _Watched(informers.of(Pod), member, on_change)
+        self._nodes = _Watched(
+            informers.of(Node, label_selector=MACHINES), node_addresses, on_change
+        )
+        self._gateways = _Watched(informers.of(Service), gateway_fronts, on_change)
         self._restore()
         self._gateways.informer.add_handler(self._service_changed)
         listeners.on_change = self._fronts_changed
