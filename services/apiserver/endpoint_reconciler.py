@@ -25,7 +25,7 @@ RECORDS: Final = paths.ROOT + "masterleases/"
 
 RENEW_S: Final = 2.0
 TTL_S: Final = 8
-"""A dead server is an endpoint for at most the sum of both."""
+"""A dead server remains an endpoint for at most RENEW_S + TTL_S."""
 
 WITHDRAW_S: Final = 1.0
 """How long a stopping server tries to remove itself; after that its lease expires."""

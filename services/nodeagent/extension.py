@@ -1,4 +1,4 @@
-"""What a program that embeds the node agent may add to it; `pybernetes kind` does."""
+"""The interface by which an embedding program, such as `pybernetes kind`, extends the agent."""
 
 from collections.abc import AsyncGenerator, Sequence
 from typing import Protocol

@@ -36,10 +36,12 @@ def link_of(data_dir: Path, pod: ObjectMeta, container: str, attempt: int) -> Pa
 
 
 def add(link: Path, container_id: str) -> None:
-    """Make room for a run's `link`, list it in `containers`, and drop all but the previous run."""
+    """Create the directory and `containers` symlink for `link`; remove runs before the previous
+    one.
+    """
     try:
         _add(link, container_id)
-    except OSError as error:  # pods can write here; that must not keep others from starting
+    except OSError as error:  # pods can write here; that must not keep other pods from starting
         log.warning("cannot link a container's log", path=str(link), why=str(error))
 
 
@@ -100,7 +102,7 @@ def _unlist(root: Path, path: Path) -> None:
     target = f"../{path.relative_to(root)}/"
     pod = path.relative_to(root / PODS).parts[0].split("_")[1]
     for name in _names(root / CONTAINERS):
-        if pod.startswith(name.partition("_")[0]):  # a long name is cut
+        if pod.startswith(name.partition("_")[0]):  # a long name is truncated
             with suppress(OSError):  # another pod's, just removed; or a pod's own file
                 if f"{os.readlink(f'{root}/{CONTAINERS}/{name}')}/".startswith(target):
                     (root / CONTAINERS / name).unlink()

@@ -48,7 +48,7 @@ def head_class() -> Any:
 
 
 def files() -> list[FileDescriptor]:
-    """Return what reflection needs to describe the typed services and their errors."""
+    """Return the file descriptors that reflection needs for the typed services and their errors."""
     from google.rpc import error_details_pb2, status_pb2
 
     pool, names = _loaded()

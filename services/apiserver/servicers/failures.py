@@ -18,12 +18,12 @@ DOMAIN: Final = "kubernetes.io"
 TRAILER_BYTES_MAX: Final = 5_000
 """Before base64, which adds a third."""
 MESSAGE_BYTES_MAX: Final = 800
-"""It is sent twice, once percent-encoded."""
+"""The message is sent twice, once percent-encoded."""
 FIELD_BYTES_MAX: Final = 300
 
 
 def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metadata]:
-    """Return the code, message and trailers for what a handler raised."""
+    """Return the code, message and trailers for a handler's exception."""
     code, message, trailers = rpc_server.failure(error, method)
     if not isinstance(error, ApiError):
         return code, message, trailers

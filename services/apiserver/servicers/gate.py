@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from ..audit.auditor import Auditor
 
 WARNING_OVERHEAD_BYTES = 39
-"""What HTTP/2 counts for a header besides its value. Clients accept 8 KiB of headers."""
+"""HTTP/2's overhead for a header besides its value. Clients accept 8 KiB of headers."""
 
 
 class Call:
@@ -47,7 +47,7 @@ class Call:
         self.user: User
         self.recording = recording
         self.event: Event | None = None
-        """Its audit event, if the policy wants one."""
+        """The audit event, if the audit policy requires one."""
         self.notes = request_notes.begin()
         self.headers: list[tuple[str, str]] = []
         self.release_seats: Callable[[], None] | None = None
@@ -76,7 +76,7 @@ class Call:
         await self.send_headers(always=True)
 
     def release(self) -> None:
-        """Give back the call's API Priority and Fairness seats."""
+        """Release the call's API Priority and Fairness seats."""
         release, self.release_seats = self.release_seats, None
         if release is not None:
             release()
@@ -93,7 +93,7 @@ class Call:
 
 
 class Gate:
-    """Admits calls."""
+    """Runs the request filters for gRPC calls."""
 
     def __init__(
         self,
@@ -114,7 +114,9 @@ class Gate:
     async def authenticate(
         self, peer: Peer, method: str, headers: Sequence[tuple[bytes, bytes]]
     ) -> Peer | None:
-        """Return the peer of a call without a client certificate, with its user; None: unknown."""
+        """Return the peer of a call without a client certificate, with its user; None if
+        unauthenticated.
+        """
         access = Access(verb="post", path=method)
         try:
             user = await self._identify(peer, Headers(headers), access, lambda: method)
@@ -133,10 +135,10 @@ class Gate:
         is_open_to_all: bool = False,
         is_dry_run: bool = False,
     ) -> AsyncIterator[Call]:
-        """Authorize a call and follow it to its end. Raises ApiError.
+        """Authorize a call, and record it until it ends. Raises ApiError.
 
-        `uri` returns the equivalent REST URI, for the audit log. A call that `is_open_to_all`
-        needs authentication only.
+        `uri` returns the equivalent REST URI, for the audit log. A call that `is_open_to_all` needs
+        authentication only.
         """
         peer, headers = _credentials(context)
         known = peer.user
@@ -206,7 +208,7 @@ def _credentials(context: Context) -> tuple[Peer, Headers]:
     """Return a call's connection and metadata as the REST authenticators expect them."""
     raw = getattr(context, "raw_headers", None) or to_headers(context.invocation_metadata())
     peer: Peer | None = getattr(context, "tls_peer", None)
-    if peer is None:  # a port of grpc.aio's own
+    if peer is None:  # a port that grpc.aio serves directly
         pem = next(iter(context.auth_context().get("x509_pem_cert", ())), None)
         certificate = ssl.PEM_cert_to_DER_cert(pem.decode()) if pem else None
         peer = Peer(context.peer().partition(":")[2], certificate)
@@ -214,7 +216,7 @@ def _credentials(context: Context) -> tuple[Peer, Headers]:
 
 
 def _printable(text: str) -> str:
-    """Escape what gRPC metadata cannot carry: anything but printable ASCII."""
+    """Escape all but printable ASCII, which is all that gRPC metadata can carry."""
     return "".join(
         char if " " <= char <= "~" else char.encode("unicode_escape").decode() for char in text
     )

@@ -1,8 +1,8 @@
 """Takes a server out of service while it cannot reach a quorum of the store.
 
-Its caches stop changing then, and its watchers could not tell that from a quiet cluster. So their
-watches are ended, and requests that need the store are refused at once: clients go elsewhere.
-A transaction that was already sent waits for its outcome, since the quorum may return.
+Its caches then stop changing, which its watchers could not distinguish from a quiet cluster. So
+their watches are ended, and requests that need the store are refused at once, so that clients fail
+over. A transaction that was already sent waits for its outcome, since the quorum may return.
 """
 
 import asyncio
@@ -15,7 +15,7 @@ from .cache import Caches
 from .etcd import Etcd
 
 PROBE_S = 0.4
-"""Between two linearizable reads."""
+"""The interval between linearizable reads."""
 
 TICK_S = 0.1
 TICKS = 14
@@ -26,7 +26,7 @@ log = get_logger("quorum")
 
 
 async def watch_quorum(etcd: Etcd, caches: Caches) -> None:
-    """Probe the store, for ever."""
+    """Probe the store until cancelled."""
     async with asyncio.TaskGroup() as tasks:
         while True:
             probe = tasks.create_task(_revision(etcd))

@@ -1,7 +1,7 @@
 """The stored objects that cannot be read.
 
-A list that would contain one fails, as in Kubernetes: clients would take an object that is left
-out for deleted, and delete what depends on it.
+A list that would contain one fails, as in Kubernetes: clients would treat an omitted object as
+deleted, and delete its dependents.
 """
 
 from collections import Counter
@@ -35,11 +35,11 @@ class UnreadableObjects:
             yield from found.values()
 
     def of(self, resource: Resource) -> Mapping[str, Unreadable]:
-        """Return those of a resource."""
+        """Return a resource's unreadable objects by key."""
         return self._found.get((resource.group, resource.plural), {})
 
     def counts(self) -> Mapping[Owner, int]:
-        """Return how many there are of each resource that ever had one."""
+        """Return the number of unreadable objects of each resource that ever had one."""
         return {owner: len(found) for owner, found in self._found.items()}
 
     def add(self, owner: Owner, found: Unreadable) -> None:

@@ -14,7 +14,9 @@ from pybernetes.machinery.host_restrictions import Restriction
 
 MOUNT: Final = Path("/sys/fs/cgroup")
 LEAF: Final = "init"
-"""Takes the processes of a cgroup v2 that must pass controllers on to its children."""
+"""The leaf cgroup for the processes of a cgroup v2 that must delegate controllers to its
+children.
+"""
 _SCOPE: Final = re.compile(rf"(.*/pybernetes-[0-9a-f]+-\d+\.scope)(/{LEAF})?")
 
 
@@ -67,7 +69,7 @@ def scope_restriction() -> Restriction | None:
 
 
 def missing_controllers(directory: Path) -> set[str]:
-    """Return those of cpu and memory that a cgroup v2 lacks."""
+    """Return which of the cpu and memory controllers a cgroup v2 lacks."""
     return {"cpu", "memory"} - {*(directory / "cgroup.controllers").read_text().split()}
 
 

@@ -17,7 +17,7 @@ from ..core.devices.health import UNKNOWN, DeviceKey, Health
 from .drivers import Driver
 
 VALID_S: Final = 30
-"""How long a report counts, unless the driver says otherwise."""
+"""How long a report is valid, unless the driver sets a timeout."""
 RETRY_S: Final = 5.0
 MESSAGE_BYTES_MAX: Final = 1024
 NAMES: Final = {pb.HEALTHY: "Healthy", pb.UNHEALTHY: "Unhealthy"}
@@ -26,7 +26,7 @@ log = get_logger("devices")
 
 
 async def follow(driver: Driver, report: Callable[[DeviceKey, Health], None]) -> None:
-    """Pass on a driver's reports, and their expiry; return if it has no health service."""
+    """Forward a driver's reports, and their expiry; return if it has no health service."""
     stub = pb_grpc.DRAResourceHealthStub(driver.channel)
     loop = asyncio.get_running_loop()
     expiries: dict[DeviceKey, asyncio.TimerHandle] = {}

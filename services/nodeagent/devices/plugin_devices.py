@@ -30,7 +30,7 @@ PLUGIN_GRACE_S: Final = 300.0
 
 
 class Node(Protocol):
-    """What the rest of the agent wants to hear, and knows."""
+    """The device manager's callbacks into the node agent."""
 
     on_pod: Callable[[str], None]
     on_capacity: Callable[[], None]
@@ -57,7 +57,7 @@ class _Checkpoint(msgspec.Struct, frozen=True):
 
 
 class PluginDevices:
-    """Allocates each device to one pod, and remembers that across restarts."""
+    """Allocates each device to one pod, and checkpoints the allocations across restarts."""
 
     _tasks: asyncio.TaskGroup
 
@@ -75,7 +75,7 @@ class PluginDevices:
     async def serve(
         self, folder: str, listener: socket.socket, first: socket.socket | None
     ) -> None:
-        """Accept plugins and follow their devices, for ever."""
+        """Accept plugins and watch their devices until cancelled."""
         async with asyncio.TaskGroup() as self._tasks:
             await Registration(folder, self._registered).serve(listener, first)
 
@@ -132,7 +132,7 @@ class PluginDevices:
             _add(found, pb.ContainerAllocateResponse.FromString(each.response))
 
     async def release(self, uid: str) -> None:
-        """Free the devices of a pod whose containers have all ended for good."""
+        """Free the devices of a pod whose containers have all terminated and will not restart."""
         self._waiting.discard(uid)
         if self._pods.pop(uid, None) is not None:
             await self._save()

@@ -22,7 +22,7 @@ log = get_logger("device-plugins")
 
 
 class PluginSocket:
-    """Where device plugins register."""
+    """The registration socket for device plugins."""
 
     def __init__(self, data_dir: Path, on_pod: Callable[[str], None]) -> None:
         """`on_pod` gets the uid of a pod whose devices changed or became available."""
@@ -39,7 +39,7 @@ class PluginSocket:
         return self.devices.counts() if self.devices else {}
 
     async def run(self) -> None:
-        """Serve registrations for ever."""
+        """Serve registrations until cancelled."""
         loop, folder = asyncio.get_running_loop(), self._data_dir / DIRECTORY
         with short_path(folder) as near, closing(socket.socket(socket.AF_UNIX)) as listener:
             for each in folder.iterdir():

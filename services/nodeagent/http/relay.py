@@ -1,7 +1,7 @@
 """/metrics/relay/JOB: metrics of this machine's other components, which listen on loopback.
 
-The caller's token is passed on, and no certificate of ours, so that the component authorizes the
-caller itself. A component without TLS (the store) never gets the token.
+The caller's token is forwarded, and the agent's certificate is not sent, so that the component
+authorizes the caller itself. A component without TLS (the store) never gets the token.
 """
 
 from collections.abc import Iterable
@@ -16,7 +16,7 @@ from pybernetes.transport.http.request import HttpError, Request
 from .responses import RequestError
 
 TIMEOUT_S: Final = 120.0
-"""As long as a scrape of state metrics may take. A caller that gives up ends it earlier."""
+"""The longest scrape of state metrics. A caller that disconnects ends it earlier."""
 FORWARDED_HEADERS: Final = ("Content-Type", "Content-Encoding")
 
 
@@ -62,6 +62,6 @@ class Relay:
         except Disconnected:
             raise
         except (aiohttp.ClientError, OSError) as error:
-            # This also aborts a started response, so that a part is not taken for the whole.
+            # This also aborts a started response, so that a truncated body does not look complete.
             raise HttpError(502, f"{target.url}: {str(error) or 'timed out'}") from None
         reply.end()

@@ -19,7 +19,7 @@ MODE: Final = 0o700
 
 
 def protect(config: "Config") -> None:
-    """Create the node's data directory for its owner only, and register what is private."""
+    """Create the node's data directory for its owner only, and register the private directories."""
     config.data_dir.mkdir(parents=True, exist_ok=True, mode=MODE)
     found = config.data_dir.stat()
     if found.st_uid == os.geteuid() and not found.st_mode & stat.S_ISVTX:  # not /tmp itself

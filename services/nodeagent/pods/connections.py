@@ -27,7 +27,8 @@ async def open_connection(socket_for: SocketFor, host: str, port: int, **options
 
 @asynccontextmanager
 async def reachable(socket_for: SocketFor, host: str, port: int) -> AsyncGenerator[str, None]:
-    """Yield a `host:port` that leads to a pod's, for one connection of a client with own sockets.
+    """Yield a `host:port` that forwards one connection to a pod, for clients that open their own
+    socket.
 
     Raises OSError.
     """

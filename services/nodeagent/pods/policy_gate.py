@@ -40,7 +40,7 @@ WAITING: Final = "the proxy has not applied the pod's NetworkPolicies yet; is it
 
 
 class PolicyGate:
-    """For the pods of one node."""
+    """The NetworkPolicy gate for the pods of one node."""
 
     def __init__(self, config: Config, runtime: ContainerRuntime, client: ObjectsClient) -> None:
         self._config = config
@@ -49,14 +49,15 @@ class PolicyGate:
         self._table = _text(1, policy_table.name(IPv4Network(config.cluster_cidr)))
 
     def annotations(self) -> dict[str, str]:
-        """Return what the Node says about policies. The proxy may load br_netfilter late."""
+        """Return the Node's enforcement annotation. The proxy may load br_netfilter late."""
         partly = "" if BRIDGE_FILTER.exists() else "the kernel module br_netfilter is not loaded"
         return {policy_table.ANNOTATION: self._obstacle or partly or policy_table.ENFORCED}
 
     async def wait(self, pod: Pod, ip: str) -> None:
         """Return once the pod may have this address. Raises StartError, ApiError.
 
-        A static pod does not depend on the API server. It is closed until its mirror pod is known.
+        A static pod does not depend on the API server. Its traffic is blocked until its mirror pod
+        is known.
         """
         if self._obstacle or is_static(pod) or not await self._is_needed(pod):
             return
@@ -86,7 +87,8 @@ class PolicyGate:
         try:
             async with aclosing(pages):
                 return bool((await anext(pages)).items)
-        except (Forbidden, NotFound):  # not our API server, so not our proxy either
+        # a third-party API server, so there is no Pybernetes proxy either
+        except (Forbidden, NotFound):
             return False
 
     @cached_property
@@ -114,7 +116,7 @@ class PolicyGate:
         return ""
 
     def _exists(self, kind: int, attributes: bytes) -> bool:
-        """Ask nftables for one object. Blocks for microseconds. Raises OSError."""
+        """Query nftables for one object. Blocks for microseconds. Raises OSError."""
         body = struct.pack(">BBH", socket.AF_INET, 0, 0) + attributes
         size = netlink.NLMSGHDR.size + len(body)
         if self._holder is None:

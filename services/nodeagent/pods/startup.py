@@ -1,7 +1,7 @@
 """Decides when a container without probes has finished starting and can be reported ready.
 
 A program that fails at once is running for a few milliseconds. Reporting it ready would let a
-rollout go on. So a new container becomes ready when all its threads are blocked, as those of a
+rollout continue. So a new container becomes ready when all its threads are blocked, as those of a
 server that waits for requests are, or when it has been busy for a second.
 """
 

@@ -1,4 +1,4 @@
-"""What `--runtime auto` means on this host, and the record of it. Light: `up` imports it.
+"""Resolves `--runtime auto` on this host, and records the choice. Quick to import, for `up`.
 
 The record is in the image store. The nodes of a cluster share that, so they agree with each other
 and with `pybernetes load`; and it outlives `down` and reboots, as the loaded images do.
@@ -19,7 +19,7 @@ START_TIMEOUT_S: Final = 15.0
 """For a node that depends on the response: systemd may start Docker only at the first call."""
 ENGINE_PATHS: Final = ("/run/docker.sock", "/var/run/docker.sock", "~/.docker")
 ENGINE_VARIABLES: Final = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
-"""Without any of these paths and variables, there is no engine to ask."""
+"""Without any of these paths and variables, there is no engine to query."""
 OR_PROCESS: Final = "or use `pybernetes up --runtime process`"
 NO_ENGINE: Final = Restriction(
     "no Docker engine: DOCKER_HOST is not set and /run/docker.sock does not exist",
@@ -36,11 +36,14 @@ class RuntimeChoice(NamedTuple):
     """A clause without a final period."""
     engine_answered: bool = False
     fix: str = ""
-    """What to do about `reason` for a user who wants Docker; empty if Docker is used."""
+    """How a user who wants Docker can fix `reason`; empty if Docker is used."""
 
 
 async def detect_runtime(timeout_s: float = DETECT_TIMEOUT_S) -> RuntimeChoice:
-    """Return what `auto` would pick now for a new cluster of this user. Changes nothing."""
+    """Return the runtime that `auto` would pick now for a new cluster of this user.
+
+    Changes nothing.
+    """
     if not _may_have_engine():
         return RuntimeChoice("process", NO_ENGINE.cause, fix=NO_ENGINE.fix)
     from .docker.detection import examine_engine  # Docker's client takes 100 ms to import
@@ -49,9 +52,10 @@ async def detect_runtime(timeout_s: float = DETECT_TIMEOUT_S) -> RuntimeChoice:
 
 
 def recorded_runtime(image_store: Path) -> RuntimeChoice | None:
-    """Return what `auto` chose for the cluster of this `ClusterSpec.image_store`, if it has.
+    """Return the recorded choice of `auto` for the cluster of this `ClusterSpec.image_store`, if
+    any.
 
-    An explicit `--runtime` overrides the record, and leaves it as it is.
+    An explicit `--runtime` overrides the record, and leaves it unchanged.
     """
     try:
         return RuntimeChoice(*json.loads((image_store / RECORD).read_bytes()))

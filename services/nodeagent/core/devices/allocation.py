@@ -27,7 +27,7 @@ class Request:
     resource: str
     count: int
     is_temporary: bool = False
-    """Of an init container: later containers can use the same devices."""
+    """True for an init container: later containers can use the same devices."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class Allocation:
 
 
 def requests(pod: Pod, resources: Container[str]) -> Iterator[Request]:
-    """Yield what a pod needs of these resources, in start order, unless DRA provides it."""
+    """Yield a pod's requests for these resources, in start order, unless DRA provides them."""
     by_dra = pod.status.extended_resource_claim_status
     mappings = by_dra.request_mappings if by_dra else ()
     served = {(each.container_name, each.resource_name) for each in mappings}

@@ -15,14 +15,14 @@ from .resize import requests_increase
 
 
 def granted(pod: Pod) -> Pod:
-    """Return a pod that counts with the requests of its spec, whatever its status still shows."""
+    """Return a pod that is accounted with its spec's requests, regardless of its status."""
     return msgspec.structs.replace(pod, status=PodStatus(phase=pod.status.phase))
 
 
 def deferral(pod: Pod, others: Iterable[Pod], host: Host, queue: Sequence[str]) -> str:
     """Return why a pod's resize must wait; empty if it fits.
 
-    Resizes that fit go first by priority, then if Guaranteed, then by their place in `queue`.
+    Resizes that fit are ordered by priority, then Guaranteed QoS, then position in `queue`.
     """
     places = {uid: place for place, uid in enumerate(queue)}
 

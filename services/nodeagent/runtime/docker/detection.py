@@ -81,7 +81,7 @@ def _is_root() -> bool:
 
 
 def _sees_dockerd() -> bool:
-    """Say whether a dockerd runs in our PID namespace, and not in one nested in it."""
+    """Return whether a dockerd runs in this PID namespace, and not in a nested one."""
     pids = (int(each.name) for each in Path("/proc").glob("[0-9]*"))
     daemons = (pid for pid in pids if (read_proc_file(pid, "comm") or "").startswith("dockerd"))
     return any(f"\nNSpid:\t{pid}\n" in (read_proc_file(pid, "status") or "") for pid in daemons)
