@@ -99,4 +99,7 @@ class LeaseReconciler:
             name: [each.components[name] for each in records if name in each.components]
             for name in PORTS
         }
-        await put_services({name: at for name, at in components.items() if at}, self._bootstrap)
+        await put_services(
+            {name: endpoints for name, endpoints in components.items() if endpoints},
+            self._bootstrap,
+        )

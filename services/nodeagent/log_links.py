@@ -31,8 +31,8 @@ def root_of(data_dir: Path) -> Path:
 def link_of(data_dir: Path, pod: ObjectMeta, container: str, attempt: int) -> Path:
     """Return where collectors find the log of one run of a container."""
     name = pod.name[: NAME_BYTES_MAX - len(f"{pod.namespace}__{pod.uid}")]
-    folder = root_of(data_dir) / PODS / f"{pod.namespace}_{name}_{pod.uid}"
-    return folder / container / f"{attempt}{SUFFIX}"
+    directory = root_of(data_dir) / PODS / f"{pod.namespace}_{name}_{pod.uid}"
+    return directory / container / f"{attempt}{SUFFIX}"
 
 
 def add(link: Path, container_id: str) -> None:
@@ -46,19 +46,19 @@ def add(link: Path, container_id: str) -> None:
 
 
 def _add(link: Path, container_id: str) -> None:
-    root, folder = link.parents[3], link.parent
-    namespace, pod, _ = folder.parent.name.split("_", 2)
-    for each in (folder, root / CONTAINERS):
+    root, directory = link.parents[3], link.parent
+    namespace, pod, _ = directory.parent.name.split("_", 2)
+    for each in (directory, root / CONTAINERS):
         _refuse_symlinks(each)
         each.mkdir(parents=True, exist_ok=True)
-    for old in folder.glob(f"*{SUFFIX}"):
+    for old in directory.glob(f"*{SUFFIX}"):
         if old.stem != str(int(link.stem) - 1):
             _unlist(root, old)
             old.unlink()
-    end = f"_{namespace}_{folder.name}-{container_id}{SUFFIX}"
-    listed = root / CONTAINERS / f"{pod[: NAME_BYTES_MAX - len(end)]}{end}"
+    suffix = f"_{namespace}_{directory.name}-{container_id}{SUFFIX}"
+    symlink = root / CONTAINERS / f"{pod[: NAME_BYTES_MAX - len(suffix)]}{suffix}"
     with suppress(FileExistsError):  # from an attempt to start that failed
-        listed.symlink_to(".." / link.relative_to(root))
+        symlink.symlink_to(".." / link.relative_to(root))
 
 
 def renew(link: Path, file: Path, *, symbolic: bool = False) -> None:
@@ -71,10 +71,10 @@ def renew(link: Path, file: Path, *, symbolic: bool = False) -> None:
         log.warning("cannot link a container's log", path=str(link), why=str(error))
 
 
-def _refuse_symlinks(folder: Path) -> None:
+def _refuse_symlinks(directory: Path) -> None:
     """Raise OSError if a pod that mounts /var/log has redirected a directory."""
-    if os.path.realpath(folder) != str(folder):
-        raise OSError(f"{folder} leads through a symlink")
+    if os.path.realpath(directory) != str(directory):
+        raise OSError(f"{directory} leads through a symlink")
 
 
 def find(data_dir: Path, uid: str, container: str, attempt: int) -> list[Path]:
@@ -108,8 +108,8 @@ def _unlist(root: Path, path: Path) -> None:
                     (root / CONTAINERS / name).unlink()
 
 
-def _names(folder: Path) -> list[str]:
+def _names(directory: Path) -> list[str]:
     try:
-        return os.listdir(folder)
+        return os.listdir(directory)
     except (FileNotFoundError, NotADirectoryError):
         return []

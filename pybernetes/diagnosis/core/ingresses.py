@@ -20,9 +20,11 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     has_classes = snapshot.has_read(IngressClass)
     if has_classes and name != CLASS and any(served.missing_class(ingress, classes)):
         root = Ref.to(IngressClass.resource, "", name)
-        class_names = abbreviate([CLASS, *(each.metadata.name for each in classes)])
+        choices = abbreviate([CLASS, *(each.metadata.name for each in classes)])
         summary = f'IngressClass "{name}" does not exist, so no controller serves {ref.title}.'
-        step = f"Create the class, or set ingressClassName to one of {class_names}: {kubectl('edit', ref)}"
+        step = (
+            f"Create the class, or set ingressClassName to one of {choices}: {kubectl('edit', ref)}"
+        )
         yield Cause("IngressClassNotFound", summary, (ref, root), (), step, due=due)
     # Another controller's pods are clients like any other.
     is_builtin = (has_classes or name == CLASS) and served.is_managed(ingress, classes)

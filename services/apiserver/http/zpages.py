@@ -50,9 +50,9 @@ def statusz(
 
 def flagz(accept: str, config: object) -> Response:
     """Return `/flagz`, without the values of secret settings. Raises NotAcceptable."""
-    spelled = {"None": "", "True": "true", "False": "false"}
+    literals = {"None": "", "True": "true", "False": "false"}
     flags = {
-        name.replace("_", "-"): spelled.get(text, text)
+        name.replace("_", "-"): literals.get(text, text)
         for name, text in sorted(describe(config).items())
     }
     return _page("Flagz", accept, {"flags": flags}, flags)
@@ -62,8 +62,8 @@ def _page(kind: str, accept: str, content: Json, lines: Mapping[str, object]) ->
     """Return text, or an object if the client names its kind, group and version."""
     for media_type, parameters in accepted(accept or "*/*"):
         if media_type in ("text/plain", "text/*", "*/*"):
-            listed = "".join(f"{name}: {value}\n" for name, value in lines.items())
-            text = f"\n{COMPONENT} {kind.lower()}\n{_NOTICE}\n\n{listed}"
+            body = "".join(f"{name}: {value}\n" for name, value in lines.items())
+            text = f"\n{COMPONENT} {kind.lower()}\n{_NOTICE}\n\n{body}"
             return Response(200, text.encode(), TEXT_TYPE)
         is_named = (parameters.get("as"), parameters.get("g")) == (kind, GROUP)
         if media_type in (JSON_TYPE, YAML_TYPE) and is_named and parameters.get("v") in VERSIONS:

@@ -28,7 +28,7 @@ def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metada
     if not isinstance(error, ApiError):
         return code, message, trailers
     if method.startswith("/kube."):
-        message, trailers = _cut(message, MESSAGE_BYTES_MAX), ()
+        message, trailers = _truncate(message, MESSAGE_BYTES_MAX), ()
     used = _encoded_size(message) + sum(len(value) for _, value in trailers)
     details = _details(error, code, message, TRAILER_BYTES_MAX - used)
     return code, message, (*trailers, (DETAILS_METADATA_KEY, details)) if details else trailers
@@ -39,33 +39,37 @@ def _details(error: ApiError, code: grpc.StatusCode, message: str, bytes_max: in
     from google.rpc import error_details_pb2 as pb
     from google.rpc import status_pb2
 
-    given = error.details
+    error_details = error.details
     status = status_pb2.Status(code=code.value[0], message=message)
-    causes = given.get("causes") or ()
-    facts = {"httpCode": str(error.http_code)}
-    facts |= {key: _cut(str(given[key])) for key in ("group", "kind", "name") if given.get(key)}
-    facts |= {"causes": str(len(causes))} if causes else {}
-    facts |= {"continue": token} if (token := error.metadata.get("continue")) else {}
-    status.details.add().Pack(pb.ErrorInfo(reason=error.reason, domain=DOMAIN, metadata=facts))
-    if wait_s := given.get("retryAfterSeconds"):
+    causes = error_details.get("causes") or ()
+    metadata = {"httpCode": str(error.http_code)}
+    metadata |= {
+        key: _truncate(str(error_details[key]))
+        for key in ("group", "kind", "name")
+        if error_details.get(key)
+    }
+    metadata |= {"causes": str(len(causes))} if causes else {}
+    metadata |= {"continue": token} if (token := error.metadata.get("continue")) else {}
+    status.details.add().Pack(pb.ErrorInfo(reason=error.reason, domain=DOMAIN, metadata=metadata))
+    if wait_s := error_details.get("retryAfterSeconds"):
         status.details.add().Pack(pb.RetryInfo(retry_delay={"seconds": wait_s}))
-    room = bytes_max - status.ByteSize() - len(pb.BadRequest.DESCRIPTOR.full_name) * 2
+    bytes_left = bytes_max - status.ByteSize() - len(pb.BadRequest.DESCRIPTOR.full_name) * 2
     violations = pb.BadRequest()
     for cause in causes:
         violations.field_violations.add(
-            field=_cut(cause.get("field", "")),
-            description=_cut(cause.get("message", "")),
-            reason=_cut(cause.get("reason", "")),
+            field=_truncate(cause.get("field", "")),
+            description=_truncate(cause.get("message", "")),
+            reason=_truncate(cause.get("reason", "")),
         )
-        if violations.ByteSize() > room:
+        if violations.ByteSize() > bytes_left:
             del violations.field_violations[-1]
             break
     if violations.field_violations:
         status.details.add().Pack(violations)
-    return bytes(status.SerializeToString()) if room >= 0 else b""
+    return bytes(status.SerializeToString()) if bytes_left >= 0 else b""
 
 
-def _cut(text: str, bytes_max: int = FIELD_BYTES_MAX) -> str:
+def _truncate(text: str, bytes_max: int = FIELD_BYTES_MAX) -> str:
     raw = text.encode(errors="replace")
     return (
         raw.decode() if len(raw) <= bytes_max else raw[:bytes_max].decode(errors="ignore") + "..."

@@ -141,9 +141,11 @@ class Gate:
         authentication only.
         """
         peer, headers = _credentials(context)
-        known = peer.user
+        peer_user = peer.user
         user = (
-            known if isinstance(known, User) else await self._identify(peer, headers, access, uri)
+            peer_user
+            if isinstance(peer_user, User)
+            else await self._identify(peer, headers, access, uri)
         )
         recording = CallRecording(self._recorder, access, is_dry_run=is_dry_run)
         auditor, call = self._auditor, Call(context, self._auditor, recording)
@@ -186,8 +188,8 @@ class Gate:
         except Unauthorized:
             if self._auditor is not None:
                 info = self._request_info(peer, headers, uri())
-                why = "Authentication failed"
-                self._auditor.unauthenticated(info, access, access.version, why)
+                reason = "Authentication failed"
+                self._auditor.unauthenticated(info, access, access.version, reason)
             raise
 
     async def _take_seats(self, user: User, access: Access) -> Callable[[], None]:

@@ -58,13 +58,13 @@ class PodStreams:
 
     @asynccontextmanager
     async def _pod(
-        self, named: Any, verb: str, query: Query, context: Context
+        self, request: Any, verb: str, query: Query, context: Context
     ) -> AsyncIterator[tuple[Call, Json]]:
         """Authorize and admit a stream; yield its pod."""
-        if not (named.namespace and named.name):
+        if not (request.namespace and request.name):
             raise BadRequest("namespace and name are required")
         ref = pb.ResourceRef(version="v1", resource="pods", subresource=self._subresource)
-        ref.namespace, ref.name = named.namespace, named.name
+        ref.namespace, ref.name = request.namespace, request.name
         async with self._objects.authorized(ref, verb, context, query=query) as (call, target):
             try:
                 yield call, await self._streams.pod(target, query)
@@ -73,8 +73,8 @@ class PodStreams:
 
     async def _logs(self, raw: bytes, context: Context) -> None:
         request = self._parse(raw)
-        given = ((field.name, str(value)) for field, value in request.ListFields())
-        query = Query([pair for pair in given if pair[0] not in ("namespace", "name", "binary")])
+        fields = ((field.name, str(value)) for field, value in request.ListFields())
+        query = Query([pair for pair in fields if pair[0] not in ("namespace", "name", "binary")])
         async with self._pod(request, "get", query, context) as (call, pod):
             log = await logs.open_log(pod, query, self._nodes)
             if log is None:
@@ -90,19 +90,24 @@ class PodStreams:
                 await _write(context, "LogsResponse", text=rest)
 
     async def _console(self, _: Any, context: Context) -> None:
-        given = await self._start(context)
+        options = await self._start(context)
         is_exec = self._subresource == "exec"
-        if given.command and not is_exec:
+        if options.command and not is_exec:
             raise BadRequest("command must be empty for Attach")
-        flags = {"stdin": given.stdin, "stdout": True, "stderr": not given.tty, "tty": given.tty}
+        flags = {
+            "stdin": options.stdin,
+            "stdout": True,
+            "stderr": not options.tty,
+            "tty": options.tty,
+        }
         query = Query(
             [
-                *([("container", given.container)] if given.container else ()),
-                *(("command", each) for each in given.command),
+                *([("container", options.container)] if options.container else ()),
+                *(("command", each) for each in options.command),
                 *((name, "true") for name, is_set in flags.items() if is_set),
             ]
         )
-        async with self._pod(given, "create", query, context) as (call, pod):
+        async with self._pod(options, "create", query, context) as (call, pod):
             node, start = console_start(pod, query, is_exec=is_exec)
             idle = Idle()
             async with self._nodes.agent(node) as agent, idle.limited():
@@ -135,13 +140,13 @@ class PodStreams:
             await sessions.send_input(session, node_pb.ExecInput(stdin_closed=True))
 
     async def _forward(self, _: Any, context: Context) -> None:
-        given = await self._start(context)
-        if not 0 < given.port <= PORT_MAX:
-            raise BadRequest(f"port must be between 1 and {PORT_MAX}, not {given.port}")
-        query = Query([("ports", str(given.port))])
-        async with self._pod(given, "create", query, context) as (call, pod):
+        options = await self._start(context)
+        if not 0 < options.port <= PORT_MAX:
+            raise BadRequest(f"port must be between 1 and {PORT_MAX}, not {options.port}")
+        query = Query([("ports", str(options.port))])
+        async with self._pod(options, "create", query, context) as (call, pod):
             node, start = forward_start(pod)
-            start.port, idle = given.port, Idle()
+            start.port, idle = options.port, Idle()
             async with self._nodes.agent(node) as agent, tunnel(agent, start) as connection:
                 await call.start_stream(SWITCHING_PROTOCOLS)
                 async with idle.limited():

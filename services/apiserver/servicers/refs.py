@@ -28,9 +28,9 @@ _cached_access = lru_cache(maxsize=ACCESSES_MAX)(access_to)
 
 def access_of(ref: pb.ResourceRef, verb: str) -> Access:
     """Return the attributes that a call is authorized and audited with."""
-    place = (ref.group, ref.version, ref.resource, ref.namespace, ref.name, ref.subresource)
+    coordinates = (ref.group, ref.version, ref.resource, ref.namespace, ref.name, ref.subresource)
     is_short = ref.ByteSize() <= CACHE_KEY_CHARS_MAX
-    return (_cached_access if is_short else access_to)(verb, *place)
+    return (_cached_access if is_short else access_to)(verb, *coordinates)
 
 
 def access_of_path(target: str) -> tuple[Access, str, str]:
@@ -49,8 +49,15 @@ def access_of_path(target: str) -> tuple[Access, str, str]:
                 return Access(verb="get", path=full), group, version
         return Access(verb="get", path=full), "", ""
     verb = verb_of("GET", path, Query(parse_qsl(query, keep_blank_values=True)))
-    place = (path.group, path.version, path.resource, path.namespace, path.name, path.subresource)
-    return access_to(verb, *place), path.group, path.version
+    coordinates = (
+        path.group,
+        path.version,
+        path.resource,
+        path.namespace,
+        path.name,
+        path.subresource,
+    )
+    return access_to(verb, *coordinates), path.group, path.version
 
 
 def check_segments(ref: pb.ResourceRef) -> None:

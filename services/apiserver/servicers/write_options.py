@@ -13,26 +13,26 @@ _VALUES = {"dry-run": ("All",), "force": ("true", "false")}
 
 def write_options(context: Context, *, is_apply: bool = False) -> tuple[pb.WriteOptions, bool]:
     """Return the options, and whether to force an apply. Raises BadRequest, Invalid."""
-    given: dict[str, str] = {}
+    values: dict[str, str] = {}
     for key, value in context.invocation_metadata() or ():
-        meant = _BY_LETTERS.get(key.replace("-", "").replace("_", ""), key)
-        if meant != key:  # ignoring REST's `dryRun` would turn a dry run into a real write
-            raise BadRequest(f'unknown metadata "{key}": use "{meant}"')
+        canonical = _BY_LETTERS.get(key.replace("-", "").replace("_", ""), key)
+        if canonical != key:  # ignoring REST's `dryRun` would turn a dry run into a real write
+            raise BadRequest(f'unknown metadata "{key}": use "{canonical}"')
         if key in _VALUES and value not in _VALUES[key]:
             supported = ", ".join(f'"{each}"' for each in _VALUES[key])
             raise BadRequest(
                 f'{key}: Unsupported value: "{value!s}": supported values: {supported}'
             )
-        given[key] = str(value)
-    force = given.get("force") == "true"
+        values[key] = str(value)
+    force = values.get("force") == "true"
     if force and not is_apply:
         raise force_needs_apply()
-    manager = given.get("field-manager", "")
+    manager = values.get("field-manager", "")
     if is_apply and not manager:
         raise BadRequest('server-side apply requires the metadata "field-manager"')
     options = pb.WriteOptions(
-        dry_run="dry-run" in given,
-        field_manager=manager or given.get("user-agent", "").partition("/")[0][:NAME_CHARS_MAX],
-        field_validation=given.get("field-validation", ""),
+        dry_run="dry-run" in values,
+        field_manager=manager or values.get("user-agent", "").partition("/")[0][:NAME_CHARS_MAX],
+        field_validation=values.get("field-validation", ""),
     )
     return options, force

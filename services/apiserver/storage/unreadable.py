@@ -79,17 +79,17 @@ class UnreadableObjects:
 
     def check(self, resource: Resource, namespace: str, name: str = "") -> None:
         """Raise StorageReadError if an object is unreadable. Empty arguments match everything."""
-        known = self._found.get((resource.group, resource.plural))
-        if not known:
+        by_key = self._found.get((resource.group, resource.plural))
+        if not by_key:
             return
         if name and (namespace or not resource.namespaced):
-            only = known.get(paths.key(resource, namespace, name))
+            only = by_key.get(paths.key(resource, namespace, name))
             found = [] if only is None else [only]
         else:
             prefix, suffix = paths.collection(resource, namespace), f"/{name}" if name else ""
             found = [
                 each
-                for key, each in known.items()
+                for key, each in by_key.items()
                 if key.startswith(prefix) and key.endswith(suffix)
             ]
         if found:

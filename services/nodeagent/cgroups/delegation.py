@@ -9,7 +9,7 @@ import re
 from pathlib import Path
 from typing import Final
 
-from pybernetes.machinery import host_restrictions as known
+from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
 MOUNT: Final = Path("/sys/fs/cgroup")
@@ -58,14 +58,14 @@ def is_lingering() -> bool:
 def scope_restriction() -> Restriction | None:
     """Return why a rootless cluster that this process starts gets no scope."""
     if os.geteuid() == 0:
-        return known.CGROUPS_READ_ONLY
+        return host_restrictions.CGROUPS_READ_ONLY
     if not (os.path.isdir("/run/systemd/system") and (MOUNT / "cgroup.controllers").exists()):
-        return known.NO_DELEGATION
+        return host_restrictions.NO_DELEGATION
     # From cron or a service, the scope would end with some unrelated login.
     is_logged_in = own_cgroup().startswith(f"/user.slice/user-{os.geteuid()}.slice/")
     if not (user_manager().is_dir() and (is_logged_in or is_lingering())):
-        return known.NO_USER_MANAGER
-    return None if user_bus().exists() else known.NO_USER_BUS
+        return host_restrictions.NO_USER_MANAGER
+    return None if user_bus().exists() else host_restrictions.NO_USER_BUS
 
 
 def missing_controllers(directory: Path) -> set[str]:
@@ -78,10 +78,10 @@ def restriction(*, is_privileged: bool) -> Restriction | None:
     if not is_privileged:
         if found := scope_restriction():
             return found
-        return known.NOT_DELEGATED if missing_controllers(user_manager()) else None
+        return host_restrictions.NOT_DELEGATED if missing_controllers(user_manager()) else None
     is_v2 = (MOUNT / "cgroup.controllers").exists()
-    tops = [MOUNT] if is_v2 else [MOUNT / "cpu", MOUNT / "memory"]
-    if not all(os.access(each, os.W_OK) for each in tops if each.exists()):
-        return known.CGROUPS_READ_ONLY
-    is_missing = missing_controllers(MOUNT) if is_v2 else not all(map(Path.exists, tops))
-    return known.NO_CONTROLLERS if is_missing else None
+    roots = [MOUNT] if is_v2 else [MOUNT / "cpu", MOUNT / "memory"]
+    if not all(os.access(each, os.W_OK) for each in roots if each.exists()):
+        return host_restrictions.CGROUPS_READ_ONLY
+    is_missing = missing_controllers(MOUNT) if is_v2 else not all(map(Path.exists, roots))
+    return host_restrictions.NO_CONTROLLERS if is_missing else None

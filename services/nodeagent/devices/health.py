@@ -32,14 +32,14 @@ async def follow(driver: Driver, report: Callable[[DeviceKey, Health], None]) ->
     expiries: dict[DeviceKey, asyncio.TimerHandle] = {}
     while True:
         try:
-            async for listed in stub.NodeWatchResources(pb.NodeWatchResourcesRequest()):
-                for each in listed.devices:
+            async for response in stub.NodeWatchResources(pb.NodeWatchResourcesRequest()):
+                for each in response.devices:
                     key = (driver.name, each.device.pool_name, each.device.device_name)
                     if key in expiries:
                         expiries[key].cancel()
                     valid_s = max(each.health_check_timeout_seconds, 0) or VALID_S
                     expiries[key] = loop.call_later(valid_s, report, key, UNKNOWN)
-                    report(key, (NAMES.get(each.health, UNKNOWN[0]), _cut(each.message)))
+                    report(key, (NAMES.get(each.health, UNKNOWN[0]), _truncate(each.message)))
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.UNIMPLEMENTED:
                 return
@@ -52,7 +52,7 @@ async def follow(driver: Driver, report: Callable[[DeviceKey, Health], None]) ->
         await asyncio.sleep(RETRY_S)
 
 
-def _cut(message: str) -> str:
+def _truncate(message: str) -> str:
     data = message.encode()
     if len(data) <= MESSAGE_BYTES_MAX:
         return message

@@ -73,11 +73,11 @@ class PluginDevices:
         self._allocating, self._saving = asyncio.Lock(), asyncio.Lock()
 
     async def serve(
-        self, folder: str, listener: socket.socket, first: socket.socket | None
+        self, directory: str, listener: socket.socket, first: socket.socket | None
     ) -> None:
         """Accept plugins and watch their devices until cancelled."""
         async with asyncio.TaskGroup() as self._tasks:
-            await Registration(folder, self._registered).serve(listener, first)
+            await Registration(directory, self._registered).serve(listener, first)
 
     def counts(self) -> dict[str, tuple[int, int]]:
         """Return capacity and allocatable of each resource."""
@@ -117,7 +117,7 @@ class PluginDevices:
                 raise StartError("FailedCreatePodSandBox", str(error)) from error
         await self._save()
 
-    async def edits(self, uid: str, container: str, found: cdi.Edits) -> None:
+    async def edits(self, uid: str, container: str, edits: cdi.Edits) -> None:
         """Prepare a container's devices for its start, and add them. Raises ConfigError."""
         for each in self._pods.get(uid, ()):
             if each.container != container:
@@ -129,7 +129,7 @@ class PluginDevices:
                 self._waiting.add(uid)
                 text = f"device plugin PreStartContainer rpc failed with err: {error}"
                 raise ConfigError(text) from error
-            _add(found, pb.ContainerAllocateResponse.FromString(each.response))
+            _add(edits, pb.ContainerAllocateResponse.FromString(each.response))
 
     async def release(self, uid: str) -> None:
         """Free the devices of a pod whose containers have all terminated and will not restart."""
@@ -156,7 +156,7 @@ class PluginDevices:
             )
             raise PluginError(message, is_temporary=is_temporary_shortage)
         reusable: dict[str, set[str]] = {name: set() for name in free}
-        found = []
+        edits = []
         for each in needed:
             plugin, included, available = (
                 plugins[each.resource],
@@ -172,8 +172,8 @@ class PluginDevices:
             available.difference_update(ids)
             (included.update if each.is_temporary else included.difference_update)(ids)
             response, pre_start = await plugin.allocate(ids), plugin.options.pre_start_required
-            found.append(Allocation(each.container, each.resource, ids, response, pre_start))
-        return tuple(found)
+            edits.append(Allocation(each.container, each.resource, ids, response, pre_start))
+        return tuple(edits)
 
     def _free(
         self, needed: Sequence[Request], is_ignored: Callable[[str], bool]
@@ -234,13 +234,13 @@ def _rejection(message: str) -> str:
     return f"Allocate failed due to {message}, which is unexpected"
 
 
-def _add(found: cdi.Edits, response: pb.ContainerAllocateResponse) -> None:
-    found.default_env.update(response.envs)
-    found.annotations.update(response.annotations)
-    found.devices.update({each.container_path: each.host_path for each in response.devices})
-    found.mounts += [
+def _add(edits: cdi.Edits, response: pb.ContainerAllocateResponse) -> None:
+    edits.default_env.update(response.envs)
+    edits.annotations.update(response.annotations)
+    edits.devices.update({each.container_path: each.host_path for each in response.devices})
+    edits.mounts += [
         cdi.HostPath(each.host_path, each.container_path, each.read_only)
         for each in response.mounts
     ]
-    found.names += [each.name for each in response.cdi_devices]
-    found.names += allocation.cdi_names(response.annotations)
+    edits.names += [each.name for each in response.cdi_devices]
+    edits.names += allocation.cdi_names(response.annotations)

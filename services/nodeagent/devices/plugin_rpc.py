@@ -16,7 +16,7 @@ from pybernetes.machinery.errors import BadRequest
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
 
-from ..core.devices.allocation import HEALTHY, objection
+from ..core.devices.allocation import HEALTHY, registration_error
 
 CONNECT_TIMEOUT_S: Final = 10.0
 CALL_TIMEOUT_S: Final = 30.0
@@ -109,7 +109,7 @@ class Registration(pb_grpc.RegistrationServicer):
 
     async def Register(self, request: pb.RegisterRequest, context: Context) -> pb.Empty:
         """Accept a plugin whose socket responds."""
-        if message := objection(request.version, request.resource_name, request.endpoint):
+        if message := registration_error(request.version, request.resource_name, request.endpoint):
             raise BadRequest(message)
         plugin = Plugin(request.resource_name, f"{self._folder}/{request.endpoint}")
         is_registered = False

@@ -40,13 +40,16 @@ class PluginSocket:
 
     async def run(self) -> None:
         """Serve registrations until cancelled."""
-        loop, folder = asyncio.get_running_loop(), self._data_dir / DIRECTORY
-        with short_path(folder) as near, closing(socket.socket(socket.AF_UNIX)) as listener:
-            for each in folder.iterdir():
+        loop, directory = asyncio.get_running_loop(), self._data_dir / DIRECTORY
+        with (
+            short_path(directory) as short_directory,
+            closing(socket.socket(socket.AF_UNIX)) as listener,
+        ):
+            for each in directory.iterdir():
                 if each.is_socket():  # a plugin notices this, and registers again
                     each.unlink(missing_ok=True)
             try:
-                listener.bind(f"{near}/{SOCKET}")
+                listener.bind(f"{short_directory}/{SOCKET}")
             except OSError as error:  # not every file system has sockets
                 log.warning("device plugins cannot register", why=str(error))
                 return
@@ -55,9 +58,9 @@ class PluginSocket:
             try:
                 first = None if self.devices else (await loop.sock_accept(listener))[0]
                 self.devices = self.devices or self._load()
-                await self.devices.serve(near, listener, first)
+                await self.devices.serve(short_directory, listener, first)
             finally:
-                (folder / SOCKET).unlink(missing_ok=True)
+                (directory / SOCKET).unlink(missing_ok=True)
 
     def _load(self) -> "PluginDevices":
         from .plugin_devices import PluginDevices

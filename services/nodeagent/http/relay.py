@@ -57,8 +57,8 @@ class Relay:
                         if name in response.headers
                     ],
                 )
-                async for piece in response.content.iter_any():
-                    await reply.write(piece)
+                async for chunk in response.content.iter_any():
+                    await reply.write(chunk)
         except Disconnected:
             raise
         except (aiohttp.ClientError, OSError) as error:

@@ -50,8 +50,12 @@ class PolicyGate:
 
     def annotations(self) -> dict[str, str]:
         """Return the Node's enforcement annotation. The proxy may load br_netfilter late."""
-        partly = "" if BRIDGE_FILTER.exists() else "the kernel module br_netfilter is not loaded"
-        return {policy_table.ANNOTATION: self._obstacle or partly or policy_table.ENFORCED}
+        limitation = (
+            "" if BRIDGE_FILTER.exists() else "the kernel module br_netfilter is not loaded"
+        )
+        return {
+            policy_table.ANNOTATION: self._unsupported_reason or limitation or policy_table.ENFORCED
+        }
 
     async def wait(self, pod: Pod, ip: str) -> None:
         """Return once the pod may have this address. Raises StartError, ApiError.
@@ -59,7 +63,7 @@ class PolicyGate:
         A static pod does not depend on the API server. Its traffic is blocked until its mirror pod
         is known.
         """
-        if self._obstacle or is_static(pod) or not await self._is_needed(pod):
+        if self._unsupported_reason or is_static(pod) or not await self._is_needed(pod):
             return
         meta, status = pod.metadata, {"podIP": ip, "podIPs": [{"ip": ip}]}
         patch = {"metadata": {"uid": meta.uid}, "status": status}
@@ -99,7 +103,7 @@ class PolicyGate:
         )
 
     @cached_property
-    def _obstacle(self) -> str:
+    def _unsupported_reason(self) -> str:
         """Why no proxy can enforce policies for this node; empty if one can."""
         if self._runtime.name == "fake":
             return "the fake runtime has no pod network"

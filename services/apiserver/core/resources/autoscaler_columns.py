@@ -39,17 +39,17 @@ def _metric_texts(hpa: Json) -> Iterator[str]:
         yield _metric_text(type_, trees.text(metric, f"{key}.name"), target, current_status)
 
 
-def _metric_text(type_: str, name: str, target_spec: Json, current_status: Json) -> str:
+def _metric_text(type_: str, name: str, goal: Json, current: Json) -> str:
     prefix = f"{name}: " if type_ in ("Resource", "ContainerResource") else ""
-    if prefix and target_spec.get("averageValue") is None:
-        utilization = target_spec.get("averageUtilization")
+    if prefix and goal.get("averageValue") is None:
+        utilization = goal.get("averageUtilization")
         target = "<auto>" if utilization is None else f"{utilization}%"
-        current_utilization = current_status.get("averageUtilization")
-        return f"{prefix}{cols.UNKNOWN if current_utilization is None else f'{current_utilization}%'}/{target}"
-    if target_spec.get("averageValue") is not None:
+        actual = current.get("averageUtilization")
+        return f"{prefix}{cols.UNKNOWN if actual is None else f'{actual}%'}/{target}"
+    if goal.get("averageValue") is not None:
         suffix = " (avg)" if type_ in ("Object", "External") else ""
-        return f"{prefix}{_or_unknown(current_status, 'averageValue')}/{target_spec['averageValue']}{suffix}"
-    return f"{_or_unknown(current_status, 'value')}/{target_spec.get('value', cols.UNKNOWN)}"
+        return f"{prefix}{_or_unknown(current, 'averageValue')}/{goal['averageValue']}{suffix}"
+    return f"{_or_unknown(current, 'value')}/{goal.get('value', cols.UNKNOWN)}"
 
 
 def _or_unknown(current_status: Json, key: str) -> Any:

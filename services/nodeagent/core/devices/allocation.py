@@ -93,7 +93,7 @@ def cdi_names(annotations: Mapping[str, str]) -> Iterator[str]:
             yield from value.split(",")
 
 
-def objection(version: str, resource: str, endpoint: str) -> str:
+def registration_error(version: str, resource: str, endpoint: str) -> str:
     """Return why a plugin cannot register; empty if it can."""
     if version != "v1beta1":
         text = f'requested API version "{version}" is not supported by kubelet.'

@@ -24,17 +24,17 @@ def deferral(pod: Pod, others: Iterable[Pod], host: Host, queue: Sequence[str]) 
 
     Resizes that fit are ordered by priority, then Guaranteed QoS, then position in `queue`.
     """
-    places = {uid: place for place, uid in enumerate(queue)}
+    positions = {uid: position for position, uid in enumerate(queue)}
 
     def rank(each: Pod) -> tuple[int, bool, int]:
-        place = places.get(each.metadata.uid, len(queue))
-        return -(each.spec.priority or 0), qos_class(each) != "Guaranteed", place
+        position = positions.get(each.metadata.uid, len(queue))
+        return -(each.spec.priority or 0), qos_class(each) != "Guaranteed", position
 
-    beside = {each.metadata.uid: each for each in others if not is_terminal(each)}
-    waiting = (each for each in beside.values() if not each.metadata.deletion_timestamp)
+    active = {each.metadata.uid: each for each in others if not is_terminal(each)}
+    waiting = (each for each in active.values() if not each.metadata.deletion_timestamp)
     for each in sorted(filter(requests_increase, waiting), key=rank):
-        rest = [pod, *(other for other in beside.values() if other is not each)]
+        rest = [pod, *(other for other in active.values() if other is not each)]
         if rank(each) < rank(pod) and insufficient_resource(each, rest, host) is None:
-            beside[each.metadata.uid] = granted(each)
-    found = insufficient_resource(pod, [*beside.values()], host)
+            active[each.metadata.uid] = granted(each)
+    found = insufficient_resource(pod, [*active.values()], host)
     return found.message if found else ""
