@@ -1,8 +1,9 @@
 """The proxy of a rootless cluster whose pods have their own network namespaces.
 
-It listens on cluster IPs twice, on the host and beside the bridge, and connects to a backend from
-the side that has it. Nothing routes between the two sides. Instead, DNAT sends the TCP connections
-that pods open to nodes and other machines to the proxy, which opens them again from the host.
+It listens on cluster IPs twice, on the host and in the bridge's namespace, and connects to a
+backend from the namespace that has it. Nothing routes between the two. Instead, DNAT sends the TCP
+connections that pods open to nodes and other machines to the proxy, which reopens them from the
+host.
 """
 
 import socket
@@ -32,7 +33,7 @@ from .sockets import Network, Place
 
 TABLE: Final = "egress"
 EGRESS_PORT: Final = 15_001
-"""On 127.0.0.1 beside the bridge, where nothing else listens."""
+"""On 127.0.0.1 in the bridge's namespace, where nothing else listens."""
 DNS_PORT: Final = 53
 SO_ORIGINAL_DST: Final = 80
 SOCKADDR_IN: Final = struct.Struct(">2xH4s8x")
@@ -50,7 +51,7 @@ class BothNetworks(Network):
         self._spare: dict[int, list[socket.socket]] = {}
 
     def socket_for(self, address: str, kind: int) -> socket.socket:
-        """Return a non-blocking socket on the side that has `address`. Raises OSError."""
+        """Return a non-blocking socket in the namespace that has `address`. Raises OSError."""
         if self._inside.has(address):
             return self._socket_inside(kind)
         return super().socket_for(address, kind)
@@ -73,7 +74,9 @@ class BothNetworks(Network):
     def relay_egress(
         self, engine: Engine, outliers: Outliers, dns_address: str, dns_port: int
     ) -> None:
-        """Carry the connections that leave the pod network; log it if the kernel cannot."""
+        """Relay the connections that leave the pod network; log an error if the kernel lacks
+        support.
+        """
         dns = Backend(dns_address, dns_port) if dns_address else None
         try:
             listener = self.listen(Place(LOOPBACK, EGRESS_PORT, self._socket_inside))
@@ -101,15 +104,15 @@ class _OriginalDestination:
         self._client = client
 
     def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
-        """Return it once."""
+        """Return the original destination on the first attempt, and None on a retry."""
         if tried:
             self._outliers.record_success(
                 *tried
-            )  # forget it: a pod may try any number of addresses
+            )  # drop the record: a pod may try any number of addresses
             return None
         try:
             raw = self._client.getsockopt(socket.IPPROTO_IP, SO_ORIGINAL_DST, SOCKADDR_IN.size)
-        except OSError:  # the connection is gone already
+        except OSError:  # the connection has already closed
             return None
         port, address = SOCKADDR_IN.unpack(raw)
         return Backend(socket.inet_ntoa(address), port)

@@ -1,9 +1,8 @@
-"""Keeps the cluster's policy routing rules in place, beside VPNs and systemd-networkd.
+"""Keeps the cluster's policy routing rules in place, alongside VPNs and systemd-networkd.
 
 A VPN such as Tailscale has a table that is searched before the main one, and may cover the pod
-network. While the host has any such rule, one of ours precedes it:
-
-    ip rule add to POD_CIDR lookup main
+network. While the host has any such rule, this one precedes it: `ip rule add to POD_CIDR lookup
+main`.
 """
 
 import asyncio
@@ -40,7 +39,8 @@ def watching(groups: int, on_change: Callable[[], None]) -> Iterator[None]:
             try:
                 events.recv(netlink.RESPONSE_BYTES_MAX)
             except OSError as error:
-                if error.errno not in (errno.ENOBUFS, errno.EAGAIN):  # lost, or none
+                # notifications were lost, or none is queued
+                if error.errno not in (errno.ENOBUFS, errno.EAGAIN):
                     raise
             on_change()
 

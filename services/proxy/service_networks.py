@@ -1,7 +1,7 @@
-"""Makes further ServiceCIDRs, and a separate load balancer range, local to this machine.
+"""Makes additional ServiceCIDRs, and a separate load balancer range, local to this machine.
 
 The routes carry the cluster's first Service network as their owner, so that a later process finds
-them. Further ServiceCIDRs are isolated like the first; the load balancer range is for everybody.
+them. Additional ServiceCIDRs are isolated like the first; the load balancer range is public.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ log = get_logger("service-networks")
 
 
 class ServiceNetworks:
-    """The further local routes of one cluster. Methods that are not async block."""
+    """The additional local routes of one cluster. Methods that are not async block."""
 
     def __init__(self, networks: Networks, firewall: Firewall, rules: PortRules) -> None:
         self._networks = networks
@@ -85,7 +85,7 @@ class ServiceNetworks:
             self._apply(kernel, further)
 
     def _taken(self, kernel: Netlink) -> list[IPv4Network]:
-        """Return the networks that the host would lose if they became ours."""
+        """Return the networks in use on the host, which a local route would shadow."""
         others = [network for network, owner in kernel.local_networks() if owner != self._owner]
         others += [each.network for each in kernel.specific_routes()]
         in_use = (*SPECIAL, self._networks.pods, *self._open, *others)

@@ -19,7 +19,7 @@ REVEALED = ("services", "endpointslices.discovery.k8s.io", "pods")
 
 
 class RoutesServicer(pb_grpc.RoutesServicer):
-    """Reads the proxy's state when asked; forwarding does no work for it."""
+    """Reads the proxy's state on demand, so it adds no cost to forwarding."""
 
     def __init__(
         self, client: ObjectsClient, listeners: Listeners, load: Load, outliers: Outliers

@@ -46,7 +46,7 @@ class Steering:
         self._numbers = itertools.count(1)
 
     def covers(self, address: str) -> bool:
-        """Tell whether `listen` is for this address. Node ports must conflict with host servers."""
+        """Return whether an address is steered. Node ports must conflict with host servers."""
         return IPv4Address(address) in self._services
 
     def listen(self, address: str, port: int, sock: socket.socket | None = None) -> socket.socket:
@@ -96,7 +96,7 @@ def attached(services: IPv4Network) -> Iterator[Steering | None]:
 
 
 def _program(table: int) -> bytes:
-    """Return: if the connection is IPv4 and its destination is in the table, assign that socket."""
+    """Return eBPF code that assigns an IPv4 connection to its destination's socket in the table."""
     move, move_value, add, load, store, load_wide = 0xBF, 0xB7, 0x07, 0x61, 0x63, 0x18
     skip_if_equal, skip_unless_equal, call, leave = 0x15, 0x55, 0x85, 0x95
     context, stack, family, local_ip4, local_port = 6, 10, 8, 40, 60
@@ -107,7 +107,7 @@ def _program(table: int) -> bytes:
 
     assign = [
         *(op(move, 7, 0), op(move, 1, context), op(move, 2, 7), op(move_value, 3)),
-        op(call, value=sk_assign),  # fails for UDP, which then takes the ordinary way
+        op(call, value=sk_assign),  # fails for UDP, which then uses the normal lookup
         *(op(move, 1, 7), op(call, value=sk_release)),
     ]
     look_up = [

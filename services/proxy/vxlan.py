@@ -59,7 +59,7 @@ def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) 
 
 
 def set_peers(links: Netlink, index: int, peers: Collection[IPv4Address]) -> None:
-    """Make the device's entries those of some machines. Blocks. Raises OSError."""
+    """Sync the device's forwarding and neighbor entries with `peers`. Blocks. Raises OSError."""
     wanted = {(each.packed, _mac(each)) for each in peers}
     for family in FAMILIES:
         there = _entries(links, family, index)

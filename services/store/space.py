@@ -18,7 +18,7 @@ FILE = "reserve"
 RESERVE_BYTES = 8 << 20
 
 STEP_BYTES = 16 << 10
-"""Released at a time: other programs may take what the log does not use at once."""
+"""Released per step: other programs may take any space that the log does not use at once."""
 
 MARGIN_BYTES = 1 << 20
 """The reserve covers writes up to this size. Larger ones need free space, and this much more."""
@@ -38,15 +38,15 @@ class Space:
         return False
 
     def has_room(self, size: int) -> bool:
-        """Return whether so many bytes fit without the reserve."""
+        """Return whether `size` bytes fit without the reserve."""
         return True
 
     def admits(self, size: int) -> bool:
-        """Return whether the log can take so many bytes."""
+        """Return whether the log can accept `size` bytes."""
         return True
 
     def release(self) -> bool:
-        """Give a part of the reserve to the file system; return whether there was any left."""
+        """Release part of the reserve to the file system; return whether any was left."""
         return False
 
 
@@ -65,21 +65,20 @@ class Reserve(Space):
 
     @property
     def is_full(self) -> bool:
-        """Whether writes that add data are refused."""
         return self._bytes < RESERVE_BYTES
 
     def has_room(self, size: int) -> bool:
-        """Return whether so many bytes fit without the reserve."""
+        """Return whether `size` bytes fit without the reserve."""
         found = os.fstatvfs(self._fd)
         blocks = found.f_bfree if os.geteuid() == 0 else found.f_bavail
         return not found.f_blocks or blocks * found.f_frsize >= size + MARGIN_BYTES
 
     def admits(self, size: int) -> bool:
-        """Return whether the log can take so many bytes."""
+        """Return whether the log can accept `size` bytes, using the reserve if needed."""
         return size <= min(MARGIN_BYTES, self._bytes - RESERVE_BYTES // 2) or self.has_room(size)
 
     def release(self) -> bool:
-        """Give a part of the reserve to the file system; return whether there was any left."""
+        """Shrink the reserve by one step; return whether any was left."""
         with self._lock:
             if not self._bytes:
                 return False

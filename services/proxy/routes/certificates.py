@@ -54,13 +54,16 @@ def parse_secret(secret: Secret) -> TlsSecret | str:
 
 
 def _checked(certificate: Certificate) -> Certificate:
-    """Load it as the gateway will, without writing the key to disk. Raises ssl.SSLError."""
+    """Load a certificate as the gateway will, without writing the key to disk.
+
+    Raises ssl.SSLError.
+    """
     key_pairs.load(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), (certificate.chain, certificate.key))
     return certificate
 
 
 def default_certificate(data_dir: Path | None, now: datetime) -> Certificate:
-    """Return the default certificate. It is kept, so that a browser's exception stays valid."""
+    """Return the default certificate. It is saved, so that a browser's exception stays valid."""
     if data_dir is None:
         return self_signed(now)
     with suppress(OSError):  # missing or damaged: replace it

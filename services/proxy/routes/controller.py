@@ -1,4 +1,4 @@
-"""The loop that recompiles what has changed, in batches."""
+"""The route controller, which recompiles changed objects in batches."""
 
 import asyncio
 from collections.abc import Container, Iterator
@@ -16,15 +16,15 @@ PAUSE_FACTOR = 4
 
 
 class Source(Protocol):
-    """Ingresses, or Gateways."""
+    """The Ingress controller or the Gateway API controller."""
 
     def sync(self) -> None:
-        """Recompile and apply what has changed; nothing while a cache is incomplete."""
+        """Recompile and apply changed objects; do nothing while a cache has not synced."""
         ...
 
 
 class Controller:
-    """What Ingresses and Gateways share."""
+    """The sync loop, lookups, publisher and writer that Ingresses and Gateways share."""
 
     name = "routes"
 
@@ -40,7 +40,7 @@ class Controller:
         proxy.writers.start(self._writer.run(), "route-writer")
 
     def left(self) -> Iterator[str]:
-        """Say whether there are changes to compile."""
+        """Yield a description if there are changes to compile."""
         if self._changed.is_set() or self._lookups.is_loading:
             yield "of Ingresses and Gateways"
 

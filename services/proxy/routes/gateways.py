@@ -1,4 +1,4 @@
-"""Follows Gateway API objects: serves our Gateways, and writes the status of all that is ours."""
+"""The Gateway API controller: serves our classes' Gateways, and writes all related statuses."""
 
 from functools import partial
 
@@ -20,7 +20,7 @@ OUR_CLASS: Key = ("GatewayClass", "", CLASS)
 
 
 class Gateways:
-    """Keeps what each route compiled to; a change recompiles the route and merges its Gateways."""
+    """Caches compiled routes; a change recompiles one route and merges its Gateways again."""
 
     def __init__(
         self, proxy: Proxy, lookups: Lookups, publisher: Publisher, writer: Writer
@@ -41,7 +41,6 @@ class Gateways:
         self._kinds = Kinds(proxy, lookups, writer, self._changed)
 
     def sync(self) -> None:
-        """Recompile and apply what has changed."""
         lookups = self._lookups
         if not (self._kinds.is_synced and self._namespaces.synced.is_set()):
             return
@@ -66,7 +65,7 @@ class Gateways:
         if key[0] == "ReferenceGrant":
             self._lookups.changed((key[0], key[1], ""))
         elif key in self._statuses and self._statuses[key][0] == _version(self._kinds.get(key)):
-            self._writer.add(key, partial(self._write_gateway, key))  # its spec is the same
+            self._writer.add(key, partial(self._write_gateway, key))  # the spec is unchanged
         else:
             self._lookups.mark(key)
             self._lookups.changed(key)
@@ -113,7 +112,7 @@ class Gateways:
             self._statuses[key] = (_version(found), gateway.gateway_status(compiled, published))
 
     def _class_of(self, found: Object) -> Object | None:
-        """Return a Gateway's class, if it is ours."""
+        """Return a Gateway's GatewayClass, if this controller manages it."""
         key = ("GatewayClass", "", str(found.spec.get("gatewayClassName")))
         self._lookups.depend_on(key)
         of_class = self._kinds.get(key)
@@ -145,7 +144,7 @@ class Gateways:
 
 
 def _version(found: Object | None) -> object:
-    """Return what changes with a Gateway's spec or API version, but not with its status."""
+    """Return a value that changes with a Gateway's spec or API version, but not with its status."""
     if found is None:
         return None
     meta = found.metadata

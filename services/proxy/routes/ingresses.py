@@ -1,4 +1,4 @@
-"""Follows Ingresses: serves ours, and reports on them in their status and in events."""
+"""The Ingress controller: serves its Ingresses, and writes their status and Events."""
 
 from functools import partial
 
@@ -25,7 +25,7 @@ SERVING = "Serving"
 
 
 class Ingresses:
-    """Keeps what each Ingress compiled to, so that a change recompiles only that one."""
+    """Caches compiled Ingresses, so that a change recompiles only one."""
 
     def __init__(
         self, proxy: Proxy, lookups: Lookups, publisher: Publisher, writer: Writer
@@ -40,7 +40,8 @@ class Ingresses:
         self._default: Certificate | None = None
         self._ports: tuple[Port, ...] = ()
         self._published = Published()
-        with_managers = Informers(proxy.client, proxy.tasks)  # they say who wrote the status
+        # managedFields identify the status writer
+        with_managers = Informers(proxy.client, proxy.tasks)
         self._ingresses = with_managers.of(Ingress)
         self._classes = with_managers.of(IngressClass)
         lookups.follow(self._ingresses, lookups.mark)
@@ -49,7 +50,6 @@ class Ingresses:
         self._class_changed(("IngressClass", "", CLASS))
 
     def sync(self) -> None:
-        """Recompile and apply what has changed."""
         if not self._lookups.is_synced(self._ingresses, self._classes):
             return
         stale = self._lookups.take("Ingress")
@@ -91,7 +91,10 @@ class Ingresses:
             self._ports, self._conflicts = ingress.merge(self._compiled.values(), self._default)
 
     def _publish(self) -> Published:
-        """Hold no port while no Ingress is ours. The Service stays, and with it the address."""
+        """Publish the ports, or release them if no Ingress is served.
+
+        The Service keeps its address.
+        """
         with self._lookups.reading(PORTS):
             if not self._ports:
                 self._publisher.withdraw(ingress.OWNER)
@@ -101,7 +104,7 @@ class Ingresses:
             return self._publisher.publish(ingress.OWNER, PORTS, metadata, self._ports, fixed)
 
     def _report(self, key: Key) -> None:
-        """Record an event for each thing that is new about an Ingress."""
+        """Record an Event for each new problem or URL of an Ingress."""
         uid, before = self._reported.pop(key, ("", set()))
         if (found := self._ingresses.get(*key[1:])) is None:
             return
@@ -125,7 +128,7 @@ class Ingresses:
         found = self._ingresses.get(*key[1:])
         if found is None:
             return
-        # Decided anew: another controller may have written the status since it was compiled.
+        # Check again: another controller may have written the status since compilation.
         is_ours = key in self._compiled and ingress.is_managed(found, self._classes.list())
         if is_ours and self._published.address:
             wanted = [self._published.address]

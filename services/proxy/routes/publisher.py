@@ -1,7 +1,8 @@
 """Gives a Gateway or the Ingress controller its Service and localhost ports, and serves them.
 
-Where several machines serve them (`--ingress-address`), each writes the Services and the status. So
-those hold nothing that differs by machine, and a port that one cannot use is only an event.
+Where several machines serve them (`--ingress-address`), each writes the Services and the status.
+These therefore hold nothing machine-specific, and a port that one machine cannot use only causes an
+Event.
 """
 
 import random
@@ -49,7 +50,7 @@ class _Owner:
     service: Service | None = None
     numbers: tuple[int, ...] = ()
     on_machine: tuple[int, ...] = ()
-    """Those of its `numbers` that it serves at the machine's address."""
+    """The subset of `numbers` that is served at the machine's address."""
     warnings: frozenset[str] = frozenset()
     urls: tuple[str, ...] = ()
     unbound: dict[tuple[str, int], str] = field(default_factory=dict)
@@ -72,7 +73,7 @@ class Publisher:
         self._reserved = reserved_fronts(proxy.config)
         self._owners: dict[str, _Owner] = {}
         self._wanting: dict[int, dict[str, tuple[str, str]]] = {}
-        """For each port of the machine's address, the owners that want it, with their age."""
+        """For each port of the machine's address, the owners that request it, with their age."""
         self.server = GatewayServer(
             proxy.engine.network,
             proxy.informers.of(EndpointSlice),
@@ -147,7 +148,7 @@ class Publisher:
             self._save_urls()
 
     def delete_service(self, namespace: str, name: str) -> None:
-        """Delete a Service if it is ours."""
+        """Delete a Service if this controller manages it."""
 
         async def delete() -> None:
             service = self._lookups.services.get(namespace, name)
@@ -167,7 +168,7 @@ class Publisher:
         return False
 
     def released(self, front: Front) -> None:
-        """Let an owner have a port of the machine's address that a Service or pod had."""
+        """Republish the owner that waits for a port which a Service or pod has released."""
         if front.address == self._machine and front.port in self._wanting:
             self._lookups.mark(self._owners[_first(self._wanting[front.port])].key)
 

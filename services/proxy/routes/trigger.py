@@ -27,7 +27,7 @@ log = get_logger("routes")
 
 
 class Trigger:
-    """Costs two idle watches until it is needed."""
+    """Starts the controller on demand; until then it costs two idle watches."""
 
     def __init__(self, proxy: Proxy) -> None:
         self._proxy = proxy
@@ -35,18 +35,20 @@ class Trigger:
         self._controller: Controller | None = None
 
     def start(self, claimed: Container[Front]) -> None:
-        """Start watching. `claimed` are the L4 proxy's addresses, which we leave to it."""
+        """Start watching. `claimed` are the L4 proxy's addresses, which the gateway avoids."""
         self._claimed = claimed
         config = self._proxy.config
         if config.data_dir is not None:
-            with suppress(OSError):  # none; or the disk fails, which the controller reports
+            with suppress(OSError):  # no such file, or a disk error that the controller reports
                 (config.data_dir / URLS_FILE).unlink()
         if serves_ingress(config):
             self._proxy.writers.start(self._ingresses(), "ingress-trigger")
             self._proxy.writers.start(self._gateways(), "gateway-trigger")
 
     def yielding(self, report: Report) -> Report:
-        """Wrap the L4 proxy's report of a port in use: if it is our localhost port, we move."""
+        """Wrap the L4 proxy's port conflict callback, so the gateway releases its localhost
+        port.
+        """
 
         def reported(route: Route, error: OSError) -> None:
             if not (self._controller and self._controller.publisher.give_up(route.front)):
@@ -55,12 +57,12 @@ class Trigger:
         return reported
 
     def released(self, front: Front) -> None:
-        """Take note that the L4 proxy no longer claims a port."""
+        """Record that the L4 proxy no longer claims a port."""
         if self._controller is not None:
             self._controller.publisher.released(front)
 
     def freeze(self) -> None:
-        """Open no further port."""
+        """Stop opening new ports."""
         if self._controller is not None:
             self._controller.publisher.server.freeze()
 

@@ -1,4 +1,4 @@
-"""What the trigger and the controller both need. Every start imports it, so keep it light."""
+"""Types that the trigger and the controller share. Every start imports this, so keep it light."""
 
 import asyncio
 from typing import ClassVar, NamedTuple

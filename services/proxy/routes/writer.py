@@ -13,7 +13,7 @@ from pybernetes.machinery.resource import Json
 from .lookups import Key
 
 Write = Callable[[], Awaitable[None]]
-"""Compares an object in the cache with what is wanted by then, and writes any difference."""
+"""Compares a cached object with its current desired state, and writes any difference."""
 
 RETRY_MAX_S = 10.0
 
@@ -34,11 +34,11 @@ class Writer:
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Name the objects that are still to be written."""
+        """Yield the names of the objects with pending writes."""
         return (f"{kind} {namespace}/{name}" for kind, namespace, name in self._queue.left())
 
     def add(self, key: Key, write: Write) -> None:
-        """Queue a write; it replaces the one that waits for the same object."""
+        """Queue a write, replacing any pending one for the same object."""
         self._writes[key] = write
         self._queue.add(key)
 

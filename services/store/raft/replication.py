@@ -30,7 +30,7 @@ def without_known_entries(append: Append, journal: Journal, commit_index: int) -
 
 
 def conflict_hint(journal: Journal, next_index: int, commit_index: int) -> int:
-    """Return where a leader should retry: before the whole term of an entry that conflicts."""
+    """Return the index at which a leader should retry, skipping the whole conflicting term."""
     if next_index > journal.last_index:
         return next_index
     return max(journal.first_of_term(next_index), commit_index + 1)

@@ -1,4 +1,4 @@
-"""The saved table."""
+"""The routing table snapshot on disk."""
 
 from pathlib import Path
 
