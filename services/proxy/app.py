@@ -103,7 +103,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         service_networks = ServiceNetworks(networks, firewall, rules)
         service_networks.restore()  # before the firewall writes its table
         writers.start(service_networks.run(follower.synced, informers, events), "service-networks")
-        writers.start(routing_rules.keep(networks.pods, rules), "routing-rules")
+        writers.start(routing_rules.maintain(networks.pods, rules), "routing-rules")
     writers.start(firewall.run(), "firewall")
     await _configure_host(proxy)
 

@@ -44,31 +44,33 @@ log = get_logger("rootless")
 class BothNetworks(Network):
     """The host's network and the pod network."""
 
-    def __init__(self, inside: RootlessNetwork, bound: Bound) -> None:
-        super().__init__(ClientAddresses(inside.pods, lambda ip: not _is_pod(inside, ip)), bound)
+    def __init__(self, rootless: RootlessNetwork, bound: Bound) -> None:
+        super().__init__(
+            ClientAddresses(rootless.pods, lambda ip: not _is_pod(rootless, ip)), bound
+        )
         self.nftables: Nftables = Nftables(self._netfilter_socket)
-        self._inside = inside
+        self._rootless = rootless
         self._spare: dict[int, list[socket.socket]] = {}
 
     def socket_for(self, address: str, kind: int) -> socket.socket:
         """Return a non-blocking socket in the namespace that has `address`. Raises OSError."""
-        if self._inside.has(address):
-            return self._socket_inside(kind)
+        if self._rootless.has(address):
+            return self._pod_network_socket(kind)
         return super().socket_for(address, kind)
 
     def places(self, front: Front) -> list[Place]:
         """Return where to listen for a front."""
-        if IPv4Address(front.address) not in self._inside.services:
+        if IPv4Address(front.address) not in self._rootless.services:
             return super().places(front)
         on_host = super().places(front._replace(port=port_on_host(front.port)))
-        return [Place(front.address, front.port, self._socket_inside), *on_host]
+        return [Place(front.address, front.port, self._pod_network_socket), *on_host]
 
     def _netfilter_socket(self) -> socket.socket:
-        return self._inside.sockets(socket.SOCK_RAW, 1, socket.AF_NETLINK, NETLINK_NETFILTER)[0]
+        return self._rootless.sockets(socket.SOCK_RAW, 1, socket.AF_NETLINK, NETLINK_NETFILTER)[0]
 
-    def _socket_inside(self, kind: int) -> socket.socket:
+    def _pod_network_socket(self, kind: int) -> socket.socket:
         if not self._spare.get(kind):  # one request to the holder serves many connections
-            self._spare[kind] = self._inside.sockets(kind, SOCKETS_MAX)
+            self._spare[kind] = self._rootless.sockets(kind, SOCKETS_MAX)
         return self._spare[kind].pop()
 
     def relay_egress(
@@ -79,11 +81,11 @@ class BothNetworks(Network):
         """
         dns = Backend(dns_address, dns_port) if dns_address else None
         try:
-            listener = self.listen(Place(LOOPBACK, EGRESS_PORT, self._socket_inside))
+            listener = self.listen(Place(LOOPBACK, EGRESS_PORT, self._pod_network_socket))
             engine.open_transparent(listener, partial(_OriginalDestination, outliers))
-            self.nftables.commit(_table(self._inside, dns))
+            self.nftables.commit(_table(self._rootless, dns))
             if is_bridge_filtered():
-                self.nftables.commit(firewall.nat(self._inside.pods, (), keeps_clients=True))
+                self.nftables.commit(firewall.nat(self._rootless.pods, (), keeps_clients=True))
         except OSError as error:
             log.error(
                 "pods cannot reach nodes or other machines",
@@ -92,8 +94,8 @@ class BothNetworks(Network):
             )
 
 
-def _is_pod(inside: RootlessNetwork, address: str) -> bool:
-    return inside.has(address) and IPv4Address(address) in inside.pods
+def _is_pod(rootless: RootlessNetwork, address: str) -> bool:
+    return rootless.has(address) and IPv4Address(address) in rootless.pods
 
 
 class _OriginalDestination:
@@ -118,11 +120,11 @@ class _OriginalDestination:
         return Backend(socket.inet_ntoa(address), port)
 
 
-def _table(inside: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
+def _table(rootless: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
     """Return the DNAT table. Queries to other DNS servers go to ours, which forwards them."""
     to_proxy = nft.protocol(socket.IPPROTO_TCP) + nft.dnat(IPv4Address(LOOPBACK), EGRESS_PORT)
-    node_mask = inside.pods.netmask + int(IPv4Network("0.0.0.0/24").hostmask)
-    first_node = inside.pods.network_address + NODE_HOST_NUMBER
+    node_mask = rootless.pods.netmask + int(IPv4Network("0.0.0.0/24").hostmask)
+    first_node = rootless.pods.network_address + NODE_HOST_NUMBER
     rules = [
         nft.destination()
         + nft.masked(node_mask.packed)
@@ -130,7 +132,7 @@ def _table(inside: RootlessNetwork, dns: Backend | None) -> list[nft.Message]:
         + to_proxy,
         *(
             nft.destination() + nft.within(each) + nft.verdict(nft.ACCEPT)
-            for each in (inside.pods, inside.services)
+            for each in (rootless.pods, rootless.services)
         ),
         to_proxy,
     ]

@@ -52,7 +52,7 @@ def watching(groups: int, on_change: Callable[[], None]) -> Iterator[None]:
             loop.remove_reader(events)
 
 
-async def keep(pods: IPv4Network, ports: PortRules) -> None:
+async def maintain(pods: IPv4Network, ports: PortRules) -> None:
     """Correct the rules now and whenever any rule changes, until cancelled."""
     changed = asyncio.Event()
     with watching(RTMGRP_IPV4_RULE, changed.set):
@@ -70,22 +70,22 @@ async def keep(pods: IPv4Network, ports: PortRules) -> None:
 def set_pod_rule(pods: IPv4Network, *, is_wanted: bool = True) -> None:
     """Add, move or delete the rule for the pod network. Blocks. Raises OSError."""
     with Netlink() as kernel:
-        ours, foreign = set(), set()
+        owned, foreign = set(), set()
         for rule in port_rules.listed(kernel):
             priority = number_in(rule, FRA_PRIORITY)
             if number_in(rule, FRA_PROTOCOL) == netlink.RTPROT_OURS:
                 if rule.get(FRA_DST) == pods.network_address.packed:
-                    ours.add(priority)
+                    owned.add(priority)
             elif 0 < priority < PRIORITY_MAIN and port_rules.FRA_DPORT_RANGE not in rule:
                 foreign.add(priority)
         first = max(1, min(port_rules.PRIORITY, min(foreign, default=0) - 1))
-        wanted = {first} if foreign and is_wanted else set()
-        for priority in wanted - ours:
+        desired = {first} if foreign and is_wanted else set()
+        for priority in desired - owned:
             with suppress(FileExistsError):  # the previous proxy was faster
                 kernel.change(
                     port_rules.RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, _rule(pods, priority)
                 )
-        for priority in ours - wanted:
+        for priority in owned - desired:
             with suppress(FileNotFoundError):
                 kernel.change(port_rules.RTM_DELRULE, 0, _rule(pods, priority))
 

@@ -68,7 +68,7 @@ class ServiceNetworks:
 
     def _sync(self, cidrs: list[ServiceCIDR], events: EventRecorder) -> None:
         services = self._networks.services
-        further = {
+        additional = {
             network: cidr
             for cidr in cidrs
             for text in cidr.spec.cidrs
@@ -76,13 +76,13 @@ class ServiceNetworks:
             and not (network := IPv4Network(text, strict=False)).subnet_of(services)
         }
         with Netlink() as kernel:
-            taken = self._taken(kernel) if further else []
-            for network, cidr in list(further.items()):
-                if other := next((each for each in taken if each.overlaps(network)), None):
-                    del further[network]
+            in_use = self._taken(kernel) if additional else []
+            for network, cidr in list(additional.items()):
+                if other := next((each for each in in_use if each.overlaps(network)), None):
+                    del additional[network]
                     text = f"{network} overlaps {other}, so only Service ports are routed"
                     events.event(cidr, "Warning", "NotRouted", text)
-            self._apply(kernel, further)
+            self._apply(kernel, additional)
 
     def _taken(self, kernel: Netlink) -> list[IPv4Network]:
         """Return the networks in use on the host, which a local route would shadow."""
@@ -92,11 +92,11 @@ class ServiceNetworks:
         return [each for each in in_use if each != self._networks.services]
 
     def _apply(self, kernel: Netlink, isolated: Collection[IPv4Network]) -> None:
-        owned, wanted = self._owned(kernel), {*isolated, *self._open}
-        for network in owned - wanted:
+        owned, desired = self._owned(kernel), {*isolated, *self._open}
+        for network in owned - desired:
             kernel.disown_network(network, self._owner)
         self._firewall.protect(isolated)
-        for network in wanted - owned:
+        for network in desired - owned:
             kernel.own_network(network, self._owner)
 
     def _owned(self, kernel: Netlink) -> set[IPv4Network]:

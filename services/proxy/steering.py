@@ -72,10 +72,10 @@ class Steering:
 @contextmanager
 def attached(services: IPv4Network) -> Iterator[Steering | None]:
     """Attach the program to this network namespace; yield None where that is not possible."""
-    with ExitStack() as held:
+    with ExitStack() as cleanup:
 
         def hold(descriptor: int) -> int:
-            held.callback(os.close, descriptor)
+            cleanup.callback(os.close, descriptor)
             return descriptor
 
         steering = None
@@ -84,7 +84,7 @@ def attached(services: IPv4Network) -> Iterator[Steering | None]:
             program = hold(_load(_program(table)))
             namespace = hold(os.open("/proc/thread-self/ns/net", os.O_RDONLY))
             hold(_bpf(LINK_CREATE, "3I", program, namespace, ATTACH_SK_LOOKUP))
-            reserved = held.enter_context(listening_socket(str(UNROUTED), 0))
+            reserved = cleanup.enter_context(listening_socket(str(UNROUTED), 0))
             steering = Steering(services, table, reserved.getsockname()[1])
         except OSError as error:
             log.warning(

@@ -60,12 +60,12 @@ def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) 
 
 def set_peers(links: Netlink, index: int, peers: Collection[IPv4Address]) -> None:
     """Sync the device's forwarding and neighbor entries with `peers`. Blocks. Raises OSError."""
-    wanted = {(each.packed, _mac(each)) for each in peers}
+    desired = {(each.packed, _mac(each)) for each in peers}
     for family in FAMILIES:
-        there = _entries(links, family, index)
-        for entry in there - wanted:
+        current = _entries(links, family, index)
+        for entry in current - desired:
             links.change(RTM_DELNEIGH, 0, _entry(family, index, *entry))
-        for entry in wanted - there:
+        for entry in desired - current:
             flags = netlink.NLM_F_CREATE | netlink.NLM_F_REPLACE
             links.change(RTM_NEWNEIGH, flags, _entry(family, index, *entry))
 
@@ -73,8 +73,8 @@ def set_peers(links: Netlink, index: int, peers: Collection[IPv4Address]) -> Non
 def _entries(links: Netlink, family: int, index: int) -> set[tuple[bytes, bytes]]:
     found = set()
     for message in links.dump(RTM_GETNEIGH, family):
-        _, of, state, _, _ = NDMSG.unpack_from(message)
-        if of == index and state & NUD_PERMANENT:
+        _, link_index, state, _, _ = NDMSG.unpack_from(message)
+        if link_index == index and state & NUD_PERMANENT:
             attributes = attributes_in(message[NDMSG.size :])
             found.add((attributes[NDA_DST], attributes[NDA_LLADDR]))
     return found

@@ -100,8 +100,8 @@ class Bench:
         _, haproxy = self.nginx, self.haproxy
         addresses = (self.backend.address, self.cluster_ip, self.peer_ip)
         until(lambda: all(is_listening(each, HTTP_PORT) for each in addresses))
-        seen = {self.cluster_ip: self.client.address, self.peer_ip: self.lab.spec.node_ip(1)}
-        urls = [f"http://{address}/?client={client}" for address, client in seen.items()]
+        source_ips = {self.cluster_ip: self.client.address, self.peer_ip: self.lab.spec.node_ip(1)}
+        urls = [f"http://{address}/?client={client}" for address, client in source_ips.items()]
         loads = [partial(wrk, self.client, url, self.seconds, *flags) for url in urls]
         self.against(title, "HAProxy", haproxy, *loads)
 

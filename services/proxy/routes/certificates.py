@@ -48,8 +48,8 @@ def parse_secret(secret: Secret) -> TlsSecret | str:
         x509.UnsupportedGeneralNameType,
     ) as error:
         cause = getattr(error, "reason", None) or "not valid PEM"
-        what = f"Secret {secret.metadata.namespace}/{secret.metadata.name}"
-        return f"{what} has no usable certificate and key: {cause.lower().replace('_', ' ')}"
+        subject = f"Secret {secret.metadata.namespace}/{secret.metadata.name}"
+        return f"{subject} has no usable certificate and key: {cause.lower().replace('_', ' ')}"
     return TlsSecret(certificate, tuple(names))
 
 
@@ -69,13 +69,13 @@ def default_certificate(data_dir: Path | None, now: datetime) -> Certificate:
     with suppress(OSError):  # missing or damaged: replace it
         chain, mark, key = (data_dir / DEFAULT_FILE).read_bytes().partition(b"-----BEGIN PRIVATE")
         return _checked(Certificate(chain=chain, key=mark + key))
-    made = self_signed(now)
+    certificate = self_signed(now)
     try:
         data_dir.mkdir(parents=True, exist_ok=True)
-        replace_file(data_dir / DEFAULT_FILE, made.chain + made.key, fsync=False)
+        replace_file(data_dir / DEFAULT_FILE, certificate.chain + certificate.key, fsync=False)
     except OSError as error:
         log.warning("cannot save the default certificate", error=str(error))
-    return made
+    return certificate
 
 
 def self_signed(

@@ -61,8 +61,8 @@ class Controller:
         while True:
             await self._changed.wait()
             self._changed.clear()
-            began_s = loop.time()
+            started_s = loop.time()
             for source in self._sources:
                 source.sync()
             self._proxy.client.progress.moved()
-            await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - began_s)))
+            await asyncio.sleep(max(PAUSE_MIN_S, PAUSE_FACTOR * (loop.time() - started_s)))

@@ -16,7 +16,7 @@ from .publisher import Publisher
 from .wiring import Proxy
 from .writer import Writer
 
-OUR_CLASS: Key = ("GatewayClass", "", CLASS)
+BUILTIN_CLASS: Key = ("GatewayClass", "", CLASS)
 
 
 class Gateways:
@@ -45,7 +45,7 @@ class Gateways:
         if not (self._kinds.is_synced and self._namespaces.synced.is_set()):
             return
         lookups.reference_grants = self._kinds.informers.get("ReferenceGrant")
-        classes = lookups.take("GatewayClass") | ({OUR_CLASS} if lookups.take("CRD") else set())
+        classes = lookups.take("GatewayClass") | ({BUILTIN_CLASS} if lookups.take("CRD") else set())
         routes = {key for kind in ROUTE_KINDS for key in lookups.take(kind)}
         for key in routes:
             self._compile_route(key)
@@ -91,13 +91,13 @@ class Gateways:
         _, namespace, name = key
         owner, found = gateway.owner_of(namespace, name), self._kinds.get(key)
         self._statuses.pop(key, None)
-        of_class = (
+        gateway_class = (
             self._class_of(found) if found and not found.metadata.deletion_timestamp else None
         )
         compiled = None
-        if found is not None and of_class is not None:
+        if found is not None and gateway_class is not None:
             routes = self._children.get(key, {}).values()
-            compiled = gateway.compile_gateway(found, of_class, routes, self._lookups)
+            compiled = gateway.compile_gateway(found, gateway_class, routes, self._lookups)
             self._parents[key] = compiled.parents
         published = addresses.Published()
         if found is not None and compiled is not None and compiled.ports:
@@ -115,12 +115,16 @@ class Gateways:
         """Return a Gateway's GatewayClass, if this controller manages it."""
         key = ("GatewayClass", "", str(found.spec.get("gatewayClassName")))
         self._lookups.depend_on(key)
-        of_class = self._kinds.get(key)
-        return of_class if of_class and of_class.spec.get("controllerName") == CONTROLLER else None
+        gateway_class = self._kinds.get(key)
+        return (
+            gateway_class
+            if gateway_class and gateway_class.spec.get("controllerName") == CONTROLLER
+            else None
+        )
 
     async def _write_class(self, key: Key) -> None:
         found, informer = self._kinds.get(key), self._kinds.informers.get(key[0])
-        if found is None and key == OUR_CLASS and informer is not None:
+        if found is None and key == BUILTIN_CLASS and informer is not None:
             tree = {"metadata": {"name": CLASS}, "spec": {"controllerName": CONTROLLER}}
             await self._writer.client.create(informer.kind, tree)
         elif found is not None and found.spec.get("controllerName") == CONTROLLER:
@@ -130,16 +134,18 @@ class Gateways:
             await self._writer.patch_status(found, patch)
 
     async def _write_gateway(self, key: Key) -> None:
-        found, (version, wanted) = self._kinds.get(key), self._statuses.get(key, ("", {}))
+        found, (version, desired) = self._kinds.get(key), self._statuses.get(key, ("", {}))
         if found is not None and _version(found) == version:
-            patch = status.status_patch(found.status, wanted, self._clock.now())
+            patch = status.status_patch(found.status, desired, self._clock.now())
             await self._writer.patch_status(found, patch)
 
     async def _write_route(self, key: Key) -> None:
         if (found := self._kinds.get(key)) is not None and key in self._routes:
             parents = _parent_keys(self._routes[key])
-            ours = [entry for each in parents for entry in self._parents.get(each, {}).get(key, ())]
-            patch = status.parents_patch(found.status, ours, self._clock.now())
+            entries = [
+                entry for each in parents for entry in self._parents.get(each, {}).get(key, ())
+            ]
+            patch = status.parents_patch(found.status, entries, self._clock.now())
             await self._writer.patch_status(found, patch)
 
 

@@ -129,15 +129,15 @@ class Ingresses:
         if found is None:
             return
         # Check again: another controller may have written the status since compilation.
-        is_ours = key in self._compiled and ingress.is_managed(found, self._classes.list())
-        if is_ours and self._published.address:
-            wanted = [self._published.address]
-        elif not is_ours and CONTROLLER_NAME in ingress.status_writers(found):
-            wanted = []
+        is_managed = key in self._compiled and ingress.is_managed(found, self._classes.list())
+        if is_managed and self._published.address:
+            desired = [self._published.address]
+        elif not is_managed and CONTROLLER_NAME in ingress.status_writers(found):
+            desired = []
         else:
             return
-        if wanted != [each.ip for each in found.status.load_balancer.ingress]:
-            entries = [{"ip": each} for each in wanted] or None
+        if desired != [each.ip for each in found.status.load_balancer.ingress]:
+            entries = [{"ip": each} for each in desired] or None
             await self._writer.patch_status(found, {"loadBalancer": {"ingress": entries}})
 
     async def _create_class(self) -> None:

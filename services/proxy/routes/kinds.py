@@ -111,7 +111,7 @@ def _served(crd: _Crd) -> Resource | None:
 
 
 def _view(resource: Resource) -> type[Object]:
-    made = types.new_class(
+    cls = types.new_class(
         resource.kind, (Object,), {"frozen": True}, lambda body: body.update(resource=resource)
     )
-    return cast("type[Object]", made)
+    return cast("type[Object]", cls)

@@ -72,7 +72,7 @@ class Publisher:
         self._machine = proxy.config.ingress_address
         self._reserved = reserved_fronts(proxy.config)
         self._owners: dict[str, _Owner] = {}
-        self._wanting: dict[int, dict[str, tuple[str, str]]] = {}
+        self._claimants: dict[int, dict[str, tuple[str, str]]] = {}
         """For each port of the machine's address, the owners that request it, with their age."""
         self.server = GatewayServer(
             proxy.engine.network,
@@ -98,34 +98,34 @@ class Publisher:
         """
         owner = self._owners.setdefault(name, _Owner(key))
         service = self._lookups.service(metadata["namespace"], metadata["name"])
-        what = f"Service {metadata['namespace']}/{metadata['name']}"
+        subject = f"Service {metadata['namespace']}/{metadata['name']}"
         if service is not None and not addresses.is_managed(service):
             self.withdraw(name)
-            return Published(error=f"{what} already exists, and is not managed by Pybernetes")
+            return Published(error=f"{subject} already exists, and is not managed by Pybernetes")
         numbers = [each.number for each in ports]
         owner.is_fixed = bool(fixed)
         owner.on_host = fixed or self._localhost_ports(owner, numbers, service)
         owner.service, ips = service, addresses.addresses_of(service)
         owner.on_machine = self._machine_ports(name, owner, numbers if service else [])
         at_service, from_host = self._service_ports(ips, numbers)
-        placed = (
+        bound_ports = (
             *addresses.with_addresses(ports, ips, at_service, from_host),
             *addresses.with_addresses(ports, [LOOPBACK], owner.on_host, {}),
             *addresses.with_addresses(ports, [self._machine], {x: x for x in owner.on_machine}, {}),
         )
-        listening = {address for port in placed for address in port.addresses}
-        owner.unbound = {x: why for x, why in owner.unbound.items() if x in listening}
-        if placed != owner.ports:
-            owner.ports = placed
-            self.server.apply(name, placed)
+        listening = {address for port in bound_ports for address in port.addresses}
+        owner.unbound = {x: reason for x, reason in owner.unbound.items() if x in listening}
+        if bound_ports != owner.ports:
+            owner.ports = bound_ports
+            self.server.apply(name, bound_ports)
         bound = {x: y for x, y in owner.on_host.items() if (LOOPBACK, y) not in owner.unbound}
         if (urls := tuple(addresses.urls(ports, bound))) != owner.urls:
             owner.urls = urls
             self._save_urls()
-        wanted = addresses.service_for(metadata, numbers, None if self._machine else owner.on_host)
-        self._writer.add(_service_key(metadata), partial(self._apply_service, owner, wanted))
+        desired = addresses.service_for(metadata, numbers, None if self._machine else owner.on_host)
+        self._writer.add(_service_key(metadata), partial(self._apply_service, owner, desired))
         address = ips[0] if ips else ""
-        error = f"cannot write {what}: {owner.error}" if owner.error else ""
+        error = f"cannot write {subject}: {owner.error}" if owner.error else ""
         if self._machine:
             self._warn(owner)
             return Published(address=address, error=error)
@@ -157,20 +157,22 @@ class Publisher:
 
         self._writer.add(("Service", namespace, name), delete)
 
-    def give_up(self, front: Front) -> bool:
+    def yield_port(self, front: Front) -> bool:
         """Move an owner away from a port of the host; return False if none can move from it."""
         for owner in self._owners.values():
             is_held = any(Front(self._machine, each) == front for each in owner.on_machine)
-            is_there = any(Front(LOOPBACK, each) == front for each in owner.on_host.values())
-            if (is_held or (is_there and not owner.is_fixed)) and front[:2] not in owner.unbound:
+            is_on_localhost = any(Front(LOOPBACK, each) == front for each in owner.on_host.values())
+            if (is_held or (is_on_localhost and not owner.is_fixed)) and front[
+                :2
+            ] not in owner.unbound:
                 self._lookups.mark(owner.key)
                 return True
         return False
 
     def released(self, front: Front) -> None:
         """Republish the owner that waits for a port which a Service or pod has released."""
-        if front.address == self._machine and front.port in self._wanting:
-            self._lookups.mark(self._owners[_first(self._wanting[front.port])].key)
+        if front.address == self._machine and front.port in self._claimants:
+            self._lookups.mark(self._owners[_oldest(self._claimants[front.port])].key)
 
     def _report(self, name: str, address: tuple[str, int], error: OSError | None) -> None:
         if (owner := self._owners.get(name)) is None:
@@ -187,25 +189,25 @@ class Publisher:
             return ()
         age = (str(owner.service.metadata.creation_timestamp) if owner.service else "", name)
         for number in {*owner.numbers, *numbers}:
-            wanting = self._wanting.setdefault(number, {})
-            before = _first(wanting)
-            wanting.pop(name, None)
+            claimants = self._claimants.setdefault(number, {})
+            before = _oldest(claimants)
+            claimants.pop(name, None)
             if number in numbers:
-                wanting[name] = age
-            if before != (after := _first(wanting)):
+                claimants[name] = age
+            if before != (after := _oldest(claimants)):
                 for other in {before, after} - {"", name}:
                     self._lookups.mark(self._owners[other].key)
-            if not wanting:
-                del self._wanting[number]
+            if not claimants:
+                del self._claimants[number]
         owner.numbers = tuple(numbers)
-        fronts = (Front(self._machine, x) for x in numbers if _first(self._wanting[x]) == name)
+        fronts = (Front(self._machine, x) for x in numbers if _oldest(self._claimants[x]) == name)
         return tuple(x.port for x in fronts if x not in self._claimed and x not in self._reserved)
 
     def _warn(self, owner: _Owner) -> None:
         """Record an event on the Service for each new port that this machine does not serve."""
         missing = (each for each in owner.numbers if each not in owner.on_machine)
-        why = "it belongs to an older Gateway, to the Ingresses, or to another Service or pod"
-        warnings = {f"cannot listen on {self._machine}:{each}: {why}" for each in missing}
+        reason = "it belongs to an older Gateway, to the Ingresses, or to another Service or pod"
+        warnings = {f"cannot listen on {self._machine}:{each}: {reason}" for each in missing}
         warnings.update(f"on {self._machine}: {each}" for each in owner.unbound.values())
         if owner.service is not None:
             for text in warnings - owner.warnings:
@@ -248,21 +250,21 @@ class Publisher:
                 from_host[number] = places[-1].port
         return listening, from_host
 
-    async def _apply_service(self, owner: _Owner, wanted: Json) -> None:
-        meta = wanted["metadata"]
+    async def _apply_service(self, owner: _Owner, desired: Json) -> None:
+        meta = desired["metadata"]
         service = self._lookups.services.get(meta["namespace"], meta["name"])
         if (
             service is not None
-            and wanted == owner.applied
-            and addresses.is_up_to_date(service, wanted)
+            and desired == owner.applied
+            and addresses.is_up_to_date(service, desired)
         ):
             return
         try:
-            await self._writer.client.apply(Service, wanted, force=True)
+            await self._writer.client.apply(Service, desired, force=True)
         except (errors.Invalid, errors.Forbidden, errors.BadRequest) as error:
             self._set_error(owner, error.message)
             raise
-        owner.applied = wanted
+        owner.applied = desired
         self._set_error(owner, "")
 
     def _set_error(self, owner: _Owner, error: str) -> None:
@@ -282,8 +284,8 @@ class Publisher:
             log.warning("cannot save the URLs", error=str(error))
 
 
-def _first(wanting: dict[str, tuple[str, str]]) -> str:
-    return min(wanting.values(), default=("", ""))[1]
+def _oldest(claimants: dict[str, tuple[str, str]]) -> str:
+    return min(claimants.values(), default=("", ""))[1]
 
 
 def _service_key(metadata: Json) -> Key:

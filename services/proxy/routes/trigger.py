@@ -51,7 +51,7 @@ class Trigger:
         """
 
         def reported(route: Route, error: OSError) -> None:
-            if not (self._controller and self._controller.publisher.give_up(route.front)):
+            if not (self._controller and self._controller.publisher.yield_port(route.front)):
                 report(route, error)
 
         return reported
@@ -79,15 +79,15 @@ class Trigger:
             yield from self._controller.publisher.server.metrics()
 
     async def _ingresses(self) -> None:
-        if controller := await self._needed(self._proxy.informers.of(IngressMetadata)):
+        if controller := await self._load_controller(self._proxy.informers.of(IngressMetadata)):
             controller.serve_ingresses()
 
     async def _gateways(self) -> None:
         crds = self._proxy.informers.of(CrdMetadata, field_selector=GATEWAY_CRD)
-        if controller := await self._needed(crds):
+        if controller := await self._load_controller(crds):
             controller.serve_gateways()
 
-    async def _needed(self, informer: Informer[T]) -> "Controller | None":
+    async def _load_controller(self, informer: Informer[T]) -> "Controller | None":
         """Return the controller once the informer has an object; None if it cannot be imported."""
         await first_object(informer)
         try:

@@ -11,22 +11,22 @@ def without_known_entries(append: Append, journal: Journal, commit_index: int) -
     """
     previous, entries = append.previous_index, append.entries
     if previous < commit_index:
-        known = commit_index
+        matched = commit_index
         claimed = [(b"", previous, append.previous_term)] if previous else []
-        for _, index, term in (*claimed, *entries[: known - previous]):
+        for _, index, term in (*claimed, *entries[: matched - previous]):
             assert journal.term_at(index) in (None, term), f"committed entry {index} differs"
     elif journal.term_at(previous) == append.previous_term:
-        known = previous
+        matched = previous
     else:
         return append
-    for _, index, term in entries[known - previous :]:
+    for _, index, term in entries[matched - previous :]:
         if journal.term_at(index) != term:
             break
-        known = index
-    known_term = journal.term_at(known)
-    assert known_term is not None
-    rest = entries[known - previous :]
-    return Append(append.term, known, known_term, rest, append.commit_index, append.read_round)
+        matched = index
+    matched_term = journal.term_at(matched)
+    assert matched_term is not None
+    rest = entries[matched - previous :]
+    return Append(append.term, matched, matched_term, rest, append.commit_index, append.read_round)
 
 
 def conflict_hint(journal: Journal, next_index: int, commit_index: int) -> int:

@@ -15,7 +15,7 @@ from pybernetes.component.http_proxy import ProxyError, proxy_for
         ({"HTTPS_PROXY": "proxy", "no_proxy": "example.com"}, None),
     ],
 )
-def test_the_proxy_comes_from_the_variable_of_the_scheme(environment, expected) -> None:
+def test_proxy_is_read_from_the_variable_for_the_scheme(environment, expected) -> None:
     found = proxy_for("https", "example.com", 443, environment)
     assert (found and found.geturl()) == expected
 
@@ -35,14 +35,14 @@ def test_the_proxy_comes_from_the_variable_of_the_scheme(environment, expected) 
         (",:443,0.1,no/network", "", "a.test a.test. 10.0.0.1"),
     ],
 )
-def test_no_proxy_is_read_as_go_reads_it(no_proxy: str, direct: str, proxied: str) -> None:
+def test_no_proxy_matching_follows_go(no_proxy: str, direct: str, proxied: str) -> None:
     environment = {"HTTPS_PROXY": "proxy", "NO_PROXY": no_proxy}
     hosts = [*direct.split(), *proxied.split()]
     assert [h for h in hosts if proxy_for("https", h, 443, environment)] == proxied.split()
 
 
 @pytest.mark.parametrize("value", ["socks5://jo:secret@proxy", "jo:secret@proxy:x", "http://", "["])
-def test_an_unusable_setting_is_named_without_its_password(value: str) -> None:
-    with pytest.raises(ProxyError, match="^HTTPS_PROXY") as refused:
+def test_invalid_proxy_error_omits_the_password(value: str) -> None:
+    with pytest.raises(ProxyError, match="^HTTPS_PROXY") as raised:
         proxy_for("https", "a.test", 443, {"HTTPS_PROXY": value})
-    assert "secret" not in str(refused.value)
+    assert "secret" not in str(raised.value)

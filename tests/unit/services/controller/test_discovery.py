@@ -11,9 +11,12 @@ from pybernetes.services.controller.discovery import DiscoveredResources
 from tests.support.objects import FakeObjects
 
 
-async def test_a_lookup_waits_for_the_discovery_in_flight() -> None:
-    async with FakeObjects(resources=[Deployment.resource]) as fake, dial(fake.target, None) as to:
-        client = ObjectsClient(to, field_manager="test")
+async def test_concurrent_lookups_wait_for_discovery_in_flight() -> None:
+    async with (
+        FakeObjects(resources=[Deployment.resource]) as fake,
+        dial(fake.target, None) as channel,
+    ):
+        client = ObjectsClient(channel, field_manager="test")
         resources = DiscoveredResources(client, lambda resource: pytest.fail(f"{resource}"))
         found = await asyncio.gather(*(resources.of_kind("apps", "Deployment") for _ in range(3)))
     assert found == [Deployment.resource] * 3

@@ -33,14 +33,14 @@ def test_a_table_of_an_earlier_release_is_loaded(tmp_path: Path) -> None:
 
 
 def test_updates_are_replayed_up_to_a_truncated_one(tmp_path: Path) -> None:
-    writer, gone = Writer(tmp_path), Entry(("shop", "db"), None, ())
+    writer, deleted = Writer(tmp_path), Entry(("shop", "db"), None, ())
     writer.rewrite([entry("web"), entry("db")], Observed())
     writer.append(Update((entry("web", "10.96.0.21"),), NODES))
-    writer.append(Update((gone,)))
+    writer.append(Update((deleted,)))
     writer.append(Update((entry("late"),)))
     file = tmp_path / snapshot.FILE_NAME
     file.write_bytes(file.read_bytes()[:-5])
-    assert snapshot.load(tmp_path) == Update((entry("web", "10.96.0.21"), gone), NODES)
+    assert snapshot.load(tmp_path) == Update((entry("web", "10.96.0.21"), deleted), NODES)
 
 
 def test_the_file_is_rewritten_once_updates_have_doubled_it(tmp_path: Path) -> None:

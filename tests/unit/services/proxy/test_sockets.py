@@ -14,7 +14,7 @@ BACKENDS = tuple(Backend(f"10.244.1.{number}", 80) for number in range(2, 200))
     ("allowed", "tried", "expected"),
     [(BACKENDS[7:8], (), BACKENDS[7]), (BACKENDS[7:9], BACKENDS[7:8], BACKENDS[8]), ((), (), None)],
 )
-def test_only_a_backend_that_policies_allow_is_picked(allowed, tried, expected):
+def test_only_backends_allowed_by_network_policy_are_picked(allowed, tried, expected):
     route = Route("default/web", "", Front("10.96.0.5", 80), BACKENDS)
     balancer = Balancer(route, Load(), Outliers(), random.Random(1))
     network = Network()

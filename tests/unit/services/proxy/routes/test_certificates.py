@@ -25,7 +25,7 @@ def parsed(chain: bytes, key: bytes) -> TlsSecret | str:
     return parse_secret(Secret(data=data))
 
 
-def test_a_secret_needs_a_certificate_with_its_own_key() -> None:
+def test_tls_secret_needs_a_certificate_and_matching_key() -> None:
     one, other = self_signed(NOW, ("Shop.example",)), self_signed(NOW)
     assert parsed(one.chain, one.key) == TlsSecret(one, ("shop.example",))
     assert parsed(one.chain, other.key).endswith("key values mismatch")
@@ -33,7 +33,7 @@ def test_a_secret_needs_a_certificate_with_its_own_key() -> None:
     assert "no usable certificate" in parsed(one.chain, b"hello")
 
 
-def test_the_default_certificate_is_kept_private_and_replaced_when_damaged(tmp_path: Path) -> None:
+def test_default_certificate_is_private_and_regenerated_if_corrupt(tmp_path: Path) -> None:
     first = default_certificate(tmp_path, NOW)
     assert default_certificate(tmp_path, NOW) == first
     assert (tmp_path / DEFAULT_FILE).stat().st_mode & 0o077 == 0
