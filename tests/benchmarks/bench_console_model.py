@@ -1,8 +1,9 @@
-"""What the console's health, map and relations views cost, on generated objects.
+"""The CPU cost of the console's health, map and relations views, on generated objects.
 
 Run: .venv/bin/python tests/benchmarks/bench_console_model.py    (about 30 seconds)
-An in-memory API server in another process serves Deployments of 100 pods, each with a Service.
-All times are CPU time.
+
+An in-memory API server in another process serves Deployments of 100 pods, each with a Service. All
+times are CPU time.
 """
 
 import asyncio
@@ -54,12 +55,12 @@ async def serve_objects(parent: Connection) -> None:
 
 
 def api_server(parent: Connection) -> None:
-    """Be the API server's process."""
+    """The entry point of the API server's process."""
     asyncio.run(serve_objects(parent))
 
 
 async def first_list(target: str) -> Model:
-    """Fill a model, and print what that costs."""
+    """Fill a model, and print the cost."""
     model, longest_s, before_mib = Model(), 0.0, memory_mib(os.getpid())
     async with dial(target, None) as channel, asyncio.TaskGroup() as tasks:
         client, others = ObjectsClient(channel, field_manager="bench"), asyncio.all_tasks()
@@ -81,7 +82,7 @@ async def first_list(target: str) -> Model:
 
 
 def cost_ms(work: Callable[[], object]) -> float:
-    """Return the mean cost of a call, after a first one."""
+    """Return the mean cost of a call, after one warm-up call."""
     work()
     start_s = time.thread_time()
     for _ in range(REPEATS):

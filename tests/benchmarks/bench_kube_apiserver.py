@@ -52,7 +52,9 @@ async def watches(bench: Bench) -> Result:
 
 
 async def gets(bench: Bench, clients: int) -> Result:
-    """Consistent reads of one pod in protobuf: typed gRPC from us, REST from kube-apiserver."""
+    """Consistent reads of one pod in protobuf: typed gRPC from Pybernetes, REST from
+    kube-apiserver.
+    """
     if isinstance(bench.server, ControlPlane) and bench.server.kube_apiserver:
         read = rest_get(f"{PODS_PATH}/unique-0", "application/vnd.kubernetes.protobuf")
     else:
@@ -94,7 +96,7 @@ def median(results: list[Result]) -> Result:
 
 
 async def compare(case: Case, ours: Bench, theirs: Bench, rounds: int) -> list[str]:
-    """Print what both sides measured; return one row for each target."""
+    """Print both sides' results; return one row for each target."""
     turns = [(await case.run(ours), await case.run(theirs)) for _ in range(rounds)]
     print(f"{case.title} (load average {os.getloadavg()[0]:.1f})")
     print(f"  ours   {median([mine for mine, _ in turns])}")

@@ -133,7 +133,7 @@ def memory(cluster: HaCluster) -> None:
 
 
 class End(NamedTuple):
-    """Where iperf3 runs."""
+    """The location of an iperf3 client or server."""
 
     machine: Machine
     enter: tuple[str, ...]
@@ -204,7 +204,7 @@ def vxlan(cluster: HaCluster) -> None:
 
 
 def request(sock: socket.socket, address: tuple[str, int]) -> str:
-    """Make an HTTP request on a new connection; return `ok`, or what went wrong."""
+    """Make an HTTP request on a new connection; return `ok`, or the error."""
     try:
         with sock, sock.makefile("rb") as response:
             sock.settimeout(REQUEST_TIMEOUT_S)
@@ -262,7 +262,7 @@ def upgrade(cluster: HaCluster) -> None:
 
 
 class Failover(NamedTuple):
-    """What the clients of the two surviving API servers saw of one kill."""
+    """The effect of one kill on the clients of the two surviving API servers."""
 
     pause_s: float
     slowest_s: float
@@ -275,7 +275,7 @@ class Writer:
     def __init__(self, api: Api, server: Machine) -> None:
         self._api, self._server = api, server
         self.acknowledged: list[tuple[float, float]] = []
-        """Start and end, in the order of the ends."""
+        """Start and end times, ordered by end time."""
         self.durations_s: list[float] = []
 
     async def run(self, stop: asyncio.Event) -> None:

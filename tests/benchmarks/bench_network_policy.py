@@ -1,4 +1,4 @@
-"""What NetworkPolicies cost: new connections with 1,000 of them, and one change among 5,000.
+"""The cost of NetworkPolicies: new connections with 1,000 of them, and one change among 5,000.
 
 As root: python tests/benchmarks/bench_network_policy.py [connections] [changes]
 """
@@ -80,7 +80,7 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
         return Sample(count / seconds, (used_s() - before_s) / count)
 
     def used_s() -> float:
-        """The kernel checks a packet in the time of its sender, so wrk counts too."""
+        """The kernel filters a packet on its sender's CPU time, so wrk counts too."""
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         return cpu_s(running.proxy_pid) + cpu_s(nginx) + children.ru_utime + children.ru_stime
 

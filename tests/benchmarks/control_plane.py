@@ -65,7 +65,7 @@ class ControlPlane(ApiServerProcess):
             assert status in (404, 429, 500, 503, 504), answer
             assert time.monotonic() < deadline, answer
             if self.kube_apiserver and self._running["apiserver"].poll() is not None:
-                self.start_apiserver()  # it gives up when etcd takes 20 s to start
+                self.start_apiserver()  # kube-apiserver exits if etcd takes 20 s to start
             for name, process in self._running.items():
                 assert process.poll() is None, self.log(name)[-2000:]
             time.sleep(0.05)

@@ -1,4 +1,4 @@
-"""What the network benchmarks share: a real cluster in a private network namespace, and rounds.
+"""Shared by the network benchmarks: a real cluster in a private network namespace, and rounds.
 
 The measured server has the last core to itself. Clients and backends share the first core.
 """

@@ -26,6 +26,6 @@ def test_no_invariant_is_broken_on_grpcio(tmp_path):
 
 
 def test_each_checker_finds_the_bug_that_was_planted_for_it(tmp_path):
-    """`make chaos PLANT=I4` plants one of them alone."""
+    """`make chaos PLANT=I4` injects a single bug."""
     plan = Plan(seconds=0, stall_s=5, planted=tuple(CHECKERS))
     assert list(violations(run(plan, tmp_path, print).history)) == list(CHECKERS)

@@ -32,11 +32,11 @@ class VolumeMetrics:
         self._has_driver = has_driver
         self._mounts = Timings(MOUNTS_S)
         self._plugins: dict[str, dict[str, str]] = {}
-        """By pod and volume; that of a PVC is known only once its PV is."""
+        """Plugin names by pod and volume. A PVC's plugin is known only once its PV is."""
         self._mounted: dict[str, set[str]] = {}
 
     def resolved(self, pod: Pod, contents: Sequence[Content]) -> None:
-        """Note what the first of a pod's volumes are, or all of them."""
+        """Record the plugins of a pod's resolved volumes, which may be only the first few."""
         if contents:
             self._plugins.setdefault(pod.metadata.uid, {}).update(
                 (volume.name, plugin_of(volume, content))
@@ -63,12 +63,12 @@ class VolumeMetrics:
             self._count(plugin, SUCCESS, perf_counter() - started_s)
 
     def in_use(self, uid: str) -> None:
-        """Note that all resolved volumes of a pod are set up."""
+        """Record that all resolved volumes of a pod are set up."""
         if uid in self._plugins:
             self._mounted[uid] = set(self._plugins[uid])
 
     def forget(self, uid: str) -> None:
-        """Note that a pod's volumes are torn down."""
+        """Record that a pod's volumes are torn down."""
         self._plugins.pop(uid, None)
         self._mounted.pop(uid, None)
 

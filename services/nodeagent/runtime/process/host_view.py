@@ -37,16 +37,16 @@ TOOLCHAINS: Final = (
     *(".local/share/uv/python", ".local/share/uv/tools", ".local/share/virtualenvs", ".nvm"),
     *(".pyenv", ".rustup", ".venv", ".venvs", ".virtualenvs"),
 )
-"""The only dot directories of a home that a pod can ask for; others tend to hold credentials."""
+"""The only dot directories of a home that a pod can request; others tend to hold credentials."""
 SCRIPTS: Final = (".py", ".pyz", ".sh", ".js", ".rb", ".pl", ".jar")
 PATH_IN_TEXT: Final = re.compile(r"(?<![\w./])/[\w.@+~/-]{2,4095}")
 NAMED_MAX: Final = 256
-"""Paths of one container that are looked up."""
+"""The limit on paths that are looked up for one container."""
 AGENT_ROOTS_S: Final = 5.0
 
 
 def host_view(node: Config, config: ContainerConfig, mode: str, path: str) -> dict[str, object]:
-    """Return what is hidden, shared and masked; `path` is the container's PATH."""
+    """Return the hidden, shared and masked paths; `path` is the container's PATH."""
     is_privileged = config.security.privileged
     if mode == "plain":
         return {"masked": [] if is_privileged else _outermost(_masked(node))}
@@ -86,13 +86,13 @@ def _homes(own_home: str, sudo_user: str) -> frozenset[Path]:
 
 @lru_cache(maxsize=2)
 def _agent_roots(hidden: tuple[Path, ...], _period: float) -> frozenset[Path]:
-    """Return what every container gets; a burst of starts shares one lookup."""
+    """Return the roots shared with every container; a burst of starts shares one lookup."""
     paths = _agent_paths()
     return frozenset(root for each in paths for root in _roots(each, hidden, is_trusted=True))
 
 
 def _agent_paths() -> Iterator[Path]:
-    """Yield where the user who started the node has programs. PWD is where that was done."""
+    """Yield the program directories of the user who started the node, including its PWD."""
     searched = os.environ.get("PATH", "").split(os.pathsep)
     paths = (sys.prefix, sys.base_prefix, *sys.path, *searched, os.environ.get("PWD", ""))
     toolchains = (str(home / name) for home in _own_homes() for name in TOOLCHAINS)
@@ -127,10 +127,13 @@ def _may_be_program(path: Path) -> bool:
 
 
 def _roots(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> Iterator[Path]:
-    """Yield what must be shared for `path` to be visible; nothing if it is, or must not be."""
+    """Yield the roots to share to make `path` visible; none if it is visible already or
+    forbidden.
+    """
     chain = [*reversed(path.parents), path]
     if link := next((each for each in chain if os.path.islink(each)), None):
-        chain = chain[: chain.index(link) + 1]  # its target is another spelling
+        # its target is handled as another variant of the path
+        chain = chain[: chain.index(link) + 1]
     barriers = [each for each in chain if each in hidden or _is_home(each) or _is_closed(each)]
     if not barriers or any(map(is_private, chain[chain.index(barriers[0]) :])):
         return
@@ -149,7 +152,7 @@ def _roots(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> Iterator[
 
 
 def _may_pass(barrier: Path, path: Path) -> bool:
-    """Return whether a pod may have something from behind a hidden or closed directory."""
+    """Return whether a path below a hidden or closed directory may be shared with a pod."""
     if _is_home(barrier):
         is_dotted = path != barrier and path.relative_to(barrier).parts[0].startswith(".")
         return not is_dotted or _toolchain(barrier, path) is not None
@@ -178,13 +181,13 @@ def _is_public(path: Path) -> bool:
 
 
 def _inside(directory: Path) -> Iterator[Path]:
-    """Yield what is shared of a closed directory, which cannot be shared whole."""
+    """Yield the shareable entries of a closed directory, which cannot be shared whole."""
     found = (each for each in _children(directory) if not (_is_closed(each) or is_private(each)))
     return islice((each for each in found if each.is_dir() or each.is_file()), NAMED_MAX)
 
 
 def _children(directory: Path) -> list[Path]:
-    with suppress(OSError):  # it is a file, is gone, or is not ours to read
+    with suppress(OSError):  # a file, removed, or not readable
         return list(directory.iterdir())
     return []
 

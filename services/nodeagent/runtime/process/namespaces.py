@@ -15,7 +15,9 @@ CONTAINER_MARKERS: Final = ("/.dockerenv", "/run/.containerenv", "/run/secrets/k
 
 
 def restriction(*, network: bool) -> Restriction | None:
-    """Try the namespaces in a fork, with or without a network; return what forbids them."""
+    """Create the namespaces in a fork, with or without a network; return the restriction,
+    if any.
+    """
     return explain(probe.probe(is_root=is_root(), extra_flags=CLONE_NEWNET if network else 0))
 
 
@@ -44,5 +46,6 @@ def explain(result: int) -> Restriction | None:
 def _read(path: str) -> str:
     try:
         return Path(path).read_text().strip()
-    except (FileNotFoundError, PermissionError):  # not every kernel has it, or shows it to users
+    # not every kernel has this file, or lets users read it
+    except (FileNotFoundError, PermissionError):
         return ""

@@ -1,9 +1,9 @@
 """The process that holds a rootless cluster's user, network and mount namespaces.
 
-Inside them it has root's rights, and builds the same bridge and pod networks as a root agent. It
-does so for the agents and the proxy, which stay outside (`pybernetes.component.rootless_network`).
-Others open a pod's network namespace through /proc/PID/root, so all sandboxes end with this
-process.
+Inside them it has root's capabilities, and builds the same bridge and pod networks as a root agent.
+It does so for the agents and the proxy, which stay outside
+(`pybernetes.component.rootless_network`). Other processes open a pod's network namespace through
+/proc/PID/root, so all sandboxes end with this process.
 """
 
 import errno
@@ -71,7 +71,7 @@ def _set_up(bridge: str, node: IPv4Interface, services: IPv4Network) -> None:
 
 
 def serve(listener: socket.socket, bridge: str) -> NoReturn:
-    """Answer requests until killed. Each gets a thread: removing a link takes a while."""
+    """Serve requests until killed. Each gets a thread, because removing a link is slow."""
     while True:
         client, _ = listener.accept()
         threading.Thread(target=_handle, args=(client, bridge), daemon=True).start()
@@ -94,7 +94,7 @@ def _handle(client: socket.socket, bridge: str) -> None:
 
 
 def _perform(request: dict[str, Any], bridge: str) -> list[socket.socket]:
-    """Do what a client asks for; return the sockets to send to it. Raises OSError."""
+    """Handle a request; return the sockets for the response. Raises OSError."""
     match request:
         case {"verb": "sockets", "family": family, "kind": kind, "protocol": number}:
             return [socket.socket(family, kind, number) for _ in range(request["count"])]

@@ -51,8 +51,8 @@ def socket_inside(holder: RootlessNetwork, namespace: Path, family: int) -> sock
 def warning(failure: str, files: PodFiles, container: str) -> str:
     """Return the event for a container that starts on the host's network; empty for none.
 
-    `failure` says why the cluster did not get the namespaces that it asked for. A cluster that
-    did not ask is told only when the container's last run reported a port conflict.
+    `failure` is why the cluster did not get the namespaces that it requested. If it requested none,
+    there is an event only when the container's last run reported a port conflict.
     """
     if failure:
         return f"{SHARED}. Cause: {failure}"

@@ -43,11 +43,11 @@ def opened(path: str) -> Iterator[str]:
 
 
 def mount_public(source: str, work_dir: str) -> str:
-    """Mount a read-only view of what every user may read of a directory; return its path.
+    """Mount a read-only view of a directory's world-readable files; return its path.
 
-    An overlay reads its layers with the credentials of whoever mounted it. This one is mounted as
-    a user who owns nothing, so root of a container cannot read private files through it, including
-    those created later. Raises StartError. `work_dir` is a new directory on a tmpfs.
+    An overlay reads its layers with the mounting user's credentials. This one is mounted as a user
+    who owns nothing, so root of a container cannot read private files through it, including those
+    created later. Raises StartError. `work_dir` is a new directory on a tmpfs.
     """
     for name in ("empty", "public"):
         os.makedirs(f"{work_dir}/{name}")
@@ -85,7 +85,7 @@ def mount_writable(
 
 
 def mask(paths: Sequence[str]) -> list[str]:
-    """Cover those of the directories that are visible with empty ones; return these."""
+    """Mount an empty tmpfs over each visible directory; return the masked paths."""
     covered = []
     for path in paths:
         with suppress(OSError):  # out of the container's reach, or just removed
@@ -111,7 +111,7 @@ def isolate(masked: Sequence[str]) -> None:
 
 @cache
 def can_isolate() -> bool:
-    """Return whether the kernel allows `isolate`. A child tries: a failure cannot be undone."""
+    """Return whether the kernel allows `isolate`. Tried in a child, because it cannot be undone."""
     child = os.fork()
     if child == 0:
         try:
@@ -128,7 +128,8 @@ def is_isolated(spec: Spec) -> bool:
 
 
 def forbid_inspecting_others() -> None:
-    """Close /proc/PID/root, environ and mem of other processes to root, if Landlock is there.
+    """Deny root access to other processes' /proc/PID/root, environ and mem, if Landlock is
+    available.
 
     A process in a Landlock domain can trace only those in the same one. This domain allows all
     access to files.
