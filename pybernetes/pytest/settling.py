@@ -12,7 +12,7 @@ SYNCHRONOUS_COMPONENTS = ("store-", "apiserver")
 
 
 async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
-    """Return the components of a local cluster, connected until `stack` closes."""
+    """Return the components of a local cluster, connected until `held` closes."""
     administrator = TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
     addresses = {
         process.name: process.health

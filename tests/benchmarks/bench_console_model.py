@@ -69,9 +69,9 @@ async def first_list(target: str) -> Model:
         while not all(each.is_settled for each in feeds):
             before_s = time.thread_time()
             await asyncio.sleep(0)
-            turn_s = time.thread_time() - before_s
-            total_s += turn_s if turn_s >= IDLE_TURN_S else 0
-            longest_s = max(longest_s, turn_s)
+            iteration_s = time.thread_time() - before_s
+            total_s += iteration_s if iteration_s >= IDLE_TURN_S else 0
+            longest_s = max(longest_s, iteration_s)
         for task in asyncio.all_tasks() - others:
             task.cancel()
     print(
@@ -113,11 +113,11 @@ def main() -> None:
     """Print the costs on a healthy cluster, and with a tenth of the nodes down."""
     print(f"# {interpreter.machine()}\n{NODES:,} nodes, {DEPLOYMENTS * REPLICAS:,} pods")
     live.prepare()
-    ours, theirs = SPAWN.Pipe()
-    server = SPAWN.Process(target=api_server, args=(theirs,))
+    parent_end, child_end = SPAWN.Pipe()
+    server = SPAWN.Process(target=api_server, args=(child_end,))
     server.start()
     try:
-        model = asyncio.run(first_list(ours.recv()))
+        model = asyncio.run(first_list(parent_end.recv()))
     finally:
         server.terminate()
         server.join()

@@ -167,8 +167,8 @@ def rollouts(running: Lab, client: Pod, address: str, method: str, pre_stop_s: i
     command = client.command("wrk", *flags, f"http://{address}/api/ok")
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as load:
         try:
-            for turn in range(2):
-                change = {"template": {"metadata": {"annotations": {"turn": str(turn)}}}}
+            for number in range(2):
+                change = {"template": {"metadata": {"annotations": {"turn": str(number)}}}}
                 running.request("PATCH", f"{deployments}/rolling", {"spec": change})
                 until(is_rolled_out)
             time.sleep(pre_stop_s + 1)  # until the last old pod has exited

@@ -95,15 +95,15 @@ def median(results: list[Result]) -> Result:
     return Result(*map(statistics.median, zip(*map(astuple, results), strict=True)))
 
 
-async def compare(case: Case, ours: Bench, theirs: Bench, rounds: int) -> list[str]:
+async def compare(case: Case, local: Bench, upstream: Bench, rounds: int) -> list[str]:
     """Print both sides' results; return one row for each target."""
-    turns = [(await case.run(ours), await case.run(theirs)) for _ in range(rounds)]
+    pairs = [(await case.run(local), await case.run(upstream)) for _ in range(rounds)]
     print(f"{case.title} (load average {os.getloadavg()[0]:.1f})")
-    print(f"  ours   {median([mine for mine, _ in turns])}")
-    print(f"  theirs {median([peer for _, peer in turns])}", flush=True)
+    print(f"  ours   {median([own for own, _ in pairs])}")
+    print(f"  theirs {median([peer for _, peer in pairs])}", flush=True)
     rows = []
     for figure, target in case.targets.items():
-        ratios = [getattr(mine, figure) / getattr(peer, figure) for mine, peer in turns]
+        ratios = [getattr(own, figure) / getattr(peer, figure) for own, peer in pairs]
         ratio = statistics.median(ratios)
         is_met = ratio >= target if figure == "per_s" else ratio <= target
         rows.append(
@@ -114,12 +114,12 @@ async def compare(case: Case, ours: Bench, theirs: Bench, rounds: int) -> list[s
     return rows
 
 
-async def measure(cases: list[Case], ours: Bench, theirs: Bench, rounds: int) -> None:
-    for bench in (ours, theirs):
+async def measure(cases: list[Case], local: Bench, upstream: Bench, rounds: int) -> None:
+    for bench in (local, upstream):
         bench.server.add_namespace("default")
         bench.server.request("POST", PODS_PATH, unique_pod(0))
         await creates(bench, 4)  # warms up both
-    rows = [row for case in cases for row in await compare(case, ours, theirs, rounds)]
+    rows = [row for case in cases for row in await compare(case, local, upstream, rounds)]
     print("\nours / kube-apiserver", *rows, sep="\n")
 
 
@@ -137,9 +137,9 @@ def main() -> None:
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # a socket per watcher
     print(interpreter.machine())
-    with running() as ours, running(peer) as theirs:
+    with running() as local, running(peer) as upstream:
         benches = [
-            Bench(each, client_ssl_context(each.certificates[ADMIN])) for each in (ours, theirs)
+            Bench(each, client_ssl_context(each.certificates[ADMIN])) for each in (local, upstream)
         ]
         cases = [case for name in arguments.only for case in CASES[name]]
         uvloop.run(measure(cases, *benches, rounds=arguments.rounds))

@@ -78,14 +78,14 @@ async def join_s(first: Machine, machine: Machine, *role: str) -> float:
     command = ("join", first.address, f"--token={token}", *role, clusters.RUNTIME)
     async with connect(first) as api, asyncio.TaskGroup() as tasks:
         revision = (await api.request(first, "GET", NODES))["metadata"]["resourceVersion"]
-        began_s = time.monotonic()
+        started_s = time.monotonic()
         tasks.create_task(asyncio.to_thread(machine.pybernetes, *command))
         async for event in api.watch(first, NODES, revision, WAIT_S):
             node = event["object"]
             conditions = node["status"].get("conditions", ())
-            holding = [each["type"] for each in conditions if each["status"] == "True"]
-            if node["metadata"]["name"] == machine.name and "Ready" in holding:
-                return time.monotonic() - began_s
+            true_conditions = [each["type"] for each in conditions if each["status"] == "True"]
+            if node["metadata"]["name"] == machine.name and "Ready" in true_conditions:
+                return time.monotonic() - started_s
     raise AssertionError(f"the watch ended before {machine.name} was Ready")
 
 
@@ -107,9 +107,9 @@ def resident_pages(process: Path) -> set[int]:
     pages: set[int] = set()
     with (process / "pagemap").open("rb", buffering=0) as pagemap:
         for line in (process / "maps").read_text().splitlines():
-            addresses, rights = line.split()[:2]
+            addresses, permissions = line.split()[:2]
             start, end = (int(each, 16) // PAGE_BYTES for each in addresses.split("-"))
-            if rights.startswith("r"):
+            if permissions.startswith("r"):
                 pagemap.seek(start * 8)
                 entries = numpy.frombuffer(pagemap.read((end - start) * 8), numpy.uint64)
                 pages.update((entries[entries >> 63 == 1] & ((1 << 55) - 1)).tolist())
@@ -121,11 +121,13 @@ def memory(cluster: HaCluster) -> None:
     time.sleep(IDLE_S)
     for machine in cluster.machines:
         processes = [machine.path(f"/proc/{pid}") for pid in machine.pids()]
-        alone = len(set().union(*map(resident_pages, processes))) * PAGE_BYTES
+        resident_bytes = len(set().union(*map(resident_pages, processes))) * PAGE_BYTES
         rollups = [(each / "smaps_rollup").read_text() for each in processes]
         pss = sum(int(each.partition("\nPss:")[2].split()[0]) for each in rollups) * 1024
         role = "control plane" if machine in cluster.control_plane else "worker"
-        figure = f"{alone / MIB:.0f} MiB; PSS {pss / MIB:.0f} MiB beside the other machines"
+        figure = (
+            f"{resident_bytes / MIB:.0f} MiB; PSS {pss / MIB:.0f} MiB beside the other machines"
+        )
         report(f"{machine.name}, {role}", figure)
 
 
@@ -188,8 +190,8 @@ def vxlan(cluster: HaCluster) -> None:
     first, _, third = cluster.control_plane
     a, b = cluster.lab.add("by-hand-0", 0), cluster.lab.add("by-hand-1", 1)
     bare, bridged = zip(by_hand(a, b, 1, 2), by_hand(b, a, 2, 1), strict=True)
-    ours = pod_on(first, first), pod_on(third, first)
-    paths = {"between pods": ours, "VXLAN by hand": bare, "VXLAN by hand, with bridges": bridged}
+    pods = pod_on(first, first), pod_on(third, first)
+    paths = {"between pods": pods, "VXLAN by hand": bare, "VXLAN by hand, with bridges": bridged}
     rates: dict[str, list[float]] = {name: [] for name in paths}
     for _ in range(IPERF_ROUNDS):
         for name, ends in paths.items():
@@ -240,22 +242,22 @@ def upgrade(cluster: HaCluster) -> None:
     installed = cluster.lab.directory / "upgraded"
     shutil.copytree(Path(pybernetes.__file__).parent, installed / "pybernetes")
     stop, times_s = threading.Event(), []
-    with ThreadPoolExecutor(2 * len(cluster.machines)) as pool, ExitStack() as held:
-        held.callback(stop.set)
+    with ThreadPoolExecutor(2 * len(cluster.machines)) as pool, ExitStack() as stack:
+        stack.callback(stop.set)
         clients = {
-            name: [pool.submit(keep_requesting, *each, stop) for each in some]
-            for name, some in paths.items()
+            name: [pool.submit(keep_requesting, *each, stop) for each in group]
+            for name, group in paths.items()
         }
         for machine in cluster.machines:
-            machine.env["PYTHONPATH"], began_s = str(installed), time.monotonic()
+            machine.env["PYTHONPATH"], started_s = str(installed), time.monotonic()
             assert "package has changed" in machine.pybernetes("up")
-            times_s.append(time.monotonic() - began_s)
+            times_s.append(time.monotonic() - started_s)
         time.sleep(REQUEST_TIMEOUT_S)
     report("`pybernetes up` on a machine", spread(times_s, "s"))
-    for name, some in clients.items():
-        outcomes = sum((each.result() for each in some), Counter())
-        made, _ = outcomes.total(), outcomes.pop("ok", 0)
-        report(f"failed requests, {name}", f"{outcomes.total()} of {made} {dict(outcomes) or ''}")
+    for name, group in clients.items():
+        outcomes = sum((each.result() for each in group), Counter())
+        total, _ = outcomes.total(), outcomes.pop("ok", 0)
+        report(f"failed requests, {name}", f"{outcomes.total()} of {total} {dict(outcomes) or ''}")
 
 
 # Failover.
@@ -285,18 +287,18 @@ class Writer:
                 await asyncio.sleep(WRITE_INTERVAL_S)
 
     async def _write(self) -> None:
-        began_s, body = time.monotonic(), {"metadata": {"generateName": "write-"}}
+        started_s, body = time.monotonic(), {"metadata": {"generateName": "write-"}}
         try:
             async with asyncio.timeout(WRITE_TIMEOUT_S):
                 await self._api.request(self._server, "POST", CONFIGMAPS, body)
-            self.acknowledged.append((began_s, time.monotonic()))
+            self.acknowledged.append((started_s, time.monotonic()))
         except FAILURES:
             pass  # it counts as failed: it has a duration, and was not acknowledged
-        self.durations_s.append(time.monotonic() - began_s)
+        self.durations_s.append(time.monotonic() - started_s)
 
     async def until_acknowledged(self, since_s: float) -> None:
         async with asyncio.timeout(WAIT_S):
-            while not any(began_s > since_s for began_s, _ in self.acknowledged):  # noqa: ASYNC110
+            while not any(started_s > since_s for started_s, _ in self.acknowledged):  # noqa: ASYNC110
                 await asyncio.sleep(POLL_S)
 
 
@@ -323,19 +325,21 @@ async def kill_under_load(cluster: HaCluster, leader: Machine) -> Failover:
 def failover(kills: int) -> None:
     print(f"The store leader's machine loses power under load, {kills} times")
     found: dict[str, list[Failover]] = {store: [] for store in STORES}
-    with ExitStack() as held:
-        both = {store: HaCluster(held.enter_context(new_lab()), store=store) for store in STORES}
+    with ExitStack() as stack:
+        by_store = {
+            store: HaCluster(stack.enter_context(new_lab()), store=store) for store in STORES
+        }
         for _ in range(kills):
-            for store, cluster in both.items():
+            for store, cluster in by_store.items():
                 leader = cluster.store_leader()
                 assert leader is not None, f"{store}: no member leads"
                 with cluster.lab.router.network():
                     found[store].append(asyncio.run(kill_under_load(cluster, leader)))
                 cluster.start(leader)
-    for store, some in found.items():
-        report(f"{store}: pause of writes", spread([each.pause_s for each in some], "s"))
-        report(f"{store}: slowest write", spread([each.slowest_s for each in some], "s"))
-        report(f"{store}: failed writes", f"{sum(each.failed for each in some)} in all")
+    for store, group in found.items():
+        report(f"{store}: pause of writes", spread([each.pause_s for each in group], "s"))
+        report(f"{store}: slowest write", spread([each.slowest_s for each in group], "s"))
+        report(f"{store}: failed writes", f"{sum(each.failed for each in group)} in all")
 
 
 def main() -> None:

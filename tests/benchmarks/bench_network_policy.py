@@ -87,7 +87,7 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
     targets = {"through a Service": cluster_ip, "pod to pod": f"{server.address}:81"}
     for title, address in targets.items():
         cases = {"policies": True, "none": False}
-        samples = {name: partial(sample, address, it) for name, it in cases.items()}
+        samples = {name: partial(sample, address, enabled) for name, enabled in cases.items()}
         compare(f"new connections with {POLICY_COUNT:,} policies, {title}", samples, rounds)
     running.request("DELETE", POLICIES)
 
@@ -97,24 +97,24 @@ def changes(running: Lab, rounds: int, seconds: int) -> None:
 
     def cost_ms(change: Callable[[int], object]) -> float:
         costs = []
-        for turn in range(CHANGES):
+        for number in range(CHANGES):
             before_s = cpu_s(running.proxy_pid)
-            change(turn)
-            until(partial(has_rested, [before_s], before_s))
+            change(number)
+            until(partial(is_idle, [before_s], before_s))
             costs.append(cpu_s(running.proxy_pid) - before_s)
         return statistics.median(costs) * 1000
 
-    def has_rested(readings: list[float], before_s: float) -> bool:
+    def is_idle(readings: list[float], before_s: float) -> bool:
         readings.append(cpu_s(running.proxy_pid))
         return readings[-1] > before_s and readings[-6:] == readings[-1:] * 6
 
-    def change_policy(turn: int) -> None:
-        changed = spec(app("p7"), {"podSelector": app(f"p{9 + turn % 2}")}, 81 + turn)
+    def change_policy(number: int) -> None:
+        changed = spec(app("p7"), {"podSelector": app(f"p{9 + number % 2}")}, 81 + number)
         running.request("PATCH", f"{POLICIES}/n7", {"spec": changed})
 
-    def change_pod(turn: int) -> None:
+    def change_pod(number: int) -> None:
         running.request(
-            "PATCH", f"{PODS}/p20", {"metadata": {"labels": {"app": f"p{21 - turn % 2}"}}}
+            "PATCH", f"{PODS}/p20", {"metadata": {"labels": {"app": f"p{21 - number % 2}"}}}
         )
 
     network = running.spec.pod_cidr.rsplit(".", 2)[0]

@@ -49,20 +49,20 @@ def fill(plane: ControlPlane, objects: int) -> list[str]:
     """Create one object of each resource, and copy it in the store; return their collections."""
     crds = max(1, objects // OBJECTS_PER_CRD)
     copies = {"/registry/configmaps/default/": objects // 2}
-    wanted = {"/api/v1/namespaces/default/configmaps": ("v1", "ConfigMap")}
+    collections = {"/api/v1/namespaces/default/configmaps": ("v1", "ConfigMap")}
     for number in range(crds):
         plane.until("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", crd(number))
         copies[f"/registry/{GROUP}/things{number}/default/"] = objects // 2 // crds
         path = f"/apis/{GROUP}/v1/namespaces/default/things{number}"
-        wanted[path] = (f"{GROUP}/v1", f"Thing{number}")
-    for path, (version, kind) in wanted.items():
+        collections[path] = (f"{GROUP}/v1", f"Thing{number}")
+    for path, (version, kind) in collections.items():
         metadata = {"name": TEMPLATE, "labels": {"app": "bench"}}
         tree = {"apiVersion": version, "kind": kind, "metadata": metadata, "data": DATA}
         plane.until("POST", path, tree)
     plane.kill("apiserver")
     size = uvloop.run(copy(plane.store_port, copies))
     print(f"  {objects:,} objects, {size / 2**20:,.0f} MiB, {crds} CRDs", flush=True)
-    return list(wanted)
+    return list(collections)
 
 
 async def copy(port: int, copies: dict[str, int]) -> int:
@@ -77,8 +77,8 @@ async def copy(port: int, copies: dict[str, int]) -> int:
 
             async def write(prefix: str = prefix, value: bytes = value, names: Any = names) -> None:
                 for name in names:
-                    made = value.replace(TEMPLATE.encode(), name)
-                    await kv.Put(pb.PutRequest(key=prefix.encode() + name, value=made))
+                    renamed = value.replace(TEMPLATE.encode(), name)
+                    await kv.Put(pb.PutRequest(key=prefix.encode() + name, value=renamed))
 
             await asyncio.gather(*(write() for _ in range(WRITERS)))
     return size
@@ -86,26 +86,26 @@ async def copy(port: int, copies: dict[str, int]) -> int:
 
 def restart(plane: ControlPlane, paths: list[str]) -> dict[str, float]:
     plane.stop_all()
-    began = time.monotonic()
+    started_s = time.monotonic()
     plane.start_store()
     plane.start_apiserver()
     plane.until("GET", "/readyz")
-    ready_s = time.monotonic() - began
-    done, answers_s = threading.Event(), [0.0]
+    ready_s = time.monotonic() - started_s
+    done, latencies_s = threading.Event(), [0.0]
 
     def probe() -> None:
         while not done.wait(0.1):
-            asked = time.monotonic()
+            sent_s = time.monotonic()
             plane.until("GET", "/livez")
-            answers_s.append(time.monotonic() - asked)
+            latencies_s.append(time.monotonic() - sent_s)
 
     prober = threading.Thread(target=probe)
     prober.start()
     try:
         for path in paths:
-            listed = plane.until("GET", f"{path}?labelSelector=app=other&resourceVersion=0")
-            assert listed["items"] == []
-        listed_s = time.monotonic() - began
+            response = plane.until("GET", f"{path}?labelSelector=app=other&resourceVersion=0")
+            assert response["items"] == []
+        listed_s = time.monotonic() - started_s
     finally:
         done.set()
         prober.join()
@@ -115,7 +115,7 @@ def restart(plane: ControlPlane, paths: list[str]) -> dict[str, float]:
         "listed s": listed_s,
         "CPU s": plane.total(cpu_s),
         "MiB": plane.total(memory_mib),
-        "slowest /livez s": max(answers_s),
+        "slowest /livez s": max(latencies_s),
     }
 
 
@@ -137,12 +137,12 @@ def main() -> None:
     arguments = parser.parse_args()
     print(interpreter.machine())
     for objects in arguments.objects:
-        ours = measure(objects, "", arguments.rounds)
+        local = measure(objects, "", arguments.rounds)
         if not arguments.kube_apiserver or not shutil.which("etcd"):
             print("no comparison: it needs kube-apiserver and etcd")
             continue
-        theirs = measure(objects, arguments.kube_apiserver, arguments.rounds)
-        ratios = (f"{name} {ours[name] / theirs[name]:.2f}" for name in ours)
+        upstream = measure(objects, arguments.kube_apiserver, arguments.rounds)
+        ratios = (f"{name} {local[name] / upstream[name]:.2f}" for name in local)
         print("ours / theirs: " + ", ".join(ratios), flush=True)
 
 

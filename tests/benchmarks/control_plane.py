@@ -57,13 +57,13 @@ class ControlPlane(ApiServerProcess):
         deadline = time.monotonic() + WAIT_S
         while True:
             try:
-                status, answer = self.request(method, path, body)
+                status, response = self.request(method, path, body)
             except (OSError, HTTPException) as error:
-                status, answer = 503, error
+                status, response = 503, error
             if status < 300:
-                return answer
-            assert status in (404, 429, 500, 503, 504), answer
-            assert time.monotonic() < deadline, answer
+                return response
+            assert status in (404, 429, 500, 503, 504), response
+            assert time.monotonic() < deadline, response
             if self.kube_apiserver and self._running["apiserver"].poll() is not None:
                 self.start_apiserver()  # kube-apiserver exits if etcd takes 20 s to start
             for name, process in self._running.items():

@@ -57,7 +57,7 @@ class Client:
             return
         self._fields: dict[bytes, bytes] = {}
         self._body = b""
-        self._began = time.perf_counter()
+        self._started_s = time.perf_counter()
         headers, body = request
         self._stream = self.connection.request(headers, self, body)
 
@@ -78,7 +78,7 @@ class Client:
         if status != (0, b"200", b"0") or self._expected not in self._body:
             self._done.set_exception(AssertionError((error_code, self._fields, self._body[:500])))
             return
-        self.times_s.append(time.perf_counter() - self._began)
+        self.times_s.append(time.perf_counter() - self._started_s)
         self._next()
 
 

@@ -48,16 +48,16 @@ class Sample(NamedTuple):
 class Lab:
     """The cluster, and the programs that run beside it."""
 
-    def __init__(self, cluster: LocalCluster, directory: Path, held: ExitStack) -> None:
+    def __init__(self, cluster: LocalCluster, directory: Path, stack: ExitStack) -> None:
         self.cluster = cluster
         self.spec = spec = cluster.spec
         self.directory = directory
         self.proxy_pid: int = cluster.processes()["proxy"]["pid"]
-        self._held = held
+        self._stack = stack
         tls = ssl.create_default_context(cafile=spec.pki / "ca.crt")
         tls.load_cert_chain(spec.pki / "admin.crt", spec.pki / "admin.key")
         api = HTTPSConnection(spec.api_address, spec.api_port, context=tls, timeout=WAIT_S)
-        self._api = held.enter_context(closing(api))
+        self._api = stack.enter_context(closing(api))
         for thread in Path(f"/proc/{self.proxy_pid}/task").iterdir():
             os.sched_setaffinity(int(thread.name), {SERVER_CORE})
 
@@ -100,22 +100,22 @@ class Lab:
         """Run a backend in a pod, or else a measured server on the host. Return its pid."""
         pinned = pod.command(*command) if pod else ["taskset", "-c", str(SERVER_CORE), *command]
         process = subprocess.Popen(pinned, stdout=subprocess.DEVNULL)
-        self._held.callback(process.wait)
-        self._held.callback(process.terminate)
+        self._stack.callback(process.wait)
+        self._stack.callback(process.terminate)
         return process.pid
 
 
 @contextmanager
 def lab() -> Iterator[Lab]:
     """Run a cluster in a network namespace that has no route out. Needs root."""
-    with ExitStack() as held:
-        directory = Path(held.enter_context(tempfile.TemporaryDirectory()))
-        held.enter_context(own_network())
+    with ExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        stack.enter_context(own_network())
         run("ip", "link", "set", "lo", "up")
         # Without this, closed connections use up the ephemeral ports within seconds.
         Path("/proc/sys/net/ipv4/tcp_tw_reuse").write_text("1")
-        cluster = held.enter_context(running(LocalCluster(directory / "cluster")))
-        yield Lab(cluster, directory, held)
+        cluster = stack.enter_context(running(LocalCluster(directory / "cluster")))
+        yield Lab(cluster, directory, stack)
 
 
 def until(is_done: Callable[[], object]) -> None:
@@ -147,16 +147,16 @@ def wrk(client: Pod, url: str, seconds: int, *flags: str) -> int:
 
 def measure(pid: int, load: Callable[[], float]) -> Sample:
     """Run a load, which returns its number of operations, against the server with that pid."""
-    began_s, used_s = time.perf_counter(), cpu_s(pid)
+    started_s, used_s = time.perf_counter(), cpu_s(pid)
     count = load()
-    return Sample(count / (time.perf_counter() - began_s), (cpu_s(pid) - used_s) / count)
+    return Sample(count / (time.perf_counter() - started_s), (cpu_s(pid) - used_s) / count)
 
 
 def compare(title: str, servers: Mapping[str, Callable[[], Sample]], rounds: int) -> None:
     """Print the medians of alternating rounds, and of the first server's ratio to the second."""
     samples: dict[str, list[Sample]] = {name: [] for name in servers}
-    for turn in range(rounds):
-        for name in list(servers)[:: -1 if turn % 2 else 1]:
+    for number in range(rounds):
+        for name in list(servers)[:: -1 if number % 2 else 1]:
             samples[name].append(servers[name]())
     print(title)
     for name, found in samples.items():
@@ -164,8 +164,8 @@ def compare(title: str, servers: Mapping[str, Callable[[], Sample]], rounds: int
         print(f"  {name:12}{per_s:12,.0f} /s{each_s * 1e6:10.1f} us of CPU each")
     if len(samples) == 2:
         pairs = list(zip(*samples.values(), strict=True))
-        by_rate = statistics.median(ours.per_s / peer.per_s for ours, peer in pairs)
-        by_cpu = statistics.median(peer.cpu_s / ours.cpu_s for ours, peer in pairs)
+        by_rate = statistics.median(own.per_s / peer.per_s for own, peer in pairs)
+        by_cpu = statistics.median(peer.cpu_s / own.cpu_s for own, peer in pairs)
         print(f"  {'ratio':12}{by_rate:12.2f}   {by_cpu:10.2f} per CPU second", flush=True)
 
 

@@ -17,8 +17,8 @@ def claim(**exactly: Any) -> dict[str, Any]:
 
 def test_admin_access_needs_a_label_on_the_namespace(api: ApiSession, namespace: str) -> None:
     claims = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims"
-    refused = api.expect_error(422, "POST", claims, claim(adminAccess=True))
-    assert "admin access to devices requires" in refused["message"]
+    error = api.expect_error(422, "POST", claims, claim(adminAccess=True))
+    assert "admin access to devices requires" in error["message"]
     labels = {"resource.kubernetes.io/admin-access": "true"}
     api.patch(f"/api/v1/namespaces/{namespace}", {"metadata": {"labels": labels}})
     api.post(claims, claim(adminAccess=True))
@@ -46,14 +46,14 @@ def test_allocating_and_reporting_on_devices_need_their_own_permissions(
     report = {"status": {"devices": [{**DEVICE, "data": {"ready": True}}]}}
     with closing(ApiSession(kube, headers={"Impersonate-User": user})) as driver:
         grant("patch update", "status")
-        refused = driver.expect_error(422, "PATCH", status, allocation, content_type=MERGE)
-        assert 'cannot patch resource "resourceclaims/binding"' in refused["message"]
+        error = driver.expect_error(422, "PATCH", status, allocation, content_type=MERGE)
+        assert 'cannot patch resource "resourceclaims/binding"' in error["message"]
         grant("patch", "binding")
         driver.patch(status, allocation)
-        refused = driver.expect_error(422, "PATCH", status, report, content_type=MERGE)
-        assert 'cannot arbitrary-node:patch resource "resourceclaims/driver"' in refused["message"]
+        error = driver.expect_error(422, "PATCH", status, report, content_type=MERGE)
+        assert 'cannot arbitrary-node:patch resource "resourceclaims/driver"' in error["message"]
         grant("arbitrary-node:patch", "driver", DEVICE["driver"])
         reported = driver.patch(status, report)
         reported["status"]["devices"][0]["data"] = {"ready": False}
-        refused = driver.expect_error(422, "PUT", status, reported)
-        assert "cannot arbitrary-node:update" in refused["message"]
+        error = driver.expect_error(422, "PUT", status, reported)
+        assert "cannot arbitrary-node:update" in error["message"]

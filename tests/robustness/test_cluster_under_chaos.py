@@ -9,7 +9,7 @@ from tests.support.chaos.run import Plan, run
 pytestmark = [pytest.mark.timeout(400), pytest.mark.needs("root")]
 
 
-def test_no_invariant_is_broken(tmp_path):
+def test_invariants_hold_under_chaos(tmp_path):
     result = run(Plan(seed=12, seconds=12), tmp_path, print)
     assert violations(result.history) == {}
     assert {each.fault.kind for each in result.outcomes} == set(KINDS)
@@ -18,14 +18,14 @@ def test_no_invariant_is_broken(tmp_path):
     assert result.history.entries
 
 
-def test_no_invariant_is_broken_on_grpcio(tmp_path):
+def test_invariants_hold_under_chaos_on_grpcio(tmp_path):
     result = run(Plan(seed=12, seconds=5, transport="grpcio"), tmp_path, print)
     assert violations(result.history) == {}
     assert result.outcomes
     assert result.history.writes
 
 
-def test_each_checker_finds_the_bug_that_was_planted_for_it(tmp_path):
+def test_each_checker_detects_its_injected_bug(tmp_path):
     """`make chaos PLANT=I4` injects a single bug."""
     plan = Plan(seconds=0, stall_s=5, planted=tuple(CHECKERS))
     assert list(violations(run(plan, tmp_path, print).history)) == list(CHECKERS)

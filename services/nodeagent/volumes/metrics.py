@@ -96,8 +96,8 @@ class VolumeMetrics:
             self._mounts.items(),
         )
 
-    def _count(self, plugin: str, status: str, took_s: float) -> None:
+    def _count(self, plugin: str, status: str, duration_s: float) -> None:
         kind, _, driver = plugin.partition(":")
         if kind == CSI and not self._has_driver(driver):
             plugin = CSI  # any user can invent driver names
-        self._mounts.add((plugin, "volume_mount", status, "false"), took_s)
+        self._mounts.add((plugin, "volume_mount", status, "false"), duration_s)

@@ -93,11 +93,11 @@ def _agent_roots(hidden: tuple[Path, ...], _period: float) -> frozenset[Path]:
 
 def _agent_paths() -> Iterator[Path]:
     """Yield the program directories of the user who started the node, including its PWD."""
-    searched = os.environ.get("PATH", "").split(os.pathsep)
-    paths = (sys.prefix, sys.base_prefix, *sys.path, *searched, os.environ.get("PWD", ""))
+    search_path = os.environ.get("PATH", "").split(os.pathsep)
+    paths = (sys.prefix, sys.base_prefix, *sys.path, *search_path, os.environ.get("PWD", ""))
     toolchains = (str(home / name) for home in _own_homes() for name in TOOLCHAINS)
     for each in {*paths, *toolchains}:
-        yield from _spellings(each)
+        yield from _path_variants(each)
 
 
 def _named_paths(config: ContainerConfig, path: str) -> Iterator[Path]:
@@ -107,14 +107,14 @@ def _named_paths(config: ContainerConfig, path: str) -> Iterator[Path]:
     named = dict.fromkeys([program, *words[:NAMED_MAX]])
     found = (match[0] for word in words for match in PATH_IN_TEXT.finditer(word))
     for each in named | dict.fromkeys(islice(found, NAMED_MAX)):
-        for spelling in _spellings(each):
-            if spelling.parent not in TEMPORARY or _may_be_program(spelling):
-                yield spelling
-            if spelling.parent.name == "bin":
-                yield from _spellings(str(spelling.parent / "python"))
+        for variant in _path_variants(each):
+            if variant.parent not in TEMPORARY or _may_be_program(variant):
+                yield variant
+            if variant.parent.name == "bin":
+                yield from _path_variants(str(variant.parent / "python"))
 
 
-def _spellings(path: str) -> set[Path]:
+def _path_variants(path: str) -> set[Path]:
     """Return an existing absolute path, as given and with its symlinks resolved."""
     if not (path.startswith("/") and os.path.exists(path)):
         return set()
@@ -137,21 +137,21 @@ def _roots(path: Path, hidden: Sequence[Path], *, is_trusted: bool) -> Iterator[
     barriers = [each for each in chain if each in hidden or _is_home(each) or _is_closed(each)]
     if not barriers or any(map(is_private, chain[chain.index(barriers[0]) :])):
         return
-    if not (is_trusted or all(_may_pass(each, path) for each in barriers)):
+    if not (is_trusted or all(_may_share(each, path) for each in barriers)):
         return
     last = barriers[-1]
     if last == chain[-1]:
         if last not in hidden and not _is_home(last):
-            yield from _inside(last)
+            yield from _shareable_entries(last)
     elif _is_home(last) and chain[chain.index(last) + 1].name.startswith("."):
         yield _toolchain(last, chain[-1]) or chain[-1]
     elif chain[-2] == last and last not in hidden and not _is_home(last) and path.is_file():
-        yield from _inside(last)  # a script imports its neighbours
+        yield from _shareable_entries(last)  # a script imports its neighbours
     else:
         yield chain[chain.index(last) + 1]
 
 
-def _may_pass(barrier: Path, path: Path) -> bool:
+def _may_share(barrier: Path, path: Path) -> bool:
     """Return whether a path below a hidden or closed directory may be shared with a pod."""
     if _is_home(barrier):
         is_dotted = path != barrier and path.relative_to(barrier).parts[0].startswith(".")
@@ -180,7 +180,7 @@ def _is_public(path: Path) -> bool:
     return bool(_stat(path).st_mode & stat.S_IROTH) and not _is_closed(path)
 
 
-def _inside(directory: Path) -> Iterator[Path]:
+def _shareable_entries(directory: Path) -> Iterator[Path]:
     """Yield the shareable entries of a closed directory, which cannot be shared whole."""
     found = (each for each in _children(directory) if not (_is_closed(each) or is_private(each)))
     return islice((each for each in found if each.is_dir() or each.is_file()), NAMED_MAX)
@@ -199,8 +199,8 @@ def _stat(path: Path) -> os.stat_result:
     return os.stat_result((0,) * 10)
 
 
-def _is_below(path: Path, tops: Iterable[Path]) -> bool:
-    return any(path.is_relative_to(top) for top in tops)
+def _is_below(path: Path, roots: Iterable[Path]) -> bool:
+    return any(path.is_relative_to(top) for top in roots)
 
 
 def _outermost(paths: Iterable[Path]) -> list[str]:

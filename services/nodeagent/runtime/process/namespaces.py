@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from pybernetes.machinery import host_restrictions as known
+from pybernetes.machinery import host_restrictions
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ...privileges import is_root
@@ -26,21 +26,21 @@ def explain(result: int) -> Restriction | None:
     if result == probe.ALLOWED:
         return None
     if result == probe.LIMIT_REACHED:
-        return known.NAMESPACE_LIMIT
+        return host_restrictions.NAMESPACE_LIMIT
     has_seccomp = "Seccomp:\t2" in _read("/proc/self/status")
     if os.geteuid() != 0:
         is_refused = result == probe.NO_USER_NAMESPACE
         if is_refused and _read("/proc/sys/kernel/unprivileged_userns_clone") == "0":
-            return known.USER_NAMESPACES_OFF
+            return host_restrictions.USER_NAMESPACES_OFF
         is_restricted = _read("/proc/sys/kernel/apparmor_restrict_unprivileged_userns") == "1"
         if is_restricted and not (is_refused and has_seccomp):
-            return known.APPARMOR
+            return host_restrictions.APPARMOR
         has_apparmor = _read("/sys/module/apparmor/parameters/enabled") == "Y"
         if result == probe.NO_CAPABILITIES and has_apparmor:
-            return known.APPARMOR
+            return host_restrictions.APPARMOR
     if os.geteuid() == 0 or has_seccomp or any(map(os.path.exists, CONTAINER_MARKERS)):
-        return known.UNPRIVILEGED_CONTAINER
-    return known.NAMESPACES_DENIED
+        return host_restrictions.UNPRIVILEGED_CONTAINER
+    return host_restrictions.NAMESPACES_DENIED
 
 
 def _read(path: str) -> str:
