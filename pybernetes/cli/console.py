@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery.names import PORT_MAX
 
 from .arguments import Commands, control_plane
 
@@ -15,7 +16,6 @@ if TYPE_CHECKING:
     from pybernetes.client.kubeconfig import Access
 
 DEFAULT_PORT = 7780
-PORT_MAX = 65535
 
 
 def add_command(commands: Commands) -> None:

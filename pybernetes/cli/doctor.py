@@ -3,10 +3,9 @@
 import argparse
 
 from pybernetes.cluster.spec import load
+from pybernetes.machinery.names import PORT_MAX
 
 from .arguments import Commands, data_dir, existing
-
-PORT_MAX = 65535
 
 
 def add_command(commands: Commands) -> None:

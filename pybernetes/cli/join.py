@@ -9,6 +9,7 @@ from typing import Any
 
 from pybernetes.cluster import data_dirs, forks, ports, preflight, run_dir
 from pybernetes.cluster.spec import CONTAINERD, ClusterError, ClusterSpec, load, save, validate
+from pybernetes.machinery.names import PORT_MAX
 from pybernetes.operations.machines import local, token_text
 from pybernetes.operations.systemd import service as systemd
 from pybernetes.operations.up import bring_up, purge, stop
@@ -48,7 +49,7 @@ def _server(text: str) -> tuple[str, int]:
     port = port if has_port else str(ports.MACHINES_PORT)
     is_host = host.isascii() and host.replace(".", "").replace("-", "").isalnum()
     is_host = is_host and all(0 < len(it) < 64 for it in host.removesuffix(".").split("."))
-    if not (is_host and port.isascii() and port.isdigit() and 0 < int(port) < 1 << 16):
+    if not (is_host and port.isascii() and port.isdigit() and 0 < int(port) <= PORT_MAX):
         raise argparse.ArgumentTypeError(f"must be a host name or an IPv4 address: {text!r}")
     return host, int(port)
 

@@ -6,10 +6,10 @@ from typing import Final
 
 from pybernetes.cluster import data_dirs, plan
 from pybernetes.cluster.spec import LOOPBACK, ClusterError
+from pybernetes.machinery.names import PORT_MAX
 
 from .arguments import Commands, control_plane
 
-PORT_MAX: Final = 65_535
 GRAFANA_PORT: Final = 3_000
 
 

@@ -8,13 +8,11 @@ from ipaddress import IPv4Network
 from pathlib import Path
 
 from pybernetes.component.netlink import Netlink
-from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, Restriction
 
 from . import data_dirs, networks
 from .spec import ClusterSpec
 
-FIREWALL_REPORT = "proxy/firewall.json"
-"""The proxy writes it before it becomes ready, and after each change of the host's firewall."""
 UFW_SETTINGS = Path("/etc/ufw/ufw.conf")
 SYSTEMD_UNITS = Path("/run/systemd/units")
 
@@ -22,7 +20,7 @@ SYSTEMD_UNITS = Path("/run/systemd/units")
 def firewall_restrictions(spec: ClusterSpec) -> list[Restriction]:
     """Return what drops a running cluster's traffic, and its proxy does not open."""
     try:
-        report = (spec.data_dir / FIREWALL_REPORT).read_text()
+        report = (spec.data_dir / "proxy" / FIREWALL_REPORT).read_text()
     except FileNotFoundError:
         return []
     return [Restriction(*each) for each in json.loads(report or "[]")]

@@ -3,6 +3,12 @@
 import re
 from typing import Final, NamedTuple
 
+FIREWALL_REPORT: Final = "firewall.json"
+"""In the proxy's data directory: the restrictions of the host's firewall that it cannot lift.
+
+The proxy writes it before it becomes ready, and after each change of the host's firewall.
+"""
+
 
 class Restriction(NamedTuple):
     """A host restriction and its fix."""

@@ -3,13 +3,14 @@
 import re
 from typing import Final
 
+from .names import PORT_MAX
+
 CONTROLLER_NAME: Final = "pybernetes-gateway"
 """The label `service.kubernetes.io/service-proxy-name` of the Services that it serves."""
 URLS_FILE: Final = "urls.json"
 """In the proxy's data directory: the localhost URLs of the Ingress controller and each Gateway."""
 LOCALHOST_PORTS: Final = "pybernetes.io/localhost-ports"
 """On their Services: the port on 127.0.0.1 for each port, such as `80=64080,443=64443`."""
-_PORT_MAX: Final = 65_535
 
 
 def parse(text: str) -> dict[int, int]:
@@ -18,6 +19,6 @@ def parse(text: str) -> dict[int, int]:
         return {}
     found = re.fullmatch(r"([0-9]{1,5}),([0-9]{1,5})", text)
     ports = [int(each) for each in found.groups()] if found else []
-    if len(set(ports)) != 2 or not all(0 < each <= _PORT_MAX for each in ports):
+    if len(set(ports)) != 2 or not all(0 < each <= PORT_MAX for each in ports):
         raise ValueError("must be auto, off, or an HTTP and an HTTPS port, such as 8080,8443")
     return {80: ports[0], 443: ports[1]}

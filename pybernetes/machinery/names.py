@@ -10,6 +10,7 @@ from functools import lru_cache
 DNS1123_LABEL_LENGTH_MAX = 63
 DNS1123_SUBDOMAIN_LENGTH_MAX = 253
 GENERATED_SUFFIX_LENGTH = 5
+PORT_MAX = 65_535
 
 _NAME_LENGTH_MAX = 63
 _CACHE_ENTRIES = 8192  # per rule; a cluster reuses the same few names
@@ -207,7 +208,7 @@ def port_name(value: str) -> Messages:
 
 
 def port_number(value: int) -> Messages:
-    return () if 1 <= value <= 65535 else ("must be between 1 and 65535, inclusive",)
+    return () if 1 <= value <= PORT_MAX else ("must be between 1 and 65535, inclusive",)
 
 
 def generated(base: str, suffix: str) -> str:

@@ -4,9 +4,10 @@ import re
 from ipaddress import IPv4Address
 from typing import Final, NamedTuple
 
+from .names import PORT_MAX
+
 ANNOTATION: Final = "pybernetes.io/publish"
 DEFAULT_ADDRESS: Final = "127.0.0.1"
-PORT_MAX: Final = 65_535
 _ENTRY: Final = re.compile(r"(?:([0-9.]+):)?([0-9]{1,5}):([0-9]{1,5})")
 
 

@@ -5,6 +5,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from pybernetes.machinery.names import PORT_MAX
+
 from .log import get_logger
 
 log = get_logger("rpc")
@@ -19,8 +21,6 @@ AVOIDED_S: Final = 30.0
 
 MIN_CONNECTION_AGE_S: Final = 0.5
 """How long a new connection is kept: errors that arrive sooner may be from the previous server."""
-
-PORT_MAX: Final = 65_535
 
 
 def is_list(target: str) -> bool:

@@ -14,7 +14,7 @@ from typing import Final
 
 from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, Restriction
 
 from .config import Config, cluster_networks, has_host_bridge, protected_networks
 from .core import firewall, nft, openings
@@ -25,8 +25,6 @@ CHECK_S: Final = 30.0
 """The interval for polling state that sends no notifications, and for retries."""
 PAUSE_S: Final = 0.1
 """After a change of the host's firewall, to batch those of a reload."""
-REPORT_FILE: Final = "firewall.json"
-"""Lists the remaining firewall restrictions, for `up`, `why` and `doctor`."""
 BRIDGE_SYSCTLS: Final = Path("/proc/sys/net/bridge")
 FORWARDING: Final = Path("/proc/sys/net/ipv4/ip_forward")
 CLOSE_WAIT: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
@@ -137,9 +135,11 @@ class Firewall:
             return
         if restrictions:
             directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-            replace_file(directory / REPORT_FILE, json.dumps(restrictions).encode(), fsync=False)
-        elif (directory / REPORT_FILE).exists():
-            (directory / REPORT_FILE).unlink()
+            replace_file(
+                directory / FIREWALL_REPORT, json.dumps(restrictions).encode(), fsync=False
+            )
+        elif (directory / FIREWALL_REPORT).exists():
+            (directory / FIREWALL_REPORT).unlink()
 
 
 async def _maintain_table(

@@ -19,6 +19,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery import policy_table
 from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
+from pybernetes.machinery.names import PORT_MAX
 from pybernetes.services.proxy.core.compiler import SERVICE_NAME_LABEL
 from pybernetes.services.proxy.core.endpoints import Endpoints
 from pybernetes.services.proxy.core.nodes import Nodes
@@ -31,7 +32,6 @@ from .command import POD_KINDS
 
 SERVICE_KINDS = ("svc", "service", "services")
 ANY_NETWORK: Final = "0.0.0.0/0"
-PORT_MAX: Final = 65_535
 
 
 class Question(NamedTuple):

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from pybernetes.cluster.spec import NODES_MAX, machine_name_problems
 from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
+from pybernetes.machinery.names import PORT_MAX
 
 JOINING, MEMBER, LEAVING, REMOVED = "Joining", "Member", "Leaving", "Removed"
 MUST_REJOIN = "MustRejoin"
@@ -17,7 +18,6 @@ MUST_REJOIN = "MustRejoin"
 REMOVED_MAX: Final = 500
 """How many removed machines are remembered, so that they stop if they come back."""
 TEXT_MAX: Final = 64
-PORT_MAX: Final = 65_535
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -10,6 +10,7 @@ import grpc
 
 from pybernetes.component.rpc_server import Context
 from pybernetes.machinery.errors import BadRequest, Internal, Unavailable
+from pybernetes.machinery.names import PORT_MAX
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.node import v1_pb2 as node_pb
 from pybernetes.rpc.objects import v1_pb2 as pb
@@ -29,7 +30,6 @@ from .typed import bounded, parser
 
 SWITCHING_PROTOCOLS: Final = 101
 """The code that the audit log has for the same session over REST."""
-PORT_MAX: Final = 65_535
 
 
 class PodStreams:

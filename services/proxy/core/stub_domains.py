@@ -12,12 +12,12 @@ from typing import TypeVar
 import msgspec
 
 from pybernetes.machinery import names
+from pybernetes.machinery.names import PORT_MAX
 
 from . import wire
 from .resolvers import DNS_PORT, RESOLVERS_MAX, ROOT, Forwarding, Server
 
 STUB_DOMAINS, UPSTREAM = "stubDomains", "upstreamNameservers"
-PORT_MAX = 65_535
 _WITH_PORT = re.compile(r"(?:\[(.+)\]|([^:]+)):([0-9]{1,5})")
 
 T = TypeVar("T")

@@ -20,6 +20,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.rootless_network import port_on_host
 from pybernetes.machinery import errors, ingress_ports
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.names import PORT_MAX
 from pybernetes.machinery.resource import Json
 
 from ..config import reserved_fronts
@@ -35,7 +36,6 @@ from .writer import Writer
 
 FALLBACK_PORTS_MAX = 200
 """How many ports after the first fallback are tried."""
-PORT_MAX = 65_535
 
 log = get_logger("routes")
 

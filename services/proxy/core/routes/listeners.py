@@ -6,6 +6,7 @@ from typing import Final
 
 from pybernetes.machinery import errors, labels
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.names import PORT_MAX
 
 from ..gateway.model import Certificate, Listener, Rule, Target, VirtualHost
 from .matches import Rank
@@ -14,7 +15,6 @@ from .references import Cluster, Invalid, Problem, covers
 from .rules import Route
 from .specs import require_grant
 
-PORT_MAX: Final = 65_535
 _KINDS: Final[Mapping[str, tuple[str, ...]]] = {
     "HTTP": ("HTTPRoute", "GRPCRoute"),
     "HTTPS": ("HTTPRoute", "GRPCRoute"),
