@@ -15,7 +15,8 @@ from typing import Any
 
 from pybernetes.cluster import data_dirs, launch, run_dir
 from pybernetes.cluster.log_file import last_line
-from pybernetes.cluster.spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpec, validate
+from pybernetes.cluster.spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.cluster.validation import validate
 from pybernetes.machinery import ingress_ports
 from pybernetes.operations import external_etcd
 from pybernetes.operations.backup import settings

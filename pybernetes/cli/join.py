@@ -8,7 +8,8 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.cluster import data_dirs, forks, ports, preflight, run_dir
-from pybernetes.cluster.spec import CONTAINERD, ClusterError, ClusterSpec, load, save, validate
+from pybernetes.cluster.spec import CONTAINERD, ClusterError, ClusterSpec, load, save
+from pybernetes.cluster.validation import validate
 from pybernetes.machinery.names import PORT_MAX
 from pybernetes.operations.machines import local, token_text
 from pybernetes.operations.systemd import service as systemd

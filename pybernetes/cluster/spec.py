@@ -9,8 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.component.files import replace_file
-from pybernetes.component.rpc_pair import Pair
-from pybernetes.machinery import durations, ingress_ports, names
+from pybernetes.machinery import durations
 from pybernetes.machinery.dataclass import dataclass
 
 FORMAT = 1
@@ -19,18 +18,10 @@ FORMAT_WITHOUT_OWN_STORE = 2
 """With several machines or an external etcd. Earlier releases refuse it, and must: they would start
 a store of their own."""
 
-STORES_ALLOWED = (1, 3, 5)
 NODES_MAX = 200
 """Each node owns one /24 of the pod network."""
-SIMULATED_MAX = 8_000
-"""The same, of a network of their own."""
-CERTIFICATE_LIFETIME_MIN_S = 10
-CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
-"""As long as the CA lives."""
 LOAD_BALANCER_BITS = 4
 """By default, load balancers use the last sixteenth of the Service network."""
-MACHINE_NAME_MAX = 52
-"""With `system:node:` it must fit a certificate's common name."""
 LOOPBACK = "127.0.0.1"
 CONTEXT = "pybernetes"
 EXTERNAL_ETCD = "external-etcd"
@@ -39,7 +30,6 @@ FENCED = "fenced"
 CLUSTERS = "clusters"
 """Directory below the home directory's own cluster, where those with names live."""
 
-RUNTIMES = ("auto", "process", "docker", "cri", "fake")
 CONTAINERD = "unix:///run/containerd/containerd.sock"
 IMAGES = ("auto", "always", "never")
 HOST, ISOLATED = ROOTLESS_NETWORKS = ("host", "isolated")
@@ -53,17 +43,6 @@ CHANGEABLE = (
     *("ingress", "vxlan", "machine", "tls_sans", "etcd_servers", "cloud_provider", "provider_id"),
 )
 """What `up` may change of a cluster that there is; while it is up, `nodes` and backups only."""
-
-NOT_ROOTLESS = (
-    "needs root. A rootless cluster cannot become one, not even through a backup, because its pod"
-    " and Service IPs are loopback addresses: create a new cluster as root, and apply your"
-    ' manifests there. See "Adding machines to a local cluster" in docs/operations.md'
-)
-ONE_MEMBER = (
-    "has one store member on each machine; use --stores 1. To convert an existing cluster, run"
-    " `pybernetes backup FILE.tar.gz`, `down`, `restore FILE.tar.gz --stores 1`, `down`, and this"
-    " command again. See docs/backup.md"
-)
 
 
 class ClusterError(Exception):
@@ -266,141 +245,6 @@ class ClusterSpec:
     def kubeconfig(self) -> Path:
         """The administrator's kubeconfig."""
         return self.data_dir / "kubeconfig"
-
-
-def validate(spec: ClusterSpec) -> None:
-    """Raise ClusterError for a shape that cannot be."""
-    if spec.stores not in STORES_ALLOWED and not (spec.worker or spec.etcd_servers):
-        raise ClusterError(f"--stores: Invalid value: {spec.stores}: must be 1, 3 or 5")
-    least = 0 if spec.has_simulated else 1
-    if not least <= spec.nodes <= NODES_MAX:
-        raise ClusterError(
-            f"--nodes: Invalid value: {spec.nodes}: must be 1 to {NODES_MAX}, or 0 with simulated"
-            " nodes"
-        )
-    if not 0 <= (spec.simulated_nodes or 0) <= SIMULATED_MAX:
-        raise ClusterError(
-            f"--simulated-nodes: Invalid value: {spec.simulated_nodes}: must be 0 to"
-            f" {SIMULATED_MAX}"
-        )
-    for flag, value, known in (
-        ("--runtime", spec.runtime, RUNTIMES),
-        ("--images", spec.images, IMAGES),
-        ("--rootless-network", spec.rootless_network, ROOTLESS_NETWORKS),
-        ("--vxlan", spec.vxlan, ("auto", "always")),
-        ("--transport", spec.transport, tuple(Pair)),
-    ):
-        if value not in known:
-            named = ", ".join(f'"{name}"' for name in known)
-            raise ClusterError(f'{flag}: Unsupported value: "{value}": supported values: {named}')
-    for flag, cidr in (("--pod-cidr", spec.pod_cidr), ("--service-cidr", spec.service_cidr)):
-        try:
-            network = ipaddress.IPv4Network(cidr)
-        except ValueError as error:
-            raise ClusterError(f"{flag}: Invalid value: {cidr!r}: {error}") from error
-        if network.prefixlen != 16:
-            raise ClusterError(f"{flag}: Invalid value: {cidr!r}: must be a /16")
-    if spec.pod_cidr == spec.service_cidr:
-        raise ClusterError("--service-cidr: Invalid value: must differ from --pod-cidr")
-    try:
-        if ipaddress.IPv4Address(spec.api_address).is_unspecified:
-            raise ValueError("must be a specific address of this machine")
-    except ValueError as error:
-        text = f"--api-address: Invalid value: {spec.api_address!r}: {error}"
-        raise ClusterError(text) from error
-    if not 1 <= spec.api_port <= 65535:
-        raise ClusterError(f"--api-port: Invalid value: {spec.api_port}: must be 1 to 65535")
-    if not spec.context:
-        raise ClusterError("--context: Required value")
-    _validate_lifetime(spec)
-    _validate_no_masquerade(spec)
-    _validate_exposure(spec)
-    _validate_backups(spec)
-    _validate_machine(spec)
-    if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
-        raise ClusterError(f"--rootless-network: {ISOLATED} needs --runtime process")
-
-
-def machine_name_problems(name: str) -> list[str]:
-    """Return why a machine cannot have a name."""
-    too_long = f"must be no more than {MACHINE_NAME_MAX} characters"
-    return [too_long] if len(name) > MACHINE_NAME_MAX else list(names.dns1123_subdomain(name))
-
-
-def _validate_machine(spec: ClusterSpec) -> None:
-    for name in filter(None, spec.tls_sans.split(",")):
-        if names.dns1123_subdomain(name.removeprefix("*.")) and not _is_ip(name):
-            raise ClusterError(f"--tls-san: Invalid value: {name!r}: must be a DNS name or an IP")
-    if spec.cloud_provider not in ("", "external"):
-        raise ClusterError(
-            f'--cloud-provider: Unsupported value: "{spec.cloud_provider}": supported values:'
-            ' "external"'
-        )
-    if spec.provider_id and spec.nodes != 1:
-        raise ClusterError("--provider-id identifies one node, so it needs --nodes 1")
-    if not spec.machine:
-        return
-    if problems := machine_name_problems(spec.machine):
-        raise ClusterError(f"--machine-name: Invalid value: {spec.machine!r}: {problems[0]}")
-    for is_wrong, text in (
-        (not spec.privileged, NOT_ROOTLESS),
-        (spec.api_address.startswith("127."), "needs an address that other machines can reach"),
-        (spec.stores > 1, ONE_MEMBER),
-        (spec.has_simulated or bool(spec.kind_nodes), "cannot have simulated or kind nodes"),
-    ):
-        if is_wrong:
-            raise ClusterError(f"a multi-machine cluster {text}")
-
-
-def _is_ip(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text)
-    except ValueError:
-        return False
-    return True
-
-
-def _validate_no_masquerade(spec: ClusterSpec) -> None:
-    for cidr in filter(None, spec.no_masquerade.split(",")):
-        try:
-            ipaddress.IPv4Network(cidr.strip())
-        except ValueError as error:
-            raise ClusterError(f"--no-masquerade: Invalid value: {cidr!r}: {error}") from error
-    if spec.no_masquerade and not spec.privileged:
-        raise ClusterError("--no-masquerade needs root: rootless pods use the host's address")
-
-
-def _validate_backups(spec: ClusterSpec) -> None:
-    try:
-        if spec.backup_interval_s < 1:
-            raise ValueError("must be at least 1s")
-    except ValueError as error:
-        text = f"--backup-interval: Invalid value: {spec.backup_interval!r}: {error}"
-        raise ClusterError(text) from error
-    if spec.backup_keep < 1:
-        raise ClusterError(f"--backup-keep: Invalid value: {spec.backup_keep}: must be at least 1")
-
-
-def _validate_exposure(spec: ClusterSpec) -> None:
-    try:
-        ingress_ports.parse(spec.ingress)
-    except ValueError as error:
-        raise ClusterError(f"--ingress: Invalid value: {spec.ingress!r}: {error}") from error
-    if cidr := spec.load_balancer_cidr:
-        try:
-            ipaddress.IPv4Network(cidr)
-        except ValueError as error:
-            raise ClusterError(f"--load-balancer-cidr: Invalid value: {cidr!r}: {error}") from error
-
-
-def _validate_lifetime(spec: ClusterSpec) -> None:
-    least, most = CERTIFICATE_LIFETIME_MIN_S, CERTIFICATE_LIFETIME_MAX_S
-    try:
-        if not least <= spec.certificate_lifetime_s <= most:
-            raise ValueError(f"must be {least}s to {most // 3600}h")
-    except ValueError as error:
-        text = f"--certificate-lifetime: Invalid value: {spec.certificate_lifetime!r}: {error}"
-        raise ClusterError(text) from error
 
 
 def load(data_dir: Path) -> ClusterSpec | None:

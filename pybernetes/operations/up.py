@@ -39,8 +39,8 @@ from pybernetes.cluster.spec import (
     load,
     reconcile,
     save,
-    validate,
 )
+from pybernetes.cluster.validation import validate
 from pybernetes.component.process_title import set_process_title
 from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 

@@ -11,7 +11,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from pybernetes.cluster import launch, networks, ports, preflight, run_dir
-from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec, load, save, validate
+from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec, load, save
+from pybernetes.cluster.validation import validate
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.config import environment_prefix
 from pybernetes.component.files import sync_directory

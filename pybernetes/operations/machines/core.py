@@ -8,7 +8,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from pybernetes.cluster.spec import NODES_MAX, machine_name_problems
+from pybernetes.cluster.spec import NODES_MAX
+from pybernetes.cluster.validation import machine_name_problems
 from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
 from pybernetes.machinery.names import PORT_MAX
 

@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster import plan, preflight
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, validate
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
+from pybernetes.cluster.validation import validate
 from pybernetes.component.rootless_network import RootlessNetwork
 
 ISOLATED = ClusterSpec(Path("/data"), privileged=False, rootless_network="isolated")

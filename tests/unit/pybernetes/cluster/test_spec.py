@@ -6,7 +6,8 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster.plan import listeners, processes
-from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, reconcile, save, validate
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, reconcile, save
+from pybernetes.cluster.validation import validate
 
 
 def spec(directory: Path = Path("/data"), **changes: object) -> ClusterSpec:

@@ -7,7 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from pybernetes.cluster import plan, ports
-from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load, save, validate
+from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load, save
+from pybernetes.cluster.validation import validate
 from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
 from pybernetes.operations.machines import core, local, token_text
 from pybernetes.operations.machines.core import Machine, Report

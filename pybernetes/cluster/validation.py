@@ -1,0 +1,173 @@
+"""Validates a cluster's spec. Each error names the flag of `up` that sets the field."""
+
+import ipaddress
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from pybernetes.component.rpc_pair import Pair
+from pybernetes.machinery import ingress_ports, names
+
+from .spec import IMAGES, ISOLATED, NODES_MAX, ROOTLESS_NETWORKS, ClusterError, ClusterSpec
+
+STORES_ALLOWED = (1, 3, 5)
+SIMULATED_MAX = 8_000
+"""Each simulated node owns one /24 of a separate network."""
+CERTIFICATE_LIFETIME_MIN_S = 10
+CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
+"""As long as the CA lives."""
+MACHINE_NAME_MAX = 52
+"""With `system:node:` it must fit a certificate's common name."""
+RUNTIMES = ("auto", "process", "docker", "cri", "fake")
+NOT_ROOTLESS = (
+    "needs root. A rootless cluster cannot become one, not even through a backup, because its pod"
+    " and Service IPs are loopback addresses: create a new cluster as root, and apply your"
+    ' manifests there. See "Adding machines to a local cluster" in docs/operations.md'
+)
+ONE_MEMBER = (
+    "has one store member on each machine; use --stores 1. To convert an existing cluster, run"
+    " `pybernetes backup FILE.tar.gz`, `down`, `restore FILE.tar.gz --stores 1`, `down`, and this"
+    " command again. See docs/backup.md"
+)
+
+
+def validate(spec: ClusterSpec) -> None:
+    """Raise ClusterError for the first invalid field or combination of fields."""
+    _validate_counts(spec)
+    _validate_choices(spec)
+    _validate_cidrs(spec)
+    _validate_api_access(spec)
+    _validate_traffic(spec)
+    _validate_backups(spec)
+    _validate_tls_sans(spec)
+    _validate_cloud_provider(spec)
+    _validate_machine(spec)
+    if spec.has_rootless_network and spec.runtime not in ("auto", "process"):
+        raise ClusterError(f"--rootless-network: {ISOLATED} needs --runtime process")
+
+
+@contextmanager
+def _checking(flag: str, value: str | int) -> Iterator[None]:
+    """Report a ValueError in the block as an invalid value of the flag."""
+    try:
+        yield
+    except ValueError as error:
+        raise ClusterError(f"{flag}: Invalid value: {value!r}: {error}") from error
+
+
+def _validate_counts(spec: ClusterSpec) -> None:
+    if spec.stores not in STORES_ALLOWED and not (spec.worker or spec.etcd_servers):
+        raise ClusterError(f"--stores: Invalid value: {spec.stores}: must be 1, 3 or 5")
+    least = 0 if spec.has_simulated else 1
+    if not least <= spec.nodes <= NODES_MAX:
+        raise ClusterError(
+            f"--nodes: Invalid value: {spec.nodes}: must be 1 to {NODES_MAX}, or 0 with simulated"
+            " nodes"
+        )
+    if not 0 <= (spec.simulated_nodes or 0) <= SIMULATED_MAX:
+        raise ClusterError(
+            f"--simulated-nodes: Invalid value: {spec.simulated_nodes}: must be 0 to"
+            f" {SIMULATED_MAX}"
+        )
+
+
+def _validate_choices(spec: ClusterSpec) -> None:
+    for flag, value, supported in (
+        ("--runtime", spec.runtime, RUNTIMES),
+        ("--images", spec.images, IMAGES),
+        ("--rootless-network", spec.rootless_network, ROOTLESS_NETWORKS),
+        ("--vxlan", spec.vxlan, ("auto", "always")),
+        ("--transport", spec.transport, tuple(Pair)),
+    ):
+        if value not in supported:
+            named = ", ".join(f'"{name}"' for name in supported)
+            raise ClusterError(f'{flag}: Unsupported value: "{value}": supported values: {named}')
+
+
+def _validate_cidrs(spec: ClusterSpec) -> None:
+    for flag, cidr in (("--pod-cidr", spec.pod_cidr), ("--service-cidr", spec.service_cidr)):
+        with _checking(flag, cidr):
+            if ipaddress.IPv4Network(cidr).prefixlen != 16:
+                raise ValueError("must be a /16")
+    if spec.pod_cidr == spec.service_cidr:
+        raise ClusterError("--service-cidr: Invalid value: must differ from --pod-cidr")
+
+
+def _validate_api_access(spec: ClusterSpec) -> None:
+    with _checking("--api-address", spec.api_address):
+        if ipaddress.IPv4Address(spec.api_address).is_unspecified:
+            raise ValueError("must be a specific address of this machine")
+    with _checking("--api-port", spec.api_port):
+        if not 1 <= spec.api_port <= names.PORT_MAX:
+            raise ValueError(f"must be 1 to {names.PORT_MAX}")
+    if not spec.context:
+        raise ClusterError("--context: Required value")
+    least, most = CERTIFICATE_LIFETIME_MIN_S, CERTIFICATE_LIFETIME_MAX_S
+    with _checking("--certificate-lifetime", spec.certificate_lifetime):
+        if not least <= spec.certificate_lifetime_s <= most:
+            raise ValueError(f"must be {least}s to {most // 3600}h")
+
+
+def _validate_traffic(spec: ClusterSpec) -> None:
+    for cidr in filter(None, spec.no_masquerade.split(",")):
+        with _checking("--no-masquerade", cidr):
+            ipaddress.IPv4Network(cidr.strip())
+    if spec.no_masquerade and not spec.privileged:
+        raise ClusterError("--no-masquerade needs root: rootless pods use the host's address")
+    with _checking("--ingress", spec.ingress):
+        ingress_ports.parse(spec.ingress)
+    if spec.load_balancer_cidr:
+        with _checking("--load-balancer-cidr", spec.load_balancer_cidr):
+            ipaddress.IPv4Network(spec.load_balancer_cidr)
+
+
+def _validate_backups(spec: ClusterSpec) -> None:
+    with _checking("--backup-interval", spec.backup_interval):
+        if spec.backup_interval_s < 1:
+            raise ValueError("must be at least 1s")
+    if spec.backup_keep < 1:
+        raise ClusterError(f"--backup-keep: Invalid value: {spec.backup_keep}: must be at least 1")
+
+
+def machine_name_problems(name: str) -> list[str]:
+    """Return why a machine cannot have a name."""
+    too_long = f"must be no more than {MACHINE_NAME_MAX} characters"
+    return [too_long] if len(name) > MACHINE_NAME_MAX else list(names.dns1123_subdomain(name))
+
+
+def _validate_tls_sans(spec: ClusterSpec) -> None:
+    for name in filter(None, spec.tls_sans.split(",")):
+        if names.dns1123_subdomain(name.removeprefix("*.")) and not _is_ip(name):
+            raise ClusterError(f"--tls-san: Invalid value: {name!r}: must be a DNS name or an IP")
+
+
+def _validate_cloud_provider(spec: ClusterSpec) -> None:
+    if spec.cloud_provider not in ("", "external"):
+        raise ClusterError(
+            f'--cloud-provider: Unsupported value: "{spec.cloud_provider}": supported values:'
+            ' "external"'
+        )
+    if spec.provider_id and spec.nodes != 1:
+        raise ClusterError("--provider-id identifies one node, so it needs --nodes 1")
+
+
+def _validate_machine(spec: ClusterSpec) -> None:
+    if not spec.machine:
+        return
+    if problems := machine_name_problems(spec.machine):
+        raise ClusterError(f"--machine-name: Invalid value: {spec.machine!r}: {problems[0]}")
+    for is_wrong, text in (
+        (not spec.privileged, NOT_ROOTLESS),
+        (spec.api_address.startswith("127."), "needs an address that other machines can reach"),
+        (spec.stores > 1, ONE_MEMBER),
+        (spec.has_simulated or bool(spec.kind_nodes), "cannot have simulated or kind nodes"),
+    ):
+        if is_wrong:
+            raise ClusterError(f"a multi-machine cluster {text}")
+
+
+def _is_ip(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return True
