@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from pybernetes.cluster import data_dirs, forks, ports, preflight, run_dir
+from pybernetes.cluster import data_dirs, forks, networks, ports, preflight, run_dir
 from pybernetes.cluster.spec import CONTAINERD, ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery.names import PORT_MAX
@@ -119,7 +119,7 @@ def _joining(
         )
     if saved is None or is_new:
         try:
-            address = given.get("api_address") or local.address_towards(host)
+            address = given.get("api_address") or networks.address_towards(host)
         except OSError as error:
             raise ClusterError(f"cannot reach {host}: {error.strerror}") from error
         machine = given.get("machine", local.default_name())

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from pybernetes.cluster import data_dirs, run_dir
+from pybernetes.cluster import data_dirs, networks, run_dir
 from pybernetes.cluster.spec import (
     BACKUP_SCHEDULE,
     CONTAINERD,
@@ -178,7 +178,7 @@ def _machine_fields(arguments: argparse.Namespace, saved: ClusterSpec | None) ->
         return {}
     fields = {"machine": current or name or local.default_name(), "images": "always"}
     if arguments.api_address is None and (saved is None or saved.api_address == LOOPBACK):
-        fields["api_address"] = local.default_address()
+        fields["api_address"] = networks.default_address()
     return fields
 
 

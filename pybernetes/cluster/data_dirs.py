@@ -121,6 +121,12 @@ def find() -> Iterator[Found]:
             yield _look("", directory)
 
 
+def cidrs_taken() -> list[str]:
+    """Return the pod and Service CIDRs of the clusters that `find` yields."""
+    specs = [each.spec for each in find() if each.spec is not None]
+    return [cidr for spec in specs for cidr in (spec.pod_cidr, spec.service_cidr)]
+
+
 def networks_last_used() -> dict[str, float]:
     """Return when each pod network was last used by a cluster of this user, in any directory."""
     from pybernetes.services.nodeagent.node.private_dirs import registered

@@ -71,10 +71,8 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
 
 def free_cidrs(*, privileged: bool) -> tuple[str, str]:
     """Return the pod and Service CIDRs that a new cluster would get. Raises ClusterError."""
-    others = [each.spec for each in data_dirs.find() if each.spec is not None]
-    kept = [cidr for other in others for cidr in (other.pod_cidr, other.service_cidr)]
     new = ClusterSpec(Path(), privileged=privileged)
-    spec, held = networks.choose(new, (), kept, data_dirs.networks_last_used())
+    spec, held = networks.choose(new, (), data_dirs.cidrs_taken(), data_dirs.networks_last_used())
     for each in held:
         each.close()
     return spec.pod_cidr, spec.service_cidr

@@ -88,7 +88,8 @@ def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Ne
             for server in servers:
                 with suppress(ValueError):  # the beginning of an IPv6 address
                     in_use.append(ipaddress.IPv4Network(server.decode()))
-    return [*in_use, *_gateways()], routed
+    in_use += [ipaddress.IPv4Network(gateway) for gateway, _ in _gateways()]
+    return in_use, routed
 
 
 def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, str]]:
@@ -140,13 +141,30 @@ def load_balancer_problems(spec: ClusterSpec) -> list[str]:
         for network, owner in routes.local_networks():
             if owner != int(services.network_address):
                 taken[network] = "this machine or another cluster"
-    for gateway in _gateways():
-        taken.setdefault(gateway, "a gateway")
+    for gateway, _ in _gateways():
+        taken.setdefault(ipaddress.IPv4Network(gateway), "a gateway")
     taken |= {services: "Services", ipaddress.IPv4Network(spec.pod_cidr): "pods"}
     overlaps = [f"{pool} overlaps {each} ({taken[each]})" for each in taken if pool.overlaps(each)]
     return overlaps[:1]
 
 
-def _gateways() -> Iterator[ipaddress.IPv4Network]:
+def address_towards(host: str) -> str:
+    """Return the address from which this machine reaches a host. Sends nothing. Raises OSError."""
+    with socket.socket(type=socket.SOCK_DGRAM) as probe:
+        probe.connect((host, 1))
+        return str(probe.getsockname()[0])
+
+
+def default_address() -> str:
+    """Return this machine's address on its default route. Raises ClusterError."""
+    for gateway, is_default in _gateways():
+        if is_default and not gateway.is_unspecified:
+            return address_towards(str(gateway))
+    raise ClusterError("--api-address: Required value: this machine has no default gateway")
+
+
+def _gateways() -> Iterator[tuple[ipaddress.IPv4Address, bool]]:
+    """Yield each route's gateway (0.0.0.0 if it has none), and whether it is a default route."""
     for line in Path("/proc/thread-self/net/route").read_text().splitlines()[1:]:
-        yield ipaddress.IPv4Network(int.from_bytes(bytes.fromhex(line.split()[2]), "little"))
+        _, destination, gateway, *_ = line.split()
+        yield ipaddress.IPv4Address(bytes.fromhex(gateway)[::-1]), int(destination, 16) == 0

@@ -234,9 +234,8 @@ def prepare(
         certificates.require_cas(spec, is_running=False)
     listening = _take_over(spec)
     if saved is None:
-        others = [each.spec for each in data_dirs.find() if each.spec is not None]
-        taken = [cidr for other in others for cidr in (other.pod_cidr, other.service_cidr)]
         fixed = given.keys() & networks.FLAGS.keys()
+        taken = data_dirs.cidrs_taken()
         spec, held = networks.choose(spec, fixed, taken, data_dirs.networks_last_used())
     else:
         held = [networks.reserve(name, getattr(spec, name)) for name in networks.FLAGS]

@@ -123,7 +123,7 @@ def _as_machine(
     if before is None:
         spec = replace(spec, ports={})
         if "api_address" not in request.given and not _is_local(spec):
-            spec = replace(spec, api_address=local.default_address())
+            spec = replace(spec, api_address=networks.default_address())
     name = request.given.get("machine", before.machine if before else "")
     subnet = before.first_subnet if before else 0
     machines = machines or {"": takeover.only_machine(original)}

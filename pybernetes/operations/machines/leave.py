@@ -24,7 +24,7 @@ PROBE_TIMEOUT_S: Final = 1.0
 
 async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
     """Tell the cluster that this machine leaves. Raises ApiError, OSError."""
-    known = [spec.fenced_by] if spec.fenced_by else local.servers_file(spec).read_text().split()
+    known = [spec.fenced_by] if spec.fenced_by else local.read_servers(local.servers_file(spec))
     others = [each for each in known if spec.worker or each != local.own_server(spec)]
     request = pb.LeaveRequest(secret=local.secret(spec), has_stopped=has_stopped)
     async with calls.connect(",".join(others or known), spec.pki / calls.CA) as client:

@@ -1,6 +1,5 @@
 """A machine's own files: its secret, the control-plane machines it knows, and markers."""
 
-import ipaddress
 import os
 import secrets
 import shlex
@@ -21,7 +20,6 @@ REMOVED: Final = "removed"
 """Marks a machine that has left or was removed."""
 ROSTER: Final = "machines.json"
 """A control-plane machine's copy of the roster, for backups and for use without a quorum."""
-ROUTES: Final = Path("/proc/net/route")
 
 
 def secret_file(spec: ClusterSpec) -> Path:
@@ -44,6 +42,11 @@ def make_secret(spec: ClusterSpec) -> None:
 def servers_file(spec: ClusterSpec) -> Path:
     """Return the file that lists the addresses of the Machines service."""
     return spec.data_dir / "machine-servers"
+
+
+def read_servers(file: Path) -> list[str]:
+    """Return the addresses in `servers_file` or `api_servers_file`; none if it is missing."""
+    return file.read_text().split() if file.exists() else []
 
 
 def own_server(spec: ClusterSpec) -> str:
@@ -76,10 +79,7 @@ def prepare(spec: ClusterSpec) -> None:
     if spec.worker:
         return
     make_secret(spec)
-    api, machines = (
-        file.read_text().split()[1:] if file.exists() else []
-        for file in (spec.api_servers_file, servers_file(spec))
-    )
+    api, machines = read_servers(spec.api_servers_file)[1:], read_servers(servers_file(spec))[1:]
     _save(spec.api_servers_file, [f"{LOOPBACK}:{spec.ports['apiserver-grpc']}", *api])
     if not machines and not spec.store_peers:
         _save(servers_file(spec), [own_server(spec)])
@@ -100,7 +100,7 @@ def require_member(spec: ClusterSpec) -> None:
 
 def require_no_store_peers(spec: ClusterSpec) -> None:
     """Raise ClusterError if other store members know this machine's address."""
-    servers = servers_file(spec).read_text().split() if servers_file(spec).exists() else []
+    servers = read_servers(servers_file(spec))
     if spec.stores and (spec.store_peers or len(servers) > 1):
         raise ClusterError(
             f"--api-address: this machine's store member is at {spec.api_address}; to change that,"
@@ -145,19 +145,3 @@ def new_cluster_id() -> str:
 def default_name() -> str:
     """Return the name of a machine whose user gives none."""
     return socket.gethostname().lower()
-
-
-def address_towards(host: str) -> str:
-    """Return the address from which this machine reaches a host. Sends nothing. Raises OSError."""
-    with socket.socket(type=socket.SOCK_DGRAM) as probe:
-        probe.connect((host, 1))
-        return str(probe.getsockname()[0])
-
-
-def default_address() -> str:
-    """Return this machine's address on its default route. Raises ClusterError."""
-    for line in ROUTES.read_text().splitlines()[1:]:
-        _, destination, gateway, *_ = line.split()
-        if int(destination, 16) == 0 and int(gateway, 16):
-            return address_towards(str(ipaddress.IPv4Address(bytes.fromhex(gateway)[::-1])))
-    raise ClusterError("--api-address: Required value: this machine has no default gateway")

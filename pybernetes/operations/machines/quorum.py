@@ -21,8 +21,7 @@ def would_lose_quorum(own: str, is_healthy: Mapping[str, bool]) -> bool:
 
 def require_spare_member(spec: ClusterSpec) -> None:
     """Raise ClusterError if the API would stop with this machine's store member."""
-    file, own = local.servers_file(spec), local.own_server(spec)
-    servers = file.read_text().split() if file.exists() else []
+    servers, own = local.read_servers(local.servers_file(spec)), local.own_server(spec)
     if len(servers) < MEMBERS_MIN:
         return
     healthy = former.with_quorum(spec, dict.fromkeys(servers, ""))

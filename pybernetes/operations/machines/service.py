@@ -83,7 +83,7 @@ class Service(MachinesServicer):
             changed = self._changed
             former = [each for each in self._machines.values() if each.unfenced]
             servers = [each.unfenced for each in former if each.state != core.REMOVED]
-            servers += local.servers_file(self._spec).read_text().split()
+            servers += local.read_servers(local.servers_file(self._spec))
             servers += [each.machines for each in self._servers]
             removed = {each.unfenced for each in former}.difference(servers)
             reached = await self._fence.exchange(servers, removed)
