@@ -3,7 +3,6 @@
 import asyncio
 import gc
 import os
-import resource
 import signal
 import ssl
 import sys
@@ -18,6 +17,7 @@ from pybernetes.transport import activation
 
 from . import config as configuration
 from . import crashes, logs, unused_memory
+from .descriptors import raise_descriptor_limit
 
 C = TypeVar("C")
 
@@ -85,7 +85,7 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
     except configuration.ConfigError as error:
         sys.stderr.write(f"{program}: {error}\n")
         return 2
-    _raise_descriptor_limit()
+    raise_descriptor_limit(DESCRIPTORS)
     logs.configure(program)
     log = logs.get_logger("run")
     log.info("starting", pid=os.getpid(), **configuration.describe(settings))
@@ -126,11 +126,6 @@ async def _abort_start(stop: asyncio.Event) -> None:
     await stop.wait()
     await asyncio.sleep(DRAIN_GRACE_S)
     raise InterruptedError("stopped before the start was complete")
-
-
-def _raise_descriptor_limit() -> None:
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, DESCRIPTORS)), hard))
 
 
 def _send_heartbeats(loop: asyncio.AbstractEventLoop) -> None:

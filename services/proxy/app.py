@@ -11,6 +11,7 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
+from pybernetes.component.descriptors import raise_descriptor_limit
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Progress, serve_progress
@@ -45,7 +46,7 @@ from .routes.wiring import Proxy
 from .service_networks import ServiceNetworks
 from .service_warnings import ServiceWarnings
 from .servicer import RoutesServicer
-from .sockets import Network, is_local_address, raise_descriptor_limit
+from .sockets import Network, is_local_address
 from .syncs import Syncs
 from .writers import Writers
 
@@ -65,7 +66,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     resources.push_async_callback(channel.close, None)
     client = ObjectsClient(channel, field_manager=FIELD_MANAGER, progress=progress)
     syncs, load, outliers, bound = Syncs(clock), Load(), Outliers(), Bound()
-    log.info("file descriptor limit", limit=raise_descriptor_limit())
+    log.info("file descriptor limit", limit=raise_descriptor_limit())  # two for each connection
     predecessor = Predecessor.find(bound)
     engine = _engine(config, load, outliers, bound, resources)
     informers = Informers(client, tasks, managed_fields=False)

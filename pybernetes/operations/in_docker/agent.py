@@ -14,6 +14,7 @@ from pathlib import Path
 
 from pybernetes.cluster import data_dirs, run_dir
 from pybernetes.cluster.spec import LOOPBACK
+from pybernetes.component.descriptors import raise_descriptor_limit
 
 from . import tunnel
 
@@ -93,5 +94,5 @@ async def _main() -> None:
 
 
 if __name__ == "__main__":
-    tunnel.raise_descriptor_limit()
+    raise_descriptor_limit(tunnel.DESCRIPTORS)
     asyncio.run(_main())

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from pybernetes.cluster import data_dirs, kubeconfig, run_dir
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.component.descriptors import raise_descriptor_limit
 from pybernetes.component.files import replace_file
 
 from . import ports, tunnel
@@ -99,7 +100,7 @@ class Forwarder:
 
 
 if __name__ == "__main__":
-    tunnel.raise_descriptor_limit()
+    raise_descriptor_limit(tunnel.DESCRIPTORS)
     try:
         run_dir.lock(Path(sys.argv[1], "run"))
         token = os.environ[tunnel.TOKEN_VARIABLE]

@@ -7,7 +7,6 @@ whenever the listening ports or FILES change.
 """
 
 import asyncio
-import resource
 from contextlib import closing, suppress
 
 PORT = 9_443
@@ -20,7 +19,7 @@ FILES = ("cluster.json", "pki/ca.crt", "pki/admin.crt", "pki/admin.key", "pki/ro
 CHUNK_BYTES = 256 << 10
 BACKLOG = 1024
 DESCRIPTORS = 10_240
-"""The most that every version of macOS allows."""
+"""The most that every version of macOS allows. Its default is 256, and a connection takes two."""
 
 Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -42,10 +41,3 @@ async def _copy(source: Stream, target: asyncio.StreamWriter) -> None:
         return
     source[1].transport.abort()  # which also ends the other direction
     target.transport.abort()
-
-
-def raise_descriptor_limit() -> None:
-    """Allow many connections: each takes two descriptors, and macOS starts with 256."""
-    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = DESCRIPTORS if hard == resource.RLIM_INFINITY else min(hard, DESCRIPTORS)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, wanted), hard))

@@ -1,0 +1,12 @@
+"""The limit on a process's open file descriptors."""
+
+import resource
+import sys
+
+
+def raise_descriptor_limit(wanted: int = sys.maxsize) -> int:
+    """Raise the soft RLIMIT_NOFILE to `wanted`, at most to the hard limit; return the result."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    limit = max(soft, wanted if hard == resource.RLIM_INFINITY else min(hard, wanted))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
+    return limit
