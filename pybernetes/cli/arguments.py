@@ -18,6 +18,7 @@ T = TypeVar("T")
 
 UP_TIMEOUT_S = 120
 UP_TIMEOUT_MAX_S = 10**9
+POD_KINDS = ("pod", "pods", "po")
 
 Run = Callable[[argparse.Namespace], int]
 """Runs a command, and returns the exit code. Raises ClusterError."""

@@ -5,6 +5,7 @@ import os
 
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.operations.backup import locations
 
 from .arguments import Commands, existing, require_control_plane
 
@@ -30,26 +31,20 @@ def add_schedule_flags(up: argparse.ArgumentParser) -> None:
     add(
         "--backup-to",
         metavar="DESTINATION",
-        type=_location,
+        type=locations.parse,
         help="back up on a schedule to this directory or s3://BUCKET/PREFIX; '' unsets it",
     )
     add("--backup-interval", metavar="DURATION", help="time between backups (default 12h)")
     add("--backup-keep", metavar="N", type=int, help="scheduled backups to keep (default 14)")
 
 
-def _location(text: str) -> str:
-    from pybernetes.operations.backup.settings import location
-
-    return location(text)
-
-
 def place_of(spec: ClusterSpec, destination: str) -> tuple[str, str]:
     """Return the directory or S3 prefix of a new archive, and its name. Raises ClusterError."""
     from pybernetes.operations.backup import destinations, saving
 
-    location = _location(destination)
+    location = locations.parse(destination)
     if location.endswith(destinations.SUFFIXES) and not os.path.isdir(location):
-        return destinations.split(location)
+        return locations.split(location)
     return location, saving.archive_name(saving.name_prefix(spec))
 
 

@@ -11,7 +11,7 @@ from tempfile import TemporaryFile
 
 from pybernetes.cluster import data_dirs, run_dir
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, load
-from pybernetes.operations.backup import settings
+from pybernetes.operations.backup import locations
 from pybernetes.operations.in_docker import container as containers
 from pybernetes.operations.in_docker import engine, image, ports
 from pybernetes.operations.in_docker.container import DATA_VARIABLE, HOST_FILES, Container, Failed
@@ -143,7 +143,7 @@ def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -
 
     spec = replace(existing(arguments), name=containers.name_of(container.directory))
     location, name = backup.place_of(spec, arguments.destination or os.curdir)
-    if location.startswith(settings.S3):
+    if location.startswith(locations.S3):
         raise ClusterError("a cluster in Docker cannot write to S3; name a directory")
     with (
         container.started(),

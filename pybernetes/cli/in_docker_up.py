@@ -19,7 +19,7 @@ from pybernetes.cluster.spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpe
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery import ingress_ports
 from pybernetes.operations import external_etcd
-from pybernetes.operations.backup import settings
+from pybernetes.operations.backup import locations
 from pybernetes.operations.in_docker import engine, image, ports, tunnel
 from pybernetes.operations.in_docker.container import HOST_FILES, Container, Failed
 from pybernetes.operations.up import flag_of
@@ -118,8 +118,8 @@ def _copy_files(
 def restore(container: Container, arguments: argparse.Namespace) -> None:
     """Restore a backup into a stopped cluster, and start it. Raises ClusterError, Failed."""
     started_s, directory = time.monotonic(), container.directory
-    given, location = given_fields(arguments), settings.location(arguments.archive)
-    if location.startswith(settings.S3):
+    given, location = given_fields(arguments), locations.parse(arguments.archive)
+    if location.startswith(locations.S3):
         raise ClusterError("a cluster in Docker cannot read from S3; download the archive first")
     engine.require()
     if container.is_running():

@@ -16,7 +16,6 @@ from pybernetes.machinery.resource import Json
 from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
 
 from .pki import phases, rotation_state
-from .pki.certificates import require_cas
 from .spec import ClusterSpec
 
 ADMIN = "kubernetes-admin"
@@ -53,6 +52,7 @@ def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
     """Return the kubeconfig of a new node, and of the proxy beside it.
 
     It also has their flags. The proxy gets a new key, and a user name with the token's ID.
+    Call `certificates.require_cas` first: a missing CA would be created.
     """
     from pybernetes.client.kubeconfig import NODE_SETTINGS, PROXY
 
@@ -68,7 +68,6 @@ def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
 def _proxy_certificate(spec: ClusterSpec, token_id: str) -> dict[str, str]:
     from .pki.issuer import issue, make_ca  # takes a while to load
 
-    require_cas(spec, is_running=True)
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
     with TemporaryDirectory(prefix="pybernetes-token-") as scratch:
         name, directory = PROXY_USER + token_id, Path(scratch)

@@ -18,6 +18,7 @@ from pybernetes.api.rbac_v1 import ClusterRole, ClusterRoleBinding
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster import kubeconfig
+from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.plan import HEARTBEAT_S
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
@@ -79,6 +80,7 @@ async def invite(spec: ClusterSpec) -> str:
         tree = {"metadata": metadata, "type": TOKEN_TYPE, "stringData": held}
         await client.create(Secret, tree, NAMESPACE)
         await authorize_proxy(client, token_id, can_renew=True)
+    certificates.require_cas(spec, is_running=True)
     return kubeconfig.for_node(spec, f"{token_id}.{secret}", node_settings(spec, pod_cidr))
 
 

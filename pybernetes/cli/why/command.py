@@ -7,9 +7,7 @@ from typing import Any
 
 from pybernetes.cluster.spec import ClusterError
 
-from ..arguments import Commands
-
-POD_KINDS = ("pod", "pods", "po")
+from ..arguments import POD_KINDS, Commands
 
 
 def add_command(commands: Commands) -> None:

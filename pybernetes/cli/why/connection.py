@@ -28,7 +28,7 @@ from pybernetes.services.proxy.core.policy.explanation import End, Finding
 from pybernetes.services.proxy.core.policy.model import Endpoint, Member, Policy
 from pybernetes.services.proxy.core.table import TCP
 
-from .command import POD_KINDS
+from ..arguments import POD_KINDS
 
 SERVICE_KINDS = ("svc", "service", "services")
 ANY_NETWORK: Final = "0.0.0.0/0"

@@ -11,7 +11,7 @@ from typing import IO, Protocol
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component.files import sync_directory
 
-from .settings import S3
+from .locations import S3
 
 SUFFIX = ".tar.gz"
 SUFFIXES = (SUFFIX, ".tgz")
@@ -88,12 +88,3 @@ def destination(location: str, scratch: Path | None = None) -> Destination:
 
         return Bucket(location, scratch)
     return Directory(Path(location))
-
-
-def split(location: str) -> tuple[str, str]:
-    """Return the directory or prefix of an archive's location, and its name."""
-    if location.startswith(S3):
-        bucket, _, key = location.removeprefix(S3).partition("/")
-        prefix, _, name = key.rpartition("/")
-        return f"{S3}{bucket}/{prefix}", name
-    return os.path.split(location)

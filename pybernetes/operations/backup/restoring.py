@@ -31,6 +31,7 @@ from . import (
     etcd,
     former,
     history,
+    locations,
     progress,
     replacing,
     retention,
@@ -104,7 +105,7 @@ def read(location: str, spec: ClusterSpec | None) -> Backup:
     """Verify and load an archive, with the S3 credentials of `spec` if this process has none."""
     if spec is not None:
         settings.default_to_saved_credentials(spec)
-    place, name = destinations.split(location)
+    place, name = locations.split(location)
     if not name:
         raise ClusterError(f"{location}: name one archive")
     with destinations.destination(place).open(name) as file:

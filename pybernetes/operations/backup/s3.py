@@ -8,7 +8,7 @@ from typing import IO
 
 from pybernetes.cluster.spec import ClusterError
 
-from .settings import MISSING_EXTRA, S3
+from .locations import MISSING_EXTRA, S3
 
 try:
     import boto3

@@ -7,12 +7,12 @@ from collections.abc import Collection
 from importlib.util import find_spec
 from pathlib import Path
 
-from pybernetes.cluster import data_dirs, forks
+from pybernetes.cluster import forks
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.files import replace_file
 
-S3 = "s3://"
-MISSING_EXTRA = "S3 needs an optional extra: pip install 'pybernetes[s3]'"
+from .locations import MISSING_EXTRA, S3
+
 CREDENTIALS = "backup-credentials.json"
 """The AWS_* variables of the `up` that set --backup-to. No backup has this file."""
 AWS_PREFIX = "AWS_"
@@ -23,19 +23,6 @@ AWS_FILES = {
     "AWS_WEB_IDENTITY_TOKEN_FILE": "",
 }
 """Saved as absolute paths: after a reboot, $HOME and the working directory may differ."""
-
-
-def location(text: str) -> str:
-    """Return an absolute path or an s3:// URL for what a user typed. Raises ClusterError."""
-    scheme, separator, rest = text.partition("://")
-    if not separator or "/" in scheme:
-        return text and str(data_dirs.resolve(text))
-    bucket = rest.partition("/")[0]
-    if "@" in bucket or ":" in bucket:
-        raise ClusterError("an S3 URL has no credentials or endpoint; set them in AWS_* variables")
-    if scheme.lower() + separator != S3 or not bucket:
-        raise ClusterError(f"Invalid value: {text!r}: must be a path or s3://BUCKET/PREFIX")
-    return S3 + rest
 
 
 def check(spec: ClusterSpec, given: Collection[str]) -> None:

@@ -1,0 +1,31 @@
+"""Backup locations as text: an absolute path or an s3:// URL."""
+
+import os
+
+from pybernetes.cluster import data_dirs
+from pybernetes.cluster.spec import ClusterError
+
+S3 = "s3://"
+MISSING_EXTRA = "S3 needs an optional extra: pip install 'pybernetes[s3]'"
+
+
+def parse(text: str) -> str:
+    """Return an absolute path or an s3:// URL for what a user typed. Raises ClusterError."""
+    scheme, separator, rest = text.partition("://")
+    if not separator or "/" in scheme:
+        return text and str(data_dirs.resolve(text))
+    bucket = rest.partition("/")[0]
+    if "@" in bucket or ":" in bucket:
+        raise ClusterError("an S3 URL has no credentials or endpoint; set them in AWS_* variables")
+    if scheme.lower() + separator != S3 or not bucket:
+        raise ClusterError(f"Invalid value: {text!r}: must be a path or s3://BUCKET/PREFIX")
+    return S3 + rest
+
+
+def split(location: str) -> tuple[str, str]:
+    """Return the directory or prefix of an archive's location, and its name."""
+    if location.startswith(S3):
+        bucket, _, key = location.removeprefix(S3).partition("/")
+        prefix, _, name = key.rpartition("/")
+        return f"{S3}{bucket}/{prefix}", name
+    return os.path.split(location)
