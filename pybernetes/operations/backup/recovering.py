@@ -13,9 +13,9 @@ from pybernetes.component.files import sync_directory
 from pybernetes.machinery import timestamps
 from pybernetes.services.store.offline import Replayed
 
-from ..machines import local, roster
+from ..machines import local, peers, roster
 from ..systemd import service as systemd
-from . import etcd, former, progress, replacing, restoring, saving, stores, takeover
+from . import etcd, progress, replacing, restoring, saving, stores, takeover
 from .destinations import SUFFIX, Directory
 from .progress import Progress
 
@@ -47,7 +47,7 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
         replacing.finish(spec)
     print(f"Recovered. The previous store data is kept in {kept}")
     if others := _others(spec):
-        print(replacing.rejoin_advice(spec, former.describe(others)))
+        print(replacing.rejoin_advice(spec, peers.describe(others)))
     return spec
 
 
@@ -72,20 +72,20 @@ def _refuse_quorum(spec: ClusterSpec) -> None:
     if etcd.has_quorum(stores.servers(spec)):
         raise ClusterError("the store has a quorum: there is nothing to recover")
     restored = {spec.fenced_by: "the restored machine"} if spec.fenced_by else {}
-    if found := former.with_quorum(spec, {**restored, **_others(spec)}):
+    if found := peers.with_quorum(spec, {**restored, **_others(spec)}):
         raise ClusterError(
-            f"the store has a quorum without this machine, at {former.describe(found)}: there is"
+            f"the store has a quorum without this machine, at {peers.describe(found)}: there is"
             " nothing to recover; see `pybernetes status` here and there"
         )
 
 
 def _others(spec: ClusterSpec) -> dict[str, str]:
-    return former.servers(spec, roster.saved_copy(spec))
+    return peers.servers(spec, roster.saved_copy(spec))
 
 
 def _summary(spec: ClusterSpec, found: Replayed) -> str:
     written = timestamps.format(datetime.fromtimestamp(found.written_s, UTC))
-    dropped = former.describe(_others(spec)) or "none on other machines"
+    dropped = peers.describe(_others(spec)) or "none on other machines"
     return (
         f"This machine's store data ends at revision {found.state.mvcc.revision}, last written"
         f" {written}.\nMembers that are dropped: {dropped}.\nWrites that only other members"

@@ -21,7 +21,7 @@ from pybernetes.machinery.dataclass import dataclass
 
 from .. import control_plane_files, external_etcd
 from ..control_plane_files import COPIES, Shared
-from ..machines import local, roster
+from ..machines import local, peers, roster
 from ..machines.core import Machines
 from ..systemd import service as systemd
 from . import (
@@ -29,7 +29,6 @@ from . import (
     control_plane,
     destinations,
     etcd,
-    former,
     history,
     locations,
     progress,
@@ -80,7 +79,7 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     spec = takeover.new_epoch(spec, (original, old or original), SystemClock().now().timestamp())
     spec = _checked(replace(spec, store_member=spec.machine))
     shared = _shared(shared, spec, original, request)
-    others = former.servers(spec, machines, roster.saved_copy(old) if old else {})
+    others = peers.servers(spec, machines, roster.saved_copy(old) if old else {})
     if not (request.is_copy or request.replaces):
         _refuse_responding(others)
     print(f"Verified the backup of {backup.manifest.time}: {len(backup.keys)} keys.", flush=True)
@@ -93,7 +92,7 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     if request.is_copy:
         print("This copy has new CAs and keys, and knows no other machine.")
     elif others:
-        print(replacing.rejoin_advice(spec, former.describe(others)))
+        print(replacing.rejoin_advice(spec, peers.describe(others)))
     if original.etcd_servers and not spec.etcd_servers:
         print("The cluster now uses the built-in store, not etcd.")
     if original.backup_to and not spec.backup_to:
@@ -149,9 +148,9 @@ def _refuse_running(spec: ClusterSpec) -> None:
 
 
 def _refuse_responding(others: Mapping[str, str]) -> None:
-    if found := former.responding(others):
+    if found := peers.responding(others):
         raise ClusterError(
-            f"control-plane machines of this cluster still respond: {former.describe(found)}."
+            f"control-plane machines of this cluster still respond: {peers.describe(found)}."
             " Nothing was changed. Add one of:\n"
             "  --copy     for a drill: an independent copy, which never contacts them\n"
             "  --replace  to stop their control planes, and put the backup in the cluster's place"

@@ -5,8 +5,7 @@ from typing import Final
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 
-from ..backup import former
-from . import local
+from . import local, peers
 
 MEMBERS_MIN: Final = 3
 """With fewer, every restart pauses the API."""
@@ -24,7 +23,7 @@ def require_spare_member(spec: ClusterSpec) -> None:
     servers, own = local.read_servers(local.servers_file(spec)), local.own_server(spec)
     if len(servers) < MEMBERS_MIN:
         return
-    healthy = former.with_quorum(spec, dict.fromkeys(servers, ""))
+    healthy = peers.with_quorum(spec, dict.fromkeys(servers, ""))
     is_healthy = {each: each in healthy for each in servers}
     if would_lose_quorum(own, is_healthy):
         down = sorted(each.rpartition(":")[0] for each in servers if not is_healthy[each])

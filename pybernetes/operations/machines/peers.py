@@ -7,9 +7,9 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 
-from ..machines import client as calls
-from ..machines import core, local
-from ..machines.core import Machines
+from . import client as calls
+from . import core, local
+from .core import Machines
 
 CONNECT_TIMEOUT_S = 2.0
 
