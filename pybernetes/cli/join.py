@@ -163,4 +163,4 @@ def _apply_changes(before: ClusterSpec) -> None:
     if after.node_cidr(1) != before.node_cidr(1):
         stop(before, supervisor)
     elif supervisor is not None:
-        run_dir.end([supervisor], 0)
+        run_dir.end([supervisor], 0)  # its successor adopts the pods
