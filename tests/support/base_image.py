@@ -28,7 +28,7 @@ LIBRARIES = (
     *("libseccomp.so.2", "libstdc++.so.6", "libpthread.so.0", "libdl.so.2", "librt.so.1"),
     "libutil.so.1",
 )
-"""With PROGRAMS, what Pybernetes and the entrypoint use of Debian's slim image."""
+"""With PROGRAMS, the parts of Debian's slim image that Pybernetes and the entrypoint use."""
 ENV = (
     "PATH=/usr/local/bin:/usr/local/local/bin:/bin",  # Debian's Python installs into PREFIX/local
     "LD_LIBRARY_PATH=/usr/local/lib:/lib",
@@ -51,7 +51,7 @@ with open(file, "w") as out:
     json.dump(tree, out)
 os.execvp("runc", ["runc", *sys.argv[1:]])
 """
-"""Docker 20.10 asks for every capability for a privileged container; lab machines lack some."""
+"""Docker 20.10 requests every capability for a privileged container; lab machines lack some."""
 
 
 def start_docker(machine: SystemdMachine) -> None:
@@ -101,7 +101,7 @@ def _find(library: str) -> Path:
 
 
 def _with_dependencies(names: Iterable[str]) -> list[Distribution]:
-    """Return installed packages and all that they need, except Pybernetes itself."""
+    """Return installed packages and their dependencies, except Pybernetes itself."""
     found: dict[str, Distribution] = {}
     wanted = [Requirement(name) for name in names]
     while wanted:

@@ -58,7 +58,7 @@ def checked_tab(profile: BrowserContext, origin: str) -> Iterator[Page]:
 
 
 def accessibility_violations(page: Page) -> list[str]:
-    """Return what axe finds on the page, with its default rules."""
+    """Return the violations of axe's default rules on the page."""
     if not page.evaluate("'axe' in window"):
         page.evaluate(AXE.read_text())
     violations = page.evaluate(

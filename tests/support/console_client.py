@@ -30,7 +30,7 @@ class Console:
         self.link = link
         self.origin, _, code = link.partition("/#login=")
         self.hello = {"login": code}
-        """Becomes the session with the first `page`."""
+        """The login message; the first `page` replaces the code with the session token."""
 
     @asynccontextmanager
     async def page(self) -> AsyncIterator["Page"]:
@@ -105,7 +105,7 @@ class Page:
     async def view(
         self, view: str, wanted: Callable[[Any], object] = bool, /, **params: Any
     ) -> Any:
-        """Return the first value of a view that is `wanted`, and close the view."""
+        """Return the first value of a view that matches `predicate`, and close the view."""
         channel = await self.open(view, **params)
         value = await channel.until(wanted)
         await channel.close()
@@ -133,10 +133,10 @@ class Channel:
         self._page = page
         self.id = id
         self.values: list[Any] = []
-        """All that have been read."""
+        """The values read so far."""
 
     async def until(self, wanted: Callable[[Any], object] = bool) -> Any:
-        """Return the next value that is `wanted`."""
+        """Return the next value that matches `predicate`."""
         try:
             async with asyncio.timeout(WAIT_S):
                 while await self._read():

@@ -104,7 +104,7 @@ class Wire:
         return int((await self.message())[0][0].split()[1])
 
     async def rest(self) -> bytes:
-        """Return all that arrives until the connection is closed or reset."""
+        """Read until the connection is closed or reset."""
         data = b""
         with suppress(ConnectionError):
             while piece := await self.reader.read(1 << 20):

@@ -20,7 +20,7 @@ from .check import CHECKERS, violations
 from .run import Plan, Result, run
 
 SHOWN_MAX = 5
-"""Violations of one invariant."""
+"""The number of violations printed per invariant."""
 
 
 def main() -> int:
@@ -107,7 +107,7 @@ def _summary(results: Sequence[Result]) -> str:
 
 
 def _refusals_s(result: Result) -> Iterator[float]:
-    """Yield for each kill of a supervised proxy how long it took until a connection succeeded."""
+    """Yield, for each kill of a supervised proxy, the time until a connection succeeded."""
     unsupervised = [each for each in result.outcomes if each.fault.target == SUPERVISOR]
     for kill in result.outcomes:
         if (kill.fault.kind, kill.fault.target) != (KILL, "proxy"):

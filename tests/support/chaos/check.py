@@ -14,7 +14,7 @@ INDEX = "batch.kubernetes.io/job-completion-index"
 
 
 def acknowledged_writes_stay(history: History) -> Iterator[str]:
-    """I1."""
+    """Invariant I1."""
     for name in history.stale_reads:
         yield f"ConfigMap {name} was not found right after its create"
     for write in history.writes:
@@ -29,7 +29,7 @@ def acknowledged_writes_stay(history: History) -> Iterator[str]:
 
 
 def watches_are_complete(history: History) -> Iterator[str]:
-    """I2."""
+    """Invariant I2."""
     for log in (*history.configmaps, *history.pods):
         for before, after in pairwise((log.start, *log.revisions)):
             if after <= before:
@@ -42,35 +42,35 @@ def watches_are_complete(history: History) -> Iterator[str]:
 
 
 def one_leader_per_term(history: History) -> Iterator[str]:
-    """I3."""
+    """Invariant I3."""
     for term, leaders in sorted(history.leaders.items()):
         if len(leaders) > 1:
             yield f"term {term} had {len(leaders)} leaders"
 
 
 def node_name_is_written_once(history: History) -> Iterator[str]:
-    """I4."""
+    """Invariant I4."""
     for name, old, new in _changes(history, lambda pod: pod["spec"].get("nodeName", "")):
         if old:
             yield f"pod {name} moved from {old} to {new or 'no node'}"
 
 
 def containers_run_once(history: History) -> Iterator[str]:
-    """I5."""
+    """Invariant I5."""
     for event, uid in history.witnessed:
         if event == "container-twice":
             yield f"two containers of pod {uid} ran at the same time"
 
 
 def ordinals_run_once(history: History) -> Iterator[str]:
-    """I6."""
+    """Invariant I6."""
     for event, name in history.witnessed:
         if event == "ordinal-twice":
             yield f"two pods named {name} ran at the same time"
 
 
 def nothing_is_orphaned(history: History) -> Iterator[str]:
-    """I7."""
+    """Invariant I7."""
     state = history.last
     uids = {each["metadata"]["uid"] for each in state.objects}
     for uid in sorted(state.containers - uids):
@@ -82,7 +82,7 @@ def nothing_is_orphaned(history: History) -> Iterator[str]:
 
 
 def everything_converges(history: History) -> Iterator[str]:
-    """I8."""
+    """Invariant I8."""
     state = history.last
     yield from (f"waiting for {each}" for each in state.unready)
     for each in state.objects:
@@ -96,19 +96,19 @@ def everything_converges(history: History) -> Iterator[str]:
 
 
 def only_ready_endpoints_get_traffic(history: History) -> Iterator[str]:
-    """I9."""
+    """Invariant I9."""
     if NEVER_READY in history.versions:
         yield "a request reached a pod that was never ready"
 
 
 def replicas_agree(history: History) -> Iterator[str]:
-    """I10."""
+    """Invariant I10."""
     if len(set(history.last.hashes.values())) > 1:
         yield f"compacted revisions and hashes differ: {history.last.hashes}"
 
 
 def work_succeeds_once(history: History) -> Iterator[str]:
-    """I11."""
+    """Invariant I11."""
     succeeded: dict[tuple[str, str], set[str]] = {}
     for pod in _pod_states(history):
         meta = pod["metadata"]
@@ -125,14 +125,14 @@ def work_succeeds_once(history: History) -> Iterator[str]:
 
 
 def terminal_phases_are_final(history: History) -> Iterator[str]:
-    """I12."""
+    """Invariant I12."""
     for name, old, new in _changes(history, lambda pod: pod["status"].get("phase", "")):
         if old in TERMINAL:
             yield f"pod {name} went from {old} to {new}"
 
 
 def down_leaves_nothing(history: History) -> Iterator[str]:
-    """I13."""
+    """Invariant I13."""
     yield from (f"left after down: {each[:200]!r}" for each in history.leftovers)
 
 
@@ -152,7 +152,7 @@ CHECKERS: dict[str, Callable[[History], Iterator[str]]] = {
     "I13": down_leaves_nothing,
 }
 EVENTUAL = ("I7", "I8", "I10")
-"""These may be broken until the cluster has converged."""
+"""These invariants may be violated until the cluster has converged."""
 
 
 def violations(history: History, invariants: Iterable[str] = CHECKERS) -> dict[str, list[str]]:
@@ -162,7 +162,7 @@ def violations(history: History, invariants: Iterable[str] = CHECKERS) -> dict[s
 
 
 def is_settled(obj: Json) -> bool:
-    """Say whether a node is Ready and untainted, a Job complete, or a workload rolled out."""
+    """Return whether a node is Ready and untainted, a Job complete, or a workload rolled out."""
     spec, status = obj.get("spec", {}), obj.get("status", {})
     holding = {x["type"] for x in status.get("conditions", ()) if x["status"] == "True"}
     if obj["kind"] == "Node":

@@ -1,4 +1,4 @@
-"""What a chaos run has observed. The checkers read nothing else."""
+"""The recorded history of a chaos run, which is the checkers' only input."""
 
 from dataclasses import field
 
@@ -33,7 +33,7 @@ class WatchLog:
 
     @property
     def end(self) -> int:
-        """The revision that it has reached."""
+        """The last revision that the watch has reached."""
         return int(self.events[-1]["metadata"]["resourceVersion"]) if self.events else self.start
 
 
@@ -44,7 +44,7 @@ class State:
     objects: list[Json] = field(default_factory=list)
     """Nodes, and the workloads' objects, each with its `kind`."""
     unready: list[str] = field(default_factory=list)
-    """What the supervisor waits for, and requests that still fail."""
+    """Components that the supervisor waits for, and requests that still fail."""
     containers: set[str] = field(default_factory=set)
     """The pod UIDs of the witness containers that run."""
     guestbook: list[str] | None = None
@@ -57,7 +57,7 @@ class State:
 
 @dataclass(slots=True)
 class History:
-    """One run."""
+    """The observations of one run."""
 
     api_requests: list[Request] = field(default_factory=list)
     http_requests: list[Request] = field(default_factory=list)
@@ -69,13 +69,13 @@ class History:
     entries: list[str] = field(default_factory=list)
     """Acknowledged guestbook entries."""
     versions: set[str] = field(default_factory=set)
-    """Of the guestbook pods that responded through the Service."""
+    """The versions of the guestbook pods that responded through the Service."""
     configmaps: list[WatchLog] = field(default_factory=list)
     pods: list[WatchLog] = field(default_factory=list)
     leaders: dict[int, set[int]] = field(default_factory=dict)
     """By Raft term, the members that were reported as its leader."""
     witnessed: list[tuple[str, str]] = field(default_factory=list)
-    """What witness containers have reported: an event and a pod's UID or name."""
+    """Reports from witness containers: an event and a pod's UID or name."""
     last: State = field(default_factory=State)
     leftovers: list[str] = field(default_factory=list)
-    """What was still on the machine after `down`."""
+    """Resources that remained on the machine after `down`."""

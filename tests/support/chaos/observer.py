@@ -40,7 +40,7 @@ LEADER_INTERVAL_S = 0.25
 
 
 class Observer:
-    """Only reads."""
+    """A read-only client that records the history."""
 
     def __init__(
         self, spec: ClusterSpec, client: ObjectsClient, history: History, held: AsyncExitStack
@@ -57,7 +57,7 @@ class Observer:
             self._stores[process.name] = MaintenanceStub(channel)
 
     def loops(self) -> list[Coroutine[Any, Any, None]]:
-        """Return what records until it is cancelled."""
+        """Return the recording loops, which run until cancelled."""
         return [
             self._watch(ConfigMap.resource, self._history.configmaps),
             self._watch(Pod.resource, self._history.pods),
@@ -79,7 +79,7 @@ class Observer:
                         log.events.append(event.object)
             except Gone:
                 log = None
-            except ApiError:  # the API server is down: resume where the watch was
+            except ApiError:  # the API server is down: resume from the last revision
                 await asyncio.sleep(RETRY_S)
 
     async def _note_leaders(self, store: Any) -> None:
@@ -93,7 +93,7 @@ class Observer:
                 self._history.leaders.setdefault(response.raftTerm, set()).add(response.leader)
 
     async def state(self, http: aiohttp.ClientSession, url: str, witness: Path) -> State:
-        """Return the state now. Whatever cannot be read counts as not ready."""
+        """Return the current state. Anything that cannot be read counts as not ready."""
         state = State(containers=workload.running_containers(witness))
         found = await asyncio.to_thread(status.observe, self._spec)
         state.unready = control.unready(self._spec, found) if found else ["the supervisor"]

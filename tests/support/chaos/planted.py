@@ -16,7 +16,7 @@ from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 
 Function = Callable[..., Any]
 BUGS: dict[str, tuple[str, Function]] = {}
-"""By invariant: where the bug goes, and what replaces the function there."""
+"""By invariant: the `module:function` to patch, and its replacement."""
 
 _calls = count()
 
@@ -50,7 +50,7 @@ def drop_events(take: Function, self: Any) -> Any:
 
 @bug("I3", "services.store.store:Store.leader_id")
 def everybody_leads(leader_id: Function, self: Any) -> Any:
-    """Each member takes itself for the leader."""
+    """Each member reports itself as the leader."""
     return leader_id(self) and self.header().member_id
 
 
@@ -93,7 +93,7 @@ def stop_rolling_out(reconcile: Function, seen: Any) -> Any:
 
 @bug("I9", "services.proxy.core.endpoints:is_ready")
 def ignore_readiness(_is_ready: Function, _conditions: Any) -> bool:
-    """The proxy takes every endpoint for ready."""
+    """The proxy treats every endpoint as ready."""
     return True
 
 

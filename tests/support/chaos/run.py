@@ -41,7 +41,7 @@ POLL_S = 0.25
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to run."""
+    """The parameters of a run."""
 
     seed: int = 1
     seconds: float = 60.0
@@ -51,11 +51,11 @@ class Plan:
     planted: tuple[str, ...] = ()
     """Bugs to plant in the cluster's code, each named after the invariant that it breaks."""
     transport: str = ""
-    """Empty: what `up` chooses."""
+    """Empty for the default of `up`."""
 
     @property
     def command(self) -> tuple[str, ...]:
-        """How to run `pybernetes`."""
+        """The command that runs `pybernetes`."""
         if not self.planted:
             return faults.PYBERNETES
         return sys.executable, "-m", f"{__package__}.planted", ",".join(self.planted)
@@ -68,7 +68,7 @@ class Plan:
 
 @dataclass(slots=True)
 class Result:
-    """What came of a run."""
+    """The outcome of a run."""
 
     history: History = field(default_factory=History)
     outcomes: list[Outcome] = field(default_factory=list)

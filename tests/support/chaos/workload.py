@@ -1,7 +1,8 @@
-"""What runs in a chaos cluster: the guestbook, a pod that is never ready, and witness containers.
+"""The workloads of a chaos run: the guestbook, a pod that is never ready, and witness containers.
 
 Witnesses are the containers of a StatefulSet and of Jobs. They lock files in a directory of the
-host, so the kernel, not the cluster, says which of them run, and whether one runs twice.
+host, so the kernel's locks, not the cluster's status, show which of them run, and whether one runs
+twice.
 """
 
 import copy
@@ -112,7 +113,7 @@ def _template(witness: Path, role: str, restart_policy: str) -> Json:
 
 
 def witnessed(witness: Path) -> list[tuple[str, str]]:
-    """Return what the witnesses have reported."""
+    """Return the events that the witnesses have reported."""
     events = witness / "events"
     lines = events.read_text().splitlines() if events.exists() else []
     return [line.partition(" ")[::2] for line in lines]

@@ -17,7 +17,7 @@ PODS = f"/api/v1/namespaces/{NAMESPACE}/pods"
 APPS = f"/apis/apps/v1/namespaces/{NAMESPACE}"
 NODES = "/api/v1/nodes"
 FAILURES = (OSError, aiohttp.ClientError)
-"""What a request raises: for a status from 400 on, aiohttp.ClientResponseError."""
+"""The exceptions of a failed request; a status of 400 or more is aiohttp.ClientResponseError."""
 
 
 class Api:
@@ -52,7 +52,7 @@ class Api:
 
 @asynccontextmanager
 async def connect(machine: Machine) -> AsyncIterator[Api]:
-    """Take the credentials of a control-plane machine. Use it in a network of the lab."""
+    """Connect with the credentials of a control-plane machine. Use it in a network of the lab."""
     pki = machine.spec.pki
     tls = ssl.create_default_context(cafile=pki / "ca.crt")
     tls.load_cert_chain(pki / "admin.crt", pki / "admin.key")

@@ -23,7 +23,7 @@ from .schedule import schedule
 CLIENTS = Path(__file__).parents[4] / ".clients" / "bin"
 MACHINES_MAX = 9
 SHOWN_MAX = 5
-"""Violations of one check."""
+"""The number of violations printed per check."""
 
 
 def main() -> int:
@@ -68,7 +68,8 @@ def _passes(plan: Plan, directory: Path) -> bool:
         with crashes.collecting() as reports, Lab(directory) as lab:
             result = run(plan, lab, _say)
             crashed = reports()
-    except (AssertionError, ExceptionGroup) as error:  # a command failed: go on to the next seed
+    # a command failed: continue with the next seed
+    except (AssertionError, ExceptionGroup) as error:
         _say("".join(traceback.format_exception(error)))
         return False
     found = violations(result.observed)

@@ -1,4 +1,4 @@
-"""What a run has observed, and its checks: pure functions from that to violations."""
+"""The observations of a run, and its checks: pure functions from observations to violations."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import field, replace
@@ -23,7 +23,7 @@ LINEARIZABILITY = "linearizability"
 
 @dataclass(slots=True)
 class Observed:
-    """One run."""
+    """The observations of one run."""
 
     history: History = field(default_factory=History)
     registers: dict[str, list[RegisterOperation]] = field(default_factory=dict)
@@ -44,7 +44,9 @@ def registers_are_linearizable(observed: Observed) -> Iterator[str]:
 
 
 def _without_unseen_writes(operations: list[RegisterOperation]) -> list[RegisterOperation]:
-    """Leave out writes of unknown outcome that explain nothing: each would double the search."""
+    """Drop writes of unknown outcome whose value was never observed: each would double the
+    search.
+    """
     seen = {each.answer[0] for each in operations if isinstance(each.answer, tuple)}
     seen |= {x.request.expected for x in operations if isinstance(x.request, CompareAndSet)}
     return [

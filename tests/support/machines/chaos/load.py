@@ -89,7 +89,7 @@ class Load:
         self.acknowledged_s[slot].append(began_s)
 
     async def _read_register(self, slot: int) -> None:
-        """Read with a get or with a list, which the API server answers from its cache."""
+        """Read with a get, or with a list, which the API server serves from its cache."""
         name, began_s = self._rng.choice(REGISTERS), time.monotonic()
         if self._rng.choice((True, False)):
             found = await self._request(slot, "GET", f"{CONFIGMAPS}/{name}")
@@ -100,7 +100,7 @@ class Load:
         self._record(name, Read(), (value,), began_s)
 
     async def _write_register(self, slot: int) -> None:
-        """Write a unique value, half of the time on the condition that the last one seen stays."""
+        """Write a unique value; half of the time as a compare-and-set on the last value read."""
         name, value = self._rng.choice(REGISTERS), str(next(self._numbers))
         expected = self._last_seen[name]
         request: RegisterRequest = Write(value.encode())

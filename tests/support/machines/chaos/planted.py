@@ -24,7 +24,7 @@ async def acknowledge_without_storing(
 
 @bug(LINEARIZABILITY, "services.store.store:Store.range")
 async def read_without_quorum(read: Function, self: Any, request: Any, **_: Any) -> Any:
-    """A store member answers reads from its own data, also if it is cut off."""
+    """A store member serves reads from its local data, even if it is partitioned."""
     return await read(self, request, is_serializable=True)
 
 

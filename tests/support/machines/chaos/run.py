@@ -36,7 +36,7 @@ POLL_S, STATE_POLL_S = 0.1, 0.5
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What to run."""
+    """The parameters of a run."""
 
     rounds: Sequence[Round]
     seed: int = 1
@@ -51,7 +51,7 @@ class Plan:
 
 @dataclass(slots=True)
 class Result:
-    """What came of a run."""
+    """The outcome of a run."""
 
     observed: Observed = field(default_factory=Observed)
     converged_s: float | None = None

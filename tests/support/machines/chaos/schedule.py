@@ -1,4 +1,4 @@
-"""Which faults hit which machines. A pure function of the seed."""
+"""The schedule of faults and their target machines. A pure function of the seed."""
 
 import random
 from collections.abc import Iterator, Sequence
@@ -17,9 +17,9 @@ REST_S = (0.0, 1.0)
 ROUND_SIZES = (1, 1, 1, 2, 2)
 """Two faults at once may cost the quorum."""
 BLACKOUT_CHANCE = 0.2
-"""That a kill hits all machines."""
+"""The probability that a kill hits all machines."""
 REPLACE_S = 2.0
-"""What a replacement counts for; it lasts as long as its commands do."""
+"""The nominal duration of a replacement; it actually lasts as long as its commands do."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ LIST_TIMEOUT_S, CONNECT_TIMEOUT_S = 3.0, 1.0
 
 
 async def state_of(api: Api, cluster: HaCluster, server: Machine) -> State:
-    """Return what an API server shows, and what does not work yet."""
+    """Return the objects that an API server lists, and the remaining problems."""
     try:
         async with asyncio.timeout(LIST_TIMEOUT_S):
             objects = [

@@ -1,7 +1,7 @@
 """The pods of a run: a web server on each machine, and a StatefulSet of witnesses.
 
 A witness locks a file that all machines share for as long as it runs, also while it is frozen or
-cut off. So the kernel, not the cluster, says whether an ordinal runs twice.
+cut off. So the kernel's lock, not the cluster's status, shows whether an ordinal runs twice.
 """
 
 from pathlib import Path
