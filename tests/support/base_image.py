@@ -103,12 +103,12 @@ def _find(library: str) -> Path:
 def _with_dependencies(names: Iterable[str]) -> list[Distribution]:
     """Return installed packages and their dependencies, except Pybernetes itself."""
     found: dict[str, Distribution] = {}
-    wanted = [Requirement(name) for name in names]
-    while wanted:
-        requirement = wanted.pop()
+    pending = [Requirement(name) for name in names]
+    while pending:
+        requirement = pending.pop()
         package = distribution(requirement.name)
         found[package.name] = package
-        wanted += [
+        pending += [
             each
             for each in map(Requirement, package.requires or ())
             for extra in requirement.extras or [""]

@@ -103,11 +103,11 @@ class Page:
         return (await (await self.open(call, **params)).rest())[-1]
 
     async def view(
-        self, view: str, wanted: Callable[[Any], object] = bool, /, **params: Any
+        self, view: str, predicate: Callable[[Any], object] = bool, /, **params: Any
     ) -> Any:
         """Return the first value of a view that matches `predicate`, and close the view."""
         channel = await self.open(view, **params)
-        value = await channel.until(wanted)
+        value = await channel.until(predicate)
         await channel.close()
         return value
 
@@ -135,12 +135,12 @@ class Channel:
         self.values: list[Any] = []
         """The values read so far."""
 
-    async def until(self, wanted: Callable[[Any], object] = bool) -> Any:
+    async def until(self, predicate: Callable[[Any], object] = bool) -> Any:
         """Return the next value that matches `predicate`."""
         try:
             async with asyncio.timeout(WAIT_S):
                 while await self._read():
-                    if wanted(self.values[-1]):
+                    if predicate(self.values[-1]):
                         return self.values[-1]
         except TimeoutError:
             raise AssertionError(f"timed out; the last value: {self.values[-1:]}") from None

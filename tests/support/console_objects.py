@@ -19,13 +19,13 @@ def tree(kind: str, name: str, owner: Json | None = None, **fields: Any) -> Json
     """Return an object in the namespace `default`; `metadata` adds to the generated one."""
     metadata: Json = {"name": name, "uid": f"{kind}-{name}", "creationTimestamp": CREATED}
     api_version = _API_VERSIONS.get(kind, "example.com/v1")
-    known = BY_KIND.get((api_version, kind))
-    if known is None or known.resource.namespaced:
+    typed_kind = BY_KIND.get((api_version, kind))
+    if typed_kind is None or typed_kind.resource.namespaced:
         metadata["namespace"] = "default"
     if owner is not None:
-        named = {key: owner["metadata"][key] for key in ("name", "uid")}
+        identity = {key: owner["metadata"][key] for key in ("name", "uid")}
         typed = {key: owner[key] for key in ("apiVersion", "kind")}
-        metadata["ownerReferences"] = [named | typed | {"controller": True}]
+        metadata["ownerReferences"] = [identity | typed | {"controller": True}]
     metadata |= fields.pop("metadata", {})
     return {"apiVersion": api_version, "kind": kind, "metadata": metadata} | fields
 
@@ -74,12 +74,12 @@ def workload(
 
 def replica_set(deployment: Json, revision: int, replicas: int = 1) -> Json:
     """Return one revision of a Deployment."""
-    made = workload(
+    result = workload(
         "ReplicaSet", f"{deployment['metadata']['name']}-{revision}", replicas, deployment
     )
-    made["metadata"]["annotations"] = {"deployment.kubernetes.io/revision": str(revision)}
-    made["spec"]["template"] = deployment["spec"]["template"]
-    return made
+    result["metadata"]["annotations"] = {"deployment.kubernetes.io/revision": str(revision)}
+    result["spec"]["template"] = deployment["spec"]["template"]
+    return result
 
 
 def service(name: str, app: str = "") -> Json:

@@ -107,8 +107,8 @@ class Wire:
         """Read until the connection is closed or reset."""
         data = b""
         with suppress(ConnectionError):
-            while piece := await self.reader.read(1 << 20):
-                data += piece
+            while chunk := await self.reader.read(1 << 20):
+                data += chunk
         return data
 
 
@@ -167,9 +167,9 @@ class Lab:
 
     async def endpoints(self, service: str, *ports: int) -> None:
         """Make these ports of the loopback address the endpoints of a Service."""
-        wanted = {f"{service}-{port}": port for port in ports}
+        ports_by_name = {f"{service}-{port}": port for port in ports}
         labels = {"kubernetes.io/service-name": service}
-        for name, port in wanted.items():
+        for name, port in ports_by_name.items():
             part = {
                 "metadata": {"name": name, "labels": labels},
                 "addressType": "IPv4",
@@ -178,7 +178,7 @@ class Lab:
             }
             self._objects.put(EndpointSlice, part, "default")
         for each in self._objects.list(EndpointSlice, "default"):
-            if each.metadata.labels == labels and each.metadata.name not in wanted:
+            if each.metadata.labels == labels and each.metadata.name not in ports_by_name:
                 self._objects.remove(EndpointSlice, each.metadata.name, "default")
         await eventually(lambda: self._slices.revision >= self._objects.store.revision)
 
@@ -220,7 +220,7 @@ class Lab:
         await self.server.drain()
 
 
-class _Over(Exception):
+class _Stop(Exception):
     """Stops the task group."""
 
 
@@ -229,7 +229,7 @@ async def gateway_lab(**limits: Any) -> AsyncIterator[Lab]:
     """Run a gateway server with these `GatewayLimits`."""
     async with FakeObjects() as objects, dial(objects.target, None) as channel:
         ready: asyncio.Future[Lab] = asyncio.get_running_loop().create_future()
-        over = asyncio.Event()
+        stop = asyncio.Event()
 
         async def run() -> None:
             try:
@@ -238,14 +238,14 @@ async def gateway_lab(**limits: Any) -> AsyncIterator[Lab]:
                     slices = informers.of(EndpointSlice)
                     informers.start()
                     await slices.synced.wait()
-                    chosen = GatewayLimits(**{"sweep_s": 0.02} | limits)
-                    ready.set_result(Lab(objects, slices, tasks, chosen))
+                    gateway_limits = GatewayLimits(**{"sweep_s": 0.02} | limits)
+                    ready.set_result(Lab(objects, slices, tasks, gateway_limits))
                     try:
-                        await over.wait()
+                        await stop.wait()
                     finally:
                         await ready.result().close()
-                    raise _Over
-            except* _Over:
+                    raise _Stop
+            except* _Stop:
                 pass
 
         running = asyncio.ensure_future(run())  # a fixture's two halves run in different tasks
@@ -253,7 +253,7 @@ async def gateway_lab(**limits: Any) -> AsyncIterator[Lab]:
         try:
             yield await ready
         finally:
-            over.set()
+            stop.set()
             await running
             watchdog.cancel()
 

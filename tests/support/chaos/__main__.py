@@ -30,7 +30,7 @@ def main() -> int:
     results, failed = [], []
     planted = (arguments.plant,) if arguments.plant else ()
     if arguments.runtime == "docker" and (missing := unmet("docker")):
-        _say(f"RUNTIME=docker needs more: {remedy(missing)}")
+        _echo(f"RUNTIME=docker needs more: {remedy(missing)}")
         return 1
     for seed in arguments.seeds:
         plan = Plan(
@@ -41,28 +41,28 @@ def main() -> int:
             transport=arguments.transport,
         )
         note = "" if DISK in plan.kinds else " (not root: the disk is not filled)"
-        _say(f"Seed {seed}: 3 stores, 2 nodes, {plan.seconds:g} s of faults{note}")
+        _echo(f"Seed {seed}: 3 stores, 2 nodes, {plan.seconds:g} s of faults{note}")
         directory = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-"))
         try:
             with crashes.collecting() as reports:
-                results.append(result := run(plan, directory, _say))
+                results.append(result := run(plan, directory, _echo))
                 crashed = reports()
         except ClusterError as error:
-            _say(f"{error}\nSeed {seed} failed; see {directory}")
+            _echo(f"{error}\nSeed {seed} failed; see {directory}")
             return 1
         except KeyboardInterrupt:
             shutil.rmtree(directory)
             return 130
         found = violations(result.history)
-        _say("\n".join((_verdict(result, found), *crashed[:SHOWN_MAX])))
+        _echo("\n".join((_verdict(result, found), *crashed[:SHOWN_MAX])))
         if not crashed and ((arguments.plant in found) if planted else not found):
             shutil.rmtree(directory)
         else:
             failed.append(seed)
-            _say(f"Seed {seed} failed. Logs: {directory / 'logs'}")
-    _say("\n" + _summary(results))
+            _echo(f"Seed {seed} failed. Logs: {directory / 'logs'}")
+    _echo("\n" + _summary(results))
     passed = "The planted bug was found." if planted else "All invariants held."
-    _say(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
+    _echo(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
     return bool(failed)
 
 
@@ -121,7 +121,7 @@ def _refusals_s(result: Result) -> Iterator[float]:
             yield 0.0 if first is later[0] else first.began_s - kill.began_s
 
 
-def _say(text: str) -> None:
+def _echo(text: str) -> None:
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
 

@@ -164,11 +164,11 @@ def violations(history: History, invariants: Iterable[str] = CHECKERS) -> dict[s
 def is_settled(obj: Json) -> bool:
     """Return whether a node is Ready and untainted, a Job complete, or a workload rolled out."""
     spec, status = obj.get("spec", {}), obj.get("status", {})
-    holding = {x["type"] for x in status.get("conditions", ()) if x["status"] == "True"}
+    true_conditions = {x["type"] for x in status.get("conditions", ()) if x["status"] == "True"}
     if obj["kind"] == "Node":
-        return "Ready" in holding and not spec.get("taints")
+        return "Ready" in true_conditions and not spec.get("taints")
     if obj["kind"] == "Job":
-        return "Complete" in holding
+        return "Complete" in true_conditions
     if obj["kind"] not in ("Deployment", "StatefulSet"):
         return True
     counts = ["replicas", "updatedReplicas"]
@@ -204,9 +204,9 @@ def _pod_states(history: History) -> Iterator[Json]:
 
 def _changes(history: History, value: Callable[[Json], str]) -> Iterator[tuple[str, str, str]]:
     """Yield a pod's name, the old and the new value, for each change of a value."""
-    known: dict[str, str] = {}
+    last_values: dict[str, str] = {}
     for pod in _pod_states(history):
         uid, new = pod["metadata"]["uid"], value(pod)
-        if known.setdefault(uid, new) != new:
-            yield pod["metadata"]["name"], known[uid], new
-            known[uid] = new
+        if last_values.setdefault(uid, new) != new:
+            yield pod["metadata"]["name"], last_values[uid], new
+            last_values[uid] = new

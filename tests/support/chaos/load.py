@@ -66,16 +66,16 @@ class Load:
         )
         return [
             *(repeat(self._write, history.api_requests, WRITE_INTERVAL_S) for _ in range(2)),
-            repeat(self._ask_who, history.http_requests, WRITE_INTERVAL_S),
-            repeat(self._sign, history.http_requests, 2 * WRITE_INTERVAL_S),
+            repeat(self._get_version, history.http_requests, WRITE_INTERVAL_S),
+            repeat(self._post_entry, history.http_requests, 2 * WRITE_INTERVAL_S),
             repeat(self._connect, history.connects, CONNECT_INTERVAL_S),
             *(repeat(change, [], WORKLOAD_INTERVAL_S) for change in changes),
         ]
 
     async def _write(self) -> None:
         name, floor = f"write-{next(self._numbers)}", self._revision
-        wanted = {"metadata": {"name": name}, "data": {"payload": name}}
-        created = await self._client.create_raw(ConfigMap.resource, wanted, NAMESPACE)
+        configmap = {"metadata": {"name": name}, "data": {"payload": name}}
+        created = await self._client.create_raw(ConfigMap.resource, configmap, NAMESPACE)
         revision = int(created["metadata"].get("resourceVersion") or 0)
         self._revision = max(self._revision, revision)
         self._history.writes.append(Write(name, revision, floor))
@@ -84,11 +84,11 @@ class Load:
         except NotFound:
             self._history.stale_reads.append(name)
 
-    async def _ask_who(self) -> None:
+    async def _get_version(self) -> None:
         response = orjson.loads(await fetch(self._http, f"{self.url}/whoami"))
         self._history.versions.add(response["version"])
 
-    async def _sign(self) -> None:
+    async def _post_entry(self) -> None:
         entry = f"{next(self._numbers):013}"  # 16 bytes in its file: a full disk cannot tear a line
         await fetch(self._http, f"{self.url}/entries", entry.encode())
         self._history.entries.append(entry)

@@ -43,7 +43,7 @@ class Observer:
     """A read-only client that records the history."""
 
     def __init__(
-        self, spec: ClusterSpec, client: ObjectsClient, history: History, held: AsyncExitStack
+        self, spec: ClusterSpec, client: ObjectsClient, history: History, stack: AsyncExitStack
     ) -> None:
         self._spec = spec
         self._client = client
@@ -53,7 +53,7 @@ class Observer:
         tls = TlsFiles(*(Path(environment[f"ETCDCTL_{x}"]) for x in ("CACERT", "CERT", "KEY")))
         for process in plan.processes(spec)[: spec.stores]:
             channel = dial(process.health, tls)
-            held.push_async_callback(channel.close, None)
+            stack.push_async_callback(channel.close, None)
             self._stores[process.name] = MaintenanceStub(channel)
 
     def loops(self) -> list[Coroutine[Any, Any, None]]:
@@ -61,7 +61,7 @@ class Observer:
         return [
             self._watch(ConfigMap.resource, self._history.configmaps),
             self._watch(Pod.resource, self._history.pods),
-            *map(self._note_leaders, self._stores.values()),
+            *map(self._record_leaders, self._stores.values()),
         ]
 
     async def _watch(self, resource: Resource, logs: list[WatchLog]) -> None:
@@ -69,8 +69,8 @@ class Observer:
         while True:
             try:
                 if log is None:
-                    listed, revision = await self._client.list_raw_at(resource, NAMESPACE)
-                    logs.append(log := WatchLog(int(revision), listed))
+                    items, revision = await self._client.list_raw_at(resource, NAMESPACE)
+                    logs.append(log := WatchLog(int(revision), items))
                 events = self._client.watch_raw(
                     resource, NAMESPACE, resource_version=str(log.end), bookmarks=False
                 )
@@ -82,7 +82,7 @@ class Observer:
             except ApiError:  # the API server is down: resume from the last revision
                 await asyncio.sleep(RETRY_S)
 
-    async def _note_leaders(self, store: Any) -> None:
+    async def _record_leaders(self, store: Any) -> None:
         while True:
             await asyncio.sleep(LEADER_INTERVAL_S)
             try:

@@ -21,11 +21,11 @@ BUGS: dict[str, tuple[str, Function]] = {}
 _calls = count()
 
 
-def bug(invariant: str, place: str) -> Callable[[Function], Function]:
+def bug(invariant: str, target: str) -> Callable[[Function], Function]:
     """Register a replacement for `module:function`; its first argument is the original."""
 
     def register(replacement: Function) -> Function:
-        BUGS[invariant] = place, replacement
+        BUGS[invariant] = target, replacement
         return replacement
 
     return register
@@ -86,9 +86,9 @@ def collect_nothing(_reconcile: Function, _seen: Any) -> Any:
 
 
 @bug("I8", "services.controller.core.workloads.deployment:reconcile")
-def stop_rolling_out(reconcile: Function, seen: Any) -> Any:
+def stop_rolling_out(reconcile: Function, observed: Any) -> Any:
     """The Deployment controller ignores all changes after the first."""
-    return reconcile(seen) if seen.owner.metadata.generation <= 2 else iter(())
+    return reconcile(observed) if observed.owner.metadata.generation <= 2 else iter(())
 
 
 @bug("I9", "services.proxy.core.endpoints:is_ready")
@@ -128,8 +128,8 @@ def leave_pods_running(_clean: Function, *_arguments: Any) -> None:
 
 def plant(invariant: str) -> None:
     """Replace the function that a bug names."""
-    place, replacement = BUGS[invariant]
-    module, _, path = place.partition(":")
+    target, replacement = BUGS[invariant]
+    module, _, path = target.partition(":")
     *classes, name = path.split(".")
     owner: Any = import_module(f"pybernetes.{module}")
     for each in classes:
@@ -138,8 +138,8 @@ def plant(invariant: str) -> None:
 
 
 def _bound(replacement: Function, original: Function) -> Function:
-    async def coroutine(*arguments: Any, **named: Any) -> Any:
-        return await replacement(original, *arguments, **named)
+    async def coroutine(*arguments: Any, **keywords: Any) -> Any:
+        return await replacement(original, *arguments, **keywords)
 
     def function(*arguments: Any) -> Any:
         return replacement(original, *arguments)
@@ -149,8 +149,8 @@ def _bound(replacement: Function, original: Function) -> Function:
 
 def main() -> int:
     """Plant the bugs that the first argument names, and run `pybernetes` with the others."""
-    for chosen in sys.argv[1].split(","):
-        plant(chosen)
+    for invariant in sys.argv[1].split(","):
+        plant(invariant)
     return cli.main(sys.argv[2:])
 
 

@@ -78,7 +78,7 @@ class Result:
     rollouts: int = 0
 
 
-def run(plan: Plan, directory: Path, say: Callable[[str], None]) -> Result:
+def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
     """Run in an empty directory, which holds the cluster's logs afterwards. Raises ClusterError."""
     result, disk, witness = Result(), directory / "disk", directory / "witness"
     witness.mkdir()
@@ -87,36 +87,36 @@ def run(plan: Plan, directory: Path, say: Callable[[str], None]) -> Result:
     cluster = LocalCluster(
         disk / "cluster", stores=3, nodes=2, runtime=plan.runtime, transport=plan.transport
     )
-    where = f"--data-dir={cluster.data_dir}"
-    with ExitStack() as held:
+    data_dir_flag = f"--data-dir={cluster.data_dir}"
+    with ExitStack() as stack:
         if DISK in plan.kinds:
-            held.enter_context(small_disk(disk))
+            stack.enter_context(small_disk(disk))
         up = (*map(str, cluster.up_command[1:]), f"--owner={os.getpid()}")
         faults.run(*up, command=plan.command)
         spec = cluster.spec
-        held.callback(faults.run, "down", where, "--purge")
-        held.callback(shutil.copytree, spec.logs, directory / "logs")
-        if not asyncio.run(_drive(plan, spec, witness, result, say)):
+        stack.callback(faults.run, "down", data_dir_flag, "--purge")
+        stack.callback(shutil.copytree, spec.logs, directory / "logs")
+        if not asyncio.run(_drive(plan, spec, witness, result, echo)):
             raise ClusterError(f"no Job or rollout completed in {WARM_UP_S:g} s, before any fault")
         links = interfaces(spec)
-        faults.run("down", where, command=plan.command)
+        faults.run("down", data_dir_flag, command=plan.command)
         result.history.witnessed = workload.witnessed(witness)
         result.history.leftovers = [*traces(spec, links), *workload.running_containers(witness)]
     return result
 
 
 async def _drive(
-    plan: Plan, spec: ClusterSpec, witness: Path, result: Result, say: Callable[[str], None]
+    plan: Plan, spec: ClusterSpec, witness: Path, result: Result, echo: Callable[[str], None]
 ) -> bool:
     """Fill in the result; return False if the workloads did not run even without faults."""
     history = result.history
-    async with AsyncExitStack() as held:
-        client = await held.enter_async_context(connect(spec.kubeconfig))
-        http = await held.enter_async_context(session())
-        observer = Observer(spec, client, history, held)
+    async with AsyncExitStack() as stack:
+        client = await stack.enter_async_context(connect(spec.kubeconfig))
+        http = await stack.enter_async_context(session())
+        observer = Observer(spec, client, history, stack)
         load = Load(spec, client, http, witness, history)
-        injector = Injector(spec, say, plan.command)
-        tasks = await held.enter_async_context(asyncio.TaskGroup())
+        injector = Injector(spec, echo, plan.command)
+        tasks = await stack.enter_async_context(asyncio.TaskGroup())
         await _deploy(client, witness)
         observing, loading = _start(tasks, observer.loops()), _start(tasks, load.loops())
         if not await _warm_up(load, history):
@@ -166,11 +166,11 @@ async def _converges(
 
 
 async def _deploy(client: ObjectsClient, witness: Path) -> None:
-    known: dict[tuple[str, str], Resource] = {
+    resources: dict[tuple[str, str], Resource] = {
         (resource.api_version, resource.kind): resource for resource, _ in await client.discover()
     }
     for each in workload.manifests(witness):
-        await client.create_raw(known[each["apiVersion"], each["kind"]], each, NAMESPACE)
+        await client.create_raw(resources[each["apiVersion"], each["kind"]], each, NAMESPACE)
 
 
 def _start(

@@ -33,11 +33,11 @@ def main() -> int:
     os.environ["PATH"] = f"{CLIENTS}{os.pathsep}{os.environ['PATH']}"
     etcd = ("etcd", "etcdctl") if arguments.store == ETCD else ()
     if missing := unmet("root", "ip", "nft", "kubectl", "busybox", *etcd):
-        _say(f"Chaos on several machines needs more: {remedy(missing)}")
+        _echo(f"Chaos on several machines needs more: {remedy(missing)}")
         return 1
     failed = []
     for seed in arguments.seeds:
-        _say(f"Seed {seed}: {arguments.machines} machines, store: {arguments.store}")
+        _echo(f"Seed {seed}: {arguments.machines} machines, store: {arguments.store}")
         plan = Plan(
             schedule(seed, arguments.seconds, arguments.machines),
             seed,
@@ -56,29 +56,29 @@ def main() -> int:
             shutil.rmtree(directory)
         else:
             failed.append(seed)
-            _say(f"Seed {seed} failed. Logs: {directory}/*/data/logs")
+            _echo(f"Seed {seed} failed. Logs: {directory}/*/data/logs")
     passed = "The planted bug was found." if arguments.plant else "All checks passed."
-    _say(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
+    _echo(f"Failed seeds: {', '.join(map(str, failed))}" if failed else passed)
     return bool(failed)
 
 
 def _passes(plan: Plan, directory: Path) -> bool:
-    began_s = time.monotonic()
+    started_s = time.monotonic()
     try:
         with crashes.collecting() as reports, Lab(directory) as lab:
-            result = run(plan, lab, _say)
+            result = run(plan, lab, _echo)
             crashed = reports()
     # a command failed: continue with the next seed
     except (AssertionError, ExceptionGroup) as error:
-        _say("".join(traceback.format_exception(error)))
+        _echo("".join(traceback.format_exception(error)))
         return False
     found = violations(result.observed)
-    _say(f"  {_summary(result)}; {time.monotonic() - began_s:.0f} s in all")
+    _echo(f"  {_summary(result)}; {time.monotonic() - started_s:.0f} s in all")
     for name, texts in found.items():
         for text in texts[:SHOWN_MAX]:
-            _say(f"  {name} is broken: {text}")
+            _echo(f"  {name} is broken: {text}")
     for report in crashed[:SHOWN_MAX]:
-        _say(report)
+        _echo(report)
     return not crashed and (found.keys() >= set(plan.planted) if plan.planted else not found)
 
 
@@ -113,7 +113,7 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _say(text: str) -> None:
+def _echo(text: str) -> None:
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
 

@@ -47,12 +47,16 @@ def _without_unseen_writes(operations: list[RegisterOperation]) -> list[Register
     """Drop writes of unknown outcome whose value was never observed: each would double the
     search.
     """
-    seen = {each.answer[0] for each in operations if isinstance(each.answer, tuple)}
-    seen |= {x.request.expected for x in operations if isinstance(x.request, CompareAndSet)}
+    observed_values = {each.answer[0] for each in operations if isinstance(each.answer, tuple)}
+    observed_values |= {
+        x.request.expected for x in operations if isinstance(x.request, CompareAndSet)
+    }
     return [
         each
         for each in operations
-        if isinstance(each.request, Read) or each.answer is not None or each.request.value in seen
+        if isinstance(each.request, Read)
+        or each.answer is not None
+        or each.request.value in observed_values
     ]
 
 

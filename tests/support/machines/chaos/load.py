@@ -61,7 +61,7 @@ class Load:
 
     def loops(self) -> list[Coroutine[Any, Any, None]]:
         """Return the loops that create, read and write ConfigMaps, and keep rollouts going."""
-        made = self._observed.history.api_requests
+        requests = self._observed.history.api_requests
         clients = (
             (self._create, CREATE_INTERVAL_S),
             (self._read_register, REGISTER_INTERVAL_S),
@@ -69,7 +69,7 @@ class Load:
         )
         return [
             *(
-                repeat(partial(call, slot), made, interval_s)
+                repeat(partial(call, slot), requests, interval_s)
                 for call, interval_s in clients
                 for slot in range(CONTROL_PLANE)
             ),
@@ -81,23 +81,23 @@ class Load:
             return await self._api.request(self._machines[slot], method, path, body)
 
     async def _create(self, slot: int) -> None:
-        name, floor, began_s = f"write-{next(self._numbers)}", self._revision, time.monotonic()
+        name, floor, started_s = f"write-{next(self._numbers)}", self._revision, time.monotonic()
         created = await self._request(slot, "POST", CONFIGMAPS, _named(name))
         revision = int(created["metadata"].get("resourceVersion") or 0)
         self._revision = max(self._revision, revision)
         self._observed.history.writes.append(history.Write(name, revision, floor))
-        self.acknowledged_s[slot].append(began_s)
+        self.acknowledged_s[slot].append(started_s)
 
     async def _read_register(self, slot: int) -> None:
         """Read with a get, or with a list, which the API server serves from its cache."""
-        name, began_s = self._rng.choice(REGISTERS), time.monotonic()
+        name, started_s = self._rng.choice(REGISTERS), time.monotonic()
         if self._rng.choice((True, False)):
             found = await self._request(slot, "GET", f"{CONFIGMAPS}/{name}")
         else:
             selected = f"{CONFIGMAPS}?fieldSelector=metadata.name={name}"
             (found,) = (await self._request(slot, "GET", selected))["items"]
         value = self._last_seen[name] = found.get("data", {}).get("value", "").encode() or None
-        self._record(name, Read(), (value,), began_s)
+        self._record(name, Read(), (value,), started_s)
 
     async def _write_register(self, slot: int) -> None:
         """Write a unique value; half of the time as a compare-and-set on the last value read."""
@@ -111,8 +111,8 @@ class Load:
                 {"op": "test", "path": "/data/value", "value": expected.decode()},
                 {"op": "replace", "path": "/data/value", "value": value},
             ]
-        began_s = time.monotonic()
-        unknown: Operation[RegisterRequest, RegisterAnswer] = Operation(request, None, began_s)
+        started_s = time.monotonic()
+        unknown: Operation[RegisterRequest, RegisterAnswer] = Operation(request, None, started_s)
         self._observed.registers[name].append(unknown)  # also if this task is cancelled
         try:
             await self._request(slot, "PATCH", f"{CONFIGMAPS}/{name}", patch)
@@ -120,13 +120,15 @@ class Load:
             if error.status != HTTPStatus.UNPROCESSABLE_ENTITY or isinstance(request, Write):
                 raise
         else:
-            self._record(name, request, True, began_s)
+            self._record(name, request, True, started_s)
         self._observed.registers[name].remove(unknown)
 
     def _record(
-        self, name: str, request: RegisterRequest, answer: RegisterAnswer, began_s: float
+        self, name: str, request: RegisterRequest, response: RegisterAnswer, started_s: float
     ) -> None:
-        self._observed.registers[name].append(Operation(request, answer, began_s, time.monotonic()))
+        self._observed.registers[name].append(
+            Operation(request, response, started_s, time.monotonic())
+        )
 
     async def _roll_out(self, path: str) -> None:
         slot = next(self._slots)
@@ -143,8 +145,8 @@ class Load:
         for slot in cycle(range(CONTROL_PLANE)):
             try:
                 if log is None:
-                    listed = await self._request(slot, "GET", CONFIGMAPS)
-                    log = history.WatchLog(int(listed["metadata"]["resourceVersion"]), [])
+                    response = await self._request(slot, "GET", CONFIGMAPS)
+                    log = history.WatchLog(int(response["metadata"]["resourceVersion"]), [])
                     self._observed.history.configmaps.append(log)
                 machine = self._machines[slot]
                 async for event in self._api.watch(machine, CONFIGMAPS, log.end, TIMEOUT_S):

@@ -14,12 +14,18 @@ _calls = count()
 
 @bug("I1", "services.apiserver.writing.registry:Registry.create")
 async def acknowledge_without_storing(
-    create: Function, self: Any, served: Any, namespace: str, tree: Any, options: Any, **named: Any
+    create: Function,
+    self: Any,
+    served: Any,
+    namespace: str,
+    tree: Any,
+    options: Any,
+    **keywords: Any,
 ) -> Any:
     """Every fifth ConfigMap of the load is a dry run."""
     if tree["metadata"].get("name", "").startswith("write-") and next(_calls) % 5 == 0:
         options = replace(options, dry_run=True)
-    return await create(self, served, namespace, tree, options, **named)
+    return await create(self, served, namespace, tree, options, **keywords)
 
 
 @bug(LINEARIZABILITY, "services.store.store:Store.range")

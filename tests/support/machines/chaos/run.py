@@ -58,7 +58,7 @@ class Result:
     rollouts: int = 0
 
 
-def run(plan: Plan, lab: Lab, say: Callable[[str], None]) -> Result:
+def run(plan: Plan, lab: Lab, echo: Callable[[str], None]) -> Result:
     """Run in an empty lab. Raises AssertionError if a command of the operator fails."""
     witness = lab.directory / "witness"
     witness.mkdir(parents=True)
@@ -73,7 +73,7 @@ def run(plan: Plan, lab: Lab, say: Callable[[str], None]) -> Result:
         programs=[Path(shutil.which("flock") or "flock")],
     )
     with lab.router.network():
-        result = asyncio.run(_drive(plan, cluster, witness, say))
+        result = asyncio.run(_drive(plan, cluster, witness, echo))
     result.observed.history.witnessed = witnessed(witness)
     return result
 
@@ -88,7 +88,7 @@ def _planted(directory: Path, bugs: Sequence[str]) -> Path:
 
 
 async def _drive(
-    plan: Plan, cluster: HaCluster, witness: Path, say: Callable[[str], None]
+    plan: Plan, cluster: HaCluster, witness: Path, echo: Callable[[str], None]
 ) -> Result:
     result = Result()
     async with connect(cluster.machines[0]) as api, asyncio.TaskGroup() as tasks:
@@ -97,11 +97,11 @@ async def _drive(
         await _deploy(api, cluster.machines[0], witness)
         watching = tasks.create_task(load.watch())
         loading = [tasks.create_task(each) for each in load.loops()]
-        began_s = time.monotonic()
+        started_s = time.monotonic()
         for each in plan.rounds:
             if each.faults[0].kind == REPLACE:
                 await _until_all_write(load)  # as an operator would
-            say(f"  {time.monotonic() - began_s:5.1f} s  {_describe(each, cluster.machines)}")
+            echo(f"  {time.monotonic() - started_s:5.1f} s  {_describe(each, cluster.machines)}")
             await _perform(each, cluster)
             await asyncio.sleep(each.rest_s)
         ended_s = time.monotonic()
@@ -144,17 +144,17 @@ def _describe(planned: Round, machines: Sequence[Machine]) -> str:
 
 async def _perform(planned: Round, cluster: HaCluster) -> None:
     """Begin the faults of a round, and end them."""
-    hit = {fault: cluster.machines[fault.slot] for fault in planned.faults}
-    for fault, machine in hit.items():
+    targets = {fault: cluster.machines[fault.slot] for fault in planned.faults}
+    for fault, machine in targets.items():
         await asyncio.to_thread(_begin, fault, machine, cluster)
     if planned.faults[0].kind == REPLACE:
-        (dead,) = hit.values()
+        (dead,) = targets.values()
         await asyncio.to_thread(cluster.replace, dead, same_address=planned.same_address)
         return
     await asyncio.sleep(planned.duration_s)
     await asyncio.to_thread(cluster.lab.heal)
     async with asyncio.TaskGroup() as tasks:  # `up` waits for a quorum, so all start together
-        for fault, machine in hit.items():
+        for fault, machine in targets.items():
             if fault.kind == FREEZE:
                 machine.thaw()
             elif fault.kind == KILL:

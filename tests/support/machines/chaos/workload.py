@@ -48,9 +48,9 @@ def witnesses(directory: Path) -> Json:
         "volumeMounts": [{"name": "witness", "mountPath": "/witness"}],
     }
     volume = {"name": "witness", "hostPath": {"path": str(directory)}}
-    made = _workload("StatefulSet", STATEFULSET, container, [volume])
-    made["spec"]["podManagementPolicy"] = "Parallel"
-    return made
+    stateful_set = _workload("StatefulSet", STATEFULSET, container, [volume])
+    stateful_set["spec"]["podManagementPolicy"] = "Parallel"
+    return stateful_set
 
 
 def _workload(kind: str, name: str, container: Json, volumes: list[Json]) -> Json:
