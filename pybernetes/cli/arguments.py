@@ -1,6 +1,6 @@
-"""What the subcommands of `pybernetes` share: registration, flag types, choosing the cluster.
+"""Shared code of the commands: registration, flag types and cluster selection.
 
-`--help` imports every command's module, so these import slow modules on demand.
+`--help` imports every command's module, so those import slow modules on demand.
 """
 
 import argparse
@@ -57,7 +57,6 @@ class CommaSeparated(argparse.Action):
     """Joins the values of a repeated flag."""
 
     def __call__(self, parser: object, given: object, value: object, flag: object = None) -> None:
-        """Append the value."""
         earlier = getattr(given, self.dest)
         setattr(given, self.dest, f"{earlier},{value}" if earlier else value)
 
@@ -102,7 +101,7 @@ def existing(arguments: argparse.Namespace) -> ClusterSpec:
             f"there is no cluster in {directory}; create one with `pybernetes up`"
             + other_users_cluster(arguments)
         )
-    if spec.transport != Pair.H2:  # our own calls too: ngh2 may not be installed
+    if spec.transport != Pair.H2:  # also for this process's calls: ngh2 may not be installed
         os.environ.setdefault(VARIABLE, spec.transport)
     try:
         chosen_pair()
@@ -112,25 +111,25 @@ def existing(arguments: argparse.Namespace) -> ClusterSpec:
 
 
 def other_users_cluster(arguments: argparse.Namespace) -> str:
-    """Return a further line of a message, for a user who may have forgotten sudo; or nothing."""
+    """Return a hint to use sudo if another user's cluster is running, or an empty string."""
     for directory in sorted(run_dir.supervised()) if arguments.data_dir is None else ():
         try:
             os.path.getsize(directory / "cluster.json")
         except PermissionError:
             return f"\nAnother user's cluster runs in {directory}. To manage that one, use sudo."
-        except OSError:  # it has just ended, or runs in a container
+        except OSError:  # the cluster has just stopped, or runs in a container
             continue
     return ""
 
 
 def control_plane(arguments: argparse.Namespace) -> ClusterSpec:
-    """Return the selected cluster if it is up, and this is no worker. Raises ClusterError."""
+    """Return the selected cluster. Raises ClusterError if it is down, or on a worker."""
     require_control_plane(existing(arguments))
     return running(arguments)
 
 
 def require_control_plane(spec: ClusterSpec) -> ClusterSpec:
-    """Return a cluster. Raises ClusterError on a worker, which has no admin credentials."""
+    """Return the spec. Raises ClusterError on a worker, which has no admin credentials."""
     if spec.worker:
         raise ClusterError(f"{spec.machine} is a worker; run this on a control-plane machine")
     return spec

@@ -15,7 +15,7 @@ def add_command(commands: Commands) -> None:
 
 
 def _env(arguments: argparse.Namespace) -> int:
-    """Print what kubectl, client libraries, controller-runtime's envtest and gRPC clients read."""
+    """Print the variables for kubectl, client libraries, envtest and gRPC clients."""
     spec = require_control_plane(existing(arguments))
     variables = {"KUBECONFIG": str(spec.kubeconfig), "USE_EXISTING_CLUSTER": "true"}
     for name, value in plan.grpc_access(spec).items():

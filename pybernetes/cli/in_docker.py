@@ -21,12 +21,12 @@ from . import backup, in_docker_up
 from .arguments import data_dir, existing
 
 ON_HOST = ("env", "kubeconfig", "console")
-"""They need only the copies in the host's data directory, and the forwarded ports."""
+"""Commands that need only the host's copies of the cluster's files, and the forwarded ports."""
 NO_FORWARDER = "The cluster's ports are not forwarded to this machine; run `pybernetes up`."
 
 
 def run(given: Sequence[str], arguments: argparse.Namespace) -> int:
-    """Run the command that was parsed from `given`; return its exit code. Raises ClusterError."""
+    """Run the command that was parsed from `argv`; return its exit code. Raises ClusterError."""
     name, directory = given[0], data_dir(arguments)
     if not data_dirs.is_in_docker(directory) and load(directory) is not None:
         raise ClusterError(

@@ -38,14 +38,14 @@ SHAPE = (
     *("load_balancer", "load_balancer_cidr", "certificate_lifetime", "transport", "context"),
     *("tls_sans", "cloud_provider", "provider_id", *FILES),
 )
-"""The fields of ClusterSpec that `up` passes on."""
+"""The fields of ClusterSpec that `up` passes to the container."""
 HANDLED = (
     *("command", "name", "data_dir", "in_docker", "base_image", "full", "timeout", "archive"),
     "copy",
 )
 """Any other argument is refused, so that none is ignored."""
 SPELLED = {"machine": "--machine-name", **external_etcd.FLAGS}
-"""The flags that `flag_of` does not know."""
+"""Flag names that `flag_of` cannot derive from the field."""
 
 
 def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
@@ -188,7 +188,7 @@ def _starting(container: Container, *, was_down: bool) -> Iterator[None]:
 
 
 def _run(container: Container, command: Sequence[str]) -> None:
-    """Show a command's output until it says that the cluster is up, which it is only inside."""
+    """Print a command's output up to the success message: its ports are not forwarded yet."""
     is_shown = True
     for line in container.lines(command):
         if is_shown := is_shown and not line.startswith(IS_UP):
@@ -236,7 +236,7 @@ def _start_forwarder(container: Container) -> None:
     assert process.stdout is not None
     with process.stdout:
         is_ready = bool(process.stdout.read())
-    process.returncode = 0  # it outlives this command
+    process.returncode = 0  # the forwarder outlives this command
     if not is_ready:
         raise ClusterError(
             f"cannot forward the cluster's ports through {LOOPBACK}:{port}: {last_line(log)}. If"

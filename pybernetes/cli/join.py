@@ -156,7 +156,7 @@ def _begin(spec: ClusterSpec, previous: ClusterSpec | None) -> None:
 
 
 def _apply_changes(before: ClusterSpec) -> None:
-    """End the supervisor of a machine that has rejoined with other settings."""
+    """Stop the supervisor of a machine that has rejoined with different settings."""
     supervisor, after = run_dir.locked_by(before.run), load(before.data_dir)
     if after is None or after == before:
         return

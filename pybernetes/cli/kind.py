@@ -21,7 +21,7 @@ from pybernetes.operations.up import purge, stop
 KIND_VERSION = "0.30.0"
 """The release of kind whose arguments are accepted."""
 PREFIX = "kind-"
-"""Of a cluster's context, and of its name for the other `pybernetes` commands."""
+"""The prefix of a kind cluster's context, and of its name in other `pybernetes` commands."""
 NAME_VARIABLE = "KIND_CLUSTER_NAME"
 DEFAULT_NAME = "kind"
 TIMEOUT_MIN_S = 300.0
@@ -110,7 +110,7 @@ def build_parser() -> argparse.ArgumentParser:
 
 
 def _add_global(parser: argparse.ArgumentParser, *, is_listed: bool = False) -> None:
-    """Add the flags that may stand before, between or after the subcommands."""
+    """Add the flags that may appear before, between or after the subcommands."""
     flags: dict[tuple[str, str], dict[str, Any]] = {
         ("-q", "--quiet"): {"action": "store_true", "help": "print only warnings and errors"},
         ("-v", "--verbosity"): {"type": int, "metavar": "N", "help": "ignored with a warning"},
@@ -177,14 +177,14 @@ def _create(arguments: Arguments) -> None:
     if directory.exists():
         text = f'node(s) already exist for a cluster with the name "{name}"'
         raise ClusterError(f"failed to create cluster: {text}")
-    kubeconfigs.read(target)  # refuse a damaged one before anything starts
+    kubeconfigs.read(target)  # reject a damaged kubeconfig before anything starts
     _say(arguments, f'Creating cluster "{name}" ...')
     for text in config.warnings(cluster, arguments.image, is_privileged=preflight.is_privileged()):
         _say(arguments, f"WARNING: {text}")
     for variable in filter(os.environ.get, IGNORED_VARIABLES):
         _say(arguments, f"WARNING: {variable} is ignored: nodes are not containers")
     given = create.shape(name, cluster, lambda text: _say(arguments, text))
-    directory.mkdir(mode=0o700, parents=True)  # of two commands at once, only one may clean up
+    directory.mkdir(mode=0o700, parents=True)  # of two concurrent commands, only one may clean up
     try:
         spec = create.start(directory, given, cluster, timeout_s)
         kubeconfigs.add(target, kubeconfig.admin_tree(spec))

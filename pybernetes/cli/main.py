@@ -24,14 +24,15 @@ COMMANDS = (
 
 
 def main(argv: Sequence[str] | None = None) -> int:
-    """Run one command; 0 done, 1 failed with a message, 2 wrong usage."""
+    """Run one command. Return 0 on success, 1 on failure and 2 on a usage error."""
     given = sys.argv[1:] if argv is None else argv
-    if argv is None and Path(sys.argv[0]).name.partition("-")[0] == "kind":  # a link to us
+    # invoked through a symlink
+    if argv is None and Path(sys.argv[0]).name.partition("-")[0] == "kind":
         given = ["kind", *given]
     arguments = argparse.Namespace()
     try:
         _open_standard_streams()
-        if given and given[0] == "kind":  # which has its own parser
+        if given and given[0] == "kind":  # kind has its own parser
             arguments = argparse.Namespace(command=_kind, rest=given[1:])
         else:
             names = given[:1] if given and given[0] in COMMANDS else COMMANDS
@@ -82,7 +83,7 @@ def _open_standard_streams() -> None:
 
 
 class _Version(argparse._VersionAction):
-    """Looks the version up only when it is asked for."""
+    """Looks up the version only if --version is given."""
 
     def __call__(self, *arguments: Any, **options: Any) -> None:
         self.version = f"pybernetes {pybernetes.__version__}"

@@ -10,7 +10,7 @@ from .arguments import Commands
 
 PACKAGE = Path(__file__).parents[1]
 SOURCES = (PACKAGE / "protos", PACKAGE.parent / "protos")
-"""In a wheel, and in a checkout."""
+"""The location of the files in a wheel, and in a checkout."""
 
 
 def add_command(commands: Commands) -> None:

@@ -58,7 +58,7 @@ def _restore(arguments: argparse.Namespace) -> int:
 
 
 def exec_up(spec: ClusterSpec, timeout_s: float) -> NoReturn:
-    """Become `pybernetes up`. A fork would give every service the backup's memory and keys."""
+    """Exec `pybernetes up`. A fork would give every service the backup's memory and keys."""
     sys.stdout.flush()
     up = ("up", f"--data-dir={spec.data_dir}", f"--timeout={timeout_s}")
     os.execv(sys.executable, (sys.executable, "-P", "-m", "pybernetes", *up))

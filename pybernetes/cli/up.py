@@ -222,6 +222,6 @@ def _up(arguments: argparse.Namespace) -> int:
 
 
 def announce(spec: ClusterSpec, started_s: float) -> None:
-    """Print that a cluster is up, and how to use it."""
+    """Print that the cluster is up, and how to use it."""
     print(f"{IS_UP} ({time.monotonic() - started_s:.2f} s). Use it with:\n")
     print(f"  export KUBECONFIG={shlex.quote(str(spec.kubeconfig))}\n  kubectl get nodes\n")
