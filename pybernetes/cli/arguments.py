@@ -42,9 +42,9 @@ class Commands:
         """Add a command with --name and --data-dir. `is_nested`: its parent has them too."""
         parser = self.add(name, run, help)
         default = argparse.SUPPRESS if is_nested else None
-        which = parser.add_mutually_exclusive_group()
-        which.add_argument("--name", default=default, help='cluster name (default "default")')
-        which.add_argument(
+        selection = parser.add_mutually_exclusive_group()
+        selection.add_argument("--name", default=default, help='cluster name (default "default")')
+        selection.add_argument(
             "--data-dir",
             default=default,
             metavar="DIR",
@@ -56,9 +56,11 @@ class Commands:
 class CommaSeparated(argparse.Action):
     """Joins the values of a repeated flag."""
 
-    def __call__(self, parser: object, given: object, value: object, flag: object = None) -> None:
-        earlier = getattr(given, self.dest)
-        setattr(given, self.dest, f"{earlier},{value}" if earlier else value)
+    def __call__(
+        self, parser: object, arguments: object, value: object, flag: object = None
+    ) -> None:
+        previous = getattr(arguments, self.dest)
+        setattr(arguments, self.dest, f"{previous},{value}" if previous else value)
 
 
 def add_timeout(parser: argparse.ArgumentParser) -> None:

@@ -38,7 +38,7 @@ def add_schedule_flags(up: argparse.ArgumentParser) -> None:
     add("--backup-keep", metavar="N", type=int, help="scheduled backups to keep (default 14)")
 
 
-def place_of(spec: ClusterSpec, destination: str) -> tuple[str, str]:
+def archive_location(spec: ClusterSpec, destination: str) -> tuple[str, str]:
     """Return the directory or S3 prefix of a new archive, and its name. Raises ClusterError."""
     from pybernetes.operations.backup import destinations, saving
 
@@ -53,7 +53,7 @@ def _backup(arguments: argparse.Namespace) -> int:
 
     spec = require_control_plane(existing(arguments))
     progress.refuse_half_restored(spec.data_dir)
-    location, name = place_of(spec, arguments.destination or spec.backup_to or ".")
+    location, name = archive_location(spec, arguments.destination or spec.backup_to or ".")
     settings.default_to_saved_credentials(spec)
     target = destinations.destination(location, spec.data_dir)
     is_down = run_dir.locked_by(spec.run) is None and not run_dir.living(spec.run)

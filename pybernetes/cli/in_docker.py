@@ -25,9 +25,9 @@ ON_HOST = ("env", "kubeconfig", "console")
 NO_FORWARDER = "The cluster's ports are not forwarded to this machine; run `pybernetes up`."
 
 
-def run(given: Sequence[str], arguments: argparse.Namespace) -> int:
+def run(argv: Sequence[str], arguments: argparse.Namespace) -> int:
     """Run the command that was parsed from `argv`; return its exit code. Raises ClusterError."""
-    name, directory = given[0], data_dir(arguments)
+    name, directory = argv[0], data_dir(arguments)
     if not data_dirs.is_in_docker(directory) and load(directory) is not None:
         raise ClusterError(
             f"--in-docker: the cluster in {directory} does not run in Docker; create another with"
@@ -46,20 +46,20 @@ def run(given: Sequence[str], arguments: argparse.Namespace) -> int:
         if name not in HANDLERS:
             raise ClusterError(f"`pybernetes {name}` is not supported for a cluster in Docker")
         engine.require()
-        return HANDLERS[name](container, arguments, without_selection(given)) or 0
+        return HANDLERS[name](container, arguments, without_selection(argv)) or 0
     except Failed as failure:
         return failure.code
 
 
-def without_selection(given: Sequence[str]) -> list[str]:
+def without_selection(argv: Sequence[str]) -> list[str]:
     """Return a command without --name and --data-dir: a container has one cluster."""
     parser = argparse.ArgumentParser(add_help=False)
     for flag in ("--name", "--data-dir"):
         parser.add_argument(flag)
-    return parser.parse_known_args(given)[1]
+    return parser.parse_known_args(argv)[1]
 
 
-def _inside(container: Container, _: argparse.Namespace, command: list[str]) -> None:
+def _run_in_container(container: Container, _: argparse.Namespace, command: list[str]) -> None:
     with container.started():
         container.run(command)
 
@@ -142,7 +142,7 @@ def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -
     from pybernetes.operations.backup.destinations import Directory
 
     spec = replace(existing(arguments), name=containers.name_of(container.directory))
-    location, name = backup.place_of(spec, arguments.destination or os.curdir)
+    location, name = backup.archive_location(spec, arguments.destination or os.curdir)
     if location.startswith(locations.S3):
         raise ClusterError("a cluster in Docker cannot write to S3; name a directory")
     with (
@@ -156,7 +156,7 @@ def _backup(container: Container, arguments: argparse.Namespace, _: list[str]) -
 
 
 HANDLERS: dict[str, Callable[[Container, argparse.Namespace, list[str]], int | None]] = {
-    **dict.fromkeys(("why", "images", "rotate"), _inside),
+    **dict.fromkeys(("why", "images", "rotate"), _run_in_container),
     "doctor": _doctor,
     "status": _status,
     "down": _down,

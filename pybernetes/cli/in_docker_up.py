@@ -33,7 +33,7 @@ FIXED = {
     "rootless_network": ISOLATED,
 }
 FILES = ("scheduler_config", "simulated_config")
-SHAPE = (
+SPEC_FIELDS = (
     *("stores", "nodes", "simulated_nodes", "api_port", "pod_cidr", "service_cidr", "ingress"),
     *("load_balancer", "load_balancer_cidr", "certificate_lifetime", "transport", "context"),
     *("tls_sans", "cloud_provider", "provider_id", *FILES),
@@ -44,7 +44,7 @@ HANDLED = (
     "copy",
 )
 """Any other argument is refused, so that none is ignored."""
-SPELLED = {"machine": "--machine-name", **external_etcd.FLAGS}
+FLAG_NAMES = {"machine": "--machine-name", **external_etcd.FLAGS}
 """Flag names that `flag_of` cannot derive from the field."""
 
 
@@ -52,8 +52,8 @@ def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
     """Return the fields of ClusterSpec that flags set. Raises ClusterError for unusable flags."""
     given = {}
     for name, value in vars(arguments).items():
-        flag = SPELLED.get(name) or flag_of(name)
-        if name in SHAPE and value is not None:
+        flag = FLAG_NAMES.get(name) or flag_of(name)
+        if name in SPEC_FIELDS and value is not None:
             given[name] = value
         elif name in FIXED and value not in (None, FIXED[name]):
             raise ClusterError(f"{flag}: a cluster in Docker always uses {FIXED[name]}")
@@ -82,9 +82,9 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
         )
     if arguments.base_image is not None:
         container = replace(container, base_image=arguments.base_image)
-    wanted = image.ensure(container.base_image)
+    image_name = image.ensure(container.base_image)
     container.save()
-    container.replace(wanted)
+    container.replace(image_name)
     if saved is None:
         container.stop()  # if an earlier attempt was interrupted
         given.setdefault("context", data_dirs.context_of(directory))
@@ -154,12 +154,12 @@ def _host_ports(
     others = (each.spec for each in data_dirs.find() if each.directory != directory)
     taken = {port for other in others for port in ports.fixed(other)}
     if api_port is None:
-        usual = ClusterSpec(directory).api_port
-        api_port = saved.api_port if saved else ports.choose(usual, None, taken)
+        default_port = ClusterSpec(directory).api_port
+        api_port = saved.api_port if saved else ports.choose(default_port, None, taken)
     chosen = ingress_ports.parse(ingress)
     for flag, port in (("--api-port", api_port), *(("--ingress", it) for it in chosen.values())):
         if not ports.is_free(port):
-            raise _busy(flag, port)
+            raise _port_in_use(flag, port)
     if ingress == "auto":
         earlier = ingress_ports.parse(saved.ingress) if saved else {}
         taken.add(api_port)
@@ -167,7 +167,7 @@ def _host_ports(
     return {"api_port": api_port, "ingress": ingress}
 
 
-def _busy(flag: str, port: int) -> ClusterError:
+def _port_in_use(flag: str, port: int) -> ClusterError:
     return ClusterError(
         f"{flag}: cannot listen on {LOOPBACK}:{port}, which is in use or needs root; use a"
         f" different {flag}"
@@ -204,7 +204,7 @@ def _forward(container: Container, *, has_changed: bool) -> ClusterSpec:
     spec = data_dirs.mirrored(directory)
     assert spec is not None
     if spec.api_port in ports.moved(directory):
-        raise _busy("--api-port", spec.api_port)
+        raise _port_in_use("--api-port", spec.api_port)
     return spec
 
 

@@ -19,7 +19,15 @@ from .arguments import Commands, add_timeout, data_dir
 
 REFUSED = 3
 """Exit code of the fork that registers, if the cluster has not recorded the machine."""
-OWN = ("machine", "api_address", "api_port", "runtime", "cri_socket", "images", "provider_id")
+SPEC_FIELDS = (
+    "machine",
+    "api_address",
+    "api_port",
+    "runtime",
+    "cri_socket",
+    "images",
+    "provider_id",
+)
 """The fields of ClusterSpec that `join` has flags for."""
 
 
@@ -59,16 +67,16 @@ def _join(arguments: argparse.Namespace) -> int:
     started_s, directory = time.monotonic(), data_dir(arguments)
     text = arguments.token_file.read_text() if arguments.token_file else arguments.token
     token = None if text is None else token_text.parse(text)
-    given = {name: value for name in OWN if (value := getattr(arguments, name)) is not None}
+    given = {name: value for name in SPEC_FIELDS if (value := getattr(arguments, name)) is not None}
     systemd.before_up(directory, None)  # a rejoin may kill the supervisor
     saved = load(directory)
     markers = (directory / local.REMOVED, directory / local.JOINING)
     is_new = saved is None or any(each.exists() for each in markers)
-    spec = _joining(arguments, saved, given, is_new=is_new)
+    spec = _spec_to_register(arguments, saved, given, is_new=is_new)
     if is_new:
         if token is None:
             raise ClusterError("--token: Required value; `pybernetes token create` prints one")
-        _begin(spec, saved)
+        _save_identity(spec, saved)
 
     def register() -> int:
         from pybernetes.operations.machines import join
@@ -76,7 +84,7 @@ def _join(arguments: argparse.Namespace) -> int:
         host, port = arguments.server
         invitation = join.Invitation(host, port, token, arguments.timeout)
         try:
-            join.join(spec, invitation, frozenset(given if is_new else OWN))
+            join.join(spec, invitation, frozenset(given if is_new else SPEC_FIELDS))
         except (ClusterError, OSError) as error:
             print(f"pybernetes: {error}", file=sys.stderr)
             return REFUSED if isinstance(error, join.RefusedError) else 1
@@ -95,7 +103,7 @@ def _join(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _joining(
+def _spec_to_register(
     arguments: argparse.Namespace, saved: ClusterSpec | None, given: dict[str, Any], *, is_new: bool
 ) -> ClusterSpec:
     """Return the spec with which to register. Raises ClusterError."""
@@ -141,7 +149,7 @@ def _joining(
     return replace(spec, ports={**ports.choose(spec), **spec.ports})
 
 
-def _begin(spec: ClusterSpec, previous: ClusterSpec | None) -> None:
+def _save_identity(spec: ClusterSpec, previous: ClusterSpec | None) -> None:
     """Save the new machine's identity, marked as incomplete."""
     if previous is not None and (spec.data_dir / local.REMOVED).exists():
         from pybernetes.operations.machines.leave import delete_credentials

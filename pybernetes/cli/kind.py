@@ -44,7 +44,7 @@ def main(argv: Sequence[str]) -> int:
     """Run one command; return 0 or 1. Raises OSError."""
     arguments = build_parser().parse_args(argv or ["--help"], Arguments(quiet=False, verbosity=0))
     if arguments.verbosity:
-        _say(arguments, "WARNING: --verbosity is ignored: `kind export logs` has the details")
+        _log(arguments, "WARNING: --verbosity is ignored: `kind export logs` has the details")
     try:
         arguments.command(arguments)
     except ClusterError as error:
@@ -120,7 +120,7 @@ def _add_global(parser: argparse.ArgumentParser, *, is_listed: bool = False) -> 
         parser.add_argument(*names, default=argparse.SUPPRESS, **settings | hidden)
 
 
-def _say(arguments: Arguments, text: str) -> None:
+def _log(arguments: Arguments, text: str) -> None:
     if not arguments.quiet or text.startswith("WARNING"):
         print(text, file=sys.stderr, flush=True)
 
@@ -146,12 +146,12 @@ def _existing(arguments: Arguments) -> ClusterSpec:
         raise ClusterError(f'no nodes found for cluster "{name}"')
     if spec.transport != Pair.H2:
         os.environ.setdefault(VARIABLE, spec.transport)
-    for flag, why in (
+    for flag, reason in (
         ("internal", "there is no Docker network, so the address is the host's"),
         ("nodes", "all nodes share their images"),
     ):
         if getattr(arguments, flag, None):
-            _say(arguments, f"WARNING: --{flag} is ignored: {why}")
+            _log(arguments, f"WARNING: --{flag} is ignored: {reason}")
     return spec
 
 
@@ -169,8 +169,8 @@ def _create(arguments: Arguments) -> None:
                 sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
             )
     except (OSError, ValueError) as error:
-        why = error.strerror if isinstance(error, OSError) else error
-        raise ClusterError(f"failed to create cluster: {file}: {why}") from error
+        reason = error.strerror if isinstance(error, OSError) else error
+        raise ClusterError(f"failed to create cluster: {file}: {reason}") from error
     name, target = _name(arguments, cluster.name), kubeconfigs.target(arguments.kubeconfig)
     config.node_names(name, cluster)  # checks the name
     directory = data_dirs.directory_of(PREFIX + name)
@@ -178,12 +178,12 @@ def _create(arguments: Arguments) -> None:
         text = f'node(s) already exist for a cluster with the name "{name}"'
         raise ClusterError(f"failed to create cluster: {text}")
     kubeconfigs.read(target)  # reject a damaged kubeconfig before anything starts
-    _say(arguments, f'Creating cluster "{name}" ...')
+    _log(arguments, f'Creating cluster "{name}" ...')
     for text in config.warnings(cluster, arguments.image, is_privileged=preflight.is_privileged()):
-        _say(arguments, f"WARNING: {text}")
+        _log(arguments, f"WARNING: {text}")
     for variable in filter(os.environ.get, IGNORED_VARIABLES):
-        _say(arguments, f"WARNING: {variable} is ignored: nodes are not containers")
-    given = create.shape(name, cluster, lambda text: _say(arguments, text))
+        _log(arguments, f"WARNING: {variable} is ignored: nodes are not containers")
+    given = create.shape(name, cluster, lambda text: _log(arguments, text))
     directory.mkdir(mode=0o700, parents=True)  # of two concurrent commands, only one may clean up
     try:
         spec = create.start(directory, given, cluster, timeout_s)
@@ -194,10 +194,10 @@ def _create(arguments: Arguments) -> None:
         hint = "" if arguments.retain else "\nThe cluster was deleted; --retain keeps its logs."
         raise ClusterError(f"failed to create cluster: {error}{hint}") from error
     if spec.has_rootless_network and (note := rootless.note(spec)):
-        _say(arguments, f"WARNING: {note}")
+        _log(arguments, f"WARNING: {note}")
     flag = f" --kubeconfig {arguments.kubeconfig}" if arguments.kubeconfig else ""
-    _say(arguments, f'Set kubectl context to "{spec.context}"\nYou can now use your cluster with:')
-    _say(arguments, f"\nkubectl cluster-info --context {spec.context}{flag}")
+    _log(arguments, f'Set kubectl context to "{spec.context}"\nYou can now use your cluster with:')
+    _log(arguments, f"\nkubectl cluster-info --context {spec.context}{flag}")
 
 
 def _remove(directory: Path) -> None:
@@ -218,7 +218,7 @@ def _delete_many(arguments: Arguments) -> None:
 
 
 def _delete(arguments: Arguments, name: str) -> None:
-    _say(arguments, f'Deleting cluster "{name}" ...')
+    _log(arguments, f'Deleting cluster "{name}" ...')
     if found := _clusters().get(name):
         _remove(found.directory)
     for path in kubeconfigs.paths(arguments.kubeconfig):
@@ -233,15 +233,15 @@ def _get_nodes(arguments: Arguments) -> None:
     name = _name(arguments)
     specs = [it.spec for each, it in _clusters().items() if arguments.all_clusters or each == name]
     nodes = [spec.node_name(i + 1) for spec in specs if spec for i in range(spec.nodes)]
-    which = "any cluster" if arguments.all_clusters else f'cluster "{name}"'
-    _list(arguments, nodes, f"No kind nodes found for {which}.")
+    scope = "any cluster" if arguments.all_clusters else f'cluster "{name}"'
+    _list(arguments, nodes, f"No kind nodes found for {scope}.")
 
 
 def _list(arguments: Arguments, names: list[str], if_none: str) -> None:
     if names:
         print(*names, sep="\n")
     else:
-        _say(arguments, if_none)
+        _log(arguments, if_none)
 
 
 def _get_kubeconfig(arguments: Arguments) -> None:
@@ -251,7 +251,7 @@ def _get_kubeconfig(arguments: Arguments) -> None:
 def _export_kubeconfig(arguments: Arguments) -> None:
     spec = _existing(arguments)
     kubeconfigs.add(kubeconfigs.target(arguments.kubeconfig), kubeconfig.admin_tree(spec))
-    _say(arguments, f'Set kubectl context to "{spec.context}"')
+    _log(arguments, f'Set kubectl context to "{spec.context}"')
 
 
 def _load_images(arguments: Arguments) -> None:
@@ -260,7 +260,7 @@ def _load_images(arguments: Arguments) -> None:
     spec = _existing(arguments)
     for image in arguments.sources:
         for name in load_image(spec, image, "", may_be_file=False):
-            _say(arguments, f"Loaded {name}")
+            _log(arguments, f"Loaded {name}")
 
 
 def _load_archives(arguments: Arguments) -> None:
@@ -273,7 +273,7 @@ def _load_archives(arguments: Arguments) -> None:
                 shutil.copyfileobj(file, copy)
                 copy.flush()
             for name in load_image(spec, copy.name if is_pipe else os.path.abspath(source), ""):
-                _say(arguments, f"Loaded {name}")
+                _log(arguments, f"Loaded {name}")
 
 
 def _export_logs(arguments: Arguments) -> None:
@@ -281,14 +281,14 @@ def _export_logs(arguments: Arguments) -> None:
 
     spec = _existing(arguments)
     directory = Path(arguments.directory or tempfile.mkdtemp(prefix="kind-logs-"))
-    _say(arguments, f'Exporting logs for cluster "{_name(arguments)}" to:')
+    _log(arguments, f'Exporting logs for cluster "{_name(arguments)}" to:')
     print(directory, flush=True)
     shutil.copytree(spec.logs, directory / "services", dirs_exist_ok=True)
     (directory / "kind-version.txt").write_text(_version_line() + "\n")
     found = status.observe(spec)
     (directory / "status.txt").write_text(f"{status.format_status(found) if found else 'down'}\n")
     for problem in export(spec, directory) if found else ["the cluster is down"]:
-        _say(arguments, f"WARNING: pod logs are missing: {problem}")
+        _log(arguments, f"WARNING: pod logs are missing: {problem}")
 
 
 def _version(arguments: Arguments) -> None:

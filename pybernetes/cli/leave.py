@@ -21,10 +21,10 @@ def _leave(arguments: argparse.Namespace) -> int:
     spec = existing(arguments)
     if not spec.machine:
         raise ClusterError("this machine has not joined a cluster; `pybernetes down` stops it")
-    is_known = local.servers_file(spec).exists() and not (spec.data_dir / local.REMOVED).exists()
+    is_member = local.servers_file(spec).exists() and not (spec.data_dir / local.REMOVED).exists()
 
     def announce(*, has_stopped: bool) -> None:
-        if is_known:
+        if is_member:
             run_async(leave.announce(spec, has_stopped=has_stopped))
 
     announce(has_stopped=False)
@@ -33,6 +33,6 @@ def _leave(arguments: argparse.Namespace) -> int:
     leave.delete_credentials(spec)
     print(f"{spec.machine} has left the cluster. Its images and volumes are in {spec.data_dir};")
     print("`pybernetes down --purge` deletes them.")
-    for kept in sorted(spec.data_dir.glob("replaced.*")):
-        print(f"{kept} still has keys or store data from before a restore.")
+    for replaced in sorted(spec.data_dir.glob("replaced.*")):
+        print(f"{replaced} still has keys or store data from before a restore.")
     return 0

@@ -25,19 +25,19 @@ COMMANDS = (
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command. Return 0 on success, 1 on failure and 2 on a usage error."""
-    given = sys.argv[1:] if argv is None else argv
+    words = sys.argv[1:] if argv is None else argv
     # invoked through a symlink
     if argv is None and Path(sys.argv[0]).name.partition("-")[0] == "kind":
-        given = ["kind", *given]
+        words = ["kind", *words]
     arguments = argparse.Namespace()
     try:
         _open_standard_streams()
-        if given and given[0] == "kind":  # kind has its own parser
-            arguments = argparse.Namespace(command=_kind, rest=given[1:])
+        if words and words[0] == "kind":  # kind has its own parser
+            arguments = argparse.Namespace(command=_kind, rest=words[1:])
         else:
-            names = given[:1] if given and given[0] in COMMANDS else COMMANDS
-            build_parser(names).parse_args(given or ["--help"], arguments)
-        code = _run(given, arguments)
+            names = words[:1] if words and words[0] in COMMANDS else COMMANDS
+            build_parser(names).parse_args(words or ["--help"], arguments)
+        code = _run(words, arguments)
         sys.stdout.flush()
         return code
     except (ClusterError, UnicodeError) as error:
@@ -58,15 +58,15 @@ def main(argv: Sequence[str] | None = None) -> int:
         return 130
 
 
-def _run(given: Sequence[str], arguments: argparse.Namespace) -> int:
+def _run(words: Sequence[str], arguments: argparse.Namespace) -> int:
     is_in_docker = getattr(arguments, "in_docker", False)
     with suppress(ClusterError):  # the command reports an invalid directory, if it needs one
         is_in_docker |= "data_dir" in arguments and data_dirs.is_in_docker(data_dir(arguments))
     if is_in_docker:
         from . import in_docker
 
-        return in_docker.run(given, arguments)
-    is_start = given[0] in ("up", "restore", "join") or (given[0] == "kind" and "create" in given)
+        return in_docker.run(words, arguments)
+    is_start = words[0] in ("up", "restore", "join") or (words[0] == "kind" and "create" in words)
     if is_start and sys.platform != "linux":
         raise ClusterError(
             f"a cluster needs Linux, and this is {sys.platform}; run one in Docker with"

@@ -52,10 +52,10 @@ def _monitoring(arguments: argparse.Namespace) -> int:
     except (ApiError, KubeconfigError) as error:
         raise ClusterError(f"cannot create credentials for Prometheus: {error}") from error
     files |= {CA: (spec.pki / CA).read_bytes(), TOKEN: token.encode()}
-    kept = directory.write(files, private=TOKEN)
+    edited = directory.write(files, private=TOKEN)
     lines = [
         f"Wrote the configuration of Prometheus and Grafana to {path}",
-        *(f"Kept {each}, which you edited. Delete it to get a new one." for each in kept),
+        *(f"Kept {each}, which you edited. Delete it to get a new one." for each in edited),
         "",
         f"Start Prometheus, at http://{LOOPBACK}:{port}:",
         f"  {configuration.prometheus_command(path, port)}",

@@ -57,6 +57,6 @@ def _status(arguments: argparse.Namespace) -> int:
         print("", *listing.lines(machines), sep="\n")
     if arguments.verbose:
         print(details.format_details(reports))
-    is_silent = any("error" in each for each in reports.values())
-    is_degraded = is_silent or (machines and not listing.is_healthy(machines))
+    has_errors = any("error" in each for each in reports.values())
+    is_degraded = has_errors or (machines and not listing.is_healthy(machines))
     return 1 if control.unready(spec, found) or renewal.has_expired(expiry) or is_degraded else 0

@@ -25,7 +25,7 @@ from pybernetes.operations.up import bring_up, flag_of
 from .arguments import Commands, CommaSeparated, absolute_path, add_timeout, data_dir
 from .backup import add_schedule_flags
 
-SHAPE = (
+SPEC_FIELDS = (
     *("stores", "nodes", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
@@ -61,12 +61,12 @@ def add_command(commands: Commands) -> None:
         "with --in-docker: base image with Python and pip; '' unsets it (default python:3.11-slim)"
     )
     up.add_argument("--base-image", metavar="IMAGE", help=help)
-    _add_shape(up)
+    _add_spec_flags(up)
     add_schedule_flags(up)
-    _add_machines(up)
+    _add_machine_flags(up)
 
 
-def _add_shape(up: argparse.ArgumentParser) -> None:
+def _add_spec_flags(up: argparse.ArgumentParser) -> None:
 
     def flag(name: str, metavar: str, help: str, type: Callable[[str], Any] = str) -> None:
         up.add_argument(name, metavar=metavar, help=help, type=type)
@@ -135,7 +135,7 @@ def _add_shape(up: argparse.ArgumentParser) -> None:
     flag("--owner", "PID", "stop the cluster when this process exits", int)
 
 
-def _add_machines(up: argparse.ArgumentParser) -> None:
+def _add_machine_flags(up: argparse.ArgumentParser) -> None:
     add = up.add_argument
     help = (
         "let machines join; implies --images always and Kubernetes' node timeouts, and"
@@ -186,7 +186,7 @@ def _up(arguments: argparse.Namespace) -> int:
     started_s = time.monotonic()
     if arguments.base_image is not None:
         raise ClusterError("--base-image needs --in-docker")
-    given = {name: getattr(arguments, name) for name in SHAPE}
+    given = {name: getattr(arguments, name) for name in SPEC_FIELDS}
     given = {name: value for name, value in given.items() if value is not None}
     for field, value in FULL.items() if arguments.full else ():
         if given.setdefault(field, value) != value:
