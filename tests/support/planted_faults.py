@@ -31,7 +31,7 @@ _READY = '"ready": true'
 
 
 class Fault(NamedTuple):
-    """The object that a user would ask about, and how the fault first shows in the API."""
+    """The object that a user would pass to `why`, and the fault's first symptom in the API."""
 
     kind: str
     name: str

@@ -24,7 +24,7 @@ from .requirements import require
 INTERVAL: Final = "2s"
 REQUEST_S: Final = 30.0
 OF_LATENCY: Final = ("APIServerSlow", "StoreSlowDisk")
-"""Alerts that a busy test machine can rightly raise."""
+"""Latency alerts, which may legitimately fire on a busy test machine."""
 PACKAGE: Final = Path(configuration.__file__).parent
 
 

@@ -29,7 +29,7 @@ for count in itertools.count(1):
 
 
 def manifest(name: str, node: str) -> str:
-    """Return the pod, the ConfigMap of the same name whose `count` it raises, and its rights."""
+    """Return the pod, the ConfigMap of the same name whose `count` it increments, and its RBAC."""
     rbac = "rbac.authorization.k8s.io"
     container = {"name": "main", "image": "none", "command": [sys.executable, "-c", PROGRAM, name]}
     binding = {

@@ -1,4 +1,4 @@
-"""Finds what a cluster has on the host outside its directory; `down` must leave nothing."""
+"""Finds a cluster's resources on the host outside its directory; `down` must leave none."""
 
 import shutil
 import socket
@@ -16,7 +16,7 @@ def interfaces(spec: ClusterSpec) -> set[str]:
 
 
 def traces(spec: ClusterSpec, interfaces: set[str]) -> list[str]:
-    """Return those of the interfaces that exist, and its routes, rules, mounts and processes."""
+    """Return the cluster's remaining interfaces, routes, rules, mounts and processes."""
     routes = [*_ip("route", "show", "table", "all"), *_ip("rule", "show")]
     networks = [f" {cidr.removesuffix('0.0/16')}" for cidr in (spec.pod_cidr, spec.service_cidr)]
     mounts = Path("/proc/self/mounts").read_text().splitlines()
@@ -36,7 +36,7 @@ def _ip(*arguments: str) -> list[str]:
 
 
 def _lines(*command: str) -> list[str]:
-    """Return what a program prints; nothing where it is not installed."""
+    """Return a program's output lines; none if it is not installed."""
     if shutil.which(command[0]) is None:
         return []
     done = subprocess.run(command, capture_output=True, text=True, check=False)

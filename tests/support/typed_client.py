@@ -32,7 +32,7 @@ class TypedClient:
         )
         self.metadata = metadata
         self.headers: list[tuple[str, str]] = []
-        """Of the last unary response."""
+        """The headers of the last unary response."""
 
     def __call__(self, name: str, request: Any, **metadata: str) -> Any:
         service, _, method_name = name.partition("/")

@@ -29,7 +29,7 @@ LINUX_ONLY = {
         *("SO_MARK", "SO_PEERCRED", "TCP_CORK", "TCP_KEEPIDLE", "TCP_QUICKACK", "TCP_USER_TIMEOUT"),
     ),
 }
-"""By module, the prefixes of their names."""
+"""The name prefixes to remove, by module."""
 
 
 def _refuse_linux_paths(path: object) -> None:

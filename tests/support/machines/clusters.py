@@ -10,7 +10,7 @@ from tests.support.python_image import shared_libraries
 from .machine import Machine
 
 IMAGE = "busybox:lab"
-"""Pods that name it are not pulled for. Needs Debian's busybox-static."""
+"""The image is never pulled. Needs Debian's busybox-static."""
 MORE_APPLETS = (
     *("date", "grep", "head", "hostname", "httpd", "ip", "mkdir", "nc", "nslookup", "ping"),
     *("tail", "timeout", "wc", "wget"),
@@ -33,7 +33,7 @@ def form_cluster(
 
 
 def join(machine: Machine, through: Machine, *flags: str, control_plane: bool = False) -> str:
-    """Join a machine with a new token of a control-plane machine; return what `join` printed."""
+    """Join a machine with a new token of a control-plane machine; return the output of `join`."""
     role = ["--control-plane"] if control_plane else []
     token = through.pybernetes("token", "create", *role).strip()
     return machine.pybernetes("join", through.address, f"--token={token}", *role, RUNTIME, *flags)

@@ -20,7 +20,7 @@ DATAGRAM_BYTES_MAX: Final = 65_535
 
 
 class Endpoint:
-    """A place in the network. Its server responds with `NAME CLIENT_IP` and the request."""
+    """A network endpoint. Its server responds with `NAME CLIENT_IP` and the request."""
 
     def __init__(
         self, name: str, address: str, network: Callable[[], AbstractContextManager[None]]
@@ -47,7 +47,7 @@ class Endpoint:
         return cls(machine.name, pod["status"]["podIP"], network)
 
     def new_socket(self, kind: int = socket.SOCK_STREAM) -> socket.socket:
-        """Return a new IPv4 socket there."""
+        """Return a new IPv4 socket in the endpoint's network namespace."""
         with self._network():
             return socket.socket(socket.AF_INET, kind)
 
@@ -83,7 +83,7 @@ class Endpoint:
         return name, client
 
     def reaches(self, address: str, port: int = PORT) -> bool:
-        """Return whether a server responds soon."""
+        """Return whether a server responds within ATTEMPT_S."""
         try:
             self.ask(address, port, timeout_s=ATTEMPT_S)
         except OSError:
@@ -106,7 +106,7 @@ class Endpoint:
     def exchange(
         self, address: str, port: int, request: bytes, kind: int, timeout_s: float = PATIENCE_S
     ) -> bytes:
-        """Return the response to one datagram, or to all that a connection sends."""
+        """Send a datagram, or a request on a new connection; return the response."""
         with self.new_socket(kind) as client:
             client.settimeout(timeout_s)
             client.connect((address, port))
@@ -124,7 +124,8 @@ class Endpoint:
 
     def _respond(self, connection: socket.socket, client: str) -> None:
         connection.settimeout(10 * ATTEMPT_S)
-        with connection, connection.makefile("rb") as stream, suppress(OSError):  # the client left
+        # the client disconnected
+        with connection, connection.makefile("rb") as stream, suppress(OSError):
             if not stream.peek(1).startswith(b"G"):
                 connection.settimeout(PATIENCE_S)
                 connection.sendall(f"{self.name} {client}\n".encode() + stream.read())

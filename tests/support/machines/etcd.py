@@ -9,7 +9,7 @@ from pybernetes.cluster.pki.issuer import issue, make_ca
 from .machine import Machine
 
 CLIENT_PORT, PEER_PORT = 2379, 2480
-"""The peers' port is not the one of our store, which a machine may run too."""
+"""The peer port differs from that of the Pybernetes store, which a machine may run too."""
 
 
 class Etcd:

@@ -1,4 +1,4 @@
-"""A cluster with three control-plane machines, on our store or on etcd, and its operator's work."""
+"""A cluster with three control-plane machines, on our store or on etcd, and operations on it."""
 
 import json
 from collections.abc import Sequence
@@ -72,7 +72,7 @@ class HaCluster:
         return new
 
     def store_leader(self) -> Machine | None:
-        """Return the machine whose store member says that it leads. Needs `etcdctl`."""
+        """Return the machine whose store member reports itself as the leader. Needs `etcdctl`."""
         for machine in self.control_plane:
             env = self._etcd.etcdctl_env(machine) if self._etcd else store_environment(machine.spec)
             env = {name: value for name, value in env.items() if name.startswith("ETCDCTL_")}

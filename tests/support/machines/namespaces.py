@@ -1,4 +1,4 @@
-"""Enters namespaces for a moment, and runs commands whose failure shows their output."""
+"""Enters namespaces temporarily, and runs commands whose failure shows their output."""
 
 import ctypes
 import os

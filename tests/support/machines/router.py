@@ -22,7 +22,7 @@ add chain ip lab forward { type filter hook forward priority 0; }
 
 @dataclass(frozen=True, slots=True)
 class Port:
-    """Where a machine is plugged in."""
+    """A machine's port on the router."""
 
     subnet: int
     host: int
@@ -45,7 +45,10 @@ class Port:
 
 
 class Router:
-    """Has no route out. It reaches every machine that is on, whatever is cut between machines."""
+    """A router without an uplink.
+
+    It reaches every running machine, despite partitions between them.
+    """
 
     def __init__(self) -> None:
         self._net = new_network()
@@ -60,7 +63,7 @@ class Router:
             forwarding.write("1")
 
     def close(self) -> None:
-        """Let the namespace end."""
+        """Release the network namespace."""
         os.close(self._net)
 
     def network(self) -> AbstractContextManager[None]:
@@ -68,7 +71,10 @@ class Router:
         return entered(self._net, "net")
 
     def run(self, *command: str, stdin: str = "") -> str:
-        """Run a command there; the bridges are subnet0 and subnet1. Raises AssertionError."""
+        """Run a command on the router; the bridges are subnet0 and subnet1.
+
+        Raises AssertionError.
+        """
         return run_in(self._net, "router", *command, stdin=stdin)
 
     def plug(self, port: Port, pid: int) -> None:

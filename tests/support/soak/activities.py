@@ -32,7 +32,7 @@ def _retry(attempt: Callable[[], object], what: str) -> None:
 
 
 class Activities:
-    """The activities, and what they remember from round to round."""
+    """The activities, and their state between rounds."""
 
     def __init__(self, cluster: LocalCluster, directory: Path) -> None:
         self.certificates: set[str] = set()
@@ -48,7 +48,7 @@ class Activities:
         manifests.write_chart(directory / "chart")
 
     def prepare(self) -> None:
-        """Create what the rounds work on."""
+        """Create the objects that the rounds use."""
         self._apply(manifests.crd(self._version))
         self._apply(manifests.secret("probe", b"kept"))
         _retry(lambda: self._apply(manifests.sleeper()), "the service account exists")
@@ -114,7 +114,7 @@ class Activities:
         assert self._get(f"{self._notes}/large")["text"] == note["text"], "the large note differs"
 
     def use_credentials(self) -> None:
-        """Authenticate with the pod's current token, and note the API server's certificate."""
+        """Authenticate with the pod's current token, and record the API server's certificate."""
         kubectl = self._cluster.kubectl
         if os.geteuid() == 0:
             token = kubectl("exec", "sleeper", "--", "cat", TOKEN_FILE)

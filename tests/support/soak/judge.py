@@ -26,7 +26,7 @@ WINDOW_SAMPLES_MIN: Final = 5
 
 
 class Verdict(StrEnum):
-    """What a series shows."""
+    """The trend of a series."""
 
     LEVEL = "level"
     GROWS = "GROWS"

@@ -25,7 +25,7 @@ while True:
 
 
 def write_chart(directory: Path) -> None:
-    """Write a Helm chart: a Deployment and Service that tell the revision, and a hook Job."""
+    """Write a Helm chart: a Deployment and Service that serve the revision, and a hook Job."""
     web = {
         "name": "web",
         "image": "python",
@@ -103,7 +103,7 @@ def secret(name: str, data: bytes) -> Json:
 
 
 def sleeper() -> Json:
-    """Return a pod that runs from the beginning to the end."""
+    """Return a pod that runs for the whole test."""
     container = {"name": "main", "image": "sh", "command": ["sleep", "infinity"]}
     spec = {"containers": [container], "terminationGracePeriodSeconds": 1}
     return _object("v1", "Pod", "sleeper", spec=spec)

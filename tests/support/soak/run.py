@@ -26,17 +26,17 @@ from .judge import Trend, Verdict, judge
 
 RESTARTS_SHARE = 1 / 3
 LIFETIME_S = 30
-"""Of certificates and service account tokens."""
+"""The lifetime of certificates and service account tokens."""
 COMPACTION_S = 5
 
 
 @dataclass(slots=True)
 class Result:
-    """What a run did and measured."""
+    """The activities and measurements of a run."""
 
     rounds: int = 0
     durations_s: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
-    """Of each successful activity, by name."""
+    """The duration of each successful activity, by name."""
     samples: dict[tuple[str, str], list[float]] = field(default_factory=lambda: defaultdict(list))
     """By process or directory, and measure."""
     certificates: int = 0

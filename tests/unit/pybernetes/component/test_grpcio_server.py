@@ -1,4 +1,4 @@
-"""grpc.aio behind a front: who the caller is, large messages, and the drain."""
+"""grpc.aio behind a front: the caller's identity, large messages, and draining."""
 
 import asyncio
 from collections.abc import AsyncIterator
