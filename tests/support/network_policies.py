@@ -16,13 +16,13 @@ NODE, DNS = "10.244.0.1", "10.96.0.10"
 
 def state(**namespaces: dict[str, str]) -> State:
     """Return a state with one node, and namespaces with some labels besides their name."""
-    made = State(PODS, DNS, lambda address: address in (NODE, "127.0.0.1"))
+    result = State(PODS, DNS, lambda address: address in (NODE, "127.0.0.1"))
     labelled = [
         (("", name), {"kubernetes.io/metadata.name": name, **labels})
         for name, labels in {"default": {}, "kube-system": {}, **namespaces}.items()
     ]
-    made.apply(Update(namespaces=labelled, nodes=[(("", "node"), (NODE,))]))
-    return made
+    result.apply(Update(namespaces=labelled, nodes=[(("", "node"), (NODE,))]))
+    return result
 
 
 def pod(

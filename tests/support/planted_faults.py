@@ -76,12 +76,12 @@ def planted(cluster: LocalCluster, *names: str) -> Iterator[None]:
     faults = {name: FAULTS[name] for name in names or FAULTS}
     if "image-pull" in faults and cluster.spec.images == "never":
         raise ValueError('image-pull needs a cluster with images="auto"')
-    with ExitStack() as held:
-        registry = held.enter_context(ImageRegistry())
+    with ExitStack() as stack:
+        registry = stack.enter_context(ImageRegistry())
         namespaces = sorted({each.namespace for each in faults.values()})
         _apply(cluster, [shop.namespace(each) for each in namespaces])
         if "webhook-denial" in faults:
-            _start_webhook(cluster, held)
+            _start_webhook(cluster, stack)
         objects = shop.faulty(registry.host)
         _apply(cluster, [each for name in faults for each in objects[name]])
         if fault := faults.get("finalizer"):
@@ -95,9 +95,9 @@ def _apply(cluster: LocalCluster, objects: Sequence[Json]) -> None:
     cluster.kubectl("apply", "--validate=false", "-f", "-", stdin=manifest)
 
 
-def _start_webhook(cluster: LocalCluster, held: ExitStack) -> None:
-    directory = Path(held.enter_context(TemporaryDirectory(prefix="pybernetes-webhook-")))
-    server = held.enter_context(WebhookServer(directory, _deny))
+def _start_webhook(cluster: LocalCluster, stack: ExitStack) -> None:
+    directory = Path(stack.enter_context(TemporaryDirectory(prefix="pybernetes-webhook-")))
+    server = stack.enter_context(WebhookServer(directory, _deny))
     ca = base64.b64encode(server.files.ca.read_bytes()).decode()
     _apply(cluster, [shop.webhook({"url": f"{server.url}/validate", "caBundle": ca})])
     probe = ["kubectl", "-n", shop.NAMESPACE, "run", "coupons", "--image=none", "--dry-run=server"]
@@ -123,5 +123,8 @@ def _invisible(cluster: LocalCluster, faults: dict[str, Fault]) -> list[str]:
         name
         for name, fault in faults.items()
         if fault.symptom
-        and not any(of.startswith(fault.name) and fault.symptom in text for of, text in texts)
+        and not any(
+            object_name.startswith(fault.name) and fault.symptom in text
+            for object_name, text in texts
+        )
     ]

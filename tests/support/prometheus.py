@@ -23,7 +23,7 @@ from .requirements import require
 
 INTERVAL: Final = "2s"
 REQUEST_S: Final = 30.0
-OF_LATENCY: Final = ("APIServerSlow", "StoreSlowDisk")
+LATENCY_ALERTS: Final = ("APIServerSlow", "StoreSlowDisk")
 """Latency alerts, which may legitimately fire on a busy test machine."""
 PACKAGE: Final = Path(configuration.__file__).parent
 
@@ -55,22 +55,30 @@ class Prometheus:
     def alerts(self) -> list[Json]:
         """Return the pending and firing alerts, except those of latency."""
         found = self.get("alerts")["alerts"]
-        return [each for each in found if each["labels"]["alertname"] not in OF_LATENCY]
+        return [each for each in found if each["labels"]["alertname"] not in LATENCY_ALERTS]
 
     def targets(self) -> list[tuple[str, str, str]]:
         """Return the job, the node or else the instance, and the health or error of each target."""
         return sorted(
-            (labels["job"], labels.get("node", labels["instance"]), it["lastError"] or it["health"])
-            for it in self.get("targets")["activeTargets"]
-            for labels in [it["labels"]]
+            (
+                labels["job"],
+                labels.get("node", labels["instance"]),
+                target["lastError"] or target["health"],
+            )
+            for target in self.get("targets")["activeTargets"]
+            for labels in [target["labels"]]
         )
 
     def wait_for_targets(self, expected: list[tuple[str, str]]) -> None:
         """Wait until exactly these jobs and instances are up; a kubelet has three targets."""
-        wanted = sorted(
-            (*it, "up") for it in expected for _ in range(3 if it[0] == "kubelet" else 1)
+        expected_health = sorted(
+            (*target, "up")
+            for target in expected
+            for _ in range(3 if target[0] == "kubelet" else 1)
         )
-        until_empty(lambda: [] if (found := self.targets()) == wanted else [found, wanted])
+        until_empty(
+            lambda: [] if (found := self.targets()) == expected_health else [found, expected_health]
+        )
 
 
 def until_empty(problems: Callable[[], Any]) -> None:

@@ -25,8 +25,8 @@ def condition(
     type_: str, status: str, reason: str = "", message: str = "", age: int = OLD_S
 ) -> Json:
     """Return a status condition."""
-    said = {"type": type_, "status": status, "reason": reason, "message": message}
-    return said | {"lastTransitionTime": ago(age)}
+    fields = {"type": type_, "status": status, "reason": reason, "message": message}
+    return fields | {"lastTransitionTime": ago(age)}
 
 
 def running(age: int = OLD_S) -> Json:
@@ -54,7 +54,7 @@ def crashing(code: int = 1, reason: str = "Error", lasted: int = 1) -> Json:
 def brief(findings: list[Finding]) -> list[str]:
     """Return the severity, reason and chain of each finding."""
     return [
-        " ".join([each.severity, each.reason, *(f"{it.kind}/{it.name}" for it in each.chain)])
+        " ".join([each.severity, each.reason, *(f"{ref.kind}/{ref.name}" for ref in each.chain)])
         for each in findings
     ]
 
@@ -91,8 +91,10 @@ class Scene:
         if view.resource.namespaced:
             metadata["namespace"] = "shop"
         if owner is not None:
-            its = owner.metadata
-            metadata["ownerReferences"] = [owners.reference(owner.resource, its.name, its.uid)]
+            owner_meta = owner.metadata
+            metadata["ownerReferences"] = [
+                owners.reference(owner.resource, owner_meta.name, owner_meta.uid)
+            ]
         obj = msgspec.convert({"metadata": metadata | (meta or {}), **fields}, view)
         self.snapshot.put(obj)
         return obj
@@ -112,14 +114,14 @@ class Scene:
         status = {"name": "main", **(status or {"state": running(), "ready": True})}
         age = options.get("age", OLD_S)
         ready = condition("Ready", str(bool(status.get("ready"))), age=age)
-        whole = {"phase": "Running", "podIP": "10.0.0.2", "conditions": [ready]}
+        defaults = {"phase": "Running", "podIP": "10.0.0.2", "conditions": [ready]}
         main = {"name": "main", "image": "web:1", **(container or {})}
         return self.add(
             "Pod",
             name,
             meta={"labels": {"app": name.partition("-")[0]}, **(meta or {})},
             spec={"nodeName": "node-1", "containers": [main], **(spec or {})},
-            status=whole | {"containerStatuses": [status], **(pod_status or {})},
+            status=defaults | {"containerStatuses": [status], **(pod_status or {})},
             **options,
         )
 
@@ -146,9 +148,9 @@ class Scene:
         """Add a Deployment and its ReplicaSet, both with these conditions."""
         status = {"replicas": replicas, "updatedReplicas": replicas, "conditions": conditions}
         status["availableReplicas"] = available
-        top = self.workload("Deployment", name, status, {"replicas": replicas})
-        return top, self.workload(
-            "ReplicaSet", f"{name}-1", status, {"replicas": replicas}, owner=top
+        deployment = self.workload("Deployment", name, status, {"replicas": replicas})
+        return deployment, self.workload(
+            "ReplicaSet", f"{name}-1", status, {"replicas": replicas}, owner=deployment
         )
 
     def service(self, name: str, target: int | str = 8080, age: int = OLD_S, **spec: Any) -> Any:
@@ -172,7 +174,7 @@ class Scene:
 
     def event(
         self,
-        about: Any,
+        obj: Any,
         reason: str,
         message: str,
         *,
@@ -181,8 +183,8 @@ class Scene:
         count: int = 3,
     ) -> Any:
         """Add a Warning event; that of a pod is about its container."""
-        meta = about.metadata
-        involved = {"kind": about.kind, "namespace": meta.namespace, "name": meta.name}
+        meta = obj.metadata
+        involved = {"kind": obj.kind, "namespace": meta.namespace, "name": meta.name}
         return self.add(
             "Event",
             f"{meta.name}.{reason}.{last}",

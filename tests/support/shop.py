@@ -21,7 +21,9 @@ while True:
         except OSError as error:
             print(error, flush=True)
 """
-_GREEDY = "import signal; print('loading the model'); model = b'x' * (128 << 20); signal.pause()"
+_MEMORY_HOG = (
+    "import signal; print('loading the model'); model = b'x' * (128 << 20); signal.pause()"
+)
 
 
 def namespace(name: str) -> Json:
@@ -44,8 +46,8 @@ def storefront(version: str) -> list[Json]:
 def faulty(registry: str) -> dict[str, list[Json]]:
     """Return the objects of each fault. `registry` is the address of one without images."""
     crash = f"echo '{CRASH_LOG[0]}'; echo '{CRASH_LOG[1]}' >&2; exit 1"
-    greedy = {
-        "command": ["python3", "-uIS", "-c", _GREEDY],
+    memory_hog = {
+        "command": ["python3", "-uIS", "-c", _MEMORY_HOG],
         "resources": {"requests": {"cpu": "10m"}, "limits": {"memory": "32Mi"}},
     }
     absent = {"image": f"{registry}/shop/search:2.4.1", "imagePullPolicy": "IfNotPresent"}
@@ -56,7 +58,7 @@ def faulty(registry: str) -> dict[str, list[Json]]:
     legacy["metadata"]["finalizers"] = ["example.com/deregister"]
     return {
         "crash-loop": [_workload("checkout", {"command": ["sh", "-c", crash]})],
-        "oom-kill": [_workload("recommender", greedy)],
+        "oom-kill": [_workload("recommender", memory_hog)],
         "image-pull": [_workload("search", absent | {"command": None})],
         "failing-probe": [_workload("inventory", _server("503 Service Unavailable"))],
         "unschedulable": [_workload("forecast", {"resources": {"requests": {"cpu": "512"}}})],
@@ -129,7 +131,7 @@ def _isolated() -> list[Json]:
 
 def _without_requests() -> list[Json]:
     target = {"type": "Utilization", "averageUtilization": 70}
-    autoscaler = _object(
+    hpa = _object(
         "autoscaling/v2",
         "HorizontalPodAutoscaler",
         "thumbnails",
@@ -137,7 +139,7 @@ def _without_requests() -> list[Json]:
         maxReplicas=4,
         metrics=[{"type": "Resource", "resource": {"name": "cpu", "target": target}}],
     )
-    return [_workload("thumbnails", {"resources": {}}), autoscaler]
+    return [_workload("thumbnails", {"resources": {}}), hpa]
 
 
 def _server(status: str = "200 OK") -> Json:

@@ -39,5 +39,5 @@ def _lines(*command: str) -> list[str]:
     """Return a program's output lines; none if it is not installed."""
     if shutil.which(command[0]) is None:
         return []
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    return done.stdout.splitlines()
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    return result.stdout.splitlines()

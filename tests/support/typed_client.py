@@ -37,23 +37,23 @@ class TypedClient:
     def __call__(self, name: str, request: Any, **metadata: str) -> Any:
         service, _, method_name = name.partition("/")
         method = self.pool.FindServiceByName(f"kube.{service}").methods_by_name[method_name]
-        given, returned = map(
+        request_class, response_class = map(
             message_factory.GetMessageClass, (method.input_type, method.output_type)
         )
 
         def serialize(each: Any) -> bytes:
-            each = given(**each) if isinstance(each, dict) else each
+            each = request_class(**each) if isinstance(each, dict) else each
             return each if isinstance(each, bytes) else each.SerializeToString()
 
-        ways = (method.client_streaming, method.server_streaming)
-        kind = "_".join("stream" if each else "unary" for each in ways)
-        call = getattr(self.channel, kind)(f"/kube.{name}", serialize, returned.FromString)
+        streaming = (method.client_streaming, method.server_streaming)
+        kind = "_".join("stream" if each else "unary" for each in streaming)
+        call = getattr(self.channel, kind)(f"/kube.{name}", serialize, response_class.FromString)
         pairs = [(k.replace("_", "-"), v) for k, v in (self.metadata | metadata).items()]
         if method.server_streaming:
             request = iter(request) if method.client_streaming else request
             return call(request, TIMEOUT_S, pairs)
-        response, done = call.with_call(request, TIMEOUT_S, pairs)
-        self.headers = list(done.initial_metadata())
+        response, completed = call.with_call(request, TIMEOUT_S, pairs)
+        self.headers = list(completed.initial_metadata())
         return response
 
 

@@ -185,7 +185,7 @@ class Procedure:
     async def _until(self, step: Callable[[], Awaitable[str]]) -> None:
         """Repeat a step while it returns what it waits for."""
         loop = asyncio.get_running_loop()
-        began_s, reported = loop.time(), ""
+        started_s, reported = loop.time(), ""
         while True:
             try:
                 awaited = await step()
@@ -193,7 +193,7 @@ class Procedure:
                 awaited = f"the API server: {error.message}"
             if not awaited:
                 return
-            waited_s = loop.time() - began_s
+            waited_s = loop.time() - started_s
             if waited_s >= self._timeout_s:
                 raise ClusterError(
                     f"timed out waiting for {awaited}. The cluster keeps working; run this command"

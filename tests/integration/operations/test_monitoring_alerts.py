@@ -25,7 +25,7 @@ from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.paths import MANIFESTS
 from tests.support.planted_faults import deploy_storefront, planted
 from tests.support.prometheus import (
-    OF_LATENCY,
+    LATENCY_ALERTS,
     Prometheus,
     alert_rules,
     dashboards,
@@ -194,7 +194,10 @@ def baseline_rules(healthy: Shop) -> list[Any]:
             return ["too few scrapes for the rules to have seen rates"]
         rules[:] = [rule for group in prometheus.get("rules")["groups"] for rule in group["rules"]]
         return [
-            alert for item in rules if item["name"] not in OF_LATENCY for alert in item["alerts"]
+            alert
+            for item in rules
+            if item["name"] not in LATENCY_ALERTS
+            for alert in item["alerts"]
         ]
 
     until_empty(active)
@@ -217,7 +220,7 @@ def test_no_alert_is_pending_or_firing_on_a_healthy_cluster(baseline_rules: list
         alert_rules(), "ok"
     )
     assert {item["name"] for item in baseline_rules if item["state"] != "inactive"} <= set(
-        OF_LATENCY
+        LATENCY_ALERTS
     )
 
 

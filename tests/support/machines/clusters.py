@@ -11,7 +11,7 @@ from .machine import Machine
 
 IMAGE = "busybox:lab"
 """The image is never pulled. Needs Debian's busybox-static."""
-MORE_APPLETS = (
+EXTRA_APPLETS = (
     *("date", "grep", "head", "hostname", "httpd", "ip", "mkdir", "nc", "nslookup", "ping"),
     *("tail", "timeout", "wc", "wget"),
 )
@@ -56,11 +56,11 @@ def load_busybox(*machines: Machine, programs: Sequence[Path] = ()) -> None:
 
 def busybox_archive(programs: Sequence[Path] = ()) -> bytes:
     """Return IMAGE as `docker save` writes it."""
-    more = [link(f"bin/{name}", "busybox") for name in MORE_APPLETS]
-    more += [Entry(f"bin/{each.name}", each.read_bytes(), mode=0o755) for each in programs]
+    entries = [link(f"bin/{name}", "busybox") for name in EXTRA_APPLETS]
+    entries += [Entry(f"bin/{each.name}", each.read_bytes(), mode=0o755) for each in programs]
     for library in sorted(shared_libraries(list(programs)) if programs else ()):
-        more.append(Entry(library.lstrip("/"), Path(library).read_bytes(), mode=0o755))
-    layers = {"base.tar": busybox(), "more.tar": layer(folder("tmp", 0o1777), *more)}
+        entries.append(Entry(library.lstrip("/"), Path(library).read_bytes(), mode=0o755))
+    layers = {"base.tar": busybox(), "more.tar": layer(folder("tmp", 0o1777), *entries)}
     config = image(*layers.values(), packed=layers.values(), Env=["PATH=/bin"], Cmd=["sh"]).config
     manifest = [{"Config": "config.json", "RepoTags": [IMAGE], "Layers": list(layers)}]
     files = {**layers, "config.json": config, "manifest.json": json.dumps(manifest).encode()}

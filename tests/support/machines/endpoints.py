@@ -14,7 +14,7 @@ from .machine import Machine
 from .namespaces import entered
 
 PORT: Final = 8000
-PATIENCE_S: Final = 60.0
+TIMEOUT_S: Final = 60.0
 ATTEMPT_S: Final = 0.5
 DATAGRAM_BYTES_MAX: Final = 65_535
 
@@ -54,16 +54,16 @@ class Endpoint:
     @contextmanager
     def serving(self) -> Iterator[None]:
         """Serve TCP and UDP on PORT. A TCP request ends when the client stops sending."""
-        with ExitStack() as held:
+        with ExitStack() as stack:
             for kind, serve in ((socket.SOCK_STREAM, self._tcp), (socket.SOCK_DGRAM, self._udp)):
-                server = held.enter_context(self.new_socket(kind))
+                server = stack.enter_context(self.new_socket(kind))
                 server.bind(("", PORT))
                 if kind == socket.SOCK_STREAM:
                     server.listen()
                 thread = threading.Thread(target=serve, args=(server,))
                 thread.start()
-                held.callback(thread.join)
-                held.callback(_interrupt, server)
+                stack.callback(thread.join)
+                stack.callback(_interrupt, server)
             yield
 
     def ask(
@@ -72,7 +72,7 @@ class Endpoint:
         port: int = PORT,
         kind: int = socket.SOCK_STREAM,
         size_bytes: int = 1,
-        timeout_s: float = PATIENCE_S,
+        timeout_s: float = TIMEOUT_S,
     ) -> tuple[str, str]:
         """Send one request; return the server's name and the client IP it saw. Raises OSError."""
         request = b"\0" + os.urandom(size_bytes - 1)
@@ -104,7 +104,7 @@ class Endpoint:
         return body if head[9:12] == "200" else head[9:12]
 
     def exchange(
-        self, address: str, port: int, request: bytes, kind: int, timeout_s: float = PATIENCE_S
+        self, address: str, port: int, request: bytes, kind: int, timeout_s: float = TIMEOUT_S
     ) -> bytes:
         """Send a datagram, or a request on a new connection; return the response."""
         with self.new_socket(kind) as client:
@@ -127,7 +127,7 @@ class Endpoint:
         # the client disconnected
         with connection, connection.makefile("rb") as stream, suppress(OSError):
             if not stream.peek(1).startswith(b"G"):
-                connection.settimeout(PATIENCE_S)
+                connection.settimeout(TIMEOUT_S)
                 connection.sendall(f"{self.name} {client}\n".encode() + stream.read())
                 return
             while (line := stream.readline().decode().lower()).strip():

@@ -65,8 +65,8 @@ class Etcd:
     def replace(self, old: Machine, new: Machine, through: Machine) -> None:
         """Remove the member of a dead machine, and add one on a new machine."""
         env = self.etcdctl_env(through)
-        listed = json.loads(through.run("etcdctl", "member", "list", "-w=json", env=env))
-        (member,) = (each for each in listed["members"] if each["name"] == old.name)
+        response = json.loads(through.run("etcdctl", "member", "list", "-w=json", env=env))
+        (member,) = (each for each in response["members"] if each["name"] == old.name)
         through.run("etcdctl", "member", "remove", f"{member['ID']:x}", env=env)
         peer = f"--peer-urls={_url(new, PEER_PORT)}"
         through.run("etcdctl", "member", "add", new.name, peer, env=env)

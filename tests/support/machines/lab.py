@@ -36,14 +36,14 @@ class Lab:
         """Where `pybernetes` is installed on the machines that are added from now on."""
         self.router = Router()
         self._dropped: list[tuple[Port | None, Port | None]] = []
-        self._held = ExitStack()
-        self._held.callback(self.router.close)
+        self._stack = ExitStack()
+        self._stack.callback(self.router.close)
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._held.close()
+        self._stack.close()
 
     def add(self, name: str, subnet: int = 0) -> Machine:
         """Boot a new machine with this hostname in subnet 0 or 1."""
@@ -62,7 +62,7 @@ class Lab:
         machine = kind(name, self.directory / name, self.router, port, self.env)
         machine.bin = self.bin
         self.machines[name] = machine
-        self._held.callback(machine.power_off)
+        self._stack.callback(machine.power_off)
         machine.boot()
         return machine
 

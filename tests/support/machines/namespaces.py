@@ -23,15 +23,15 @@ def new_network() -> int:
 @contextmanager
 def entered(namespace: int, kind: str) -> Iterator[None]:
     """Move this thread into a namespace; `kind` is `net` or `pid_for_children`."""
-    home = os.open(f"/proc/thread-self/ns/{kind}", os.O_RDONLY)
+    original = os.open(f"/proc/thread-self/ns/{kind}", os.O_RDONLY)
     try:
         _setns(namespace)
         try:
             yield
         finally:
-            _setns(home)
+            _setns(original)
     finally:
-        os.close(home)
+        os.close(original)
 
 
 def _setns(namespace: int) -> None:
@@ -39,21 +39,21 @@ def _setns(namespace: int) -> None:
         raise OSError(ctypes.get_errno(), "setns")
 
 
-def output_of(where: str, done: "subprocess.CompletedProcess[str]") -> str:
+def output_of(location: str, result: "subprocess.CompletedProcess[str]") -> str:
     """Return the standard output of a command. Raises AssertionError if it failed."""
     __tracebackhide__ = True
-    if done.returncode != 0:
-        command = shlex.join(map(str, done.args))
+    if result.returncode != 0:
+        command = shlex.join(map(str, result.args))
         raise AssertionError(
-            f"{where}: `{command}` ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+            f"{location}: `{command}` ended with {result.returncode}:\n{result.stdout}{result.stderr}"
         )
-    return done.stdout
+    return result.stdout
 
 
-def run_in(network: int, where: str, *command: str, stdin: str = "") -> str:
+def run_in(network: int, location: str, *command: str, stdin: str = "") -> str:
     """Run a command of the host in a network namespace. Raises AssertionError if it fails."""
     with entered(network, "net"):
-        done = subprocess.run(
+        result = subprocess.run(
             command,
             input=stdin,
             capture_output=True,
@@ -61,4 +61,4 @@ def run_in(network: int, where: str, *command: str, stdin: str = "") -> str:
             check=False,
             timeout=COMMAND_TIMEOUT_S,
         )
-    return output_of(where, done)
+    return output_of(location, result)

@@ -81,12 +81,12 @@ class SystemdMachine(Machine):
 
     def reboot(self) -> None:
         """Let systemd stop all units and exit, then boot again."""
-        ended = pidfd_open(self._init_pid)
+        pidfd = pidfd_open(self._init_pid)
         try:
             self.attempt("systemctl", "exit")  # it may be killed before it returns
-            assert select.select([ended], [], [], COMMAND_TIMEOUT_S)[0], "the shutdown hangs"
+            assert select.select([pidfd], [], [], COMMAND_TIMEOUT_S)[0], "the shutdown hangs"
         finally:
-            os.close(ended)
+            os.close(pidfd)
         self.power_off()
         self.boot()
 
@@ -112,9 +112,9 @@ class SystemdMachine(Machine):
         ) as init:
             try:
                 assert init.stdout is not None
-                said = init.stdout.readline()
-                assert said.strip().isdigit(), f"{self.name} did not boot: {said}"
-                self._init_pid = int(said)
+                line = init.stdout.readline()
+                assert line.strip().isdigit(), f"{self.name} did not boot: {line}"
+                self._init_pid = int(line)
                 yield init
             finally:
                 init.kill()

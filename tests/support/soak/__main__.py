@@ -25,10 +25,10 @@ def main() -> int:
     if missing := [name for name in ("kubectl", "helm") if shutil.which(name) is None]:
         parser.error(f"{' and '.join(missing)} not found: run `make clients`")
     directory = Path(tempfile.mkdtemp(prefix="soak-"))
-    result = run(minutes * 60, directory, _say)
-    _say(report(result))
+    result = run(minutes * 60, directory, _echo)
+    _echo(report(result))
     if result.problems:
-        _say(f"Logs: {directory / 'cluster' / 'logs'}")
+        _echo(f"Logs: {directory / 'cluster' / 'logs'}")
         return 1
     shutil.rmtree(directory)
     return 0
@@ -37,9 +37,11 @@ def main() -> int:
 def report(result: Result) -> str:
     """Return the closing tables and the verdict."""
     lines = ["", f"{'activity':28}{'times':>6}{'median s':>10}{'slowest s':>11}"]
-    for name, taken in result.durations_s.items():
-        if taken:
-            lines.append(f"{name:28}{len(taken):6}{median(taken):10.1f}{max(taken):11.1f}")
+    for name, durations_s in result.durations_s.items():
+        if durations_s:
+            lines.append(
+                f"{name:28}{len(durations_s):6}{median(durations_s):10.1f}{max(durations_s):11.1f}"
+            )
     lines += [
         f"{result.certificates} API server certificates and {result.tokens} service account"
         f" tokens were used; each was valid for {LIFETIME_S} s.",
@@ -57,7 +59,7 @@ def report(result: Result) -> str:
     return "\n".join([*lines, "", *(result.problems or [passed])])
 
 
-def _say(text: str) -> None:
+def _echo(text: str) -> None:
     sys.stdout.write(text + "\n")
     sys.stdout.flush()
 

@@ -59,13 +59,13 @@ class Activities:
 
     def upgrade_release(self) -> None:
         """Run `helm upgrade`, and reach the new revision through its Service."""
-        homes = {f"HELM_{it}_HOME": str(self._directory / "helm") for it in ("CACHE", "CONFIG")}
-        said = run(
+        homes = {f"HELM_{each}_HOME": str(self._directory / "helm") for each in ("CACHE", "CONFIG")}
+        output = run(
             *("helm", "upgrade", "--install", "web", self._directory / "chart", "--output=json"),
             *("--wait", "--history-max=3", f"--timeout={WAIT_S}s"),
             env={**self._cluster.environment, **homes},
         )
-        revision = str(orjson.loads(said)["version"]).encode()
+        revision = str(orjson.loads(output)["version"]).encode()
         address = self._get("/api/v1/namespaces/default/services/web")["spec"]["clusterIP"]
 
         def is_served() -> bool:
@@ -137,7 +137,7 @@ class Activities:
 
         def is_ready() -> bool:
             found = self._cluster.processes().values()
-            return all(it["state"] == "ready" and it["pid"] != killed for it in found)
+            return all(each["state"] == "ready" and each["pid"] != killed for each in found)
 
         _retry(is_ready, f"{name} is ready again")
         self.check_data()
@@ -145,8 +145,8 @@ class Activities:
     def check_data(self) -> None:
         """Assert that the stored objects are readable and unchanged."""
         secrets = {each["metadata"]["name"]: each["data"] for each in self._get(SECRETS)["items"]}
-        wanted = {**self._large, "probe": manifests.secret("probe", b"kept")["data"]}
-        changed = [name for name, data in wanted.items() if secrets.get(name) != data]
+        expected = {**self._large, "probe": manifests.secret("probe", b"kept")["data"]}
+        changed = [name for name, data in expected.items() if secrets.get(name) != data]
         assert not changed, f"Secrets are lost or changed: {changed}"
         notes = {each["metadata"]["name"]: each["text"] for each in self._get(self._notes)["items"]}
         assert notes.get("kept") == "kept", "a custom resource is lost or changed"

@@ -47,8 +47,8 @@ def judge(measure: str, samples: Sequence[float]) -> Trend:
     if size < WINDOW_SAMPLES_MIN:
         return Trend(Verdict.TOO_SHORT, (max(samples),))
     recent = samples[-size * WINDOWS :]
-    windows = [recent[at : at + size] for at in range(0, len(recent), size)]
-    noise = max(NOISE[measure], SWING_SHARE * min(max(it) - min(it) for it in windows))
+    windows = [recent[start : start + size] for start in range(0, len(recent), size)]
+    noise = max(NOISE[measure], SWING_SHARE * min(max(window) - min(window) for window in windows))
     grows = all(
         min(min(later) - min(earlier), max(later) - max(earlier)) > noise
         for earlier, later in pairwise(windows)

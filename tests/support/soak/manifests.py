@@ -64,14 +64,14 @@ def write_chart(directory: Path) -> None:
 
 def encryption(keys: Sequence[int]) -> Json:
     """Return an EncryptionConfiguration for Secrets that writes with the first key."""
-    listed = [
+    entries = [
         {"name": f"key-{key}", "secret": _base64(hashlib.sha256(b"%d" % key).digest())}
         for key in keys
     ]
     return {
         "apiVersion": "apiserver.config.k8s.io/v1",
         "kind": "EncryptionConfiguration",
-        "resources": [{"resources": ["secrets"], "providers": [{"aesgcm": {"keys": listed}}]}],
+        "resources": [{"resources": ["secrets"], "providers": [{"aesgcm": {"keys": entries}}]}],
     }
 
 
@@ -83,8 +83,13 @@ def crd(*versions: int) -> Json:
         "scope": "Namespaced",
         "names": {"plural": "notes", "kind": "Note"},
         "versions": [
-            {"name": f"v{it}", "served": True, "storage": it == versions[-1], "schema": schema}
-            for it in versions
+            {
+                "name": f"v{version}",
+                "served": True,
+                "storage": version == versions[-1],
+                "schema": schema,
+            }
+            for version in versions
         ],
     }
     return _object(

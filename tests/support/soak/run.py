@@ -52,7 +52,7 @@ class Result:
     @property
     def problems(self) -> list[str]:
         """Everything that makes the run fail."""
-        growing = [key for key, it in self.trends.items() if it.verdict is Verdict.GROWS]
+        growing = [key for key, trend in self.trends.items() if trend.verdict is Verdict.GROWS]
         leaks = [f"{subject}: {measure} does not level off" for subject, measure in growing]
         return [self.failure, *leaks] if self.failure else leaks
 
@@ -61,7 +61,7 @@ class _Failed(Exception):
     """An activity failed; later ones would build on it."""
 
 
-def run(seconds: float, directory: Path, say: Callable[[str], None]) -> Result:
+def run(seconds: float, directory: Path, echo: Callable[[str], None]) -> Result:
     """Run in an empty directory. The cluster is stopped afterwards; its files stay."""
     result, cluster = Result(), LocalCluster(directory / "cluster")
     activities = Activities(cluster, directory)
@@ -76,7 +76,7 @@ def run(seconds: float, directory: Path, say: Callable[[str], None]) -> Result:
     try:
         _perform(result, "up", partial(local_cluster.run, *command, env=env))
         _perform(result, "prepare", activities.prepare)
-        _rounds(seconds, cluster, activities, result, say)
+        _rounds(seconds, cluster, activities, result, echo)
         _perform(result, "restart", partial(activities.restart, "apiserver"))
     except _Failed as error:
         result.failure = str(error)
@@ -92,9 +92,9 @@ def _rounds(
     cluster: LocalCluster,
     activities: Activities,
     result: Result,
-    say: Callable[[str], None],
+    echo: Callable[[str], None],
 ) -> None:
-    spec, began = cluster.spec, time.monotonic()
+    spec, started_s = cluster.spec, time.monotonic()
     work = {
         "objects at the size limits": activities.write_large_objects,
         "Helm upgrade": activities.upgrade_release,
@@ -112,13 +112,13 @@ def _rounds(
         for key, value in usage.measure(spec).items():
             result.samples[key].append(value)
 
-    while not result.samples or time.monotonic() - began < seconds:
+    while not result.samples or time.monotonic() - started_s < seconds:
         for name, activity in work.items():
             _perform(result, name, activity)
         result.rounds += 1
         restarts = len(result.durations_s["restart"])
         due = len(targets) - restarts
-        if time.monotonic() - began < seconds * RESTARTS_SHARE:
+        if time.monotonic() - started_s < seconds * RESTARTS_SHARE:
             due = 1
         killed = [next(victims) for _ in range(due)]
         for name in killed:
@@ -127,13 +127,15 @@ def _rounds(
         if not killed:
             _perform(result, "measure", measure)
         note = f"restarted {', '.join(killed)}" if killed else "measured"
-        say(f"{time.monotonic() - began:5.0f} s of {seconds:.0f}: round {result.rounds}, {note}")
+        echo(
+            f"{time.monotonic() - started_s:5.0f} s of {seconds:.0f}: round {result.rounds}, {note}"
+        )
 
 
 def _perform(result: Result, name: str, activity: Callable[[], object]) -> None:
-    began = time.monotonic()
+    started_s = time.monotonic()
     try:
         activity()
     except (AssertionError, ClusterError, OSError, subprocess.TimeoutExpired) as error:
         raise _Failed(f"{name} failed in round {result.rounds + 1}: {str(error)[:2000]}") from None
-    result.durations_s[name].append(time.monotonic() - began)
+    result.durations_s[name].append(time.monotonic() - started_s)

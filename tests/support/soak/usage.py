@@ -49,7 +49,9 @@ def check_logs(spec: ClusterSpec) -> None:
 def _anonymous_mib(pid: int) -> float:
     """Unlike PSS, this does not rise as a forked process copies the pages that it shared."""
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
-    return sum(int(it.split()[1]) for it in lines if it.startswith(("RssAnon", "VmSwap"))) / 1024
+    return (
+        sum(int(line.split()[1]) for line in lines if line.startswith(("RssAnon", "VmSwap"))) / 1024
+    )
 
 
 def _bytes_below(directory: Path) -> int:

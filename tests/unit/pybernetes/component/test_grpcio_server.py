@@ -26,7 +26,7 @@ class Shared:
         self.files = issue(ca, "dev", ("devs",), ("127.0.0.1",), directory)
         self.rpc = RpcServer("127.0.0.1:0", self.files, pair=Pair.GRPCIO)
         self.entered, self.released = asyncio.Event(), asyncio.Event()
-        methods = {"Who": self.who, "Echo": self.echo}
+        methods = {"Who": self.identify, "Echo": self.echo}
         handlers = {k: grpc.unary_unary_rpc_method_handler(v) for k, v in methods.items()}
         self.rpc.server.add_generic_rpc_handlers(
             [grpc.method_handlers_generic_handler("Test", handlers)]
@@ -40,7 +40,7 @@ class Shared:
     async def page(self, request, reply) -> None:
         await reply.respond(404, (), b"")
 
-    async def who(self, request: bytes, context) -> bytes:
+    async def identify(self, request: bytes, context) -> bytes:
         identity = peer_identity(context)
         name = f"{identity.user} {identity.groups}" if identity else "nobody"
         return f"{name} at {context.peer().rpartition(':')[0]}".encode()
@@ -69,7 +69,7 @@ async def shared(directory: Path, *, needs_certificate: bool = False) -> AsyncIt
             await server.rpc.drain(0)
 
 
-async def who(channel: grpc.aio.Channel) -> str:
+async def identify(channel: grpc.aio.Channel) -> str:
     async with channel:
         try:
             return (await channel.unary_unary("/Test/Who")(b"")).decode()
@@ -78,26 +78,29 @@ async def who(channel: grpc.aio.Channel) -> str:
 
 
 @pytest.mark.parametrize(
-    ("needs_certificate", "stranger"),
+    ("needs_certificate", "unauthenticated"),
     [(False, "nobody at ipv4:127.0.0.1"), (True, "UNAUTHENTICATED")],
 )
-async def test_handlers_see_the_real_caller(
-    tmp_path: Path, needs_certificate: bool, stranger: str
+async def test_handlers_get_the_client_identity_and_address(
+    tmp_path: Path, needs_certificate: bool, unauthenticated: str
 ) -> None:
     async with shared(tmp_path / "ours", needs_certificate=needs_certificate) as port:
-        assert await who(port.dial(port.files)) == "dev ('devs',) at ipv4:127.0.0.1"
-        assert await who(port.dial(None)) == stranger
+        assert await identify(port.dial(port.files)) == "dev ('devs',) at ipv4:127.0.0.1"
+        assert await identify(port.dial(None)) == unauthenticated
         other = issue(make_ca(tmp_path / "other"), "dev", (), (), tmp_path / "other")
-        assert await who(port.dial(TlsFiles(port.files.ca, other.cert, other.key))) == stranger
+        assert (
+            await identify(port.dial(TlsFiles(port.files.ca, other.cert, other.key)))
+            == unauthenticated
+        )
 
 
-async def test_a_call_that_did_not_pass_the_front_is_refused(tmp_path: Path) -> None:
+async def test_call_that_bypasses_the_front_is_rejected(tmp_path: Path) -> None:
     async with shared(tmp_path) as port:
         channel = grpc.aio.insecure_channel(port.rpc.accept.address, OPTIONS)
-        assert await who(channel) == "UNAUTHENTICATED"
+        assert await identify(channel) == "UNAUTHENTICATED"
 
 
-async def test_a_call_in_flight_finishes_during_a_drain(tmp_path: Path) -> None:
+async def test_call_in_flight_finishes_during_drain(tmp_path: Path) -> None:
     message = bytes(range(256))
     async with shared(tmp_path) as port, port.dial(port.files) as channel:
         call = channel.unary_unary("/Test/Echo")(message)

@@ -38,7 +38,7 @@ async def responder(channel):
 
 
 @pytest.mark.parametrize("pair", Pair)
-async def test_a_file_is_read_at_each_connection_and_each_server_has_its_own_name(tmp_path, pair):
+async def test_target_file_is_reread_on_reconnect_with_per_server_tls_names(tmp_path, pair):
     ca = make_ca(tmp_path)
     hosts = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
     served = [await serve(each, issue(ca, f"s{each}", (), (each,), tmp_path)) for each in hosts]
@@ -59,7 +59,7 @@ async def test_a_file_is_read_at_each_connection_and_each_server_has_its_own_nam
 
 
 @pytest.mark.parametrize("pair", Pair)
-async def test_a_silent_server_is_skipped_and_the_only_live_one_is_kept(pair):
+async def test_unresponsive_server_is_skipped_and_only_live_server_is_kept(pair):
     server, address = await serve("127.0.0.2")
     with socket.create_server(("127.0.0.1", 0)) as silent:
         target = f"127.0.0.1:{silent.getsockname()[1]},{address}"
@@ -70,7 +70,7 @@ async def test_a_silent_server_is_skipped_and_the_only_live_one_is_kept(pair):
     await server.drain(0)
 
 
-async def test_a_missing_file_is_named_and_used_once_it_exists(tmp_path):
+async def test_missing_target_file_is_reported_and_used_once_created(tmp_path):
     file = tmp_path / "api-servers"
     server, address = await serve("127.0.0.1")
     async with dial(f"file:{file}", None, pair=Pair.H2) as channel:
@@ -81,7 +81,7 @@ async def test_a_missing_file_is_named_and_used_once_it_exists(tmp_path):
     await server.drain(0)
 
 
-def test_servers_that_failed_are_tried_last_and_the_latest_failure_last_of_all():
+def test_failed_servers_are_tried_last_in_order_of_failure():
     servers = targets.Targets("a:1,b:1,c:1")
     servers.failed("b:1")
     servers.failed("a:1")
@@ -89,7 +89,7 @@ def test_servers_that_failed_are_tried_last_and_the_latest_failure_last_of_all()
 
 
 @pytest.mark.parametrize("target", ["", "file:", "a", "a:1,", "a:0", "a:65536", ":1", "a:1, b:1"])
-def test_a_malformed_target_is_refused(target):
+def test_malformed_target_is_rejected(target):
     with pytest.raises(ValueError, match=r"host:port|path is missing"):
         targets.check(target)
 
@@ -108,7 +108,7 @@ async def test_an_invalid_host_name_is_skipped(tmp_path):
     await server.drain(0)
 
 
-async def test_a_connection_gets_the_failover_limits_when_its_list_gains_a_server(tmp_path):
+async def test_failover_limits_apply_when_a_second_target_is_added(tmp_path):
     file = tmp_path / "api-servers"
     server, address = await serve("127.0.0.1")
     file.write_text(address)
