@@ -166,7 +166,7 @@ def store() -> Dashboard:
 
 
 def scheduler() -> Dashboard:
-    """How many pods wait for a node, why, and for how long?"""
+    """Pending pods, scheduling failures and scheduling latency."""
     job, variables, counts = _job("kube-scheduler")
     attempts = "scheduler_schedule_attempts_total"
     waited = "scheduler_pod_scheduling_sli_duration_seconds"
@@ -208,7 +208,7 @@ def scheduler() -> Dashboard:
 
 
 def proxy() -> Dashboard:
-    """How fast do Services follow their pods, and how do Ingresses respond?"""
+    """Service endpoint programming latency, and Ingress traffic."""
     job, variables, counts = _job("kube-proxy")
     sync, late = "kubeproxy_sync_proxy_rules", "kubeproxy_network_programming_duration_seconds"
     counter, route = "pybernetes_gateway_requests_total", "{{route}}"

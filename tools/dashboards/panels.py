@@ -13,7 +13,7 @@ from grafana_foundation_sdk.models.prometheus import PromQueryFormat, QueryEdito
 
 Panel = stats.Panel | graphs.Panel | tables.Panel
 Steps = Sequence[tuple[float | None, str]]
-"""Thresholds: from which value on, which color. The first value is None."""
+"""Thresholds, as pairs of a lower bound and a color. The first bound is None."""
 
 DATASOURCE = model.DataSourceRef(type_val="prometheus", uid="${datasource}")
 TAG = "pybernetes"

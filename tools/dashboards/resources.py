@@ -1,4 +1,4 @@
-"""The dashboards of what runs on a cluster: the overview, workloads and nodes."""
+"""The dashboards of a cluster's resources: the overview, workloads and nodes."""
 
 from grafana_foundation_sdk.models.dashboard import Dashboard
 from panels import (
@@ -31,7 +31,7 @@ ALERT_SUBJECTS = (
     "job node instance pod deployment statefulset daemonset job_name resourcequota name route"
     " flow_schema"
 )
-"""The labels that say what an alert is about."""
+"""The labels that identify an alert's subject."""
 ACTIVE = 'max by (namespace, pod) (kube_pod_status_phase{phase=~"Pending|Running"}) == 1'
 
 
@@ -62,7 +62,7 @@ def _phases(selector: str) -> Panel:
 
 
 def cluster() -> Dashboard:
-    """Is anything wrong, and how full is the cluster?"""
+    """Cluster health and capacity."""
     names = ", ".join(f'"{each}"' for each in ALERT_SUBJECTS.split())
     named = f'label_join(ALERTS{{alertstate="firing"}}, "object", " ", {names})'
     trimmed = f'label_replace({named}, "object", "$1", "object", " *(.*?) *")'
@@ -152,7 +152,7 @@ def _workload_health() -> list[list[Panel]]:
 
 
 def workloads() -> Dashboard:
-    """Which workloads lack pods, and what do the pods use?"""
+    """Workload health and pod resource usage."""
     containers, by, legend = f"{CONTAINERS},{POD}", "namespace, pod", "{{namespace}}/{{pod}}"
     cpu = {"used": _cpu(containers)}
     memory = {"used": _memory(containers)}
@@ -199,7 +199,7 @@ def workloads() -> Dashboard:
 
 
 def nodes() -> Dashboard:
-    """Which nodes are unhealthy or full, and how fast do their agents work?"""
+    """Node health, node usage and kubelet latency."""
     condition = "kube_node_status_condition"
     pressure = f'{condition}{{condition=~".+Pressure",status="true",{NODE}}}'
     summary = [

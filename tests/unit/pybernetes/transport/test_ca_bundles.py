@@ -1,4 +1,4 @@
-"""A process shares one bundle for each CA file, and its followers hear of changes."""
+"""A process shares one bundle for each CA file, and its followers are notified of changes."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""Connections of clients that never authenticate: they time out, and make room for others."""
+"""Unauthenticated connections time out, and are closed to make room for new ones."""
 
 import asyncio
 import ssl

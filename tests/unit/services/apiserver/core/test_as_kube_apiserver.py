@@ -1,4 +1,6 @@
-"""Answers that kube-apiserver gave to the same requests, and objects from earlier releases."""
+"""Responses that match kube-apiserver's for the same requests, and objects from earlier
+releases.
+"""
 
 import json
 from typing import Any
