@@ -75,10 +75,10 @@ def is_suitable(name: str, path: Path) -> bool:
     command = (path, "version", "--client" if name == "kubectl" else "--short")
     env = {**os.environ, "KUBECONFIG": os.devnull}  # some wrappers choose a version by the cluster
     try:
-        done = subprocess.run(command, capture_output=True, text=True, env=env, check=False)
+        result = subprocess.run(command, capture_output=True, text=True, env=env, check=False)
     except OSError:
         return False
-    found = re.search(r"v(\d+\.\d+\.)", done.stdout)
+    found = re.search(r"v(\d+\.\d+\.)", result.stdout)
     return found is not None and VERSIONS[name].startswith(found[1])
 
 

@@ -21,18 +21,20 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--check", action="store_true", help="fail if the files are stale")
     is_check = parser.parse_args().check
-    wanted = {
+    generated = {
         f"{make.__name__}.json": json.dumps(make(), cls=JSONEncoder, indent=1) + "\n"
         for make in DASHBOARDS
     }
-    found = {each.name: each.read_text() for each in OUTPUT.iterdir()}
-    stale = sorted(name for name in {*wanted, *found} if wanted.get(name) != found.get(name))
+    existing = {each.name: each.read_text() for each in OUTPUT.iterdir()}
+    stale = sorted(
+        name for name in {*generated, *existing} if generated.get(name) != existing.get(name)
+    )
     if is_check and stale:
         print(f"Stale: {', '.join(stale)}. Run `make dashboards`.", file=sys.stderr)
         return 1
     for name in stale:
-        if name in wanted:
-            (OUTPUT / name).write_text(wanted[name])
+        if name in generated:
+            (OUTPUT / name).write_text(generated[name])
         else:
             (OUTPUT / name).unlink()
     return 0

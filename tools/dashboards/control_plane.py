@@ -38,8 +38,8 @@ def _job(name: str) -> tuple[str, list[QueryVariable], list[Panel]]:
 
 def _failing(counter: str, selector: str) -> str:
     """Return the share of 5xx responses. It is 0, not empty, while there are none."""
-    bad, every = rate(f'{counter}{{{selector},code=~"5.."}}'), rate(f"{counter}{{{selector}}}")
-    return f"({bad} or 0 * {every}) / {every}"
+    errors, total = rate(f'{counter}{{{selector},code=~"5.."}}'), rate(f"{counter}{{{selector}}}")
+    return f"({errors} or 0 * {total}) / {total}"
 
 
 def apiserver() -> Dashboard:
@@ -62,12 +62,12 @@ def apiserver() -> Dashboard:
         graph("By resource", {"{{verb}} {{resource}}": top(by_resource)}, "reqps"),
         graph("4xx and 5xx", {"{{code}} {{verb}} {{resource}}": top(failures)}, "reqps"),
     ]
-    of_store = quantile(0.99, "etcd_request_duration_seconds", job, "operation")
+    store_latency = quantile(0.99, "etcd_request_duration_seconds", job, "operation")
     slowest = top(f"{quantile(0.99, latency, short, 'verb, resource')} > 0")
     latencies = [
         graph("All requests", percentiles(latency, short), "s", steps=slow),
         graph("By resource, p99", {"{{verb}} {{resource}}": slowest}, "s", steps=slow),
-        graph("Requests to the store, p99", {"{{operation}}": of_store}, "s"),
+        graph("Requests to the store, p99", {"{{operation}}": store_latency}, "s"),
     ]
     flow, level = "apiserver_flowcontrol", "{{priority_level}}"
     seats = f"sum by (priority_level) ({flow}_current_executing_seats{{{job}}})"
@@ -169,14 +169,14 @@ def scheduler() -> Dashboard:
     """Pending pods, scheduling failures and scheduling latency."""
     job, variables, counts = _job("kube-scheduler")
     attempts = "scheduler_schedule_attempts_total"
-    waited = "scheduler_pod_scheduling_sli_duration_seconds"
+    wait_metric = "scheduler_pod_scheduling_sli_duration_seconds"
     unschedulable = f'sum(scheduler_pending_pods{{{job},queue="unschedulable"}})'
     summary = [
         *counts,
         stat("Leaders", f"sum(leader_election_master_status{{{job}}})", steps=ONE_IS_GOOD),
         stat("Pods scheduled", rate(f'{attempts}{{{job},result="scheduled"}}'), "ops"),
         stat("Unschedulable pods", unschedulable, steps=NONE_IS_USUAL),
-        stat("Time to schedule, p99", quantile(0.99, waited, job), "s", limits(1, 5)),
+        stat("Time to schedule, p99", quantile(0.99, wait_metric, job), "s", limits(1, 5)),
     ]
     pending = f"sum by (queue) (scheduler_pending_pods{{{job}}})"
     rejected = f"sum by (plugin) (scheduler_unschedulable_pods{{{job}}})"
@@ -195,7 +195,7 @@ def scheduler() -> Dashboard:
     algorithm = percentiles("scheduler_scheduling_algorithm_duration_seconds", job)
     work = [
         graph("Attempts", results, "ops"),
-        graph("Time from queue to binding", percentiles(waited, job), "s"),
+        graph("Time from queue to binding", percentiles(wait_metric, job), "s"),
         graph("Time to filter and score", algorithm, "s"),
     ]
     sections = {
@@ -210,13 +210,16 @@ def scheduler() -> Dashboard:
 def proxy() -> Dashboard:
     """Service endpoint programming latency, and Ingress traffic."""
     job, variables, counts = _job("kube-proxy")
-    sync, late = "kubeproxy_sync_proxy_rules", "kubeproxy_network_programming_duration_seconds"
+    sync, delay_metric = (
+        "kubeproxy_sync_proxy_rules",
+        "kubeproxy_network_programming_duration_seconds",
+    )
     counter, route = "pybernetes_gateway_requests_total", "{{route}}"
     requests = f"{counter}{{{job}}}"
     summary = [
         *counts,
         stat("Client and backend connections", f"sum(pybernetes_proxy_sockets{{{job}}})"),
-        stat("Endpoint delay, p99", quantile(0.99, late, job), "s", limits(2, 10)),
+        stat("Endpoint delay, p99", quantile(0.99, delay_metric, job), "s", limits(2, 10)),
         stat("Ingress requests", rate(requests), "reqps"),
         stat("Ingress 5xx responses", _failing(counter, job), "percentunit", ERRORS),
     ]
@@ -227,7 +230,7 @@ def proxy() -> Dashboard:
     services = [
         graph("Changes", changes, "ops"),
         graph("Time to apply a routing table", percentiles(f"{sync}_duration_seconds", job), "s"),
-        graph("Delay from pod change to route", percentiles(late, job), "s"),
+        graph("Delay from pod change to route", percentiles(delay_metric, job), "s"),
     ]
     routed = f'{job},route!=""'
     latency = quantile(0.99, "pybernetes_gateway_request_duration_seconds", routed, "route")

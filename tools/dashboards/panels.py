@@ -126,7 +126,7 @@ def table(
 ) -> tables.Panel:
     """Return a table with a row for each set of `labels`, sorted by the first of `columns`."""
     # Grafana numbers the value fields only if there are several queries.
-    fields = [f"Value #{it}" for it in ascii_uppercase] if len(columns) > 1 else ["Value"]
+    fields = [f"Value #{letter}" for letter in ascii_uppercase] if len(columns) > 1 else ["Value"]
     names = {label: label.removesuffix("name").strip("_").capitalize() for label in labels}
     names |= dict(zip(fields, columns, strict=False))
     organize = {

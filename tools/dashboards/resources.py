@@ -43,16 +43,16 @@ def _memory(selector: str, by: str = "") -> str:
     return f"sum{f' by ({by}) ' if by else ''}(container_memory_working_set_bytes{{{selector}}})"
 
 
-def _reserved(what: str, resource: str, selector: str, by: str = "") -> str:
+def _reserved(kind: str, resource: str, selector: str, by: str = "") -> str:
     """Return the requests or limits of the pods that have not finished."""
-    series = f'kube_pod_container_resource_{what}{{resource="{resource}",{selector}}}'
+    series = f'kube_pod_container_resource_{kind}{{resource="{resource}",{selector}}}'
     return f"sum{f' by ({by}) ' if by else ''}({series} and on (namespace, pod) {ACTIVE})"
 
 
 def _requested(resource: str, selector: str = 'node!=""', by: str = "") -> str:
     """Return the share of nodes' allocatable resources that their pods request."""
-    room = f'kube_node_status_allocatable{{resource="{resource}",{selector}}}'
-    total = f"sum{f' by ({by}) ' if by else ''}({room})"
+    allocatable = f'kube_node_status_allocatable{{resource="{resource}",{selector}}}'
+    total = f"sum{f' by ({by}) ' if by else ''}({allocatable})"
     return f"{_reserved('requests', resource, selector, by)} / {total}"
 
 
@@ -112,11 +112,14 @@ def cluster() -> Dashboard:
 
 def _replicas(title: str, desired: str, ready: str) -> Panel:
     kind = title.lower().removesuffix("s")
-    wanted, has = (
+    desired_query, ready_query = (
         f"max by (namespace, {kind}) (kube_{kind}_{name}{{{NAMESPACE}}})"
         for name in (desired, ready)
     )
-    columns = {"Missing": f"clamp_min({wanted} - {has}, 0)", "Desired": wanted}
+    columns = {
+        "Missing": f"clamp_min({desired_query} - {ready_query}, 0)",
+        "Desired": desired_query,
+    }
     return table(title, ("namespace", kind), columns, steps={"Missing": NONE_IS_GOOD})
 
 
@@ -128,11 +131,11 @@ def _workload_health() -> list[list[Panel]]:
         stat("Ready pods", f'sum(kube_pod_status_ready{{condition="true",{POD}}})'),
         *(
             stat(
-                f"{it} pods",
-                f'sum(kube_pod_status_phase{{phase="{it}",{POD}}})',
+                f"{phase} pods",
+                f'sum(kube_pod_status_phase{{phase="{phase}",{POD}}})',
                 steps=NONE_IS_USUAL,
             )
-            for it in ("Pending", "Failed")
+            for phase in ("Pending", "Failed")
         ),
         stat("Restarts in the time range", f"sum({restarted})", steps=NONE_IS_USUAL),
     ]
@@ -156,8 +159,8 @@ def workloads() -> Dashboard:
     containers, by, legend = f"{CONTAINERS},{POD}", "namespace, pod", "{{namespace}}/{{pod}}"
     cpu = {"used": _cpu(containers)}
     memory = {"used": _memory(containers)}
-    for what in ("requests", "limits"):
-        cpu[what], memory[what] = _reserved(what, "cpu", POD), _reserved(what, "memory", POD)
+    for kind in ("requests", "limits"):
+        cpu[kind], memory[kind] = _reserved(kind, "cpu", POD), _reserved(kind, "memory", POD)
     totals = [graph("CPU (cores)", cpu), graph("Memory", memory, "bytes"), _phases(POD)]
     throttled, periods = (
         rate(f"container_cpu_cfs_{name}_total{{{containers}}}", by)
@@ -234,11 +237,13 @@ def nodes() -> Dashboard:
     ]
     kubelet, by_type = f'job="kubelet",metrics_path="/metrics",{NODE}', "{{operation_type}}"
     operations = rate(f"kubelet_runtime_operations_total{{{kubelet}}}", "operation_type")
-    took = quantile(0.99, "kubelet_runtime_operations_duration_seconds", kubelet, "operation_type")
+    latency = quantile(
+        0.99, "kubelet_runtime_operations_duration_seconds", kubelet, "operation_type"
+    )
     agents = [
         graph("Pod start time", percentiles("kubelet_pod_start_duration_seconds", kubelet), "s"),
         graph("Runtime operations", {by_type: operations}, "ops"),
-        graph("Runtime operation latency, p99", {by_type: took}, "s"),
+        graph("Runtime operation latency, p99", {by_type: latency}, "s"),
     ]
     sections = {
         "Health": [summary, listing],

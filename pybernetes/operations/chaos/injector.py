@@ -56,7 +56,7 @@ class Injector:
 
     async def _inject(self, fault: Fault) -> None:
         await asyncio.sleep(self._started_s + fault.at_s - time.monotonic())
-        began_s = time.monotonic()
+        started_s = time.monotonic()
         try:
             killed = await self._hold(fault)
         except NotRunning:
@@ -73,7 +73,7 @@ class Injector:
                     await self._replace_supervisor()
                 await self._until(lambda status: self._is_ready(status, fault.target, killed))
                 recovered_s = time.monotonic()
-        self.outcomes.append(Outcome(fault, began_s, ended_s, recovered_s))
+        self.outcomes.append(Outcome(fault, started_s, ended_s, recovered_s))
 
     async def _hold(self, fault: Fault) -> int:
         """Inject a fault for its duration; return the pid of what was killed, or 0."""

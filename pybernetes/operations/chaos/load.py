@@ -15,17 +15,17 @@ TIMEOUT_S = 3.0
 
 
 async def repeat(
-    call: Callable[[], Awaitable[object]], made: list[Request], interval_s: float = INTERVAL_S
+    call: Callable[[], Awaitable[object]], requests: list[Request], interval_s: float = INTERVAL_S
 ) -> None:
-    """Make one request after the other until cancelled, and append each to `made`."""
+    """Make one request after the other until cancelled, and append each to `requests`."""
     while True:
-        began_s, problem = time.monotonic(), ""
+        started_s, problem = time.monotonic(), ""
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 await call()
         except (OSError, aiohttp.ClientError, ApiError) as error:
             problem = f"{type(error).__name__}: {error}"
-        made.append(Request(began_s, time.monotonic(), problem))
+        requests.append(Request(started_s, time.monotonic(), problem))
         await asyncio.sleep(interval_s)
 
 

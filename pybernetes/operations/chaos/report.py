@@ -14,7 +14,7 @@ class Outcome:
     """What became of a fault. Times are of the monotonic clock."""
 
     fault: Fault
-    began_s: float
+    started_s: float
     ended_s: float
     recovered_s: float
     """When its target was ready again; infinite if it never was."""
@@ -24,7 +24,7 @@ class Outcome:
 class Request:
     """One request of the load."""
 
-    began_s: float
+    started_s: float
     ended_s: float
     error: str = ""
     """Empty if it succeeded."""
@@ -56,4 +56,6 @@ def _recovery(outcomes: Sequence[Outcome]) -> list[str]:
 
 
 def _overlaps(request: Request, outcomes: Sequence[Outcome]) -> bool:
-    return any(x.began_s <= request.ended_s and request.began_s <= x.recovered_s for x in outcomes)
+    return any(
+        x.started_s <= request.ended_s and request.started_s <= x.recovered_s for x in outcomes
+    )

@@ -112,13 +112,13 @@ def _refusals_s(result: Result) -> Iterator[float]:
     for kill in result.outcomes:
         if (kill.fault.kind, kill.fault.target) != (KILL, "proxy"):
             continue
-        later = [each for each in result.history.connects if each.began_s > kill.ended_s]
+        later = [each for each in result.history.connects if each.started_s > kill.ended_s]
         first = next((each for each in later if not each.error), None)
         if first is not None and not any(
-            each.began_s <= first.began_s and kill.began_s <= each.recovered_s
+            each.started_s <= first.started_s and kill.started_s <= each.recovered_s
             for each in unsupervised
         ):
-            yield 0.0 if first is later[0] else first.began_s - kill.began_s
+            yield 0.0 if first is later[0] else first.started_s - kill.started_s
 
 
 def _echo(text: str) -> None:

@@ -39,18 +39,18 @@ def _setns(namespace: int) -> None:
         raise OSError(ctypes.get_errno(), "setns")
 
 
-def output_of(location: str, result: "subprocess.CompletedProcess[str]") -> str:
+def output_of(host: str, result: "subprocess.CompletedProcess[str]") -> str:
     """Return the standard output of a command. Raises AssertionError if it failed."""
     __tracebackhide__ = True
     if result.returncode != 0:
         command = shlex.join(map(str, result.args))
         raise AssertionError(
-            f"{location}: `{command}` ended with {result.returncode}:\n{result.stdout}{result.stderr}"
+            f"{host}: `{command}` ended with {result.returncode}:\n{result.stdout}{result.stderr}"
         )
     return result.stdout
 
 
-def run_in(network: int, location: str, *command: str, stdin: str = "") -> str:
+def run_in(network: int, host: str, *command: str, stdin: str = "") -> str:
     """Run a command of the host in a network namespace. Raises AssertionError if it fails."""
     with entered(network, "net"):
         result = subprocess.run(
@@ -61,4 +61,4 @@ def run_in(network: int, location: str, *command: str, stdin: str = "") -> str:
             check=False,
             timeout=COMMAND_TIMEOUT_S,
         )
-    return output_of(location, result)
+    return output_of(host, result)

@@ -88,9 +88,9 @@ def test_a_full_disk_writes_partially_and_raises_enospc() -> None:
     disk = medium.mount()
     file = disk.create(FILE)
     file.write(b"12345678")
-    with pytest.raises(OSError, match="No space left") as refused:
+    with pytest.raises(OSError, match="No space left") as raised:
         file.write(b"90abc")
-    assert refused.value.errno == errno.ENOSPC
+    assert raised.value.errno == errno.ENOSPC
     assert disk.read(FILE) == b"1234567890"
     medium.capacity_bytes = None
     disk.extend(FILE, 8).write(b"9")

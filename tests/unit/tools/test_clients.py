@@ -66,10 +66,12 @@ def test_only_a_suitable_version_on_the_path_is_preferred(main, site, tmp_path) 
     assert main() == 0
 
 
-def test_a_damaged_download_is_not_installed(main, site, tmp_path, capsys) -> None:
+def test_download_with_a_wrong_checksum_is_not_installed(main, site, tmp_path, capsys) -> None:
     site.files[HELM_PATH] += b"!"
     assert main() == 1
-    assert {it.name: it.read_bytes() for it in (tmp_path / "bin").iterdir()} == {"kubectl": KUBECTL}
+    assert {path.name: path.read_bytes() for path in (tmp_path / "bin").iterdir()} == {
+        "kubectl": KUBECTL
+    }
     errors = capsys.readouterr().err
     assert "helm from release: the download does not have the SHA-256 checksum" in errors
     assert "cannot get helm: install version 4.2.3 on the PATH" in errors

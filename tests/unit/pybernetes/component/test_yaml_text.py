@@ -28,7 +28,7 @@ JSON = '{\n\t"apiVersion": "v1",\n\t"kind": "ConfigMap"\n}'
     [(TEXT, TREE), (TEXT.replace("\n", "\r\n"), TREE), (f"---\n{TEXT}---\n", TREE), (JSON, HEAD)],
     ids=["plain", "crlf", "separators", "json"],
 )
-def test_a_file_reads_the_same_however_it_was_saved(
+def test_file_parses_the_same_in_any_encoding_and_line_ending(
     text: str, tree: object, encoding: str, tmp_path: Path
 ) -> None:
     (file := tmp_path / "a.yaml").write_bytes(text.encode(encoding))
@@ -44,7 +44,7 @@ def test_a_file_reads_the_same_however_it_was_saved(
         (b"\na: .inf", "line 2: inf cannot be converted to JSON"),
     ],
 )
-def test_errors_name_the_line(raw: bytes, message: str, tmp_path: Path) -> None:
+def test_errors_include_the_line_number(raw: bytes, message: str, tmp_path: Path) -> None:
     (file := tmp_path / "a.yaml").write_bytes(raw)
     with pytest.raises(ValueError, match=f"^not YAML: .*{message}$"):
         yaml_text.read(file)
@@ -62,7 +62,7 @@ def test_a_configuration_is_one_document_without_duplicate_keys(tmp_path: Path) 
         yaml_text.read(tmp_path / "missing.yaml")
 
 
-def test_a_manifest_needs_objects(tmp_path: Path) -> None:
+def test_manifest_without_objects_is_rejected(tmp_path: Path) -> None:
     (file := tmp_path / "a.yaml").write_text("# nothing\n")
     with pytest.raises(ValueError, match=f"^{file}: no objects to apply$"):
         next(objects(file))

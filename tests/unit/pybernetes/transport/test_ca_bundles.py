@@ -7,22 +7,22 @@ from pybernetes.services.controller.loops.certificates.cluster_ca import Cluster
 from pybernetes.transport.ca_bundles import ca_bundle
 
 
-async def test_followers_hear_of_a_change_with_a_comment_that_is_not_utf_8(tmp_path):
+async def test_followers_are_notified_of_a_change_with_a_non_utf8_comment(tmp_path):
     make_ca(tmp_path)
     file = tmp_path / "ca.crt"
     pem, bundle, ca = file.read_text(), ca_bundle(file), ClusterCa(file)
     assert ca_bundle(tmp_path / ".." / tmp_path.name / "ca.crt") is bundle
-    heard, reloaded, gone = asyncio.Event(), asyncio.Event(), asyncio.Event()
+    notified, reloaded, unfollowed = asyncio.Event(), asyncio.Event(), asyncio.Event()
     async with asyncio.TaskGroup() as tasks, asyncio.timeout(30):
         before = asyncio.all_tasks()
         ca.follow(tasks, reloaded.set)
         (following,) = asyncio.all_tasks() - before
-        unfollow = bundle.follow(heard.set)
-        bundle.follow(gone.set)()
+        unfollow = bundle.follow(notified.set)
+        bundle.follow(unfollowed.set)()
         await asyncio.sleep(0)
         file.write_bytes(b"# Z\xfcrich\n" + pem.encode())
-        await heard.wait()
+        await notified.wait()
         await reloaded.wait()
         unfollow()
         following.cancel()
-    assert (ca.pem, gone.is_set()) == (f"# Z\ufffdrich\n{pem}", False)
+    assert (ca.pem, unfollowed.is_set()) == (f"# Z\ufffdrich\n{pem}", False)

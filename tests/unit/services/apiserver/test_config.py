@@ -34,7 +34,7 @@ def test_kube_apiservers_flag_names_are_aliases(
         assert read(**{flag.replace("-", "_").upper(): value}) == expected
 
 
-def test_kube_apiservers_value_formats_are_understood() -> None:
+def test_kube_apiserver_value_formats_are_accepted() -> None:
     config = read(
         "--bind-address=0.0.0.0 --secure-port=8443 --etcd-compaction-interval=1m30s"
         " --etcd-servers=https://a:2379,https://b:2379/ --etcd-cafile=ca.pem"

@@ -25,7 +25,7 @@ def series(shape: Callable[[int], float], leak: float = 0) -> list[float]:
 
 
 @pytest.mark.parametrize("shape", HEALTHY)
-def test_a_planted_leak_is_found_on_top_of_any_healthy_shape(shape: str) -> None:
+def test_injected_leak_is_detected_on_top_of_any_healthy_series(shape: str) -> None:
     assert judge(MEMORY, series(HEALTHY[shape])).verdict is Verdict.LEVEL
     leak = 2 if shape == "sawtooth" else 0.25
     assert judge(MEMORY, series(HEALTHY[shape], leak)).verdict is Verdict.GROWS

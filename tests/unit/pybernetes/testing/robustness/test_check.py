@@ -68,12 +68,12 @@ class CorrectStore:
         return True
 
 
-def put(key: bytes, value: bytes, **more: Any) -> pb.PutRequest:
-    return pb.PutRequest(key=key, value=value, **more)
+def put(key: bytes, value: bytes, **fields: Any) -> pb.PutRequest:
+    return pb.PutRequest(key=key, value=value, **fields)
 
 
-def get(key: bytes, **more: Any) -> pb.RangeRequest:
-    return pb.RangeRequest(key=key, **more)
+def get(key: bytes, **fields: Any) -> pb.RangeRequest:
+    return pb.RangeRequest(key=key, **fields)
 
 
 @pytest.fixture
@@ -81,7 +81,7 @@ def store() -> CorrectStore:
     return CorrectStore()
 
 
-def test_a_stale_read_is_found(store: CorrectStore) -> None:
+def test_stale_read_is_detected(store: CorrectStore) -> None:
     stale = store.call(put(b"a", b"1"), 0), store.call(get(b"a"), 2)
     store.call(put(b"a", b"2"), 4)
     store.record_call(get(b"a"), 6, 7, stale[1].answer)
@@ -101,34 +101,34 @@ def test_a_serializable_read_may_be_stale_but_must_be_some_past_state(store: Cor
     assert store.has_violation("wrong answer")
 
 
-def test_a_read_of_the_future_is_found(store: CorrectStore) -> None:
+def test_read_of_a_future_revision_is_detected(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 5)
     response = store.apply(get(b"a"), 7)
     store.record_call(get(b"a", serializable=True), 1, 2, response)
     assert store.has_violation("not written yet")
 
 
-def test_a_lost_write_is_found(store: CorrectStore) -> None:
+def test_lost_write_is_detected(store: CorrectStore) -> None:
     response = store.call(put(b"a", b"1"), 0).answer
     response.header.revision = 3
     store.call(put(b"a", b"2"), 2)
     assert store.has_violation("nobody asked for revision 2")
 
 
-def test_a_write_missing_from_the_final_state_is_found(store: CorrectStore) -> None:
+def test_write_missing_from_the_final_state_is_detected(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 0)
     store.call(put(b"a", b"2"), 2)
     store.watch.responses.pop()
     assert store.has_violation("the store ended at 2")
 
 
-def test_a_retry_that_is_applied_twice_is_found(store: CorrectStore) -> None:
+def test_retry_applied_twice_is_detected(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 0)
     store.apply(put(b"a", b"1"), 2)
     assert store.has_violation("written twice")
 
 
-def test_a_failed_write_that_was_applied_is_found(store: CorrectStore) -> None:
+def test_failed_write_that_was_applied_is_detected(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 0).outcome = Outcome.FAILED
     assert store.has_violation("refused, but done")
 
@@ -144,20 +144,20 @@ def test_a_timed_out_write_may_or_may_not_be_applied(store: CorrectStore) -> Non
     assert store.violations() == ()
 
 
-def test_an_unrequested_deletion_is_found(store: CorrectStore) -> None:
+def test_unrequested_deletion_is_detected(store: CorrectStore) -> None:
     store.call(put(b"a", b"1"), 0)
     store.apply(pb.DeleteRangeRequest(key=b"a"), 2)
     assert store.has_violation("nobody asked for revision 3")
 
 
-def test_decreasing_revisions_are_found(store: CorrectStore) -> None:
+def test_decreasing_revisions_are_detected(store: CorrectStore) -> None:
     first, second = store.call(put(b"a", b"1"), 0), store.call(put(b"b", b"2"), 2)
     first.invoked_s, first.returned_s = 4, 5
     second.invoked_s, second.returned_s = 0, 1
     assert store.has_violation("out of order")
 
 
-def test_a_partially_applied_transaction_is_found(store: CorrectStore) -> None:
+def test_partially_applied_transaction_is_detected(store: CorrectStore) -> None:
     both = pb.TxnRequest(
         success=[
             pb.RequestOp(request_put=put(b"a", b"1")),
@@ -169,7 +169,7 @@ def test_a_partially_applied_transaction_is_found(store: CorrectStore) -> None:
     assert store.has_violation("not what was asked for")
 
 
-def test_a_transaction_that_took_the_wrong_branch_is_found(store: CorrectStore) -> None:
+def test_transaction_that_took_the_wrong_branch_is_detected(store: CorrectStore) -> None:
     guarded = pb.TxnRequest(compare=[pb.Compare(target=pb.Compare.VERSION, key=b"a", version=0)])
     store.call(guarded, 0)
     store.call(put(b"a", b"1"), 2)
@@ -195,27 +195,27 @@ def three_puts(store: CorrectStore) -> None:
         store.call(put(b"%d" % number, b"v%d" % number), 2 * number)
 
 
-def test_a_missing_watch_event_is_found(store: CorrectStore) -> None:
+def test_missing_watch_event_is_detected(store: CorrectStore) -> None:
     three_puts(store)
     del another_watch(store).responses[2]
     assert store.has_violation("left out")
 
 
-def test_reordered_watch_events_are_found(store: CorrectStore) -> None:
+def test_reordered_watch_events_are_detected(store: CorrectStore) -> None:
     three_puts(store)
     responses = another_watch(store).responses
     responses[1], responses[2] = responses[2], responses[1]
     assert store.has_violation("left out")
 
 
-def test_a_duplicate_watch_event_is_found(store: CorrectStore) -> None:
+def test_duplicate_watch_event_is_detected(store: CorrectStore) -> None:
     three_puts(store)
     responses = another_watch(store).responses
     responses.insert(2, responses[1])
     assert store.has_violation("revision 2 after 2")
 
 
-def test_a_revision_split_across_watch_responses_is_found(store: CorrectStore) -> None:
+def test_revision_split_across_watch_responses_is_detected(store: CorrectStore) -> None:
     operations = [pb.RequestOp(request_put=put(key, key)) for key in (b"a", b"b")]
     store.call(pb.TxnRequest(success=operations), 0)
     watch = another_watch(store)
@@ -225,7 +225,7 @@ def test_a_revision_split_across_watch_responses_is_found(store: CorrectStore) -
     assert store.has_violation("came as")
 
 
-def test_a_premature_progress_notification_is_found(store: CorrectStore) -> None:
+def test_premature_progress_notification_is_detected(store: CorrectStore) -> None:
     three_puts(store)
     progress = pb.WatchResponse()
     progress.header.revision = 3
@@ -234,7 +234,7 @@ def test_a_premature_progress_notification_is_found(store: CorrectStore) -> None
     assert store.violations(bookmarks=False) == ()
 
 
-def test_a_phantom_watch_event_is_found(store: CorrectStore) -> None:
+def test_phantom_watch_event_is_detected(store: CorrectStore) -> None:
     three_puts(store)
     watch = another_watch(store)
     phantom = pb.WatchResponse()
@@ -244,7 +244,7 @@ def test_a_phantom_watch_event_is_found(store: CorrectStore) -> None:
     assert store.has_violation("disagree")
 
 
-def test_a_wrong_prev_kv_is_found(store: CorrectStore) -> None:
+def test_wrong_prev_kv_is_detected(store: CorrectStore) -> None:
     three_puts(store)
     watch = another_watch(store, prev_kv=True)
     corrupted = pb.WatchResponse()
@@ -274,7 +274,7 @@ def test_a_lease_may_expire_after_its_ttl(store: CorrectStore) -> None:
     assert store.violations() == ()
 
 
-def test_a_lease_that_expires_early_is_found(store: CorrectStore) -> None:
+def test_early_lease_expiry_is_detected(store: CorrectStore) -> None:
     put_leased_key(store, 5)
     renew(store, 3)
     store.apply(pb.DeleteRangeRequest(key=b"mortal"), 7)
@@ -311,10 +311,10 @@ DELAYS = st.floats(0.01, 4)
 def runs(draw: st.DrawFn) -> CorrectStore:
     """Generate sequential requests whose calls start before and return after they are applied."""
     store = CorrectStore()
-    for at in range(draw(st.integers(1, 25))):
+    for step in range(draw(st.integers(1, 25))):
         request = draw(OPERATIONS)
         if isinstance(request, pb.PutRequest):
-            request.value = b"v%d" % at
+            request.value = b"v%d" % step
             if draw(st.booleans()) and request.key != REGISTER:
                 compare = pb.Compare(target=pb.Compare.VERSION, key=request.key, version=0)
                 operation = pb.RequestOp(request_put=request)
@@ -323,16 +323,16 @@ def runs(draw: st.DrawFn) -> CorrectStore:
             request.range_end = b""
         outcome, before_s, after_s = draw(OUTCOMES), draw(DELAYS), draw(DELAYS)
         if outcome == "never":
-            store.record_timeout(request, at - before_s)
+            store.record_timeout(request, step - before_s)
             continue
-        response = store.apply(request, at)
+        response = store.apply(request, step)
         if outcome == "unknown":
-            store.record_timeout(request, at - before_s)
+            store.record_timeout(request, step - before_s)
         else:
             if outcome == "stale" and isinstance(request, pb.RangeRequest):
                 request.serializable = True
                 after_s += 9
-            store.record_call(request, at - before_s, at + after_s, response)
+            store.record_call(request, step - before_s, step + after_s, response)
     return store
 
 

@@ -45,24 +45,24 @@ async def until_closed(reader: asyncio.StreamReader) -> None:
 
 
 @pytest.mark.parametrize("stage", ["tcp", "http1", "http2"])
-async def test_at_the_limit_the_oldest_is_closed_and_known_clients_stay(
+async def test_oldest_unauthenticated_connection_is_closed_at_the_limit(
     serve: Any, files: TlsFiles, stage: str
 ) -> None:
-    nameless = ssl.create_default_context(cafile=files.ca)
+    anonymous_context = ssl.create_default_context(cafile=files.ca)
     limits = {"anonymous_max": 3, "handshake_s": 600, "anonymous_idle_s": 600}
     async with serve(handle, context=server_ssl_context(files), **limits) as served:
         by_certificate = await connect(served, client_ssl_context(files))
-        by_token = await connect(served, nameless)
+        by_token = await connect(served, anonymous_context)
         by_token.send(get("/login"))
         await by_token.response()
-        by_token_2 = await connect(served, nameless, is_http2=True)
+        by_token_2 = await connect(served, anonymous_context, is_http2=True)
         await by_token_2.response(by_token_2.request("/login"))
 
-        context = None if stage == "tcp" else nameless
+        context = None if stage == "tcp" else anonymous_context
         idle = [await connect(served, context, is_http2=stage == "http2") for _ in range(6)]
         for peer in idle[:3]:
             await until_closed(peer.reader)
-        for peer in (by_certificate, by_token, await connect(served, nameless)):
+        for peer in (by_certificate, by_token, await connect(served, anonymous_context)):
             peer.send(get("/"))
             assert await peer.response() == (200, b"ok")
         assert await by_token_2.response(by_token_2.request("/")) == (200, b"ok")
@@ -70,16 +70,16 @@ async def test_at_the_limit_the_oldest_is_closed_and_known_clients_stay(
 
 async def test_an_idle_connection_is_closed_unless_it_has_authenticated(serve: Any) -> None:
     async with serve(handle, anonymous_idle_s=0.5) as served:
-        known, anonymous = await served.connect(), await served.connect()
-        for peer, path in ((known, "/login"), (anonymous, "/")):
+        authenticated, anonymous = await served.connect(), await served.connect()
+        for peer, path in ((authenticated, "/login"), (anonymous, "/")):
             peer.send(get(path))
             await peer.response()
         await until_closed(anonymous.reader)
-        known.send(get("/"))
-        assert await known.response() == (200, b"ok")
+        authenticated.send(get("/"))
+        assert await authenticated.response() == (200, b"ok")
 
 
-async def test_http2_that_answers_pings_but_never_calls_is_closed(serve: Any) -> None:
+async def test_http2_connection_with_pings_but_no_requests_is_closed(serve: Any) -> None:
     server = Server(limits=Limits(keepalive_s=0.05, handshake_timeout_s=1, anonymous_idle_s=0.1))
     port = await server.listen("127.0.0.1:0")
     await server.start()

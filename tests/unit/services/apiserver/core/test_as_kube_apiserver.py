@@ -96,7 +96,7 @@ def test_only_single_stack_releases_the_second_family_of_a_headless_service() ->
     ]
 
 
-def test_a_new_hpa_target_names_its_api_group() -> None:
+def test_new_hpa_scale_target_requires_an_api_group() -> None:
     spec: Json = {"maxReplicas": 2, "scaleTargetRef": {"kind": "Deployment", "name": "web"}}
     cause = 'spec.scaleTargetRef.apiVersion: Invalid value: "{}": apiVersion must specify API group'
     assert create_errors(HPA, "autoscaling/v2", spec=spec) == [cause.format("")]
@@ -140,16 +140,16 @@ SERVICE = {"kind": "Service", "name": "s"}
         ),
     ],
 )
-def test_metrics_in_the_annotation_of_an_hpa_have_v1s_form(kind: str, v1: Json, v2: Json) -> None:
-    for given in (v1, v2):  # earlier releases served v2's form
-        hpa = {"metadata": {"annotations": {METRICS: json.dumps([{kind: given}])}}}
+def test_hpa_metrics_annotation_uses_the_v1_format(kind: str, v1: Json, v2: Json) -> None:
+    for metric in (v1, v2):  # earlier releases served v2's form
+        hpa = {"metadata": {"annotations": {METRICS: json.dumps([{kind: metric}])}}}
         stored = convert.to_storage(hpa, convert.OLD_AUTOSCALERS)
         assert stored["spec"]["metrics"] == [{kind: v2}]
         served = convert.from_storage(stored, convert.OLD_AUTOSCALERS)
         assert json.loads(served["metadata"]["annotations"][METRICS]) == [{kind: v1}]
 
 
-def test_a_new_job_without_labels_gets_those_of_its_pods() -> None:
+def test_new_job_without_labels_inherits_its_template_labels() -> None:
     spec = {"template": pod_template(restartPolicy="Never")}
     labels = create("Job", "batch/v1", spec=spec)["metadata"]["labels"]
     assert (labels["app"], labels["job-name"]) == ("web", "web")
@@ -157,7 +157,7 @@ def test_a_new_job_without_labels_gets_those_of_its_pods() -> None:
     assert own["metadata"]["labels"] == {"a": "b"}
 
 
-def test_a_bound_pod_is_not_nominated() -> None:
+def test_nominated_node_name_is_forbidden_on_a_bound_pod() -> None:
     def nominated(obj: Json) -> None:
         obj["status"]["nominatedNodeName"] = "other"
 
@@ -181,7 +181,7 @@ def test_pod_level_limits_decide_requests_and_qos(requests: Json, cpu: str, qos:
     assert update(created, labelled)["spec"] == created["spec"]
 
 
-def test_volume_sources_that_kubernetes_has_off_are_dropped_from_new_pods() -> None:
+def test_feature_gated_volume_sources_are_dropped_from_new_pods() -> None:
     sources = [{"clusterTrustBundle": {"name": "a", "path": "p"}}]
     created = pod(volumes=[{"name": "v", "projected": {"sources": sources}}])
     assert created["spec"]["volumes"][0]["projected"]["sources"] == [{}]
@@ -192,7 +192,7 @@ def test_volume_sources_that_kubernetes_has_off_are_dropped_from_new_pods() -> N
     assert update(created, labelled)["spec"] == created["spec"]
 
 
-def test_a_new_object_may_have_a_resource_version_that_is_no_number() -> None:
+def test_non_numeric_resource_version_is_ignored_on_create() -> None:
     obj = {"metadata": {"name": "a", "resourceVersion": "v1"}}
     meta.prepare_metadata_for_create(obj, pods.PODS, "default", NOW, SequentialIds())
     assert "resourceVersion" not in obj["metadata"]

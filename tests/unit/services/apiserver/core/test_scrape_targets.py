@@ -21,15 +21,19 @@ def test_local_components_are_scraped_directly_and_others_through_their_kubelet(
         {"metadata": {"name": "without-an-agent"}},
     ]
     found = [
-        (it["job"], it.get("node"), f"{it['__scheme__']}://{address}{it['__metrics_path__']}")
+        (
+            each["job"],
+            each.get("node"),
+            f"{each['__scheme__']}://{address}{each['__metrics_path__']}",
+        )
         for group in groups(local, nodes)
-        for it, (address,) in [(group["labels"], group["targets"])]
+        for each, (address,) in [(group["labels"], group["targets"])]
     ]
     paths = ("", "/cadvisor", "/probes")
     assert found == [
         ("etcd", None, "http://127.0.0.1:2381/metrics"),
-        *(("kubelet", "one", f"https://10.244.1.1:10250/metrics{it}") for it in paths),
-        *(("kubelet", "two", f"https://10.244.2.1:10250/metrics{it}") for it in paths),
+        *(("kubelet", "one", f"https://10.244.1.1:10250/metrics{each}") for each in paths),
+        *(("kubelet", "two", f"https://10.244.2.1:10250/metrics{each}") for each in paths),
         ("etcd", None, "https://10.244.2.1:10250/metrics/relay/etcd"),
     ]
 
@@ -40,7 +44,7 @@ def test_a_malformed_target_is_refused(setting: str) -> None:
         metrics_targets.parse([setting])
 
 
-def test_a_node_address_without_a_value_is_no_target() -> None:
+def test_node_address_without_a_value_is_not_a_target() -> None:
     incomplete = node("one", "", "")
     incomplete["status"]["addresses"] = [
         {"type": "InternalIP"},
