@@ -1,4 +1,4 @@
-"""Caches bytecode in ~/.cache/pybernetes when the installation has none and gets none.
+"""Caches bytecode in ~/.cache/pybernetes when the installation has none and cannot write any.
 
 uv writes no bytecode, and Python writes none with PYTHONDONTWRITEBYTECODE or into a read-only
 installation. Every `up` would then compile 1,500 modules. `sys.pycache_prefix` is not used, because
@@ -38,12 +38,12 @@ def cache_if_missing() -> None:
 def _open_cache() -> int | None:
     """Return a descriptor of the cache directory; None unless it is private to this user.
 
-    Files are opened relative to it, so that nobody can swap the directory after the check.
+    Files are opened relative to it, so that the directory cannot be swapped after the check.
     """
     base = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     path = Path(base, "pybernetes", "bytecode")
     with suppress(OSError):  # without a cache, commands are only slower
-        if path.is_absolute() and _owner_of_nearest(path) == os.geteuid():  # not so with `sudo -E`
+        if path.is_absolute() and _owner_of_nearest(path) == os.geteuid():  # differs with `sudo -E`
             path.mkdir(mode=0o700, parents=True, exist_ok=True)
             directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
             found = os.fstat(directory)
@@ -73,7 +73,7 @@ class _CachingLoader(machinery.SourceFileLoader):
         with suppress(OSError, EOFError, ValueError), open(file, "rb", opener=self._open) as cached:
             if cached.read(len(header)) == header:
                 code: CodeType = marshal.loads(cached.read())
-                # Installations share the cache, so the path may be another's.
+                # Installations share the cache, so the recorded path may be that of another one.
                 _imp._fix_co_filename(code, self.path)  # type: ignore[attr-defined]
                 return code
         code = self.source_to_code(source, self.path)

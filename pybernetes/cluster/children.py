@@ -13,17 +13,22 @@ from .plan import Process
 BACKOFF_FIRST_S = 0.1
 BACKOFF_MAX_S = 5.0
 STABLE_AFTER_S = 10.0
-"""A process that ran for so long is started again without delay."""
+"""A process that ran for this long is restarted without delay."""
 
 CHECK_INTERVAL_S = 1.0
-"""Between two liveness checks. Limits count checks, not seconds, so that neither a suspended
-machine nor a frozen supervisor makes services look hung."""
+"""The interval of liveness checks.
+
+Limits count checks, not seconds, so that neither a suspended machine nor a frozen supervisor makes
+services look hung.
+"""
 UNRESPONSIVE_CHECKS = 3
-"""Without a heartbeat for so long, a ready process is shown as unresponsive."""
+"""After this many checks without a heartbeat, a ready process is shown as unresponsive."""
 HUNG_IDLE_CHECKS = 5
-"""A process that sends no heartbeat and does no work for so long is frozen or deadlocked."""
+"""After this many checks without a heartbeat or activity, a process counts as frozen or
+deadlocked.
+"""
 HUNG_BUSY_CHECKS = 120
-"""The same for one that uses the CPU or the disk, as when it loads gigabytes."""
+"""The limit for a process that uses the CPU or the disk, as when it loads gigabytes."""
 
 START_ORDER = (
     "store-",
@@ -35,43 +40,43 @@ START_ORDER = (
     "controller",
     "scheduler",
 )
-"""By name: those with the longest way to being ready first."""
+"""Process name prefixes. The processes that take longest to become ready start first."""
 
 STOP_ORDER = (
     ("machine", "node-", "simulated", "proxy", "controller", "scheduler"),
     ("apiserver",),
     ("store-",),
 )
-"""By name, groups that end together: those that others depend on last."""
+"""Groups of process name prefixes that stop together. Dependencies stop last."""
 
 
 @dataclass(slots=True)
 class Child:
-    """What is known of one process."""
+    """The state of one supervised process."""
 
     plan: Process
     state: str = "starting"
-    """starting, ready, waiting (to be started, usually again), stopped."""
+    """starting, ready, waiting (for a start or restart) or stopped."""
     pid: int = 0
     restarts: int = 0
     detail: str = ""
-    """Its last words, after it ended by itself."""
+    """The exit status and last log line, after an unexpected exit."""
     started_s: float = 0.0
     delay_s: float = 0.0
     due_s: float = 0.0
-    """When a waiting one is started."""
+    """When a waiting process is due to start."""
     is_leaving: bool = False
-    """Whether it has been told to end, and is not to come back."""
+    """Whether the process is being stopped, and must not be restarted."""
     silent_checks: int = 0
-    """Liveness checks since its last heartbeat."""
+    """Liveness checks since the last heartbeat."""
     idle_checks: int = 0
-    """How many of the latest of these found it doing nothing."""
+    """Consecutive liveness checks that found the process idle and without a heartbeat."""
     is_paused: bool = False
-    """Whether a user or a debugger holds it on purpose."""
+    """Whether a user or a debugger has paused the process on purpose."""
 
     @property
     def shown_state(self) -> str:
-        """Its state for users: also `paused` or `unresponsive`."""
+        """The state shown to users, which can also be `paused` or `unresponsive`."""
         if self.is_paused:
             return "paused"
         is_silent = self.state == "ready" and self.silent_checks > UNRESPONSIVE_CHECKS
@@ -79,11 +84,11 @@ class Child:
 
     @property
     def is_hung(self) -> bool:
-        """Whether it must be killed and restarted."""
+        """Whether the process must be killed and restarted."""
         return self.idle_checks >= HUNG_IDLE_CHECKS or self.silent_checks >= HUNG_BUSY_CHECKS
 
     def heartbeat(self) -> None:
-        """Note that its event loop runs."""
+        """Record a heartbeat from the process's event loop."""
         self.silent_checks, self.idle_checks, self.is_paused = 0, 0, False
 
     def check(self, *, is_busy: bool, is_paused: bool) -> None:
@@ -93,14 +98,13 @@ class Child:
         self.idle_checks = 0 if is_busy or self.silent_checks <= 1 else self.idle_checks + 1
 
     def start(self, pid: int, now_s: float) -> None:
-        """Note that it runs."""
+        """Record that the process has started."""
         self.state, self.pid, self.started_s = "starting", pid, now_s
 
     def end(self, detail: str, now_s: float, *, was_killed: bool = False) -> None:
-        """Note that it ended, and decide when it is started again.
+        """Record that the process has exited, and schedule its restart.
 
-        One that crashes backs off. One that was killed would work if started, so it is not kept
-        waiting, however often that happens.
+        A crash causes backoff. A killed process would work if restarted, so it never backs off.
         """
         self.pid = 0
         self.restarts += 1
@@ -126,31 +130,31 @@ class Processes:
 
     @classmethod
     def of(cls, plan: Iterable[Process]) -> "Processes":
-        """Return them before any is started."""
+        """Return the initial state, before any process is started."""
         return cls({it.name: Child(it, "waiting" if it.after else "starting") for it in plan})
 
     def to_start(self) -> list[Child]:
-        """Return those that start at once, in their order; the others are `due` later."""
+        """Return the processes that start immediately, in order; the others are `due` later."""
         first = (child for child in self.children.values() if not child.plan.after)
         return sorted(first, key=lambda child: _start_rank(child.plan))
 
     def due(self, now_s: float) -> list[Child]:
-        """Return those that are to be started again now."""
+        """Return the waiting processes that are due to start."""
         return [each for each in self._waiting() if each.due_s <= now_s]
 
     def next_due_s(self) -> float | None:
-        """Return when the next one is to be started again; None: none waits."""
+        """Return when the next process is due to start; None if none is waiting."""
         return min((each.due_s for each in self._waiting()), default=None)
 
     def to_stop(self) -> list[list[Child]]:
-        """Return the groups that end together, one after the other."""
+        """Return the groups of processes that stop together, in order."""
         return [
             [each for name, each in self.children.items() if name.startswith(prefixes)]
             for prefixes in STOP_ORDER
         ]
 
     def encode(self) -> bytes:
-        """Return the status that the control socket tells: one line of JSON."""
+        """Return the status for the control socket: one line of JSON."""
         body: dict[str, Any] = {
             "stopping": self.stopping,
             "processes": [

@@ -9,9 +9,9 @@ from .spec import NODES_MAX, ClusterError, ClusterSpec
 
 
 def clean(spec: ClusterSpec, let_go: Callable[[], None] = lambda: None) -> None:
-    """Let each undo its own, all at once. Raises ClusterError with what went wrong.
+    """Run each program's --cleanup concurrently. Raises ClusterError with the failures.
 
-    `let_go` closes in a fork what this process has open.
+    `close_inherited` closes this process's descriptors in a fork.
     """
     proxy = Process("proxy", "pybernetes-proxy", proxy_flags(spec), "")
     agents = _agents(spec, range(1, NODES_MAX + 1))
@@ -23,7 +23,7 @@ def clean(spec: ClusterSpec, let_go: Callable[[], None] = lambda: None) -> None:
 
 
 def clean_nodes(spec: ClusterSpec, numbers: Iterable[int]) -> None:
-    """Undo what some nodes did, whose agents have ended. Raises ClusterError likewise."""
+    """Clean up after the stopped agents of these nodes. Raises ClusterError."""
     _undo(spec, _agents(spec, numbers), lambda: None)
 
 
@@ -50,7 +50,7 @@ def _undo(spec: ClusterSpec, processes: list[Process], let_go: Callable[[], None
 
 
 def _agents(spec: ClusterSpec, numbers: Iterable[int]) -> list[Process]:
-    """Return the agents of nodes that ever were, be it that the cluster has them no more."""
+    """Return the agents of all nodes that ever ran, including removed ones."""
     return [
         Process(f"node-{number}", "pybernetes-nodeagent", node_flags(spec, number), "")
         for number in numbers

@@ -13,7 +13,7 @@ Status = dict[str, Any]
 
 
 def listen(spec: ClusterSpec) -> socket.socket:
-    """Return the socket on which the supervisor of a cluster answers. Raises ClusterError."""
+    """Return the supervisor's listening control socket. Raises ClusterError."""
     control = socket.socket(socket.AF_UNIX)
     try:
         control.bind(spec.control_address)
@@ -25,14 +25,15 @@ def listen(spec: ClusterSpec) -> socket.socket:
 
 
 def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
-    """Yield each status the supervisor tells, until it ends; ClusterError after `timeout_s`."""
+    """Yield the supervisor's status updates until it exits. Raises ClusterError on timeout."""
     deadline_s = time.monotonic() + timeout_s
     waiting_for = "the supervisor"
     with socket.socket(socket.AF_UNIX) as control:
         control.settimeout(timeout_s)
         try:
             control.connect(spec.control_address)
-        except OSError as error:  # it has just exited, or runs in another network namespace
+        # the supervisor has just exited, or runs in another network namespace
+        except OSError as error:
             raise ClusterError(
                 f"{spec.data_dir}: cannot reach the supervisor: {error.strerror or error}"
             ) from error
@@ -46,7 +47,7 @@ def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
                     f"not ready after {timeout_s:.0f} s, still waiting for {waiting_for};"
                     f" logs are in {spec.logs}"
                 ) from error
-            except ConnectionResetError:  # it ended before it has greeted us
+            except ConnectionResetError:  # the supervisor exited before it sent a status
                 return
             if not chunk:
                 return
@@ -58,14 +59,14 @@ def statuses(spec: ClusterSpec, timeout_s: float) -> Iterator[Status]:
 
 
 def nodes(spec: ClusterSpec, timeout_s: float) -> int:
-    """Return how many node agents a cluster that is up has; it may have been told otherwise."""
+    """Return the number of running node agents, which may differ from the spec."""
     for status in statuses(spec, timeout_s):
         return sum(each["name"].startswith("node-") for each in status["processes"])
     return spec.nodes
 
 
 def unready(spec: ClusterSpec, status: Status) -> list[str]:
-    """Return what a cluster still lacks."""
+    """Return the processes and nodes that keep a cluster from being ready."""
     names = [each["name"] for each in status["processes"] if each["state"] != "ready"]
     nodes = [f"node-{i}" for i in range(1, spec.nodes + 1)]
     late = [f"{node} to be Ready" for node in nodes if node not in status["nodes_ready"]]

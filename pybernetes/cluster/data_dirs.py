@@ -14,7 +14,7 @@ from . import run_dir
 from .spec import CLUSTERS, CONTEXT, ISOLATED, ClusterError, ClusterSpec, load
 
 DEFAULT = "default"
-"""The cluster of whoever gives no name: it lives in the home directory itself."""
+"""The cluster that is used without --name. Its data directory is the home directory itself."""
 
 IN_DOCKER = "in-docker.json"
 """Names a cluster's container. It replaces cluster.json, so `load` refuses the directory."""
@@ -26,14 +26,14 @@ _NAME = re.compile(r"[a-z0-9]([-.a-z0-9]{0,61}[a-z0-9])?")
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """A cluster that is there."""
+    """An existing cluster."""
 
     name: str
     directory: Path
     spec: ClusterSpec | None
     """None: its cluster.json cannot be read."""
     supervisor: int | None
-    """The pid of the process that runs it; None: it is down."""
+    """The supervisor's pid; None if it is not running."""
 
     @property
     def state(self) -> str:
@@ -60,7 +60,7 @@ def expand(path: str | Path) -> Path:
 
 
 def resolve(path: str | Path) -> Path:
-    """Return the real path of what a user typed; a symlink loop is reported when it is opened."""
+    """Return the real path of a user-supplied path. A symlink loop is reported on opening."""
     return Path(os.path.realpath(expand(path)))
 
 
@@ -79,7 +79,7 @@ def directory_of(name: str) -> Path:
 
 
 def context_of(directory: Path) -> str:
-    """Return the kubeconfig context name for a new cluster; it differs from every other's."""
+    """Return a unique kubeconfig context name for a new cluster."""
     if directory == home():
         return CONTEXT
     if directory.parent == home() / CLUSTERS:
@@ -107,7 +107,7 @@ def cluster_in(directory: Path) -> ClusterSpec | None:
 
 
 def find() -> Iterator[Found]:
-    """Yield the clusters of the home directory; and those elsewhere that run, if they are ours."""
+    """Yield the clusters of the home directory, then this user's running clusters elsewhere."""
     seen = set()
     named = home() / CLUSTERS
     names = sorted(each.name for each in named.iterdir()) if named.is_dir() else []
@@ -117,7 +117,7 @@ def find() -> Iterator[Found]:
             seen.add(directory)
             yield _look(name, directory)
     for directory in sorted(run_dir.supervised() - seen):
-        with suppress(FileNotFoundError, PermissionError):  # it ends just now, or is another user's
+        with suppress(FileNotFoundError, PermissionError):  # just deleted, or another user's
             yield _look("", directory)
 
 

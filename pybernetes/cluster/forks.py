@@ -7,13 +7,13 @@ from collections.abc import Callable
 from pybernetes.component import crashes
 
 TOO_MANY = "cannot fork: too many processes; see `ulimit -u`"
-"""What a BlockingIOError from `fork` means."""
+"""The message for a BlockingIOError from `fork`."""
 
 
 def fork(main: Callable[[], int]) -> int:
-    """Run `main` in a copy of this process, whose exit code it returns; return the copy's pid.
+    """Run `main` in a forked child, which exits with its result; return the child's pid.
 
-    Nothing of the caller goes on in the copy. The caller has one thread and no event loop.
+    The child never returns to the caller. The caller must have one thread and no event loop.
     """
     sys.stdout.flush()
     pid = os.fork()
@@ -35,5 +35,5 @@ def fork(main: Callable[[], int]) -> int:
 
 
 def wait(pid: int) -> int:
-    """Wait for a copy to end; return its exit code, or the negated signal that killed it."""
+    """Wait for a child to exit; return its exit code, or the negated signal that killed it."""
     return os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])

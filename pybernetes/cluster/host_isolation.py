@@ -1,4 +1,4 @@
-"""What this host allows a cluster of this user: namespaces, user IDs, cgroups, surviving logout.
+"""Checks the host for namespaces, subordinate IDs, cgroups and lingering, as this user.
 
 These checks need no cluster and change nothing.
 """
@@ -17,7 +17,7 @@ from . import preflight
 
 ID_FILES: Final = ("/etc/subuid", "/etc/subgid")
 FIRST_ID, ID_COUNT = 100_000, 65_536
-"""Of a range of subordinate IDs, as useradd(8) assigns them."""
+"""The default start and size of a subordinate ID range, as useradd(8) assigns them."""
 LOGIND_TIMEOUT_S: Final = 2
 _LOGIN: Final = re.compile(r"/user\.slice/user-(\d+)\.slice/(session-|user@)")
 

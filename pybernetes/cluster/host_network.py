@@ -1,4 +1,4 @@
-"""What the host's firewall and routes forbid a cluster, for `up`, `why` and `doctor`."""
+"""Finds host firewall rules and routes that block a cluster, for `up`, `why` and `doctor`."""
 
 import json
 import re
@@ -18,7 +18,7 @@ SYSTEMD_UNITS = Path("/run/systemd/units")
 
 
 def firewall_restrictions(spec: ClusterSpec) -> list[Restriction]:
-    """Return what drops a running cluster's traffic, and its proxy does not open."""
+    """Return the firewall restrictions that a running cluster's proxy cannot lift."""
     try:
         report = (spec.data_dir / "proxy" / FIREWALL_REPORT).read_text()
     except FileNotFoundError:
@@ -44,7 +44,7 @@ def firewalls() -> list[str]:
 
 
 def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
-    """Return the routes and routing rules that take traffic away from a cluster's CIDRs."""
+    """Return the routes and routing rules that divert traffic from a cluster's CIDRs."""
     if not spec.privileged:
         return []
     found = [

@@ -1,8 +1,8 @@
 """An in-process cluster: all services as tasks of the running event loop, for fast tests.
 
-The same programs run with the same flags as in processes of their own, over the same sockets with
-the same TLS. What differs: a crash of one service ends the cluster, there is nothing to `kill -9`,
-and pods always share the machine's network, as they do without root.
+The services use the same flags, sockets and TLS as in separate processes. The differences: a crash
+of one service stops the cluster, there is nothing to `kill -9`, and pods always share the host's
+network, as in a rootless cluster.
 """
 
 import asyncio
@@ -38,17 +38,16 @@ HASTE = {
     "controller": "--leader-elect=false",
     "scheduler": "--leader-elect=false",
 }
-"""Flags against what costs time and is good for nothing here."""
+"""Flags that turn off slow features that an in-process cluster does not need."""
 CLOSE_S = 1.0
 
 
 @asynccontextmanager
 async def running(shape: ClusterSpec, keys: Path) -> AsyncIterator[ClusterSpec]:
-    """Run a new cluster for a block, which begins when all is ready; yield where it is.
+    """Run a new cluster for the duration of a block; yield its spec once it is ready.
 
-    Its networks and ports are free ones, whatever the shape says. `keys` is a directory in which
-    certificates are kept for the next cluster. Raises ClusterError, in the midst of the block, too,
-    when a service crashes.
+    It gets free CIDRs and ports, regardless of `template`. Certificates are cached in the directory
+    `keys` for the next cluster. Raises ClusterError if a service crashes, also during the block.
     """
     with ExitStack() as held:
         spec = _place(shape, held)
@@ -80,7 +79,7 @@ async def running(shape: ClusterSpec, keys: Path) -> AsyncIterator[ClusterSpec]:
 
 
 class _Crashes:
-    """Services that crashed: the first one cancels the block that uses the cluster."""
+    """Collects service crashes. The first one cancels the block that uses the cluster."""
 
     def __init__(self) -> None:
         self.found: list[ClusterError] = []
@@ -93,7 +92,9 @@ class _Crashes:
             self._block.cancel()
 
     async def ignored_while(self, ending: Coroutine[Any, Any, None]) -> None:
-        """Do this to its end: a cancellation that came too late for the block ends here."""
+        """Run `shutdown` to completion, absorbing a cancellation that came too late for the
+        block.
+        """
         self._is_over = True
         task = asyncio.get_running_loop().create_task(ending)
         while not task.done():
@@ -113,7 +114,7 @@ def _place(shape: ClusterSpec, held: ExitStack) -> ClusterSpec:
 
 
 def _secure(spec: ClusterSpec, keys: Path) -> None:
-    """Give a cluster its certificates: those of an earlier one with the same addresses, if any."""
+    """Install certificates, reusing those of an earlier cluster with the same CIDRs."""
     shared = keys / f"{spec.pod_cidr}-{spec.service_cidr}".replace("/", "-")
     missing = [
         each
@@ -121,7 +122,7 @@ def _secure(spec: ClusterSpec, keys: Path) -> None:
         if not (shared / each.authority / f"{each.file_name}.crt").exists()
     ]
     if missing:
-        from .pki.issuer import issue, make_ca, make_signing_key  # takes a while to load
+        from .pki.issuer import issue, make_ca, make_signing_key  # slow to import
 
         for each in missing:
             directory = shared / each.authority
@@ -137,7 +138,7 @@ def _secure(spec: ClusterSpec, keys: Path) -> None:
 
 @contextmanager
 def _listening(plans: list[Process]) -> Iterator[Mapping[str, dict[str, socket.socket]]]:
-    """Open the sockets of all: nobody has to try a second time while the others start."""
+    """Open all listening sockets first, so that no client has to retry during startup."""
     sockets = Listeners()
     try:
         yield {plan.name: dict(sockets.of(plan)) for plan in plans}
@@ -156,7 +157,7 @@ class _Service:
     task: "asyncio.Task[None] | None" = None
 
     def introduce(self, sockets: dict[str, socket.socket]) -> None:
-        """Prepare the context in which it runs."""
+        """Prepare the service's context: socket activation and logging."""
         activation.activate(Activation(sockets, self._hear))
         logs.configure(self.plan.program)
 
@@ -168,14 +169,14 @@ class _Service:
             self.ready.clear()
 
     def settings(self, config: Any) -> Any:
-        """Return its settings. Raises ConfigError."""
+        """Return the service's configuration. Raises ConfigError."""
         flags = [*self.plan.flags]
         if self.plan.name in HASTE:
             flags.append(HASTE[self.plan.name])
         return configuration.parse(config, self.plan.program, flags, {})
 
     async def run(self, crashes: _Crashes) -> None:
-        """Run until told to stop, or until it crashes."""
+        """Run the service until it is stopped or crashes."""
         package = MODULES[self.plan.program].removesuffix(".__main__")
         config = importlib.import_module(f"{package}.config").Config
         start: Any = importlib.import_module(f"{package}.app").start
@@ -189,7 +190,9 @@ class _Service:
                 crashes.note(ClusterError(reason))
 
     def _closing(self, start: Any) -> Any:
-        """Have a service that crashes close what it has open: its process does not end with it."""
+        """Wrap `start` so that a crashed service is drained: no process exit closes its
+        resources.
+        """
 
         async def started(config: Any, tasks: asyncio.TaskGroup, held: AsyncExitStack) -> Service:
             service: Service = await start(config, tasks, held)
@@ -207,7 +210,7 @@ class _Service:
 
 
 async def _stop(services: list[_Service]) -> None:
-    """End all, those that others depend on last."""
+    """Stop all services, dependencies last."""
     for prefixes in STOP_ORDER:
         group = [service for service in services if service.plan.name.startswith(prefixes)]
         for service in group:

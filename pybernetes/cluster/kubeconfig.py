@@ -23,12 +23,12 @@ ADMIN = "kubernetes-admin"
 
 
 def render(spec: ClusterSpec) -> str:
-    """Return the administrator's kubeconfig, certificates inside."""
+    """Return the administrator's kubeconfig, with embedded certificates."""
     return yaml_values.dump(admin_tree(spec))
 
 
 def admin_tree(spec: ClusterSpec) -> Json:
-    """Return the same as a tree."""
+    """Return the administrator's kubeconfig as a JSON tree."""
     return _tree(spec, spec.context, _certificate(spec.pki / "admin.crt", spec.pki / "admin.key"))
 
 
@@ -66,7 +66,7 @@ def for_node(spec: ClusterSpec, token: str, settings: Mapping[str, str]) -> str:
 
 
 def _proxy_certificate(spec: ClusterSpec, token_id: str) -> dict[str, str]:
-    from .pki.issuer import issue, make_ca  # takes a while to load
+    from .pki.issuer import issue, make_ca  # slow to import
 
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
     with TemporaryDirectory(prefix="pybernetes-token-") as scratch:

@@ -1,4 +1,4 @@
-"""What a running cluster was started with: code, settings from the environment, and owner.
+"""The launch record of a running cluster: code version, environment settings and owner.
 
 The record exists from `up` until `down`. With it a later `up` detects a package upgrade, and
 replaces the supervisor without losing a setting such as the encryption configuration.
@@ -24,12 +24,12 @@ from .spec import ClusterError, ClusterSpec
 
 FILE = "launch.json"
 PREFIXES = (VARIABLE, *map(environment_prefix, MODULES))
-"""Of the environment variables that configure services."""
+"""The prefixes of the environment variables that configure services."""
 
 
 @dataclass(frozen=True, slots=True)
 class Launch:
-    """The record."""
+    """The content of launch.json."""
 
     code: str = ""
     """The result of `code_version`; empty for releases that kept no record."""
@@ -98,7 +98,7 @@ def hand_over(spec: ClusterSpec, supervisor: int) -> dict[str, str]:
 
 
 def replace_settings(spec: ClusterSpec, settings: dict[str, str]) -> None:
-    """Change what the next supervisor gets, if the cluster is not down. Raises OSError."""
+    """Change the settings for the next supervisor, unless the cluster is down. Raises OSError."""
     if exists(spec):
         _write(spec, replace(read(spec), settings=settings))
 
@@ -121,7 +121,7 @@ def read(spec: ClusterSpec) -> Launch:
 
 
 def exists(spec: ClusterSpec) -> bool:
-    """Say whether there is a record: the cluster was started, and there has been no `down`."""
+    """Return whether the cluster was started and has not been stopped with `down`."""
     return (spec.run / FILE).exists()
 
 
@@ -131,7 +131,7 @@ def forget(spec: ClusterSpec) -> None:
 
 
 def refuse_other_settings(spec: ClusterSpec, environ: Mapping[str, str]) -> None:
-    """Raise ClusterError for a setting that the running services are known not to have."""
+    """Raise ClusterError for a variable that differs from that of the running services."""
     launch = read(spec)
     for name, value in settings_of(environ).items():
         if launch.code and launch.settings.get(name, "") != value:

@@ -1,4 +1,4 @@
-"""Listening sockets of a cluster's services, kept open while a service is started again."""
+"""Listening sockets of a cluster's services, kept open while a service restarts."""
 
 import socket
 
@@ -11,26 +11,27 @@ BACKLOG = 1_024
 IP_FREEBIND = 15
 
 ON_BRIDGE = "--extra-listen"
-"""Its address does not exist until the first node has started."""
+"""This flag's address does not exist until the first node has started."""
 FLAGS: tuple[str, ...] = ("--listen=", f"{ON_BRIDGE}=", "--grpc-listen=")
-"""Not `--peer-listen`: new members of the store ask each other who is there, and being refused is
-an answer; a socket that listens while nobody accepts would cost them seconds."""
+"""Excludes `--peer-listen`: new store members probe each other, and rely on connection refusals.
+
+A socket that listens but does not accept would delay them by seconds.
+"""
 GRPC_ONLY = ("pybernetes-store", "pybernetes-simulated-nodes")
-"""Their `--listen` serves no HTTP."""
+"""Programs whose `--listen` serves no HTTP."""
 
 
 class Listeners:
-    """The sockets, by the service that is given them."""
+    """The listening sockets, by service."""
 
     def __init__(self) -> None:
         self._open: dict[str, dict[str, socket.socket]] = {}
 
     def of(self, process: Process) -> dict[str, socket.socket]:
-        """Return the sockets of a service by `host:port`; those that are closed are opened.
+        """Return a service's sockets by `host:port`, opening any that are missing.
 
-        Those of node agents beyond the loopback are left out: they make their networks. So
-        are grpc.aio's own ports: it takes no sockets. Raises ClusterError when another program has
-        taken one.
+        Excludes the non-loopback addresses of node agents, which create their networks, and
+        grpc.aio's ports, because it cannot adopt sockets. Raises ClusterError if a port is in use.
         """
         found = self._open.setdefault(process.name, {})
         flags = FLAGS
@@ -44,12 +45,12 @@ class Listeners:
         return found
 
     def close(self, name: str) -> None:
-        """Let clients of a service be refused."""
+        """Close a service's sockets, so that connections are refused."""
         for each in self._open.pop(name, {}).values():
             each.close()
 
     def close_others(self, name: str) -> None:
-        """Close all that are not a service's own."""
+        """Close the sockets of all other services."""
         for other in [each for each in self._open if each != name]:
             self.close(other)
 

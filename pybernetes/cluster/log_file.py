@@ -14,7 +14,7 @@ FULL_BYTES = 64 * 2**10
 class LogFile(io.RawIOBase):
     """Appends to a file through descriptors 1 and 2, which C libraries write to as well.
 
-    A write never raises. What the disk refuses is counted and reported by the next write.
+    A write never raises. Lost bytes are counted, and reported by the next write.
     """
 
     def __init__(self, path: Path, size_bytes_max: int = SIZE_BYTES_MAX) -> None:
@@ -26,7 +26,6 @@ class LogFile(io.RawIOBase):
         self.write(b"")  # opens the file
 
     def writable(self) -> bool:
-        """Return True."""
         return True
 
     def fileno(self) -> int:

@@ -1,7 +1,7 @@
 """Allocates separate networks to clusters that run on one machine at the same time.
 
-A network is reserved by an abstract socket of its name: the kernel knows these by network
-namespace, as it does routes, and lets go of them when the supervisor dies.
+A CIDR is reserved by an abstract socket named after it. Like routes, these sockets are scoped to
+the network namespace, and the kernel releases them when the supervisor dies.
 """
 
 import ipaddress
@@ -24,8 +24,10 @@ SPECIAL = ("0.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
 
 PREFIX_BITS = 16
 PODS_FIRST, SERVICES_FIRST = 244, 96
-"""Second bytes of Kubernetes' usual networks. Further clusters go down from the one, up from the
-other, until they meet."""
+"""The second bytes of Kubernetes' default CIDRs.
+
+Further clusters count down for pods and up for Services, until the two meet.
+"""
 SPARE = (
     *((f"172.{number + 1}", f"172.{number}") for number in range(28, 18, -2)),
     ("198.19", "198.18"),
@@ -41,11 +43,11 @@ def choose(
     kept: Collection[str],
     last_used: Mapping[str, float] | None = None,
 ) -> tuple[ClusterSpec, list[socket.socket]]:
-    """Give a new cluster networks that nobody has; return them with what reserves them.
+    """Choose free CIDRs for a new cluster; return the spec and the reservation sockets.
 
-    Those `given` by flags stay as they are; `kept` belong to named clusters that are down. Those
-    of other clusters are taken last, the least recently used first. Raises ClusterError when
-    another cluster has what was given, or none is left.
+    Fields in `given` were set by flags and are unchanged. `excluded` are the CIDRs of named
+    clusters, which may be down. CIDRs in `last_used` come last, the least recently used first.
+    Raises ClusterError if another cluster has a given CIDR, or none is left.
     """
     held = [reserve(name, getattr(spec, name)) for name in FLAGS if name in given]
     in_use, routed = _host_networks() if spec.privileged else ([], [])
@@ -65,7 +67,7 @@ def choose(
             if any(one.overlaps(other) for one in networks for other in (*in_use, *taken)):
                 continue
             chosen: dict[str, Any] = candidate
-            with suppress(ClusterError):  # another cluster has it
+            with suppress(ClusterError):  # reserved by another cluster
                 return replace(spec, **chosen), held + [reserve(*each) for each in chosen.items()]
     raise ClusterError("no free pod or Service CIDR is left; set --pod-cidr and --service-cidr")
 
@@ -78,7 +80,7 @@ def _candidates(spec: ClusterSpec) -> Iterator[tuple[str, str]]:
 
 
 def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Network]]:
-    """Return the addresses that the host cannot do without, and the networks that it routes."""
+    """Return the addresses that the host depends on, and the networks that it routes."""
     with Netlink() as kernel:
         in_use = [it for it, owner in kernel.local_networks() if owner or it.num_addresses == 1]
         routed = [each.network for each in kernel.specific_routes()]
@@ -99,7 +101,8 @@ def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, s
     """
     with Netlink() as kernel:
         bridge = kernel.index(spec.bridge)
-        # If routes to other machines are another cluster's, so is a bridge.
+        # Routes to other machines are skipped: if another cluster owns them, its bridge conflicts
+        # too.
         routes = [it for it in kernel.specific_routes() if it.table == RT_TABLE_MAIN]
         taken = [(each.link, each.network) for each in routes if not each.is_ours]
         taken += [
@@ -115,7 +118,7 @@ def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, s
 
 
 def reserve(name: str, cidr: str) -> socket.socket:
-    """Keep a network, a field of ClusterSpec, for who holds the socket. Raises ClusterError."""
+    """Reserve the CIDR of a ClusterSpec field until the socket is closed. Raises ClusterError."""
     reservation = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     try:
         reservation.bind(f"\0pybernetes-network-{cidr}")

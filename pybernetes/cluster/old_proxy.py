@@ -19,7 +19,7 @@ from .spec import ClusterSpec
 
 PROXY: Final = "proxy"
 OLD_PROXY: Final = "proxy-old"
-"""Its name in the run directory once it has a successor. There is at most one."""
+"""The old proxy's name in the run directory once it has a successor. There is at most one."""
 NAMES: Final = (PROXY, OLD_PROXY)
 CONNECT_TIMEOUT_S: Final = 5.0
 BUSY_CHECKS: Final = 45
@@ -28,7 +28,7 @@ UCRED: Final = struct.Struct("=3i")
 
 
 def begin_handover(spec: ClusterSpec) -> socket.socket | None:
-    """Make way for a new proxy; return its connection to the one that serves, if any. Blocks."""
+    """Prepare for a new proxy; return its connection to the serving proxy, if any. Blocks."""
     if living := _living(spec):
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         try:
@@ -47,13 +47,13 @@ def _living(spec: ClusterSpec) -> set[int]:
 
 
 def _ask(spec: ClusterSpec, connection: socket.socket, living: set[int]) -> None:
-    """Return once the proxy that serves has closed its status port. Raises OSError."""
+    """Return once the serving proxy has closed its status port. Raises OSError."""
     connection.settimeout(CONNECT_TIMEOUT_S)
     with socket_address(spec.run / HANDOVER_SOCKET) as address:
         connection.connect(address)
     peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size)
     pid, _, _ = UCRED.unpack(peer)
-    run_dir.end(living - {pid}, 0)  # it has not taken over yet, or is draining
+    run_dir.end(living - {pid}, 0)  # the other proxy has not taken over yet, or is draining
     run_dir.remember(spec.run, OLD_PROXY, pid)
     _wait_for_response(connection, pid)
     if not connection.recv(1, socket.MSG_PEEK):

@@ -1,6 +1,6 @@
 """`pybernetes why --to`: names the NetworkPolicies that allow or deny a connection.
 
-It reads the API with the caller's rights, and decides with the proxy's own core.
+It reads the API with the caller's RBAC permissions, and evaluates with the proxy's own core.
 """
 
 import asyncio
@@ -60,13 +60,13 @@ class _Port(NamedTuple):
 async def answer(client: ObjectsClient, spec: ClusterSpec | None, question: Question) -> str:
     """Return the verdict for each port and backend. Raises ApiError, ClusterError.
 
-    Only `spec` knows the cluster's networks, so without it the target cannot be an IP.
+    The cluster's CIDRs come from `spec`, so without it the target cannot be an IP.
     """
     return "\n".join(await _Inquiry(client, spec).answer(question))
 
 
 def explain(spec: ClusterSpec, kubeconfig: Path, question: Question) -> str:
-    """Like `answer`, as the user of a kubeconfig. Raises ClusterError."""
+    """Like `evaluate`, as the user of a kubeconfig. Raises ClusterError."""
 
     async def ask() -> str:
         async with connect(kubeconfig) as client:
@@ -92,7 +92,7 @@ def _parse_port(text: str) -> _Port:
 
 
 class _Inquiry:
-    """Reads each namespace once."""
+    """Evaluates one query, reading each namespace once."""
 
     def __init__(self, client: ObjectsClient, spec: ClusterSpec | None) -> None:
         self._client = client
@@ -196,7 +196,7 @@ class _Inquiry:
         return end
 
     async def _at(self, address: str, namespace: str) -> End:
-        """Return what has an address. It is most likely a pod of `namespace`."""
+        """Return the pod or host with this address. `namespace` is searched first."""
         if namespace not in self._pods:
             self._pods[namespace] = (await self._client.list(Pod, namespace)).items
         pods = [each for each in self._pods[namespace] if each.status.pod_ip == address]

@@ -33,7 +33,7 @@ _UNREACHABLE = (errors.Unavailable, errors.Timeout)
 
 
 def addresses_of(spec: ClusterSpec | None) -> Addresses:
-    """Return where the components of a local cluster listen."""
+    """Return the addresses of a local cluster's components."""
     ports = spec.ports if spec else {}
     return {name: f"{LOOPBACK}:{ports[name]}" for name in COMPONENTS if name in ports}
 
@@ -88,7 +88,7 @@ async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
 
 
 async def _unreachable(connection: Connection, error: errors.ApiError) -> str:
-    """Say why calls fail. gRPC waits for a connection, and so reports only its deadline."""
+    """Return why calls fail. gRPC waits for a connection, so it reports only its deadline."""
     try:
         await connection.rest.request("GET", "/livez", timeout_s=evidence.TIMEOUT_S)
     except _UNREACHABLE as cause:
@@ -117,7 +117,7 @@ async def _connect(
 
 
 class _Inquiry:
-    """One question; each public method returns the whole output."""
+    """Reports on one object or the cluster; each public method returns the whole output."""
 
     def __init__(
         self,

@@ -13,14 +13,14 @@ from pybernetes.rpc.scheduling import v1_pb2 as pb
 from pybernetes.rpc.scheduling import v1_pb2_grpc as pb_grpc
 
 TIMEOUT_S = 30.0
-"""Plugins of users are asked about each of thousands of nodes."""
+"""User plugins are called for each of thousands of nodes."""
 NODES_SHOWN = 4
-"""Beside each other, the best of those that could run a pod."""
+"""How many of the best feasible nodes are shown side by side."""
 NAMES_SHOWN = 3
 
 
 def explain(spec: ClusterSpec, namespace: str, name: str, node: str = "") -> str:
-    """Return why a pod is where it is, or nowhere; or why not on `node`. Raises ClusterError."""
+    """Explain a pod's placement, or only the result for `node`. Raises ClusterError."""
 
     async def as_admin() -> pb.ExplainReply:
         async with dial(f"{LOOPBACK}:{spec.ports['scheduler']}", admin_files(spec)) as channel:
@@ -48,7 +48,7 @@ async def ask(channel: grpc.aio.Channel, namespace: str, name: str) -> pb.Explai
 
 
 def about(node: str, pod: str, reply: pb.ExplainReply) -> Iterator[str]:
-    """Yield what there is about one node. Raises ClusterError if nothing was said of it."""
+    """Yield the result for one node. Raises ClusterError if the reply does not mention it."""
     for each in reply.refusals:
         if node in each.nodes:
             yield f"{node} could not run {pod}: {', '.join(each.reasons)} ({each.plugin})"
@@ -65,7 +65,7 @@ def about(node: str, pod: str, reply: pb.ExplainReply) -> Iterator[str]:
 
 
 def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
-    """Yield an answer, line by line."""
+    """Yield the lines of the scheduler's explanation."""
     refused = sum(len(each.nodes) for each in reply.refusals)
     count = refused + len(reply.candidates)
     if reply.node:

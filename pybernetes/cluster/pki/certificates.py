@@ -1,8 +1,8 @@
 """Creates a cluster's certificates and kubeconfig when missing or due for renewal.
 
-A process of its own makes them, while the supervisor loads the services: keys have no business in
-the memory that node agents are forked from. A note says for which cluster, and until when, what is
-there is good, so that most starts need not read it.
+A separate process creates them while the supervisor imports the services, so that no private key is
+in the memory that node agents are forked from. checked.json records for which spec and until when
+the files are valid, so that most starts need not parse them.
 """
 
 import fcntl
@@ -30,7 +30,7 @@ ADMIN = "admin"
 
 
 class Issuing:
-    """A fork that issues what is missing: the services' certificates first, then the admin's.
+    """A fork that issues missing certificates: the services' first, then the admin's.
 
     The admin's RSA key is slow to generate, so services start without waiting for it.
     """
@@ -70,7 +70,7 @@ class Issuing:
 def make(
     spec: ClusterSpec, *, is_running: bool, on_services: Callable[[], object] = lambda: None
 ) -> int:
-    """Issue what is missing or due, in a fork; return its exit code.
+    """Issue missing and due certificates; runs in a fork, and returns its exit code.
 
     A running cluster keeps its private keys unless the CA has changed.
     """
@@ -94,7 +94,7 @@ def update(spec: ClusterSpec) -> None:
 
 @contextmanager
 def locked(spec: ClusterSpec) -> Iterator[None]:
-    """Keep other writers out of pki/ for a block. Blocks. Raises OSError."""
+    """Hold the exclusive lock of pki/. Blocks. Raises OSError."""
     descriptor = os.open(spec.pki, os.O_RDONLY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
@@ -179,13 +179,13 @@ def _wanted(spec: ClusterSpec) -> str:
 
 
 def _server(spec: ClusterSpec) -> int | str:
-    """Return what kubeconfigs say of the API; as earlier versions did where it is the usual."""
+    """Return the kubeconfig's server; on loopback only the port, as in earlier releases."""
     is_usual = spec.api_address == LOOPBACK
     return spec.api_port if is_usual else f"{spec.api_address}:{spec.api_port}"
 
 
 def _files(spec: ClusterSpec) -> list[list[int | str]]:
-    """Return what changes when somebody touches a certificate, a key or the kubeconfig."""
+    """Return the stat data of the certificates, keys and kubeconfig, to detect changes."""
     everything = sorted(spec.pki.rglob("*"))
     found = [it for it in everything if it.suffix in (".crt", ".key") or it.name == ROTATION]
     return [_state(each) for each in (spec.kubeconfig, *found)]
