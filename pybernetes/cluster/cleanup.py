@@ -8,14 +8,14 @@ from .plan import Process, node_flags, proxy_flags
 from .spec import NODES_MAX, ClusterError, ClusterSpec
 
 
-def clean(spec: ClusterSpec, let_go: Callable[[], None] = lambda: None) -> None:
+def clean(spec: ClusterSpec, close_inherited: Callable[[], None] = lambda: None) -> None:
     """Run each program's --cleanup concurrently. Raises ClusterError with the failures.
 
     `close_inherited` closes this process's descriptors in a fork.
     """
     proxy = Process("proxy", "pybernetes-proxy", proxy_flags(spec), "")
     agents = _agents(spec, range(1, NODES_MAX + 1))
-    _undo(spec, [*agents, proxy], let_go)
+    _undo(spec, [*agents, proxy], close_inherited)
     if spec.privileged:  # last: both the agents and the proxy had rules in it
         from pybernetes.services.proxy.host_firewall import remove_unused_iptables
 
@@ -27,14 +27,14 @@ def clean_nodes(spec: ClusterSpec, numbers: Iterable[int]) -> None:
     _undo(spec, _agents(spec, numbers), lambda: None)
 
 
-def _undo(spec: ClusterSpec, processes: list[Process], let_go: Callable[[], None]) -> None:
+def _undo(spec: ClusterSpec, processes: list[Process], close_inherited: Callable[[], None]) -> None:
     started = {}
     for process in processes:
         programs.load(process.program)
         log = spec.logs / f"{process.name}.log"
 
         def run(process: Process = process, log: Path = log) -> int:
-            let_go()
+            close_inherited()
             flags = (*process.flags, "--cleanup")
             return programs.run(process.name, process.program, flags, spec.data_dir, log)
 
@@ -43,8 +43,8 @@ def _undo(spec: ClusterSpec, processes: list[Process], let_go: Callable[[], None
     for pid, (process, log) in started.items():
         code = forks.wait(pid)
         if code != 0:
-            words = programs.last_words(log, code)
-            failures.append(f"{process.program} --cleanup: {words}; its log: {log}")
+            reason = programs.last_words(log, code)
+            failures.append(f"{process.program} --cleanup: {reason}; its log: {log}")
     if failures:
         raise ClusterError("\n".join(failures))
 

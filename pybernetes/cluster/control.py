@@ -69,6 +69,6 @@ def unready(spec: ClusterSpec, status: Status) -> list[str]:
     """Return the processes and nodes that keep a cluster from being ready."""
     names = [each["name"] for each in status["processes"] if each["state"] != "ready"]
     nodes = [f"node-{i}" for i in range(1, spec.nodes + 1)]
-    late = [f"{node} to be Ready" for node in nodes if node not in status["nodes_ready"]]
-    there = [each["name"] for each in status["processes"] if each["name"].startswith("node-")]
-    return [*names, *late, *(f"{node} to stop" for node in there if node not in nodes)]
+    not_ready = [f"{node} to be Ready" for node in nodes if node not in status["nodes_ready"]]
+    agents = [each["name"] for each in status["processes"] if each["name"].startswith("node-")]
+    return [*names, *not_ready, *(f"{node} to stop" for node in agents if node not in nodes)]

@@ -115,10 +115,10 @@ def find() -> Iterator[Found]:
         directory = home() if name == DEFAULT else named / name
         if (directory / "cluster.json").exists() or is_in_docker(directory):
             seen.add(directory)
-            yield _look(name, directory)
+            yield _inspect(name, directory)
     for directory in sorted(run_dir.supervised() - seen):
         with suppress(FileNotFoundError, PermissionError):  # just deleted, or another user's
-            yield _look("", directory)
+            yield _inspect("", directory)
 
 
 def cidrs_taken() -> list[str]:
@@ -139,7 +139,7 @@ def networks_last_used() -> dict[str, float]:
     return used
 
 
-def _look(name: str, directory: Path) -> Found:
+def _inspect(name: str, directory: Path) -> Found:
     try:
         spec = cluster_in(directory)
     except ClusterError:

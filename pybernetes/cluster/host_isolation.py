@@ -82,5 +82,5 @@ def _logout_kills() -> bool:
     command = ("busctl", f"--timeout={LOGIND_TIMEOUT_S}", "get-property", *logind)
     if shutil.which("busctl") is None:
         return False
-    done = subprocess.run([*command, "KillUserProcesses"], capture_output=True, check=False)
-    return done.stdout.split() == [b"b", b"true"]
+    result = subprocess.run([*command, "KillUserProcesses"], capture_output=True, check=False)
+    return result.stdout.split() == [b"b", b"true"]

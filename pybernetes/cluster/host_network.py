@@ -61,18 +61,20 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
             return found
         try:
             link = kernel.link_to(IPv4Network(spec.node_cidr(1))[2])
-            fate = f"go to interface {socket.if_indextoname(link)}" if link != bridge else ""
+            outcome = f"go to interface {socket.if_indextoname(link)}" if link != bridge else ""
         except OSError as error:
-            fate = f"are refused ({error.strerror})"
-    cause = f"packets for pods {fate} because of a routing rule (see `ip rule`)"
+            outcome = f"are refused ({error.strerror})"
+    cause = f"packets for pods {outcome} because of a routing rule (see `ip rule`)"
     fix = f"sudo ip rule add to {spec.pod_cidr} lookup main priority 1"
-    return [Restriction(cause, fix)] if fate else []
+    return [Restriction(cause, fix)] if outcome else []
 
 
 def free_cidrs(*, privileged: bool) -> tuple[str, str]:
     """Return the pod and Service CIDRs that a new cluster would get. Raises ClusterError."""
     new = ClusterSpec(Path(), privileged=privileged)
-    spec, held = networks.choose(new, (), data_dirs.cidrs_taken(), data_dirs.networks_last_used())
-    for each in held:
+    spec, reservations = networks.choose(
+        new, (), data_dirs.cidrs_taken(), data_dirs.networks_last_used()
+    )
+    for each in reservations:
         each.close()
     return spec.pod_cidr, spec.service_cidr

@@ -33,7 +33,7 @@ from .ports import free_port
 from .programs import MODULES
 from .spec import ClusterError, ClusterSpec
 
-HASTE = {
+FAST_FLAGS = {
     "store-1": "--unsafe-no-fsync",
     "controller": "--leader-elect=false",
     "scheduler": "--leader-elect=false",
@@ -43,24 +43,24 @@ CLOSE_S = 1.0
 
 
 @asynccontextmanager
-async def running(shape: ClusterSpec, keys: Path) -> AsyncIterator[ClusterSpec]:
+async def running(template: ClusterSpec, keys: Path) -> AsyncIterator[ClusterSpec]:
     """Run a new cluster for the duration of a block; yield its spec once it is ready.
 
     It gets free CIDRs and ports, regardless of `template`. Certificates are cached in the directory
     `keys` for the next cluster. Raises ClusterError if a service crashes, also during the block.
     """
-    with ExitStack() as held:
-        spec = _place(shape, held)
+    with ExitStack() as resources:
+        spec = _allocate_addresses(template, resources)
         for directory in (spec.logs, keys):
             directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-        _secure(spec, keys)
+        _install_certificates(spec, keys)
         plans = processes(spec)
-        given = held.enter_context(_listening(plans))
+        sockets = resources.enter_context(_listening(plans))
         services = [_Service(plan, spec.logs / f"{plan.name}.log") for plan in plans]
         crashes = _Crashes()
         try:
             for service in services:
-                service.context.run(service.introduce, given[service.plan.name])
+                service.context.run(service.prepare_context, sockets[service.plan.name])
                 work = service.run(crashes)
                 service.task = asyncio.get_running_loop().create_task(work, context=service.context)
             while waiting := [each for each in services if not each.ready.is_set()]:
@@ -70,7 +70,7 @@ async def running(shape: ClusterSpec, keys: Path) -> AsyncIterator[ClusterSpec]:
             if not crashes.found:
                 raise
         finally:
-            await crashes.ignored_while(_stop(services))
+            await crashes.run_uncancelled(_stop(services))
             for service in services:
                 if service.plan.name.startswith("node-"):
                     await _remove_pods(service)
@@ -91,12 +91,12 @@ class _Crashes:
         if self._block is not None and not self._is_over and len(self.found) == 1:
             self._block.cancel()
 
-    async def ignored_while(self, ending: Coroutine[Any, Any, None]) -> None:
+    async def run_uncancelled(self, shutdown: Coroutine[Any, Any, None]) -> None:
         """Run `shutdown` to completion, absorbing a cancellation that came too late for the
         block.
         """
         self._is_over = True
-        task = asyncio.get_running_loop().create_task(ending)
+        task = asyncio.get_running_loop().create_task(shutdown)
         while not task.done():
             with suppress(asyncio.CancelledError):
                 await asyncio.wait((task,))
@@ -105,15 +105,15 @@ class _Crashes:
         task.result()
 
 
-def _place(shape: ClusterSpec, held: ExitStack) -> ClusterSpec:
-    rootless = replace(shape, privileged=False)
+def _allocate_addresses(template: ClusterSpec, resources: ExitStack) -> ClusterSpec:
+    rootless = replace(template, privileged=False)
     spec, reserved = networks.choose(rootless, (), (), data_dirs.networks_last_used())
     for each in reserved:
-        held.enter_context(each)
+        resources.enter_context(each)
     return replace(spec, ports=ports.choose(spec), api_port=free_port())
 
 
-def _secure(spec: ClusterSpec, keys: Path) -> None:
+def _install_certificates(spec: ClusterSpec, keys: Path) -> None:
     """Install certificates, reusing those of an earlier cluster with the same CIDRs."""
     shared = keys / f"{spec.pod_cidr}-{spec.service_cidr}".replace("/", "-")
     missing = [
@@ -126,10 +126,8 @@ def _secure(spec: ClusterSpec, keys: Path) -> None:
 
         for each in missing:
             directory = shared / each.authority
-            authority = make_ca(directory, name=AUTHORITIES[each.authority])
-            issue(
-                authority, each.user, each.groups, each.hosts, directory, file_name=each.file_name
-            )
+            ca = make_ca(directory, name=AUTHORITIES[each.authority])
+            issue(ca, each.user, each.groups, each.hosts, directory, file_name=each.file_name)
         make_signing_key(shared / SIGNING_KEY)
     spec.pki.symlink_to(shared)
     spec.kubeconfig.touch(mode=0o600)
@@ -156,12 +154,12 @@ class _Service:
     stop: asyncio.Event = field(default_factory=asyncio.Event)
     task: "asyncio.Task[None] | None" = None
 
-    def introduce(self, sockets: dict[str, socket.socket]) -> None:
+    def prepare_context(self, sockets: dict[str, socket.socket]) -> None:
         """Prepare the service's context: socket activation and logging."""
-        activation.activate(Activation(sockets, self._hear))
+        activation.activate(Activation(sockets, self._on_state))
         logs.configure(self.plan.program)
 
-    def _hear(self, state: str) -> None:
+    def _on_state(self, state: str) -> None:
         is_node = self.plan.name.startswith("node-")
         if state == (activation.NODE_READY if is_node else activation.SERVING):
             self.ready.set()
@@ -171,8 +169,8 @@ class _Service:
     def settings(self, config: Any) -> Any:
         """Return the service's configuration. Raises ConfigError."""
         flags = [*self.plan.flags]
-        if self.plan.name in HASTE:
-            flags.append(HASTE[self.plan.name])
+        if self.plan.name in FAST_FLAGS:
+            flags.append(FAST_FLAGS[self.plan.name])
         return configuration.parse(config, self.plan.program, flags, {})
 
     async def run(self, crashes: _Crashes) -> None:
@@ -183,19 +181,21 @@ class _Service:
         with self.log.open("a") as log:
             write_to(log)
             try:
-                await serve(self._closing(start), self.settings(config), self.stop)
+                await serve(self._drain_on_crash(start), self.settings(config), self.stop)
             except Exception as error:
                 logs.get_logger("run").exception("crashed")
                 reason = f"{self.plan.name} crashed: {_reason(error)}; its log: {self.log}"
                 crashes.note(ClusterError(reason))
 
-    def _closing(self, start: Any) -> Any:
+    def _drain_on_crash(self, start: Any) -> Any:
         """Wrap `start` so that a crashed service is drained: no process exit closes its
         resources.
         """
 
-        async def started(config: Any, tasks: asyncio.TaskGroup, held: AsyncExitStack) -> Service:
-            service: Service = await start(config, tasks, held)
+        async def started(
+            config: Any, tasks: asyncio.TaskGroup, resources: AsyncExitStack
+        ) -> Service:
+            service: Service = await start(config, tasks, resources)
 
             async def close() -> None:
                 if not self.stop.is_set():
@@ -203,7 +203,7 @@ class _Service:
                         async with asyncio.timeout(CLOSE_S):
                             await service.drain()
 
-            held.push_async_callback(close)
+            resources.push_async_callback(close)
             return service
 
         return started

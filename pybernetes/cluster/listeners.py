@@ -39,9 +39,9 @@ class Listeners:
             flags = () if process.program in GRPC_ONLY else FLAGS[:-1]
         for flag in process.flags:
             name, _, address = flag.partition("=")
-            is_there = address.startswith(f"{LOOPBACK}:") or process.name == "apiserver"
-            if f"{name}=" in flags and is_there and address not in found:
-                found[address] = _listen(process.name, address, is_future=name == ON_BRIDGE)
+            is_bindable = address.startswith(f"{LOOPBACK}:") or process.name == "apiserver"
+            if f"{name}=" in flags and is_bindable and address not in found:
+                found[address] = _listen(process.name, address, freebind=name == ON_BRIDGE)
         return found
 
     def close(self, name: str) -> None:
@@ -55,11 +55,11 @@ class Listeners:
             self.close(other)
 
 
-def _listen(name: str, address: str, *, is_future: bool) -> socket.socket:
+def _listen(name: str, address: str, *, freebind: bool) -> socket.socket:
     host, _, port = address.rpartition(":")
     listener = socket.socket()
     listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    listener.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, is_future)
+    listener.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, freebind)
     try:
         listener.bind((host, int(port)))
         listener.listen(BACKLOG)

@@ -49,11 +49,11 @@ class LogFile(io.RawIOBase):
 
     def _rotate(self) -> None:
         if self._is_open:
-            ours = os.fstat(2)
-            if ours.st_size < self._size_bytes_max:
+            current = os.fstat(2)
+            if current.st_size < self._size_bytes_max:
                 return
             # Another process with this log may have rotated it, or a user has deleted it.
-            if self._path.exists() and os.path.samestat(ours, self._path.stat()):
+            if self._path.exists() and os.path.samestat(current, self._path.stat()):
                 self._path.replace(f"{self._path}.1")
         self._path.parent.mkdir(mode=0o700, exist_ok=True)
         file = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o600)

@@ -40,7 +40,7 @@ RESOLV_CONFS = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf
 def choose(
     spec: ClusterSpec,
     given: Collection[str],
-    kept: Collection[str],
+    excluded: Collection[str],
     last_used: Mapping[str, float] | None = None,
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Choose free CIDRs for a new cluster; return the spec and the reservation sockets.
@@ -49,16 +49,16 @@ def choose(
     clusters, which may be down. CIDRs in `last_used` come last, the least recently used first.
     Raises ClusterError if another cluster has a given CIDR, or none is left.
     """
-    held = [reserve(name, getattr(spec, name)) for name in FLAGS if name in given]
+    reservations = [reserve(name, getattr(spec, name)) for name in FLAGS if name in given]
     in_use, routed = _host_networks() if spec.privileged else ([], [])
     in_use += map(
-        ipaddress.IPv4Network, (*kept, *(getattr(spec, it) for it in FLAGS if it in given))
+        ipaddress.IPv4Network, (*excluded, *(getattr(spec, it) for it in FLAGS if it in given))
     )
     used = last_used or {}
-    usual = sorted(_candidates(spec), key=lambda each: used.get(f"{each[0]}.0.0/16", 0.0))
+    preferred = sorted(_candidates(spec), key=lambda each: used.get(f"{each[0]}.0.0/16", 0.0))
     candidates = [
         {name: f"{it}.0.0/16" for name, it in zip(FLAGS, each, strict=True) if name not in given}
-        for each in (*usual, *(SPARE if spec.privileged else ()))
+        for each in (*preferred, *(SPARE if spec.privileged else ()))
     ]
     # As a last resort, a /16 is taken out of a broader route: the longer prefix wins.
     for taken in (routed, [each for each in routed if each.prefixlen >= PREFIX_BITS]):
@@ -68,7 +68,9 @@ def choose(
                 continue
             chosen: dict[str, Any] = candidate
             with suppress(ClusterError):  # reserved by another cluster
-                return replace(spec, **chosen), held + [reserve(*each) for each in chosen.items()]
+                return replace(spec, **chosen), reservations + [
+                    reserve(*each) for each in chosen.items()
+                ]
     raise ClusterError("no free pod or Service CIDR is left; set --pod-cidr and --service-cidr")
 
 

@@ -32,7 +32,7 @@ def begin_handover(spec: ClusterSpec) -> socket.socket | None:
     if living := _living(spec):
         connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         try:
-            _ask(spec, connection, living)
+            _request_handover(spec, connection, living)
         except OSError as error:
             connection.close()
             print(f"{PROXY}: no handover ({error}); open connections break", flush=True)
@@ -46,7 +46,7 @@ def _living(spec: ClusterSpec) -> set[int]:
     return {pid for name in NAMES if (pid := run_dir.pid_of(spec.run, name))}
 
 
-def _ask(spec: ClusterSpec, connection: socket.socket, living: set[int]) -> None:
+def _request_handover(spec: ClusterSpec, connection: socket.socket, living: set[int]) -> None:
     """Return once the serving proxy has closed its status port. Raises OSError."""
     connection.settimeout(CONNECT_TIMEOUT_S)
     with socket_address(spec.run / HANDOVER_SOCKET) as address:

@@ -34,7 +34,7 @@ SERVICE_KINDS = ("svc", "service", "services")
 ANY_NETWORK: Final = "0.0.0.0/0"
 
 
-class Question(NamedTuple):
+class Query(NamedTuple):
     """The arguments of the command."""
 
     namespace: str
@@ -57,23 +57,23 @@ class _Port(NamedTuple):
         )
 
 
-async def answer(client: ObjectsClient, spec: ClusterSpec | None, question: Question) -> str:
+async def evaluate(client: ObjectsClient, spec: ClusterSpec | None, query: Query) -> str:
     """Return the verdict for each port and backend. Raises ApiError, ClusterError.
 
     The cluster's CIDRs come from `spec`, so without it the target cannot be an IP.
     """
-    return "\n".join(await _Inquiry(client, spec).answer(question))
+    return "\n".join(await _Evaluator(client, spec).answer(query))
 
 
-def explain(spec: ClusterSpec, kubeconfig: Path, question: Question) -> str:
+def explain(spec: ClusterSpec, kubeconfig: Path, query: Query) -> str:
     """Like `evaluate`, as the user of a kubeconfig. Raises ClusterError."""
 
-    async def ask() -> str:
+    async def run() -> str:
         async with connect(kubeconfig) as client:
-            return await answer(client, spec, question)
+            return await evaluate(client, spec, query)
 
     try:
-        return asyncio.run(ask())
+        return asyncio.run(run())
     except ApiError as error:
         raise ClusterError(error.message) from error
     except KubeconfigError as error:
@@ -91,7 +91,7 @@ def _parse_port(text: str) -> _Port:
     return _Port(int(port), protocol.upper() or TCP)
 
 
-class _Inquiry:
+class _Evaluator:
     """Evaluates one query, reading each namespace once."""
 
     def __init__(self, client: ObjectsClient, spec: ClusterSpec | None) -> None:
@@ -104,10 +104,10 @@ class _Inquiry:
         self._pods: dict[str, Sequence[Pod]] = {}
         self._node_names: set[str] = set()
 
-    async def answer(self, question: Question) -> list[str]:
-        port, namespace = _parse_port(question.port), question.to_namespace or question.namespace
-        client = await self._named_pod(question.namespace, question.pod)
-        kind, slash, name = question.to.partition("/")
+    async def evaluate(self, query: Query) -> list[str]:
+        port, namespace = _parse_port(query.port), query.to_namespace or query.namespace
+        client = await self._named_pod(query.namespace, query.pod)
+        kind, slash, name = query.to.partition("/")
         if slash and name and kind in SERVICE_KINDS:
             found = await self._service(
                 client, await self._client.get(Service, name, namespace), port
@@ -115,15 +115,15 @@ class _Inquiry:
         elif slash and name and kind in POD_KINDS:
             found = await self._direct(client, await self._named_pod(namespace, name), port)
         else:
-            found = await self._address(client, question.to, port)
+            found = await self._address(client, query.to, port)
         return [*found, *await self._unenforced()]
 
     async def _address(self, client: End, text: str, port: _Port) -> list[str]:
         try:
             address = str(IPv4Address(text))
         except ValueError:
-            wanted = "must be svc/NAME, pod/NAME or an IPv4 address"
-            raise ClusterError(f'--to: Invalid value: "{text}": {wanted}') from None
+            problem = "must be svc/NAME, pod/NAME or an IPv4 address"
+            raise ClusterError(f'--to: Invalid value: "{text}": {problem}') from None
         if self._spec is None:
             raise ClusterError(
                 "--to: an IP needs a control-plane machine; use svc/NAME or pod/NAME"
@@ -147,7 +147,7 @@ class _Inquiry:
                 is_same = port[:2] == (each.node_port, each.protocol or TCP)
                 if is_same and address in await self._node_addresses():
                     return await self._service(client, service, _Port(each.port, port.protocol))
-        return await self._direct(client, await self._at(address, client.namespace), port)
+        return await self._direct(client, await self._end_at(address, client.namespace), port)
 
     async def _service(self, client: End, service: Service, port: _Port) -> list[str]:
         meta = service.metadata
@@ -173,15 +173,17 @@ class _Inquiry:
             return [explanation.examine(client, each, protocol, port.port) for each in ends]
         selector = f"{SERVICE_NAME_LABEL}={meta.name}"
         slices = await self._client.list(EndpointSlice, meta.namespace, label_selector=selector)
-        nowhere = Nodes({}, (), self._service_cidr)
+        no_nodes = Nodes({}, (), self._service_cidr)
         return [
-            explanation.examine(client, await self._at(address, meta.namespace), protocol, number)
-            for address, number in Endpoints(port, slices.items, nowhere).cluster(())
+            explanation.examine(
+                client, await self._end_at(address, meta.namespace), protocol, number
+            )
+            for address, number in Endpoints(port, slices.items, no_nodes).cluster(())
         ]
 
     async def _direct(self, client: End, server: End, port: _Port) -> list[str]:
-        known = [it[1:] for it in (*server.endpoint.ports, *server.ports) if port.selects(*it)]
-        if not (ports := [(port.protocol, port.number)] if port.number else known):
+        declared = [it[1:] for it in (*server.endpoint.ports, *server.ports) if port.selects(*it)]
+        if not (ports := [(port.protocol, port.number)] if port.number else declared):
             raise ClusterError(f"{server.name} declares no such port; give a number with --port")
         findings = (explanation.examine(client, server, *each) for each in dict.fromkeys(ports))
         return [line for each in findings for line in explanation.format_direct(client, each)]
@@ -191,11 +193,11 @@ class _Inquiry:
         if pod.spec.host_network and pod.status.pod_ip:
             name = f"pod {namespace}/{name} (hostNetwork)"
             return End(name, namespace, Endpoint(pod.status.pod_ip), is_node=True)
-        if (end := await self._of(pod)) is None:
+        if (end := await self._end_of_pod(pod)) is None:
             raise ClusterError(f"pod {namespace}/{name} has no IP: it is {pod.status.phase}")
         return end
 
-    async def _at(self, address: str, namespace: str) -> End:
+    async def _end_at(self, address: str, namespace: str) -> End:
         """Return the pod or host with this address. `namespace` is searched first."""
         if namespace not in self._pods:
             self._pods[namespace] = (await self._client.list(Pod, namespace)).items
@@ -203,11 +205,11 @@ class _Inquiry:
         if not pods and IPv4Address(address) in self._pod_cidr:
             pods += (await self._client.list(Pod, field_selector=f"status.podIP={address}")).items
         for pod in pods:
-            if (end := await self._of(pod)) is not None:
+            if (end := await self._end_of_pod(pod)) is not None:
                 return end
         return End(address, "", Endpoint(address))
 
-    async def _of(self, pod: Pod) -> End | None:
+    async def _end_of_pod(self, pod: Pod) -> End | None:
         if (member := model.member(pod)) is None:
             return None
         self._node_names.add(pod.spec.node_name)

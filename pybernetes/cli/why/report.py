@@ -42,12 +42,12 @@ def local_cluster(access: Access) -> ClusterSpec | None:
     """Return the cluster on this machine that a kubeconfig points to, if there is one."""
     with suppress(OSError, ClusterError):  # the caller may have nothing but the kubeconfig
         for found in data_dirs.find():
-            if found.spec and not found.spec.worker and _is_same(found.spec, access):
+            if found.spec and not found.spec.worker and _is_same_cluster(found.spec, access):
                 return found.spec
     return None
 
 
-def _is_same(spec: ClusterSpec, access: Access) -> bool:
+def _is_same_cluster(spec: ClusterSpec, access: Access) -> bool:
     """Compare the port and the CAs: a host has many names, and a CA rotation adds a CA."""
     ca = access.tls.ca if isinstance(access.tls, TlsFiles) else access.tls
     if ca is None or not access.target.endswith(f":{spec.api_port}"):
@@ -70,19 +70,19 @@ def run(arguments: argparse.Namespace, kind: str, name: str) -> str:
 
 
 async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
-    async with AsyncExitStack() as held:
-        connection, spec = await _connect(arguments, held)
+    async with AsyncExitStack() as resources:
+        connection, spec = await _connect(arguments, resources)
         namespace = arguments.namespace or (connection.access.namespace if kind else "")
         try:
             if arguments.to is not None:
-                from .connection import Question, answer
+                from .connection import Query, evaluate
 
                 target = (arguments.to, arguments.to_namespace, arguments.port)
-                return await answer(connection.client, spec, Question(namespace, name, *target))
-            inquiry = _Inquiry(connection, spec, namespace, name, arguments.json)
+                return await evaluate(connection.client, spec, Query(namespace, name, *target))
+            reporter = _Reporter(connection, spec, namespace, name, arguments.json)
             if arguments.node:
-                return await inquiry.pod_on(arguments.node)
-            return await (inquiry.pod() if kind == "pods" else inquiry.other(kind))
+                return await reporter.pod_on(arguments.node)
+            return await (reporter.pod() if kind == "pods" else reporter.other(kind))
         except _UNREACHABLE as error:
             raise ClusterError(printable(await _unreachable(connection, error))) from error
 
@@ -99,24 +99,24 @@ async def _unreachable(connection: Connection, error: errors.ApiError) -> str:
 
 
 async def _connect(
-    arguments: argparse.Namespace, held: AsyncExitStack
+    arguments: argparse.Namespace, resources: AsyncExitStack
 ) -> tuple[Connection, ClusterSpec | None]:
     if arguments.kubeconfig is None and not arguments.context:
         spec = control_plane(arguments)
         admin = Access(
             f"{spec.api_address}:{spec.api_port}", scheduling.admin_files(spec), "default"
         )
-        return await held.enter_async_context(connection_to(admin)), spec
+        return await resources.enter_async_context(connection_to(admin)), spec
     is_named = arguments.name is not None or arguments.data_dir is not None
     named = control_plane(arguments) if is_named else None
     opening = open_connection(arguments.kubeconfig, context=arguments.context)
-    connection = await held.enter_async_context(opening)
-    if named and not _is_same(named, connection.access):
+    connection = await resources.enter_async_context(opening)
+    if named and not _is_same_cluster(named, connection.access):
         raise ClusterError(f"the kubeconfig is not for the cluster in {named.data_dir}")
     return connection, named or local_cluster(connection.access)
 
 
-class _Inquiry:
+class _Reporter:
     """Reports on one object or the cluster; each public method returns the whole output."""
 
     def __init__(
@@ -147,7 +147,7 @@ class _Inquiry:
         try:
             found = await report.of_object(connection, addresses, resource, self._name, namespace)
         except errors.NotFound as error:
-            raise _missing(ref) from error
+            raise _not_found(ref) from error
         return await self._output(found, str(ref))
 
     async def pod(self) -> str:
@@ -163,7 +163,7 @@ class _Inquiry:
                 self._connection, self._addresses, Pod.resource, self._name, self._namespace
             )
         except errors.NotFound as error:
-            raise _missing(ref) from error
+            raise _not_found(ref) from error
         except errors.ApiError as error:
             if reply is None:
                 raise
@@ -176,11 +176,11 @@ class _Inquiry:
         except errors.ApiError as error:
             raise ClusterError(printable(f"the scheduler: {error}")) from error
         return "\n".join(
-            map(printable, scheduling.about(node, f"{self._namespace}/{self._name}", reply))
+            map(printable, scheduling.format_node(node, f"{self._namespace}/{self._name}", reply))
         )
 
     async def _scheduler(self) -> ExplainReply:
-        call = partial(scheduling.ask, namespace=self._namespace, name=self._name)
+        call = partial(scheduling.request_explanation, namespace=self._namespace, name=self._name)
         return await evidence.call_component(
             "scheduler", self._connection.access, self._addresses, call
         )
@@ -207,6 +207,6 @@ class _Inquiry:
         return "\n\n".join([*first, *report.blocks(found)])
 
 
-def _missing(ref: Ref) -> ClusterError:
+def _not_found(ref: Ref) -> ClusterError:
     where = f" in namespace {ref.namespace}" if ref.namespace else ""
     return ClusterError(printable(f'{ref.resource} "{ref.name}" not found{where}'))

@@ -25,12 +25,12 @@ def explain(spec: ClusterSpec, namespace: str, name: str, node: str = "") -> str
     async def as_admin() -> pb.ExplainReply:
         async with dial(f"{LOOPBACK}:{spec.ports['scheduler']}", admin_files(spec)) as channel:
             try:
-                return await ask(channel, namespace, name)
+                return await request_explanation(channel, namespace, name)
             except grpc.aio.AioRpcError as error:
                 raise ClusterError(f"the scheduler: {error.details()}") from error
 
     reply, pod = asyncio.run(as_admin()), f"{namespace}/{name}"
-    return "\n".join(about(node, pod, reply) if node else lines(pod, reply))
+    return "\n".join(format_node(node, pod, reply) if node else lines(pod, reply))
 
 
 def admin_files(spec: ClusterSpec) -> TlsFiles:
@@ -38,7 +38,9 @@ def admin_files(spec: ClusterSpec) -> TlsFiles:
     return TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
 
 
-async def ask(channel: grpc.aio.Channel, namespace: str, name: str) -> pb.ExplainReply:
+async def request_explanation(
+    channel: grpc.aio.Channel, namespace: str, name: str
+) -> pb.ExplainReply:
     """Return the scheduler's explanation for a pod. Raises AioRpcError."""
     request = pb.ExplainRequest(namespace=namespace, name=name)
     reply: pb.ExplainReply = await pb_grpc.SchedulingStub(channel).Explain(
@@ -47,21 +49,21 @@ async def ask(channel: grpc.aio.Channel, namespace: str, name: str) -> pb.Explai
     return reply
 
 
-def about(node: str, pod: str, reply: pb.ExplainReply) -> Iterator[str]:
+def format_node(node: str, pod: str, reply: pb.ExplainReply) -> Iterator[str]:
     """Yield the result for one node. Raises ClusterError if the reply does not mention it."""
     for each in reply.refusals:
         if node in each.nodes:
             yield f"{node} could not run {pod}: {', '.join(each.reasons)} ({each.plugin})"
             return
-    for place, candidate in enumerate(reply.candidates, 1):
+    for rank, candidate in enumerate(reply.candidates, 1):
         if candidate.node == node:
-            yield f"{node} could run {pod}; it ranks {place} of {len(reply.candidates)}."
+            yield f"{node} could run {pod}; it ranks {rank} of {len(reply.candidates)}."
             yield ""
-            best = reply.candidates[:1] if place > 1 else ()
+            best = reply.candidates[:1] if rank > 1 else ()
             yield from _scores(reply, [candidate, *best])
             return
-    is_judged = reply.refusals or reply.candidates
-    raise ClusterError(f"{node}: there is no such node" if is_judged else f"{pod} {reply.state}")
+    is_evaluated = reply.refusals or reply.candidates
+    raise ClusterError(f"{node}: there is no such node" if is_evaluated else f"{pod} {reply.state}")
 
 
 def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
@@ -100,10 +102,10 @@ def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
 
 
 def _refusal(found: pb.Refusal) -> tuple[str, ...]:
-    return str(len(found.nodes)), found.plugin, ", ".join(found.reasons), _some(found.nodes)
+    return str(len(found.nodes)), found.plugin, ", ".join(found.reasons), _abbreviate(found.nodes)
 
 
-def _some(names: Sequence[str]) -> str:
+def _abbreviate(names: Sequence[str]) -> str:
     more = len(names) - NAMES_SHOWN
     return ", ".join(names[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
@@ -111,9 +113,9 @@ def _some(names: Sequence[str]) -> str:
 def _scores(reply: pb.ExplainReply, shown: Sequence[pb.Candidate]) -> Iterator[str]:
     """Yield a table of some nodes, without rows of zeros."""
     rows = [
-        (f"{plugin.name} x{plugin.weight}", *(str(each.scores[at]) for each in shown))
-        for at, plugin in enumerate(reply.scorers)
-        if any(each.scores[at] for each in shown)
+        (f"{plugin.name} x{plugin.weight}", *(str(each.scores[index]) for each in shown))
+        for index, plugin in enumerate(reply.scorers)
+        if any(each.scores[index] for each in shown)
     ]
     rows.append(("total", *(str(each.total) for each in shown)))
     yield from table(("SCORES", *(each.node for each in shown)), rows)

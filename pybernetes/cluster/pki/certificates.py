@@ -24,7 +24,7 @@ from .. import forks
 from ..plan import AUTHORITIES, ROTATION, SIGNING_KEY, certificates
 from ..spec import LOOPBACK, ClusterError, ClusterSpec
 
-NOTE = "checked.json"
+CHECK_FILE = "checked.json"
 ADMIN = "admin"
 """File name of the admin's certificate and key."""
 
@@ -39,13 +39,13 @@ class Issuing:
         self._spec = spec
         self._pid = 0
         self._pipe: int | None = None
-        if spec.worker or _is_good(spec):
+        if spec.worker or _is_current(spec):
             return
-        self._pipe, theirs = os.pipe()
+        self._pipe, write_end = os.pipe()
         self._pid = forks.fork(
-            lambda: make(spec, is_running=is_running, on_services=lambda: os.write(theirs, b"."))
+            lambda: make(spec, is_running=is_running, on_services=lambda: os.write(write_end, b"."))
         )
-        os.close(theirs)
+        os.close(write_end)
 
     def wait_for_services(self) -> None:
         """Wait until the services have their certificates. Raises ClusterError."""
@@ -88,7 +88,7 @@ def update(spec: ClusterSpec) -> None:
 
     Raises ClusterError, OSError, ValueError.
     """
-    if not _is_good(spec):
+    if not _is_current(spec):
         _make(spec, lambda: None, is_running=True)
 
 
@@ -122,15 +122,15 @@ def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: b
         require_cas(spec, is_running=is_running)
         until = _issue(spec, on_services, is_running=is_running)
     times = {"since": since.timestamp(), "until": until.timestamp()}
-    note = {"wanted": _wanted(spec), "files": _files(spec), **times}
-    replace_file(spec.pki / NOTE, orjson.dumps(note))
+    check = {"wanted": _spec_digest(spec), "files": _files(spec), **times}
+    replace_file(spec.pki / CHECK_FILE, orjson.dumps(check))
 
 
 def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> datetime:
     """Issue the certificates and write the kubeconfig; return when the first renewal is due."""
     from .issuer import issue, make_ca, make_signing_key, renewed_from
 
-    ends = []
+    renewals = []
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
     if not is_running:
         make_signing_key(spec.pki / SIGNING_KEY)
@@ -149,39 +149,39 @@ def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: 
             keep_key=is_running,
             is_rsa=each.file_name == ADMIN,
         )
-        ends.append(renewed_from(files.cert, lifetime))
+        renewals.append(renewed_from(files.cert, lifetime))
     from .. import kubeconfig  # loads YAML, which the services need not wait for
 
     if is_running:
         kubeconfig.renew(spec)
     else:
         kubeconfig.write(spec)
-    return min(ends)
+    return min(renewals)
 
 
-def good_between(spec: ClusterSpec) -> tuple[float, float]:
+def valid_between(spec: ClusterSpec) -> tuple[float, float]:
     """Return the Unix times between which no certificate needs renewal; zeros if unknown."""
-    note = _note(spec)
-    return note.get("since", 0.0), note.get("until", 0.0)
+    check = _last_check(spec)
+    return check.get("since", 0.0), check.get("until", 0.0)
 
 
-def _note(spec: ClusterSpec) -> dict[str, Any]:
+def _last_check(spec: ClusterSpec) -> dict[str, Any]:
     try:
-        return dict(orjson.loads((spec.pki / NOTE).read_bytes()))
+        return dict(orjson.loads((spec.pki / CHECK_FILE).read_bytes()))
     except (OSError, ValueError, TypeError):
         return {}
 
 
-def _wanted(spec: ClusterSpec) -> str:
-    shape = (certificates(spec), AUTHORITIES, spec.name, _server(spec), str(spec.data_dir))
-    text = repr(shape) + spec.certificate_lifetime + spec.context
+def _spec_digest(spec: ClusterSpec) -> str:
+    inputs = (certificates(spec), AUTHORITIES, spec.name, _server(spec), str(spec.data_dir))
+    text = repr(inputs) + spec.certificate_lifetime + spec.context
     return hashlib.sha256(text.encode()).hexdigest()
 
 
 def _server(spec: ClusterSpec) -> int | str:
     """Return the kubeconfig's server; on loopback only the port, as in earlier releases."""
-    is_usual = spec.api_address == LOOPBACK
-    return spec.api_port if is_usual else f"{spec.api_address}:{spec.api_port}"
+    is_loopback = spec.api_address == LOOPBACK
+    return spec.api_port if is_loopback else f"{spec.api_address}:{spec.api_port}"
 
 
 def _files(spec: ClusterSpec) -> list[list[int | str]]:
@@ -196,11 +196,11 @@ def _state(file: Path) -> list[int | str]:
     return [str(file), stat.st_ino, stat.st_size, stat.st_mtime_ns]
 
 
-def _is_good(spec: ClusterSpec) -> bool:
+def _is_current(spec: ClusterSpec) -> bool:
     try:
         files = _files(spec)
     except FileNotFoundError:
         return False
-    note, (since, until) = _note(spec), good_between(spec)
+    check, (since, until) = _last_check(spec), valid_between(spec)
     is_current = since <= SystemClock().now().timestamp() < until
-    return is_current and note["wanted"] == _wanted(spec) and note["files"] == files
+    return is_current and check["wanted"] == _spec_digest(spec) and check["files"] == files

@@ -40,7 +40,7 @@ class Renewal:
                 self._retry_at_s = 0.0
         if self._is_good() or time.monotonic() < self._retry_at_s:
             return
-        self._good = certificates.good_between(spec)
+        self._good = certificates.valid_between(spec)
         if self._is_good():
             return
         self._retry_at_s = time.monotonic() + min(RETRY_MAX_S, spec.certificate_lifetime_s / 10)

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 import pytest
 import yaml
 
-from pybernetes.cli.why.connection import Question, explain
+from pybernetes.cli.why.connection import Query, explain
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery import policy_table
 from pybernetes.operations import faults
@@ -107,7 +107,7 @@ class World:
             return sock.recv(999).decode()
 
     def why(self, client, to, port="", kubeconfig=None):
-        question = Question("default", client, to, "", port)
+        question = Query("default", client, to, "", port)
         return explain(self.spec, kubeconfig or self.spec.kubeconfig, question).splitlines()
 
     def assert_guest_is_denied(self):
