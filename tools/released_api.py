@@ -71,7 +71,8 @@ def class_entries(path: str, cls: type) -> Entries:
     for name in (*sorted(names & {"__init__", "__call__"}), *public):
         member = getattr(cls, name, None)
         is_method = inspect.isfunction(member) or inspect.ismethod(member)
-        if is_method and member.__name__ != "_no_init_or_replace_init":  # a Protocol's
+        # the placeholder __init__ of a Protocol
+        if is_method and member.__name__ != "_no_init_or_replace_init":
             yield f"def {path}.{name}", parameters(member)
 
 

@@ -25,12 +25,12 @@ PROTOS = Path(__file__).parents[1] / "protos"
 HEADER = "# What releases have promised to gRPC clients. Written by `make proto-release`.\n"
 
 Api = dict[str, list[str]]
-"""Members, by the kind and full name of what has them."""
+"""Members, by the kind and full name of their message, enum or service."""
 Field = pb.FieldDescriptorProto
 
 
 def compiled(directory: Path) -> Api:
-    """Return what the .proto files below a directory define."""
+    """Return the API that the .proto files below a directory define."""
     files = sorted(map(str, directory.rglob("*.proto")))
     standard = Path(grpc_tools.__file__).parent / "_proto"
     with tempfile.TemporaryDirectory() as scratch:
@@ -80,7 +80,8 @@ def _field(package: str, field: Field, message: pb.DescriptorProto) -> str:
     if field.json_name != first + "".join(each[:1].upper() + each[1:] for each in others):
         text += f"={field.json_name}"
     if field.proto3_optional:
-        return text if field.type == Field.TYPE_MESSAGE else f"{text}?"  # messages always have it
+        # messages always have presence
+        return text if field.type == Field.TYPE_MESSAGE else f"{text}?"
     if field.HasField("oneof_index"):
         return f"{text}@{message.oneof_decl[field.oneof_index].name}"
     return text
@@ -100,7 +101,7 @@ def _short(package: str, type_name: str) -> str:
 
 
 def breaks(released: Api, now: Api) -> Iterator[str]:
-    """Yield each released thing that is gone or has changed."""
+    """Yield each released definition or member that was removed or changed."""
     for name, members in released.items():
         if name not in now:
             yield f"{name} was removed or renamed"
@@ -113,7 +114,7 @@ def breaks(released: Api, now: Api) -> Iterator[str]:
 
 
 def read(baseline: Path) -> Api:
-    """Return what was released."""
+    """Return the released API from a baseline file."""
     rows = (line.split() for line in baseline.read_text().splitlines() if not line.startswith("#"))
     return {f"{kind} {name}": members for kind, name, *members in rows}
 

@@ -18,7 +18,8 @@ ARCHIVED_AT = "$Format:%ct$"
 def version() -> str:
     """Return the version of the source tree that holds this file."""
     root = Path(__file__).parents[1]
-    if (root / ".git").exists() and shutil.which("git"):  # not a repository around this tree
+    # ignore a repository that only encloses this tree
+    if (root / ".git").exists() and shutil.which("git"):
         command = ("git", "-c", f"safe.directory={root}", "log", "--no-show-signature")
         times = subprocess.check_output((*command, "--format=%ct"), cwd=root, text=True).split()
     elif ARCHIVED_AT.isdigit():

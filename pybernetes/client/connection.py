@@ -45,7 +45,7 @@ async def open_connection(
 async def connection_to(
     access: kubeconfigs.Access, field_manager: str = FIELD_MANAGER, timeout_s: float = TIMEOUT_S
 ) -> AsyncIterator[Connection]:
-    """Like `open_connection`, for credentials that are already known."""
+    """Like `open_connection`, for already loaded credentials."""
     try:
         channel = dial(access.target, access.tls, server_name=access.server_name or None)
     except (OSError, ValueError) as error:

@@ -1,4 +1,6 @@
-"""Authorizes the read-only gRPC APIs of components: their callers may list what a reply reveals."""
+"""Authorizes the read-only gRPC APIs of components: callers need `list` on the resources in a
+response.
+"""
 
 from pybernetes.api.authorization_v1 import SubjectAccessReview
 from pybernetes.component.rpc_server import Context, peer_identity

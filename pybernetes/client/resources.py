@@ -1,4 +1,4 @@
-"""Resolves what a user types, such as `deploy` or `deployments.apps`, to an API resource."""
+"""Resolves a resource name, such as `deploy` or `deployments.apps`, to an API resource."""
 
 from collections.abc import Iterator
 
@@ -19,7 +19,7 @@ class Resources:
         self._known: dict[tuple[str, str], Resource] = {}
 
     async def resolve(self, name: str, api_version: str = "") -> Resource:
-        """Return the resource that a name means, in any case, with or without `.GROUP`.
+        """Return the resource for a name, in any case, with or without `.GROUP`.
 
         Resources added since the last lookup are found too. Raises UnknownResource, ApiError.
         """
@@ -38,7 +38,8 @@ class Resources:
         served = [each for each in await self._client.api_resources() if "get" in each.verbs]
         names: list[tuple[Resource, tuple[str, ...]]]
         names = [(it.resource, (it.resource.kind, it.resource.plural)) for it in served]
-        names += [(it.resource, it.short_names) for it in served]  # which never hide a full name
+        # short names never hide a full name
+        names += [(it.resource, it.short_names) for it in served]
         self._known = {}
         for resource, each in names:
             for key in _keys(resource, each):

@@ -1,7 +1,7 @@
-"""A small REST client, for what gRPC does not serve: tables, logs as text, Warning headers.
+"""A small REST client for features that gRPC lacks: tables, logs as text, Warning headers.
 
-It connects only to the kubeconfig's server: it follows no redirect and uses no proxy. aiohttp takes
-a while to load, so it is imported by the first request.
+It connects only to the kubeconfig's server: it follows no redirect and uses no proxy. aiohttp is
+slow to load, so it is imported by the first request.
 """
 
 import re
