@@ -24,7 +24,7 @@ from tests.support.local_cluster import LocalCluster
 
 LOAD_S = 60
 """Several evaluations of each recording rule, some of which read other rules."""
-NOT_OURS = re.compile(r"^(alertmanager|grafana|node|prometheus)|windows")
+THIRD_PARTY = re.compile(r"^(alertmanager|grafana|node|prometheus)|windows")
 VARIABLES = {
     **{"cluster": "", "instance": ".*", "__rate_interval": "5m", "node": "node-1"},
     **{"namespace": "default", "type": "deployment", "workload": "web", "volume": "data"},
@@ -103,17 +103,21 @@ def report(manifests: Path, address: str, variables: dict[str, str]) -> None:
     """Print the empty queries of each dashboard."""
 
     def is_empty(query: str) -> bool:
-        filled = re.sub(r"\$(\w+)|\$\{(\w+)\}", lambda it: variables[it[1] or it[2]], query)
+        filled = re.sub(
+            r"\$(\w+)|\$\{(\w+)\}", lambda match: variables[match[1] or match[2]], query
+        )
         url = f"http://{address}/api/v1/query?{urllib.parse.urlencode({'query': filled})}"
         with urllib.request.urlopen(url, timeout=30) as response:
             return not json.load(response)["data"]["result"]
 
-    listed = yaml.safe_load((manifests / "grafana-dashboardDefinitions.yaml").read_text())
-    for name, text in (pair for each in listed["items"] for pair in each["data"].items()):
-        if not NOT_OURS.search(name):
-            every = list(queries(json.loads(text)))
-            empty = list(filter(is_empty, every))
-            print(f"{name.removesuffix('.json')}: {len(empty)} of {len(every)} queries are empty")
+    definitions = yaml.safe_load((manifests / "grafana-dashboardDefinitions.yaml").read_text())
+    for name, text in (pair for each in definitions["items"] for pair in each["data"].items()):
+        if not THIRD_PARTY.search(name):
+            all_queries = list(queries(json.loads(text)))
+            empty = list(filter(is_empty, all_queries))
+            print(
+                f"{name.removesuffix('.json')}: {len(empty)} of {len(all_queries)} queries are empty"
+            )
             print(*(f"    {' '.join(query.split())}\n" for query in empty), sep="", end="")
 
 
@@ -124,7 +128,9 @@ def measure(manifests: Path, cluster: LocalCluster, directory: Path) -> None:
     pod = cluster.kubectl("get", "pods", "-o", "jsonpath={.items[0].metadata.name}")
     address, config = f"127.0.0.1:{free_port()}", configure(manifests, cluster.spec, directory)
     flags = (f"--config.file={config}", f"--web.listen-address={address}", "--log.level=warn")
-    with subprocess.Popen(["prometheus", *flags, f"--storage.tsdb.path={directory}/tsdb"]) as it:
+    with subprocess.Popen(
+        ["prometheus", *flags, f"--storage.tsdb.path={directory}/tsdb"]
+    ) as process:
         try:
             until_s = time.monotonic() + LOAD_S
             while time.monotonic() < until_s:
@@ -133,7 +139,7 @@ def measure(manifests: Path, cluster: LocalCluster, directory: Path) -> None:
                     time.sleep(3)
             report(manifests, address, {**VARIABLES, "pod": pod})
         finally:
-            it.terminate()
+            process.terminate()
 
 
 def main(checkout: str) -> None:

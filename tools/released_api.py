@@ -166,16 +166,19 @@ def current() -> Api:
     return merged(python_entries(), pytest_entries(), commands, file_entries())
 
 
-def breaks(released: Api, now: Api) -> Iterator[str]:
+def breaks(released: Api, current_api: Api) -> Iterator[str]:
     """Yield each released member that is gone, each new requirement and each new default."""
     for name, members in released.items():
-        if name not in now:
+        if name not in current_api:
             yield f"{name} was removed"
             continue
         for member in members:
-            if member not in now[name] and member.removesuffix("!") not in now[name]:
+            if (
+                member not in current_api[name]
+                and member.removesuffix("!") not in current_api[name]
+            ):
                 yield f"{name}: {member} was removed or changed"
-        for member in now[name]:
+        for member in current_api[name]:
             if member.endswith("!") and member not in members:
                 yield f"{name}: {member[:-1]} is newly required"
             flag, has_default, _ = member.partition("=")
@@ -202,12 +205,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__.partition("\n")[0])
     parser.add_argument("--release", action="store_true", help="record the current API")
     arguments = parser.parse_args(argv)
-    now = current()
-    if found := list(breaks(read(), now)):
+    current_api = current()
+    if found := list(breaks(read(), current_api)):
         print("Incompatible with a release:", *found, sep="\n  ")
         return 1
     if arguments.release:
-        write(now)
+        write(current_api)
     return 0
 
 

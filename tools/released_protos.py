@@ -100,16 +100,16 @@ def _short(package: str, type_name: str) -> str:
     return type_name.removeprefix(f".{package}.")
 
 
-def breaks(released: Api, now: Api) -> Iterator[str]:
+def breaks(released: Api, current: Api) -> Iterator[str]:
     """Yield each released definition or member that was removed or changed."""
     for name, members in released.items():
-        if name not in now:
+        if name not in current:
             yield f"{name} was removed or renamed"
             continue
         for member in members:
-            if member not in now[name] and f"{member}?" not in now[name]:
+            if member not in current[name] and f"{member}?" not in current[name]:
                 key = member.partition(":")[0]
-                new = next((each for each in now[name] if each.startswith(f"{key}:")), None)
+                new = next((each for each in current[name] if each.startswith(f"{key}:")), None)
                 yield f"{name}: {member} " + (f"became {new}" if new else "was removed")
 
 
@@ -126,12 +126,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--protos", type=Path, default=PROTOS)
     parser.add_argument("--baseline", type=Path, default=BASELINE)
     arguments = parser.parse_args(argv)
-    now = compiled(arguments.protos)
-    if found := list(breaks(read(arguments.baseline), now)):
+    current = compiled(arguments.protos)
+    if found := list(breaks(read(arguments.baseline), current)):
         print("Incompatible with a release; add a new field or method instead:", *found, sep="\n  ")
         return 1
     if arguments.release:
-        lines = (" ".join((name, *members)) + "\n" for name, members in sorted(now.items()))
+        lines = (" ".join((name, *members)) + "\n" for name, members in sorted(current.items()))
         arguments.baseline.write_text(HEADER + "".join(lines))
     return 0
 

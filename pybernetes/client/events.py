@@ -23,7 +23,7 @@ from pybernetes.machinery.backoff import delay_s
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from .event_limits import Budget, Similar
+from .event_limits import EventAggregator, SpamFilter
 from .kinds import Kind
 from .objects import ObjectsClient
 
@@ -106,7 +106,7 @@ class EventRecorder:
         self._rng = rng or random.Random()
         self._pending: OrderedDict[_Subject, _Occurrences] = OrderedDict()
         self._sent: OrderedDict[_Subject, _SentEvent] = OrderedDict()
-        self._similar, self._budget = Similar(), Budget()
+        self._similar, self._budget = EventAggregator(), SpamFilter()
         self._sending: tuple[_Subject, ...] = ()
         self._recorded = asyncio.Event()
         self._idle = asyncio.Event()

@@ -16,34 +16,34 @@ class Resources:
 
     def __init__(self, client: RawObjects) -> None:
         self._client = client
-        self._known: dict[tuple[str, str], Resource] = {}
+        self._entries: dict[tuple[str, str], Resource] = {}
 
     async def resolve(self, name: str, api_version: str = "") -> Resource:
         """Return the resource for a name, in any case, with or without `.GROUP`.
 
         Resources added since the last lookup are found too. Raises UnknownResource, ApiError.
         """
-        wanted = (api_version.lower(), name.lower())
-        if wanted not in self._known:
+        key = (api_version.lower(), name.lower())
+        if key not in self._entries:
             await self._discover()
-        if wanted not in self._known:
+        if key not in self._entries:
             raise UnknownResource(f'the server doesn\'t have a resource type "{name}"')
-        return self._known[wanted]
+        return self._entries[key]
 
     def forget(self) -> None:
         """Discover resources again: a CRD may have changed the scope or names of a kind."""
-        self._known.clear()
+        self._entries.clear()
 
     async def _discover(self) -> None:
         served = [each for each in await self._client.api_resources() if "get" in each.verbs]
         names: list[tuple[Resource, tuple[str, ...]]]
-        names = [(it.resource, (it.resource.kind, it.resource.plural)) for it in served]
+        names = [(entry.resource, (entry.resource.kind, entry.resource.plural)) for entry in served]
         # short names never hide a full name
-        names += [(it.resource, it.short_names) for it in served]
-        self._known = {}
+        names += [(entry.resource, entry.short_names) for entry in served]
+        self._entries = {}
         for resource, each in names:
             for key in _keys(resource, each):
-                self._known.setdefault(key, resource)
+                self._entries.setdefault(key, resource)
 
 
 def _keys(resource: Resource, names: tuple[str, ...]) -> Iterator[tuple[str, str]]:

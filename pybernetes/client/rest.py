@@ -55,7 +55,7 @@ def path_of(resource: Resource, namespace: str = "", name: str = "", subresource
         if each in (".", "..") or "/" in each:
             raise errors.BadRequest(f"invalid name {each!r}: may not be '.' or '..' or contain '/'")
     root = "apis" if resource.group else "api"
-    return f"/{root}/{resource.api_version}/" + "/".join(quote(it, safe="") for it in parts)
+    return f"/{root}/{resource.api_version}/" + "/".join(quote(part, safe="") for part in parts)
 
 
 class Rest:

@@ -114,7 +114,7 @@ def assert_pods_reach_each_other(pods):
     sizes = [(UDP, each) for each in (1472, 1420, 1350, 1300, 20_000)] + [(TCP, 1_000_000)]
     for client, server in permutations(pods, 2):
         for kind, size in sizes:
-            response = client.ask(server.address, PORT, kind, size)
+            response = client.query(server.address, PORT, kind, size)
             assert response == (server.name, client.address), (client.name, kind, size)
 
 
@@ -128,17 +128,17 @@ def assert_services_work(control, pods, hosts, outside):
         for address, name in ((web, "far"), (first, "one")):
             until(lambda c=client, a=address: c.reaches(a, 80))
             for kind, size in ((UDP, 1472), (UDP, 20_000), (TCP, 100_000)):
-                server, source_address = client.ask(address, 80, kind, size)
+                server, source_address = client.query(address, 80, kind, size)
                 assert (server, source_address == client.address) == (name, client.name != name)
         assert socket.inet_aton(web) in client.exchange(spec.dns_address, 53, query, UDP)
     for host, pod in zip(hosts, pods, strict=True):
         gateway = pod.address.rpartition(".")[0] + ".1"
-        assert outside.ask(host.address, NODE_PORT, TCP, 100_000)[0] == "far"
-        assert outside.ask(host.address, HOST_PORT) == (pod.name, outside.address)
+        assert outside.query(host.address, NODE_PORT, TCP, 100_000)[0] == "far"
+        assert outside.query(host.address, HOST_PORT) == (pod.name, outside.address)
         for client in (*pods, *hosts):
-            assert client.ask(pod.address)[0] == client.ask(gateway, HOST_PORT)[0] == pod.name
-            assert client.ask(gateway, NODE_PORT)[0] == "far"
-    assert outside.ask(hosts[2].address, NODE_PORT, UDP) == ("far", outside.address)
+            assert client.query(pod.address)[0] == client.query(gateway, HOST_PORT)[0] == pod.name
+            assert client.query(gateway, NODE_PORT)[0] == "far"
+    assert outside.query(hosts[2].address, NODE_PORT, UDP) == ("far", outside.address)
     with hosts[0].new_socket() as bound:  # its replies must return through the tunnel too
         bound.bind((hosts[0].address, 0))
         bound.settimeout(60)
@@ -161,7 +161,7 @@ def assert_ingress_and_policies_work(control, pods, web):
     until(lambda: one.get(address), "403")
     until(lambda: near.get(address), f"far {near.address}")
     for target in ((one.address, PORT), (far.address, PORT), (web, 80)):
-        assert near.ask(*target)[1] == near.address
+        assert near.query(*target)[1] == near.address
     control.kubectl("delete", "networkpolicy/from-near")
 
 

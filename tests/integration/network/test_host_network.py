@@ -120,7 +120,7 @@ def test_default_deny_firewalls_are_opened_only_for_the_cluster(lab):
             assert not connects(Endpoint.of_machine(outside), pods.server.address, PORT)
             host.run(*forbid.split())
             assert not connects(pods.client, outside.address, PORT)
-            assert pods.client.ask(pods.server.address) == ("host", pods.client.address)
+            assert pods.client.query(pods.server.address) == ("host", pods.client.address)
 
         host.run("nft", "flush", "chain", "inet", "host", "user-forward")
         saved = "".join(host.run("nft", "list", *each.split()[1:]) for each in tables)
@@ -180,7 +180,7 @@ def test_firewalled_nodes_only_need_to_allow_each_other(lab, subnet):
     service = one.kubectl("get", "service/server", "-o=jsonpath={.spec.clusterIP}")
     with (server := Endpoint.of_pod(two, worker.directory, second)).serving():
         until(lambda: client.reaches(server.address) and client.reaches(service))
-        assert Endpoint.of_machine(one).ask(service)[0] == "two"
+        assert Endpoint.of_machine(one).query(service)[0] == "two"
     kubelet = (second["status"]["hostIP"], 10250)
     one.call(socket.create_connection, kubelet, timeout=60).close()
 
@@ -247,4 +247,4 @@ def test_another_bridge_can_use_the_same_pod_cidr(lab):
         return Endpoint("kind", f"10.244.{number}.5", network)
 
     with node(2).serving():
-        assert node(1).ask("10.244.2.5") == ("kind", "10.244.1.5")
+        assert node(1).query("10.244.2.5") == ("kind", "10.244.1.5")

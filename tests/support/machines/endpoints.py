@@ -66,7 +66,7 @@ class Endpoint:
                 stack.callback(_interrupt, server)
             yield
 
-    def ask(
+    def query(
         self,
         address: str,
         port: int = PORT,
@@ -85,7 +85,7 @@ class Endpoint:
     def reaches(self, address: str, port: int = PORT) -> bool:
         """Return whether a server responds within ATTEMPT_S."""
         try:
-            self.ask(address, port, timeout_s=ATTEMPT_S)
+            self.query(address, port, timeout_s=ATTEMPT_S)
         except OSError:
             return False
         return True
