@@ -113,11 +113,9 @@ def report(manifests: Path, address: str, variables: dict[str, str]) -> None:
     definitions = yaml.safe_load((manifests / "grafana-dashboardDefinitions.yaml").read_text())
     for name, text in (pair for each in definitions["items"] for pair in each["data"].items()):
         if not THIRD_PARTY.search(name):
-            all_queries = list(queries(json.loads(text)))
-            empty = list(filter(is_empty, all_queries))
-            print(
-                f"{name.removesuffix('.json')}: {len(empty)} of {len(all_queries)} queries are empty"
-            )
+            exprs = list(queries(json.loads(text)))
+            empty = list(filter(is_empty, exprs))
+            print(f"{name.removesuffix('.json')}: {len(empty)} of {len(exprs)} queries are empty")
             print(*(f"    {' '.join(query.split())}\n" for query in empty), sep="", end="")
 
 

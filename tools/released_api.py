@@ -78,7 +78,9 @@ def class_entries(path: str, cls: type) -> Entries:
 
 def module_entries(path: str, pattern: str) -> Entries:
     module = importlib.import_module(path)
-    own = (name for name, it in vars(module).items() if getattr(it, "__module__", "") == path)
+    own = (
+        name for name, member in vars(module).items() if getattr(member, "__module__", "") == path
+    )
     names = module.__all__ if pattern == "__all__" else [x for x in own if re.fullmatch(pattern, x)]
     yield f"module {path}", sorted(names)
     for name in names:
