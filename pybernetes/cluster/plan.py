@@ -11,33 +11,35 @@ from pybernetes.machinery.signers import PROXY_HOSTS, PROXY_USER
 from .spec import LOOPBACK, ClusterSpec
 
 NODE_MONITOR_GRACE_S = 8
-"""A node that is silent for so long is NotReady; its agent reports every HEARTBEAT_S."""
+"""A node without a heartbeat for this long is NotReady; its agent sends one every HEARTBEAT_S."""
 HEARTBEAT_S = 2
 STORE_AUTHORITY = "etcd"
-"""The store has an authority of its own: whoever has a certificate of it may write anything, so
-node agents have none."""
+"""The store has its own CA.
+
+Any certificate from it grants full write access, so node agents have none.
+"""
 
 AUTHORITIES = {"": "pybernetes", STORE_AUTHORITY: "etcd-ca"}
-"""Who signs, by the directory below the cluster's own."""
+"""The CAs' common names, by subdirectory of pki/."""
 
 CROSS_SIGNED = "ca-cross.crt"
 """Beside a ca.crt during a rotation: the new CA's certificate, signed by the old CA."""
 
 ROTATION = "rotation.json"
-"""The state of the latest key rotation, among the cluster's certificates."""
+"""The state of the latest key rotation, in pki/."""
 
 SIGNING_KEY = "sa.key"
-"""The key that signs tokens of service accounts, among the cluster's certificates."""
+"""The service account signing key, in pki/."""
 
 METRICS_SUFFIX = "-metrics"
-"""Of a store member's listener for metrics and health checks: plain HTTP, without any data."""
+"""The suffix of a store member's listener for metrics and health checks: plain HTTP, no data."""
 
 COMPONENTS = {
     "kube-scheduler": "scheduler",
     "kube-controller-manager": "controller",
     "kube-proxy": "proxy",
 }
-"""What monitoring finds by a Service, by the names that it looks for."""
+"""Process names, by the upstream component name under which monitoring finds their Service."""
 
 SIMULATED = "simulated"
 """The process of all simulated nodes."""
@@ -45,7 +47,7 @@ SIMULATED = "simulated"
 NETWORK = "network"
 """The process that holds a rootless cluster's namespaces. It is not a service."""
 NETWORK_FLAG = "--rootless-network"
-"""Of the services that use it."""
+"""The flag of the services that use the NETWORK process."""
 
 HANDOVER_SOCKET = "proxy.sock"
 """In the run directory; the proxy passes its listening sockets to its successor there."""
@@ -53,7 +55,7 @@ HANDOVER_SOCKET = "proxy.sock"
 MACHINE = "machine"
 """The agent on each machine of a multi-machine cluster."""
 MACHINES_NAME = "machines.pybernetes.internal"
-"""In the certificate of the Machines service, and in no other."""
+"""A DNS name that only the Machines service's certificate has."""
 MACHINE_USER = "pybernetes:machine"
 
 STORE_CLIENT = "apiserver-etcd-client"
@@ -71,12 +73,12 @@ class Certificate:
     groups: tuple[str, ...] = ()
     hosts: tuple[str, ...] = ()
     authority: str = ""
-    """Directory of the authority that signs it, below the cluster's own."""
+    """The subdirectory of pki/ with the CA that signs it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """One process: its program, its flags, and where it answers health checks."""
+    """One process: its program, its flags, and its health check address."""
 
     name: str
     program: str
@@ -84,13 +86,13 @@ class Process:
     health: str
     """Address of its gRPC health service."""
     authority: str = ""
-    """Whose certificates it trusts."""
+    """The subdirectory of pki/ with the CA that it trusts."""
     after: str = ""
     """A process that must be ready before this one first starts."""
 
 
 def listeners(spec: ClusterSpec) -> list[str]:
-    """Return the names of all listeners that want a loopback port of their own."""
+    """Return the names of all listeners that need an allocated port."""
     kinds = ("", "-peer", METRICS_SUFFIX)
     stores = [f"store-{i}{kind}" for i in _count(spec.stores) for kind in kinds]
     nodes = [f"node-{i}" for i in _count(spec.nodes)]
@@ -100,7 +102,7 @@ def listeners(spec: ClusterSpec) -> list[str]:
 
 
 def host_of(spec: ClusterSpec, listener: str) -> str:
-    """Return the IP address of a listener that is no node's."""
+    """Return the IP address of a listener, other than a node's."""
     is_for_others = spec.machine and (listener == MACHINE or listener.endswith("-peer"))
     return spec.api_address if is_for_others else LOOPBACK
 
@@ -130,7 +132,7 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
         *filter(None, spec.tls_sans.split(",")),
     )
     return [
-        # Differs: kubeadm binds its admin through RBAC; docs/security.md says why we do not.
+        # Differs: kubeadm binds its admin through RBAC; see docs/security.md for the reason.
         Certificate("admin", "kubernetes-admin", ("system:masters",)),
         *(
             Certificate(
@@ -171,7 +173,7 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
 
 
 def processes(spec: ClusterSpec) -> list[Process]:
-    """Return every process on this machine, in the order of their dependence."""
+    """Return every process on this machine, in dependency order."""
     control_plane = [] if spec.worker or spec.fenced_by else _control_plane(spec)
     flags = ("--fenced=true",) if spec.fenced_by else ()
     agent = [Process(MACHINE, "pybernetes-machine", flags, "")] if spec.machine else []
@@ -217,7 +219,7 @@ def _proxy(spec: ClusterSpec) -> Process:
 
 
 def _if_local(spec: ClusterSpec, flag: str) -> tuple[str, ...]:
-    """Return a short timeout, except for several machines: they get Kubernetes' defaults."""
+    """Return the flag of a short timeout. Multi-machine clusters get Kubernetes' defaults."""
     return () if spec.machine else (flag,)
 
 
@@ -226,7 +228,7 @@ def _api_servers(spec: ClusterSpec) -> str:
 
 
 def node_flags(spec: ClusterSpec, number: int) -> tuple[str, ...]:
-    """Return the flags of a node agent that also its clean-up needs."""
+    """Return the flags of a node agent that its cleanup needs too."""
     return (
         f"--node-name={spec.node_name(number)}",
         f"--data-dir={spec.data_dir / 'nodes' / f'node-{number}'}",

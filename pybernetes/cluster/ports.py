@@ -1,8 +1,8 @@
 """Allocates ports that services keep across a crash.
 
-The kernel lends the ports of `ip_local_port_range` to outgoing connections. One that it lent while
-its service was being restarted is lost to that service for as long as the connection lasts, so ours
-lie below that range.
+The kernel assigns the ephemeral ports of `ip_local_port_range` to outgoing connections. A service
+that is restarting could lose such a port for as long as a connection lasts, so allocated ports lie
+below that range.
 """
 
 import math
@@ -18,28 +18,27 @@ from .plan import MACHINE, METRICS_SUFFIX, listeners
 from .spec import ClusterSpec
 
 KUBELET_PORT = 10_250
-"""Where monitoring looks for a node's own API."""
+"""The kubelet's standard port, where monitoring expects it."""
 
 MACHINES_PORT = 6_445
 WELL_KNOWN = {MACHINE: MACHINES_PORT, "store-1-peer": 2_380}
-"""In a multi-machine cluster, unless they are taken."""
+"""The ports that a multi-machine cluster uses if they are free."""
 
 LENT_PORTS = Path("/proc/sys/net/ipv4/ip_local_port_range")
 IP_FREEBIND = 15
 """Linux's socket option for addresses that the machine does not have; Python has no name for it."""
 OUR_PORTS = range(10_000, 30_000)
-"""Above the well-known ones, below those of Services of type NodePort."""
+"""Above the well-known ports, and below the NodePort range."""
 XDIST_SHARES = 8
 """Workers beyond this number share their ports with earlier ones."""
 
 
 def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]:
-    """Return the port of every listener, by name: the one that it had, or a free one.
+    """Return the port of every listener, by name: its previous port, or a free one.
 
-    Those that are `listening` keep theirs, and a running store stays without a metrics port.
-
-    Stores and the Machines service keep theirs in any case: others know them by it.
-    Nodes listen where kubelets do, if nobody else does at their addresses.
+    Listeners in `listening` keep their ports, and a running store stays without a metrics port.
+    Stores and the Machines service always keep theirs, because peers know them. Nodes use the
+    kubelet's port if it is free on their address.
     """
     found, assigned = {}, {spec.api_port, *spec.ports.values()}
     for name in listeners(spec):
@@ -69,10 +68,10 @@ def without_store_metrics(ports: Mapping[str, int]) -> dict[str, int]:
 
 
 def free_port(assigned: Collection[int] = ()) -> int:
-    """Return a port of ours that is not `assigned`, and that nobody on this machine listens on now.
+    """Return a port in PORT_RANGE that is not `assigned`, and is not in use on this machine.
 
-    A process is not told the same one twice, so it may ask for several before it uses the first.
-    Raises LookupError when none is free.
+    Successive calls return different ports, so a process can allocate several before it binds the
+    first. Raises LookupError if none is free.
     """
     for port in islice(_way_through_ours(), len(OUR_PORTS)):
         if port in assigned:
@@ -87,9 +86,9 @@ def free_port(assigned: Collection[int] = ()) -> int:
 
 
 def claim(port: int, host: str) -> socket.socket | None:
-    """Keep a port for who holds the socket, before anything listens there; None: somebody has it.
+    """Reserve a port until the returned socket is closed; None if it is reserved or in use.
 
-    So clusters that start at the same moment do not take the same one for free.
+    This keeps clusters that start at the same time from choosing the same port.
     """
     holder = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     try:
@@ -104,7 +103,7 @@ def claim(port: int, host: str) -> socket.socket | None:
 
 
 def is_free(port: int, host: str = "127.0.0.1", *, is_udp: bool = False) -> bool:
-    """Say whether nobody listens on a port of an address, which need not be there yet."""
+    """Return whether a port is free on an address, which need not exist yet."""
     with socket.socket(type=socket.SOCK_DGRAM if is_udp else socket.SOCK_STREAM) as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, not is_udp)
         probe.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
@@ -117,12 +116,12 @@ def is_free(port: int, host: str = "127.0.0.1", *, is_udp: bool = False) -> bool
 
 @cache
 def _way_through_ours() -> Iterator[int]:
-    """Return our ports, endlessly, in an order of this process's own.
+    """Cycle through the port range, in an order that is random for each process.
 
-    Processes that walked in the same order would, once they met, keep choosing the same ports.
+    Processes with the same order would, after one collision, keep choosing the same ports.
     """
     lent_from = int(LENT_PORTS.read_text().split()[0])
-    # Where the kernel lends nearly all ports, any is as good as another.
+    # If nearly all ports are ephemeral, any port is as good as another.
     ours = range(OUR_PORTS.start, min(OUR_PORTS.stop, lent_from)) or OUR_PORTS
     # A port is unprotected until its service listens, so pytest-xdist workers get disjoint shares.
     worker = os.environ.get("PYTEST_XDIST_WORKER", "").removeprefix("gw")

@@ -23,7 +23,7 @@ IFF_UP = 1
 
 
 def is_privileged() -> bool:
-    """Say whether we may make networks and namespaces (CAP_NET_ADMIN and CAP_SYS_ADMIN)."""
+    """Return whether this process has CAP_NET_ADMIN and CAP_SYS_ADMIN."""
     for line in Path("/proc/self/status").read_text().splitlines():
         if line.startswith("CapEff:"):
             effective = int(line.split()[1], 16)
@@ -32,7 +32,7 @@ def is_privileged() -> bool:
 
 
 def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
-    """Raise ClusterError with every problem found. Those `listening` hold their own ports."""
+    """Raise ClusterError with every problem found. The ports of `listening` are not checked."""
     problems = [
         *_programs(),
         *_directory(spec),
@@ -131,7 +131,7 @@ def _ports(spec: ClusterSpec, listening: Collection[str]) -> list[str]:
 
 
 def _networks(spec: ClusterSpec) -> list[str]:
-    """Find what makes our pod and Service networks unusable, such as others' routes."""
+    """Return the problems of the pod and Service CIDRs, such as conflicting routes."""
     if spec.has_rootless_network:
         return [
             f"--rootless-network: isolated needs CIDRs in 127/8, other than 127.0.0.0/16: {cidr}"

@@ -19,21 +19,21 @@ from . import programs
 
 
 def load(names: Iterable[str]) -> None:
-    """Import what some programs need, so that forks of this process need not."""
+    """Import the modules that these programs need, so that forks share them."""
     if chosen_pair() is Pair.H2:
         transport.load()
     for program in names:
         programs.load(program)
         if program == "pybernetes-apiserver":
             importlib.import_module("pybernetes.schema.scheme").load()
-    importlib.import_module("encodings.idna")  # which any host name needs
+    importlib.import_module("encodings.idna")  # needed to resolve any host name
     for kind in msgspec.Struct.__subclasses__():
         if hasattr(kind, "resource"):
-            msgspec.json.Decoder(kind)  # what it finds out stays with the types
+            msgspec.json.Decoder(kind)  # msgspec caches the decoding tables on the type
 
 
 def prepare_fork(ca: Path) -> None:
-    """Do once what would otherwise cost each fork memory of its own; `ca` is any certificate."""
+    """Initialize state that would otherwise cost memory in each fork. `ca` is any certificate."""
     with suppress(OSError):  # the service will report it
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(ca)  # OpenSSL builds tables
     unused_memory.fill_gaps()

@@ -24,16 +24,16 @@ ON_DEMAND = {
     "pybernetes-kind-node": "pybernetes.operations.kind.node",
     "pybernetes-machine": "pybernetes.operations.machines.agent",
 }
-"""Programs that only the clusters that run them load."""
+"""Programs that are imported only by clusters that run them."""
 
 
 def load(program: str) -> ModuleType:
-    """Import a program, so that forks of this process need not."""
+    """Import a program, so that forks of this process share its modules."""
     return importlib.import_module(ON_DEMAND.get(program) or MODULES[program])
 
 
 def run(name: str, program: str, flags: Sequence[str], directory: Path, log: Path) -> int:
-    """Run a program in a fresh fork; return its exit code. Does here what exec would have done."""
+    """Run a program in a fresh fork, resetting the process as exec would; return its exit code."""
     detach(directory, log)
     sys.argv = [program, *flags]
     set_process_title(name, " ".join(sys.argv))
@@ -64,7 +64,7 @@ def write_to(log: Path) -> None:
 
 
 def last_words(log: Path, code: int) -> str:
-    """Return why a process ended: its exit code or signal, and the last line it wrote."""
+    """Return why a process exited: its exit code or signal, and its last log line."""
     how = f"killed by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
     line = last_line(log) if code > 0 else ""
     return f"{how}: {line}" if line else how

@@ -21,7 +21,7 @@ READY = b"ready"
 
 
 def note(spec: ClusterSpec) -> str:
-    """Return what the user of a running cluster must know about its pods, if anything."""
+    """Return a note on the limitations of a rootless cluster's pods; empty if there are none."""
     if spec.privileged or not spec.nodes or spec.runtime == "fake":
         return ""
     shared, why = "share the host's network and have no cluster DNS", failure(spec.run)
@@ -44,8 +44,8 @@ def note(spec: ClusterSpec) -> str:
 def start(spec: ClusterSpec, let_go: Callable[[], None]) -> int | None:
     """Return the holder's pid, after starting it if necessary. Raises OSError.
 
-    None: the kernel does not allow its namespaces, and the run directory says why. `let_go` closes
-    in a fork what this process has open.
+    Returns None if the kernel forbids the namespaces; the reason is in the run directory.
+    `close_inherited` closes this process's descriptors in the fork.
     """
     if pid := run_dir.pid_of(spec.run, NETWORK):
         return pid
@@ -87,13 +87,13 @@ def _hold(spec: ClusterSpec, let_go: Callable[[], None], supervisor: int) -> int
 
 
 def reap(pid: int) -> None:
-    """Collect a holder that has exited, if this supervisor started it."""
+    """Reap a holder that has exited, if this supervisor started it."""
     with suppress(ChildProcessError):
         forks.wait(pid)
 
 
 def stop(spec: ClusterSpec) -> None:
-    """End the holder, and with it the pod network."""
+    """Kill the holder, which destroys the pod network."""
     if pid := run_dir.pid_of(spec.run, NETWORK):
         run_dir.end([pid], 0)
         reap(pid)

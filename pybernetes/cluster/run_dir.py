@@ -1,6 +1,6 @@
-"""Processes and locks of a cluster, as seen through its run directory.
+"""The pid files and the lock in a cluster's run directory.
 
-A process is remembered by pid and start time, so that a pid used again is never mistaken.
+A pid file holds the pid and the start time, so that a reused pid is never mistaken for the process.
 """
 
 import fcntl
@@ -18,14 +18,14 @@ from pybernetes.component.pids import pidfd_open, read_proc_file, start_time
 from .spec import ClusterError
 
 SUPERVISE = "pybernetes supervise --data-dir "
-"""How a supervisor's command line begins; its directory follows."""
+"""The prefix of a supervisor's command line; its data directory follows."""
 
 LINE_BYTES = 32
 """Every pid file has this size."""
 KILL_TIMEOUT_S = 60.0
 
 _held: list[int] = []
-"""Lock descriptors of this process; they must live as long as it."""
+"""This process's lock descriptors, which must stay open until it exits."""
 
 
 def lock(run: Path) -> None:
@@ -37,7 +37,7 @@ def lock(run: Path) -> None:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             break
         except BlockingIOError as error:
-            if locked_by(run) is not None:  # or it was somebody who only looked, for a moment
+            if locked_by(run) is not None:  # otherwise `locked_by` held it briefly, so retry
                 os.close(descriptor)
                 raise ClusterError(f"{run.parent}: this cluster is already running") from error
     _overwrite(descriptor, str(os.getpid()))
@@ -50,14 +50,14 @@ def _overwrite(descriptor: int, line: str) -> None:
 
 
 def let_go() -> None:
-    """Close what a fork has of its parent's lock: it stays with whoever took it."""
+    """Close a fork's copies of the lock descriptors. The parent keeps the lock."""
     for descriptor in _held:
         os.close(descriptor)
     _held.clear()
 
 
 def locked_by(run: Path) -> int | None:
-    """Return the pid of the supervisor that runs, or None."""
+    """Return the pid of the running supervisor, or None."""
     try:
         descriptor = os.open(run / "lock", os.O_RDWR | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -72,7 +72,7 @@ def locked_by(run: Path) -> int | None:
 
 
 def remember(run: Path, name: str, pid: int) -> None:
-    """Note that `pid` is the process `name`. Raises OSError."""
+    """Write the pid file of the process `name`. Raises OSError."""
     started = start_time(pid)
     if started is not None:
         descriptor = os.open(run / f"{name}.pid", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -83,7 +83,7 @@ def remember(run: Path, name: str, pid: int) -> None:
 
 
 def forget(run: Path, name: str) -> None:
-    """Note that the process `name` is gone for good."""
+    """Delete the pid file of the process `name`."""
     remove_marker(run / f"{name}.pid")
 
 
@@ -106,13 +106,13 @@ def pid_of(run: Path, name: str) -> int | None:
 
 
 def living(run: Path) -> dict[str, int]:
-    """Return the remembered processes that still run, by name."""
+    """Return the pids of the recorded processes that still run, by name."""
     found = {file.stem: pid_of(run, file.stem) for file in sorted(run.glob("*.pid"))}
     return {name: pid for name, pid in found.items() if pid is not None}
 
 
 def end(pids: Iterable[int], grace_s: float) -> bool:
-    """End processes, frozen ones too: SIGTERM, and SIGKILL after `grace_s`, or at once for 0.
+    """Stop processes, even frozen ones: SIGTERM, then SIGKILL after `grace_s` (at once if 0).
 
     Return whether SIGKILL was needed.
     """
@@ -131,7 +131,7 @@ def _signal(pids: set[int], numbers: Iterable[int], wait_s: float) -> set[int]:
 
 
 def end_all(run: Path, grace_s: float) -> None:
-    """End and forget every process that a killed supervisor left behind."""
+    """Stop every process that a killed supervisor left behind, and delete the pid files."""
     end(living(run).values(), grace_s)
     for file in run.glob("*.pid"):
         file.unlink()
@@ -143,7 +143,7 @@ def pause_marker(run: Path, name: str) -> Path:
 
 
 def supervised() -> set[Path]:
-    """Return the data directories of all supervisors that run here."""
+    """Return the data directories of all supervisors on this machine."""
     commands = (read_proc_file(int(each.name), "cmdline") or "" for each in _processes())
     found = (command.replace("\0", " ").partition(SUPERVISE) for command in commands)
     return {Path(directory.strip()) for _, title, directory in found if title}
@@ -154,7 +154,7 @@ def _processes() -> Iterable[Path]:
 
 
 def wait_gone(pid: int, timeout_s: float) -> bool:
-    """Block until a process is gone; False when it is not in time."""
+    """Block until a process has exited; return False on timeout."""
     try:
         descriptor = pidfd_open(pid)
     except ProcessLookupError:

@@ -15,8 +15,10 @@ from pybernetes.machinery.dataclass import dataclass
 FORMAT = 1
 """Version of cluster.json."""
 FORMAT_WITHOUT_OWN_STORE = 2
-"""With several machines or an external etcd. Earlier releases refuse it, and must: they would start
-a store of their own."""
+"""The version with several machines or an external etcd.
+
+Earlier releases must refuse it, because they would start a store of their own.
+"""
 
 NODES_MAX = 200
 """Each node owns one /24 of the pod network."""
@@ -28,7 +30,7 @@ EXTERNAL_ETCD = "external-etcd"
 FENCED = "fenced"
 """The name of a file fenced.EPOCH.SERVER overrides cluster.json until the next `save`."""
 CLUSTERS = "clusters"
-"""Directory below the home directory's own cluster, where those with names live."""
+"""The subdirectory of the default data directory that holds the named clusters."""
 
 CONTAINERD = "unix:///run/containerd/containerd.sock"
 IMAGES = ("auto", "always", "never")
@@ -42,33 +44,35 @@ CHANGEABLE = (
     *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
     *("ingress", "vxlan", "machine", "tls_sans", "etcd_servers", "cloud_provider", "provider_id"),
 )
-"""What `up` may change of a cluster that there is; while it is up, `nodes` and backups only."""
+"""The fields that `up` may change later; while the cluster is up, only `nodes` and backups."""
 
 
 class ClusterError(Exception):
-    """A cluster cannot be brought up or down as asked; the text says why and what to do."""
+    """A cluster operation failed; the message gives the reason and the remedy."""
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterSpec:
-    """Shape, addresses and ports of one cluster."""
+    """The configuration, addresses and ports of one cluster."""
 
     data_dir: Path
     stores: int = 1
     """Store members on this machine: none on a worker, or with an external etcd."""
     nodes: int = 1
     simulated_nodes: int | None = None
-    """Nodes without machines, beside the others and those that the file says; None: none, nor
-    anybody to look after those that users make."""
+    """The number of simulated nodes, in addition to those in `simulated_config`.
+
+    With None and no such file, no agent runs for simulated nodes that users create.
+    """
     simulated_config: str = ""
-    """File that says how these are, and what their pods do."""
+    """The file that configures simulated nodes and the behaviour of their pods."""
     runtime: str = "auto"
     cri_socket: str = CONTAINERD
-    """Where the runtime listens if it is `cri`."""
+    """The CRI endpoint, if `runtime` is `cri`."""
     images: str = "auto"
-    """What containers of the process runtime run on, as the node agent's flag says."""
+    """The node agent's --images: whether the process runtime uses images or the host's files."""
     api_address: str = LOOPBACK
-    """Where the API listens; with one that others reach, their nodes can join."""
+    """The API server's address. Other hosts can join if they can reach it."""
     api_port: int = 6443
     privileged: bool = True
     """Whether root created it. Otherwise all its addresses are in 127/8."""
@@ -76,9 +80,9 @@ class ClusterSpec:
     service_cidr: str = "10.96.0.0/16"
     cluster_domain: str = "cluster.local"
     name: str = ""
-    """What its user calls it; empty for those that are known by their directory."""
+    """The cluster's --name; empty for a cluster that is selected by its directory."""
     controllers: str = "*"
-    """Which control loops run, as the flag of the same name says."""
+    """The controllers to run, as in the controller's --controllers."""
     scheduler_config: str = ""
     """File with a KubeSchedulerConfiguration; empty: none."""
     ports: dict[str, int] = field(default_factory=dict)
@@ -108,11 +112,11 @@ class ClusterSpec:
     worker: bool = False
     """Whether this machine runs no control plane. It has no CA keys."""
     first_subnet: int = 1
-    """Which /24 of the pod network its first node has."""
+    """The index of the first node's /24 in the pod network."""
     cluster_id: str = ""
     """Identifies a multi-machine cluster across restores and CA rotations."""
     epoch: int = 0
-    """Rises with each restore and each recovery from quorum loss."""
+    """Increases with each restore and each recovery from quorum loss."""
     fenced_by: str = ""
     """The Machines service of a higher epoch. This machine runs no control plane until it joins."""
     fenced_epoch: int = 0
@@ -145,12 +149,12 @@ class ClusterSpec:
 
     @property
     def has_rootless_network(self) -> bool:
-        """Whether it asks for user and network namespaces of its own."""
+        """Whether a rootless cluster requests its own user and network namespaces."""
         return not self.privileged and self.rootless_network == ISOLATED
 
     @property
     def certificate_lifetime_s(self) -> int:
-        """The same in whole seconds. Raises ValueError."""
+        """The certificate lifetime in whole seconds. Raises ValueError."""
         return durations.parse(self.certificate_lifetime) // 1_000_000_000
 
     @property
@@ -171,13 +175,13 @@ class ClusterSpec:
 
     @property
     def control_address(self) -> str:
-        """Abstract socket on which the supervisor tells its status."""
+        """The abstract socket on which the supervisor reports its status."""
         digest = hashlib.sha256(str(self.data_dir).encode()).hexdigest()
         return f"\0pybernetes-{os.getuid()}-{digest[:16]}"
 
     @property
     def dns_address(self) -> str:
-        """Where pods ask for names: the tenth service address."""
+        """The address of cluster DNS: the tenth Service address."""
         return str(ipaddress.ip_network(self.service_cidr)[10])
 
     @property
@@ -187,7 +191,7 @@ class ClusterSpec:
 
     @property
     def api_endpoint(self) -> str:
-        """Address of the API server for pods; those with their own network lack our loopback."""
+        """The API server's address for pods, which cannot reach the host's loopback if isolated."""
         has_bridge = self.nodes > 0 and (self.privileged or self.has_rootless_network)
         is_loopback = ipaddress.ip_address(self.api_address).is_loopback
         return self.node_ip(1) if has_bridge and is_loopback else self.api_address
@@ -204,7 +208,7 @@ class ClusterSpec:
         return f"{ipaddress.ip_network(self.pod_cidr).network_address + index * 256}/24"
 
     def node_cidr(self, number: int) -> str:
-        """Return the pod addresses of this machine's node `number`, which counts from 1."""
+        """Return the pod CIDR of this machine's node `number`, which counts from 1."""
         return self.subnet(self.first_subnet + number - 1)
 
     def node_ip(self, number: int) -> str:
@@ -238,7 +242,7 @@ class ClusterSpec:
 
     @property
     def image_store(self) -> Path:
-        """Directory of the images that its nodes have in common."""
+        """The image directory that the nodes share."""
         return self.data_dir / "images"
 
     @property
@@ -248,9 +252,9 @@ class ClusterSpec:
 
 
 def load(data_dir: Path) -> ClusterSpec | None:
-    """Return the cluster of a data directory, or None when there is none yet.
+    """Return the cluster of a data directory, or None if there is none yet.
 
-    Raises ClusterError for a directory that holds something else, or that another version made.
+    Raises ClusterError if the directory has other content, or an unsupported format.
     """
     path = data_dir / "cluster.json"
     if data_dir.is_file():
@@ -291,7 +295,7 @@ def _is_leftover(path: Path) -> bool:
 
 
 def save(spec: ClusterSpec) -> None:
-    """Write cluster.json whole or not at all."""
+    """Write cluster.json atomically."""
     spec.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
     version = FORMAT_WITHOUT_OWN_STORE if spec.machine or spec.etcd_servers else FORMAT
     content = {"format": version, **asdict(spec), "data_dir": str(spec.data_dir)}
@@ -309,9 +313,9 @@ def save_fence(spec: ClusterSpec, server: str, epoch: int) -> None:
 
 
 def reconcile(saved: ClusterSpec | None, wanted: ClusterSpec, given: frozenset[str]) -> ClusterSpec:
-    """Return the shape to bring up: what was saved, changed by the flags that were `given`.
+    """Return the spec to start: the saved one, updated with the fields that were `given`.
 
-    Raises ClusterError for a change that existing data cannot follow.
+    Raises ClusterError for a change to an immutable field.
     """
     if saved is None:
         return wanted

@@ -22,7 +22,7 @@ def allow_first_start(spec: ClusterSpec) -> None:
 
 
 def note_ready(spec: ClusterSpec, name: str) -> None:
-    """Note that a process is ready: if it is a store member, it has data from now on."""
+    """Record that a process is ready: a store member has data from then on."""
     remove_marker(_marker(spec, name))
 
 
@@ -43,7 +43,7 @@ def lost(spec: ClusterSpec) -> list[str]:
 
 
 def check(spec: ClusterSpec) -> None:
-    """Raise ClusterError if the members that still have data are no quorum."""
+    """Raise ClusterError if the members that still have data do not form a quorum."""
     missing = lost(spec)
     if len(missing) > spec.stores // 2:
         directories = ", ".join(str(spec.data_dir / name) for name in missing)

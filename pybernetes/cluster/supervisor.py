@@ -1,16 +1,16 @@
 """The supervisor: preloads a cluster's programs, forks them and keeps them running.
 
-So a cluster costs the loading of its modules once, and a process that died is back in no time. This
-is a plain loop over `poll`: no event loop, no thread, no TLS, nothing that would be in the way of a
-fork. The services' listening sockets are made here and stay open here, so no client of a service
-that is started again is refused; services say through a pipe how they are (`activation`).
+Modules are imported once per cluster, so a restart is fast. The supervisor is a plain `poll` loop
+with no event loop, threads or TLS, which would interfere with forking. It creates the services'
+listening sockets and keeps them open, so connections are not refused during a restart. Services
+report their state through a pipe (`activation`).
 
-A service that sends no heartbeat through that pipe is killed and restarted. Nothing here needs free
-disk space.
+A service that sends no heartbeat through that pipe is killed and restarted. The supervisor needs no
+free disk space.
 
 Crash-only: a supervisor that was killed leaves its processes behind; the next one replaces them.
-Everybody who connects to the control socket gets a status line (JSON) now and at every change.
-SIGUSR1 means: read cluster.json again, and start, stop or restart processes to match it.
+Each client of the control socket gets a JSON status line on connecting and at every change. On
+SIGUSR1 it reloads cluster.json, and starts, stops or restarts processes to match.
 """
 
 import gc
@@ -40,7 +40,9 @@ from .spec import ClusterError, ClusterSpec, load
 STOP_GRACE_S = 8.0
 """Between SIGTERM and SIGKILL; longer than a service's own drain."""
 CLOSED_FROM_S = 0.5
-"""Clients of a process that is away for longer are refused, and try another, instead of waiting."""
+"""With a longer restart delay, the listeners are closed so that clients fail over and do
+not wait.
+"""
 PIPE_BYTES = 65_536
 STATES = {activation.SERVING: "ready", activation.NOT_SERVING: "starting"}
 
@@ -54,12 +56,14 @@ class Backups(Protocol):
 
 
 class Supervisor:
-    """One for each cluster."""
+    """Runs the processes of one cluster."""
 
     def __init__(
         self, spec: ClusterSpec, held: Sequence[socket.socket], load_backups: Callable[[], Backups]
     ) -> None:
-        """`held` is open while the cluster is up; the first one is the control socket."""
+        """The sockets in `held` stay open while the cluster is up; the first is the control
+        socket.
+        """
         self._spec = spec
         self._held = held
         self._control = held[0]
@@ -79,13 +83,13 @@ class Supervisor:
         """Whether a rootless cluster's network is watched, or known to be forbidden."""
 
     def run(self, issuing: Issuing, owner: int | None, notify_started: Callable[[], None]) -> None:
-        """Start everything, keep it running until SIGTERM or `owner`'s end, end everything.
+        """Start all processes, keep them running until SIGTERM or `owner` exits, then stop them.
 
-        `owner` is a pid. Raises ClusterError when the cluster is up already, there is no such
-        owner, or certificates cannot be issued.
+        `owner` is a pid. Raises ClusterError if the cluster is already up, the owner does not
+        exist, or certificates cannot be issued.
         """
-        gc.disable()  # while modules are loaded: nothing of them is garbage
-        self._listen_to_signals()  # first: who finds the lock may send one
+        gc.disable()  # imports create no garbage
+        self._listen_to_signals()  # before locking: a process that sees the lock may send a signal
         run_dir.lock(self._spec.run)
         notify_started()
         crashes.report_through(self._spec.run / crashes.LINK)
@@ -94,7 +98,7 @@ class Supervisor:
         self._control.setblocking(False)
         self._selector.register(self._control, selectors.EVENT_READ, self._accept)
         *others, last = self._processes.to_start()
-        # What takes longest runs while the other programs load: the stores' election, or with a
+        # The slowest step runs while the other programs load: the stores' election, or with a
         # single store the API server's bootstrap.
         count = max(self._spec.stores, 2)
         early, rest = others[:count], others[count:]
@@ -130,11 +134,11 @@ class Supervisor:
     # --- the loop ---
 
     def _turn(self, wait_s: float) -> None:
-        """Wait for something to happen, and see to it."""
+        """Run one iteration of the loop: wait for events, and handle them."""
         due_s = min(self._check_due_s, self._processes.next_due_s() or self._check_due_s)
         wait_s = min(wait_s, max(0.0, due_s - time.monotonic()))
         for key, _ in self._selector.select(wait_s):
-            if self._selector.get_map().get(key.fd) is key:  # not closed in this very turn
+            if self._selector.get_map().get(key.fd) is key:  # not closed in this iteration
                 key.data(key.fileobj)
         for child in self._processes.due(time.monotonic()):
             self._start(child)
@@ -178,7 +182,7 @@ class Supervisor:
     def _end_with(self, owner: int) -> None:
         try:
             ended = pidfd_open(owner)
-        except OSError as error:  # EINVAL is for numbers that no process can have
+        except OSError as error:  # EINVAL means an impossible pid
             raise ClusterError(
                 f"--owner: Invalid value: {owner}: there is no such process"
             ) from error
@@ -213,13 +217,13 @@ class Supervisor:
         run_dir.remove_marker(run_dir.pause_marker(self._spec.run, plan.name))
         try:
             sockets = self._listeners.of(plan)
-        except ClusterError as error:  # somebody took a port while it was closed
+        except ClusterError as error:  # another program took a port while it was closed
             child.start(0, time.monotonic())
             self._ended(child, str(error))
             return
         ours, theirs = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
-        gc.freeze()  # forks share what is not looked at,
-        _clear_type_cache()  # nor let go: it holds thousands of names
+        gc.freeze()  # pages stay shared if the GC does not visit them,
+        _clear_type_cache()  # and if this cache's thousands of names are not freed later
         own_pid = os.getpid()
         given = Activation(
             sockets | connections, lambda it: _say(theirs, it), lambda: os.getppid() != own_pid
@@ -242,7 +246,7 @@ class Supervisor:
     def _start_network(self) -> None:
         """Start or adopt the holder of a rootless cluster's namespaces. Raises ClusterError."""
         if not run_dir.pid_of(self._spec.run, NETWORK):
-            old_proxy.kill(self._spec)  # its sockets are in a network that no pod will have
+            old_proxy.kill(self._spec)  # its sockets are in the old network namespace
         try:
             pid = rootless.start(self._spec, lambda: self._let_go(""))
             if pid is not None:
@@ -255,7 +259,10 @@ class Supervisor:
         self._has_network = True
 
     def _network_ended(self, pid: int, ended: int) -> None:
-        """Restart the services that used it. That starts another, where they recreate the pods."""
+        """Restart the network's users.
+
+        That starts a new network, in which they recreate the pods.
+        """
         self._close(ended)
         rootless.reap(pid)
         self._has_network = False
@@ -277,7 +284,7 @@ class Supervisor:
         return programs.run(plan.name, plan.program, flags, spec.data_dir, log)
 
     def _let_go(self, name: str) -> None:
-        """Close in a fork all that is the supervisor's own, or another service's."""
+        """In a fork, close the descriptors of the supervisor and of the other services."""
         signal.set_wakeup_fd(-1)
         for key in list(self._selector.get_map().values()):
             if isinstance(key.fileobj, int):
@@ -288,9 +295,9 @@ class Supervisor:
         run_dir.let_go()
 
     def _hear(self, child: Child) -> None:
-        """Learn how a service is."""
+        """Read a service's state reports from its pipe."""
         states = os.read(self._pipes[child.plan.name], PIPE_BYTES).decode().split()
-        if not states:  # forget the number: another child's pipe may get it before `_reap`
+        if not states:  # close now: another child's pipe may reuse the descriptor before `_reap`
             self._close(self._pipes.pop(child.plan.name))
         for state in states:
             child.heartbeat()
@@ -304,7 +311,7 @@ class Supervisor:
                 self._processes.nodes_ready.discard(child.plan.name)
 
     def _reap(self, child: Child, ended: int) -> None:
-        """Take note of a process that has ended."""
+        """Reap a process that has exited, and schedule its restart if needed."""
         self._close(ended)
         _, status = os.waitpid(child.pid, 0)
         name = child.plan.name
@@ -332,7 +339,7 @@ class Supervisor:
         os.close(descriptor)
 
     def _resize(self) -> None:
-        """Make the processes match cluster.json as it is now."""
+        """Reload cluster.json, and make the processes match it."""
         try:
             spec = load(self._spec.data_dir)
         except ClusterError as error:
@@ -360,7 +367,7 @@ class Supervisor:
         self._publish()
 
     def _stop_all(self) -> None:
-        """End all processes, those that others depend on last; then undo what they did here."""
+        """Stop all processes, dependencies last; then undo their changes to the host."""
         self._processes.stopping = True
         self._publish()
         for group in self._processes.to_stop():
@@ -372,7 +379,7 @@ class Supervisor:
             rootless.stop(self._spec)
 
     def _stop(self, group: Sequence[Child]) -> None:
-        """End some processes, and look after the others meanwhile."""
+        """Stop a group of processes, while still supervising the others."""
         for child in group:
             child.is_leaving = True
             self._listeners.close(child.plan.name)
@@ -385,7 +392,7 @@ class Supervisor:
             while any(child.pid for child in running) and time.monotonic() < until_s:
                 self._turn(max(0.0, until_s - time.monotonic()))
 
-    # --- who watches ---
+    # --- status watchers ---
 
     def _accept(self, _: object) -> None:
         with suppress(BlockingIOError):
@@ -405,7 +412,7 @@ class Supervisor:
             self._tell(watcher, status)
 
     def _tell(self, watcher: socket.socket, status: bytes) -> None:
-        """Send a status; whoever has gone, or reads nothing, is told no more."""
+        """Send a status. Drop a watcher that has disconnected or does not read."""
         try:
             if watcher.send(status) == len(status):
                 return
@@ -425,7 +432,7 @@ def _say(pipe: int, state: str) -> None:
 
 
 def _clear_type_cache() -> None:
-    if sys.version_info >= (3, 13):  # which warns of the old name
+    if sys.version_info >= (3, 13):  # the old name is deprecated there
         sys._clear_internal_caches()
     else:
         sys._clear_type_cache()

@@ -43,7 +43,7 @@ class Authority:
 
 
 def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pybernetes") -> Authority:
-    """Load the CA of `directory`, the first in ca.crt, or make it. Raises ValueError."""
+    """Load the CA of `directory` (the first in ca.crt), or create it. Raises ValueError."""
     cert_file, key_file = directory / "ca.crt", directory / "ca.key"
     if cert_file.exists() and key_file.exists():
         certificate = x509.load_pem_x509_certificate(cert_file.read_bytes())
@@ -103,7 +103,7 @@ def new_signing_key() -> bytes:
 
 
 def make_signing_key(file: Path) -> None:
-    """Make the key that signs tokens of service accounts, unless it is there."""
+    """Create the service account signing key if it is missing."""
     if not file.exists():
         _write(file, new_signing_key(), 0o600)
 
@@ -209,7 +209,7 @@ def _sign(
 
 
 def is_issued_by(certificate: Path, ca: Path) -> bool:
-    """Say whether the first certificate of `ca` has signed that of a file, if that exists."""
+    """Return whether the first CA in `ca` signed the certificate; False if a file is missing."""
     try:
         leaf, issuer = (x509.load_pem_x509_certificate(it.read_bytes()) for it in (certificate, ca))
         leaf.verify_directly_issued_by(issuer)
@@ -219,7 +219,7 @@ def is_issued_by(certificate: Path, ca: Path) -> bool:
 
 
 def is_of_another_ca(pem: bytes, authority: Authority) -> bool:
-    """Say whether a text begins with a certificate that names another issuer."""
+    """Return whether the first certificate in `pem` names a different issuer."""
     try:
         return x509.load_pem_x509_certificate(pem).issuer != authority.certificate.subject
     except ValueError:
@@ -227,7 +227,7 @@ def is_of_another_ca(pem: bytes, authority: Authority) -> bool:
 
 
 def renewed_from(file: Path, lifetime: timedelta = CERTIFICATE_VALIDITY) -> datetime:
-    """Return when `issue` will no longer keep a certificate."""
+    """Return when a certificate is due for renewal."""
     return _due(x509.load_pem_x509_certificate(file.read_bytes()), lifetime)
 
 
@@ -285,7 +285,7 @@ def _is_current(
             certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         )
     except x509.ExtensionNotFound:
-        pass  # a client's
+        pass  # a client certificate has no SANs
     except (ValueError, InvalidSignature):
         return False
     wanted = {_general_name(san) for san in sans}

@@ -22,20 +22,20 @@ FILES: Final = {
     },
     TOKEN_KEY: (SIGNING_KEY,),
 }
-"""What can be rotated, with its files in pki/. In this order a CA never lacks its key."""
+"""The rotatable keys, with their files in pki/. Written in this order, a CA never lacks its key."""
 
 _BLOCK: Final = re.compile(r"-----BEGIN ([A-Z ]+)-----.+?-----END \1-----", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
 class State:
-    """Where a cluster is in its latest rotation."""
+    """The progress of a cluster's latest rotation."""
 
     serial: int = 0
-    """Rises with each phase. A machine never goes back."""
+    """Increases with each phase. A machine never returns to an earlier one."""
     phase: str = DONE
     keys: tuple[str, ...] = ()
-    """What is rotated; keys of FILES."""
+    """The keys being rotated, as named in FILES."""
     since: str = ""
     """When the phase began."""
     dropped: str = ""
@@ -75,7 +75,7 @@ def advance(state: State, now: str) -> State:
 
 
 def summary(state: State) -> dict[str, object]:
-    """Return what `pybernetes status --json` shows; nothing if no rotation is in progress."""
+    """Return the rotation's part of `pybernetes status --json`; empty if none is in progress."""
     shown = {"phase": state.phase, "keys": state.keys, "since": state.since}
     return {} if state.phase == DONE else dict(shown)
 

@@ -15,12 +15,12 @@ from ..spec import ClusterSpec
 from . import certificates
 
 RETRY_MAX_S = 60.0
-"""After a failure, such as a full disk; a tenth of the lifetime if that is shorter."""
+"""The retry delay after a failure, such as a full disk; at most a tenth of the lifetime."""
 CA_WARNING_DAYS = 365
 
 
 class Renewal:
-    """Forks a process that issues certificates whenever the wall clock says they are due."""
+    """Forks a process that issues certificates whenever they are due by the wall clock."""
 
     def __init__(self) -> None:
         self._good = (0.0, 0.0)
@@ -28,8 +28,8 @@ class Renewal:
         self._retry_at_s = 0.0
 
     def poll(self, spec: ClusterSpec, let_go: Callable[[], None]) -> None:
-        """Start or reap the worker; never blocks. `let_go` closes the caller's files in a fork."""
-        if spec.worker:  # its agent gets them from the control plane
+        """Start or reap the worker; never blocks. `close_inherited` runs first in the fork."""
+        if spec.worker:  # a worker's machine agent gets certificates from the control plane
             return
         if self._worker:
             pid, status = os.waitpid(self._worker, os.WNOHANG)
@@ -55,7 +55,7 @@ class Renewal:
             print(f"cannot renew certificates: cannot fork: {error.strerror}")
 
     def stop(self) -> None:
-        """End the worker, if there is one; the next start finishes its work."""
+        """Kill the worker, if there is one; the next start finishes its work."""
         if self._worker:
             os.kill(self._worker, signal.SIGKILL)
             forks.wait(self._worker)
@@ -90,7 +90,7 @@ def _earliest(files: Iterable[Path]) -> str:
 
 
 def has_expired(found: dict[str, str]) -> bool:
-    """Say whether something in the result of `expiry` is past its time."""
+    """Return whether any time in the result of `expiry` has passed."""
     now = SystemClock().now()
     return any(text and timestamps.parse(text) <= now for text in found.values())
 

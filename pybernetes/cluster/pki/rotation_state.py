@@ -24,7 +24,7 @@ def encode(state: State) -> bytes:
 
 
 def decode(text: bytes) -> State:
-    """Return the state in JSON. Raises ValueError."""
+    """Parse a state from JSON. Raises ValueError."""
     try:
         state = State(**orjson.loads(text))
         return replace(state, keys=tuple(state.keys))
@@ -44,7 +44,7 @@ def load(spec: ClusterSpec) -> State:
 
 
 def keys_of(spec: ClusterSpec) -> tuple[str, ...]:
-    """Return what a cluster can rotate: the CA of an external etcd is not ours."""
+    """Return the keys that a cluster can rotate, which excludes an external etcd's CA."""
     return tuple(key for key in FILES if key != STORE_CA or not spec.etcd_servers)
 
 
