@@ -140,7 +140,7 @@ def require_control_plane(spec: ClusterSpec) -> ClusterSpec:
 def running(arguments: argparse.Namespace) -> ClusterSpec:
     """Return the selected cluster if it is up. Raises ClusterError."""
     spec = existing(arguments)
-    if run_dir.locked_by(spec.run) is None and not run_dir.living(spec.run):
+    if run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run):
         raise ClusterError(f"{spec.data_dir}: this cluster is down; start it with `pybernetes up`")
     return spec
 

@@ -56,7 +56,7 @@ def _backup(arguments: argparse.Namespace) -> int:
     location, name = archive_location(spec, arguments.destination or spec.backup_to or ".")
     settings.default_to_saved_credentials(spec)
     target = destinations.destination(location, spec.data_dir)
-    is_down = run_dir.locked_by(spec.run) is None and not run_dir.living(spec.run)
+    is_down = run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run)
     state = saving.read_offline(spec).state if (is_down or spec.fenced_by) and spec.stores else None
     saved = saving.save(spec, target, name, state)
     print(f"Saved {target.url(name)}")

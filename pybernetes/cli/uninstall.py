@@ -25,7 +25,7 @@ def _uninstall(arguments: argparse.Namespace) -> int:
     service.require_root_only(directory)
     service.lock(directory)
     supervisor = run_dir.locked_by(directory / "run")
-    is_up = supervisor is not None or bool(run_dir.living(directory / "run"))
+    is_up = supervisor is not None or bool(run_dir.running_pids(directory / "run"))
     os.environ.update({**service.saved_environment(directory), **os.environ})
     if is_up and not arguments.force:
         require_spare_member(existing(arguments))

@@ -43,7 +43,7 @@ def _undo(spec: ClusterSpec, processes: list[Process], close_inherited: Callable
     for pid, (process, log) in started.items():
         code = forks.wait(pid)
         if code != 0:
-            reason = programs.last_words(log, code)
+            reason = programs.exit_reason(log, code)
             failures.append(f"{process.program} --cleanup: {reason}; its log: {log}")
     if failures:
         raise ClusterError("\n".join(failures))

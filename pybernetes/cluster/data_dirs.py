@@ -40,7 +40,7 @@ class Found:
         """`up`, `unsupervised` (services run, their supervisor is dead), `down` or `damaged`."""
         if self.supervisor:
             return "up"
-        if run_dir.living(self.directory / "run"):
+        if run_dir.running_pids(self.directory / "run"):
             return "unsupervised"
         return "down" if self.spec else "damaged"
 

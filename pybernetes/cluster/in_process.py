@@ -28,7 +28,7 @@ from . import data_dirs, networks, ports
 from .children import STOP_ORDER
 from .kubeconfig import render
 from .listeners import Listeners
-from .plan import AUTHORITIES, SIGNING_KEY, Process, certificates, processes
+from .plan import CA_NAMES, SIGNING_KEY, Process, certificates, processes
 from .ports import free_port
 from .programs import MODULES
 from .spec import ClusterError, ClusterSpec
@@ -126,7 +126,7 @@ def _install_certificates(spec: ClusterSpec, keys: Path) -> None:
 
         for each in missing:
             directory = shared / each.authority
-            ca = make_ca(directory, name=AUTHORITIES[each.authority])
+            ca = make_ca(directory, name=CA_NAMES[each.authority])
             issue(ca, each.user, each.groups, each.hosts, directory, file_name=each.file_name)
         make_signing_key(shared / SIGNING_KEY)
     spec.pki.symlink_to(shared)

@@ -54,7 +54,7 @@ def _request_handover(spec: ClusterSpec, connection: socket.socket, living: set[
     peer = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, UCRED.size)
     pid, _, _ = UCRED.unpack(peer)
     run_dir.end(living - {pid}, 0)  # the other proxy has not taken over yet, or is draining
-    run_dir.remember(spec.run, OLD_PROXY, pid)
+    run_dir.write_pid(spec.run, OLD_PROXY, pid)
     _wait_for_response(connection, pid)
     if not connection.recv(1, socket.MSG_PEEK):
         raise ConnectionResetError("it has exited")

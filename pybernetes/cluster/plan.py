@@ -13,13 +13,13 @@ from .spec import LOOPBACK, ClusterSpec
 NODE_MONITOR_GRACE_S = 8
 """A node without a heartbeat for this long is NotReady; its agent sends one every HEARTBEAT_S."""
 HEARTBEAT_S = 2
-STORE_AUTHORITY = "etcd"
+STORE_CA_DIRECTORY = "etcd"
 """The store has its own CA.
 
 Any certificate from it grants full write access, so node agents have none.
 """
 
-AUTHORITIES = {"": "pybernetes", STORE_AUTHORITY: "etcd-ca"}
+CA_NAMES = {"": "pybernetes", STORE_CA_DIRECTORY: "etcd-ca"}
 """The CAs' common names, by subdirectory of pki/."""
 
 CROSS_SIGNED = "ca-cross.crt"
@@ -103,8 +103,8 @@ def listeners(spec: ClusterSpec) -> list[str]:
 
 def host_of(spec: ClusterSpec, listener: str) -> str:
     """Return the IP address of a listener, other than a node's."""
-    is_for_others = spec.machine and (listener == MACHINE or listener.endswith("-peer"))
-    return spec.api_address if is_for_others else LOOPBACK
+    is_external = spec.machine and (listener == MACHINE or listener.endswith("-peer"))
+    return spec.api_address if is_external else LOOPBACK
 
 
 def worker_certificates(spec: ClusterSpec, machine_id: str) -> list[Certificate]:
@@ -139,12 +139,12 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
                 f"store-{i}",
                 member_name(spec, i),
                 hosts=(*local, f"store-{i}", *machine),
-                authority=STORE_AUTHORITY,
+                authority=STORE_CA_DIRECTORY,
             )
             for i in _count(spec.stores)
         ),
-        Certificate(STORE_CLIENT, "kube-apiserver-etcd-client", authority=STORE_AUTHORITY),
-        Certificate(STORE_PROBE, "kube-etcd-healthcheck-client", authority=STORE_AUTHORITY),
+        Certificate(STORE_CLIENT, "kube-apiserver-etcd-client", authority=STORE_CA_DIRECTORY),
+        Certificate(STORE_PROBE, "kube-etcd-healthcheck-client", authority=STORE_CA_DIRECTORY),
         Certificate("apiserver", "kube-apiserver", ("system:masters",), apiserver_hosts),
         *(
             Certificate(each, f"system:{name}", hosts=(*local, f"{name}.kube-system.svc"))
@@ -353,7 +353,7 @@ def _metrics_targets(spec: ClusterSpec) -> str:
 def store_tls_files(spec: ClusterSpec, client: str) -> tuple[Path, ...]:
     """Return a store client's CA, certificate and key; none for an etcd without TLS."""
     if not spec.etcd_servers:
-        return _tls_files(spec.pki / STORE_AUTHORITY, client)
+        return _tls_files(spec.pki / STORE_CA_DIRECTORY, client)
     return _tls_files(spec.etcd_pki, "client") if spec.etcd_servers.startswith("https:") else ()
 
 
@@ -384,9 +384,9 @@ def _stores(spec: ClusterSpec) -> Iterator[Process]:
             f"--initial-cluster={_members(spec)}",
             *(("--initial-cluster-state=existing",) if spec.store_peers else ()),
             f"--data-dir={spec.data_dir / name}",
-            *_tls(spec.pki / STORE_AUTHORITY, name),
+            *_tls(spec.pki / STORE_CA_DIRECTORY, name),
         )
-        yield Process(name, "pybernetes-store", flags, _address(spec, name), STORE_AUTHORITY)
+        yield Process(name, "pybernetes-store", flags, _address(spec, name), STORE_CA_DIRECTORY)
 
 
 def _apiserver(spec: ClusterSpec) -> Process:

@@ -27,7 +27,7 @@ WELL_KNOWN = {MACHINE: MACHINES_PORT, "store-1-peer": 2_380}
 LENT_PORTS = Path("/proc/sys/net/ipv4/ip_local_port_range")
 IP_FREEBIND = 15
 """Linux's socket option for addresses that the machine does not have; Python has no name for it."""
-OUR_PORTS = range(10_000, 30_000)
+PORT_RANGE = range(10_000, 30_000)
 """Above the well-known ports, and below the NodePort range."""
 XDIST_SHARES = 8
 """Workers beyond this number share their ports with earlier ones."""
@@ -42,15 +42,19 @@ def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]
     """
     found, assigned = {}, {spec.api_port, *spec.ports.values()}
     for name in listeners(spec):
-        had = spec.ports.get(name, 0)
-        if not had and name in listening and name.endswith(METRICS_SUFFIX):
+        port = spec.ports.get(name, 0)
+        if not port and name in listening and name.endswith(METRICS_SUFFIX):
             continue
         is_fixed = name.startswith(("store-", MACHINE)) and not name.endswith(METRICS_SUFFIX)
-        is_kept = had and (name in listening or is_fixed or is_free(had))
-        usual = WELL_KNOWN.get(name, 0) if spec.machine else 0
+        is_kept = port and (name in listening or is_fixed or is_free(port))
+        well_known = WELL_KNOWN.get(name, 0) if spec.machine else 0
         if not is_kept:
-            had = usual if usual and is_free(usual, spec.api_address) else free_port(assigned)
-        found[name] = had
+            port = (
+                well_known
+                if well_known and is_free(well_known, spec.api_address)
+                else free_port(assigned)
+            )
+        found[name] = port
     for number in range(1, spec.nodes + 1):
         name = f"node-{number}"
         if name in listening:
@@ -73,7 +77,7 @@ def free_port(assigned: Collection[int] = ()) -> int:
     Successive calls return different ports, so a process can allocate several before it binds the
     first. Raises LookupError if none is free.
     """
-    for port in islice(_way_through_ours(), len(OUR_PORTS)):
+    for port in islice(_way_through_ours(), len(PORT_RANGE)):
         if port in assigned:
             continue
         with socket.socket() as probe:
@@ -82,7 +86,7 @@ def free_port(assigned: Collection[int] = ()) -> int:
             except OSError:
                 continue
             return port
-    raise LookupError(f"all ports from {OUR_PORTS.start} to {OUR_PORTS.stop} are taken")
+    raise LookupError(f"all ports from {PORT_RANGE.start} to {PORT_RANGE.stop} are taken")
 
 
 def claim(port: int, host: str) -> socket.socket | None:
@@ -90,15 +94,15 @@ def claim(port: int, host: str) -> socket.socket | None:
 
     This keeps clusters that start at the same time from choosing the same port.
     """
-    holder = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
+    reservation = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     try:
-        holder.bind(f"\0pybernetes-port-{port}")
+        reservation.bind(f"\0pybernetes-port-{port}")
     except OSError:
-        holder.close()
+        reservation.close()
         return None
     if is_free(port, host):
-        return holder
-    holder.close()
+        return reservation
+    reservation.close()
     return None
 
 
@@ -120,13 +124,13 @@ def _way_through_ours() -> Iterator[int]:
 
     Processes with the same order would, after one collision, keep choosing the same ports.
     """
-    lent_from = int(LENT_PORTS.read_text().split()[0])
+    ephemeral_start = int(LENT_PORTS.read_text().split()[0])
     # If nearly all ports are ephemeral, any port is as good as another.
-    ours = range(OUR_PORTS.start, min(OUR_PORTS.stop, lent_from)) or OUR_PORTS
+    usable = range(PORT_RANGE.start, min(PORT_RANGE.stop, ephemeral_start)) or PORT_RANGE
     # A port is unprotected until its service listens, so pytest-xdist workers get disjoint shares.
     worker = os.environ.get("PYTEST_XDIST_WORKER", "").removeprefix("gw")
     if worker.isdecimal():
-        ours = ours[int(worker) % XDIST_SHARES :: XDIST_SHARES] or ours
+        usable = usable[int(worker) % XDIST_SHARES :: XDIST_SHARES] or usable
     rng = random.SystemRandom()
-    step = next(it for it in count(rng.randrange(len(ours))) if math.gcd(it, len(ours)) == 1)
-    return (ours[index % len(ours)] for index in count(rng.randrange(len(ours)), step))
+    step = next(it for it in count(rng.randrange(len(usable))) if math.gcd(it, len(usable)) == 1)
+    return (usable[index % len(usable)] for index in count(rng.randrange(len(usable)), step))

@@ -53,17 +53,17 @@ def detach(directory: Path, log: Path) -> None:
 
 def write_to(log: Path) -> None:
     """Read standard input from /dev/null; write standard output and error to a log."""
-    nowhere = os.open(os.devnull, os.O_RDWR | os.O_CLOEXEC)
+    devnull = os.open(os.devnull, os.O_RDWR | os.O_CLOEXEC)
     for standard in (0, 1, 2):
-        os.dup2(nowhere, standard)
-    os.close(nowhere)
+        os.dup2(devnull, standard)
+    os.close(devnull)
     file: Any = LogFile(log)
     sys.stdout = sys.stderr = io.TextIOWrapper(
         file, encoding="utf-8", errors="backslashreplace", line_buffering=True
     )
 
 
-def last_words(log: Path, code: int) -> str:
+def exit_reason(log: Path, code: int) -> str:
     """Return why a process exited: its exit code or signal, and its last log line."""
     how = f"killed by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
     line = last_line(log) if code > 0 else ""

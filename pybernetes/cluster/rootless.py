@@ -24,8 +24,8 @@ def note(spec: ClusterSpec) -> str:
     """Return a note on the limitations of a rootless cluster's pods; empty if there are none."""
     if spec.privileged or not spec.nodes or spec.runtime == "fake":
         return ""
-    shared, why = "share the host's network and have no cluster DNS", failure(spec.run)
-    is_shared = bool(why) or not spec.has_rootless_network
+    shared, reason = "share the host's network and have no cluster DNS", failure(spec.run)
+    is_shared = bool(reason) or not spec.has_rootless_network
     if is_shared:
         from pybernetes.services.nodeagent.runtime.process import namespaces
 
@@ -34,14 +34,14 @@ def note(spec: ClusterSpec) -> str:
                 f"Pods {shared}. Those that need an image or a volume wait, because {restriction}\n"
                 "After that, run `pybernetes down` and `pybernetes up --full`."
             )
-    if why:
-        return f"Pods {shared}: {why}"
+    if reason:
+        return f"Pods {shared}: {reason}"
     effects = [f"pods {shared}"] * is_shared
     effects += ["a container's `command` may run on the host's files"] * (spec.images == "auto")
     return f"Without --full, {', and '.join(effects)}." if effects else ""
 
 
-def start(spec: ClusterSpec, let_go: Callable[[], None]) -> int | None:
+def start(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int | None:
     """Return the holder's pid, after starting it if necessary. Raises OSError.
 
     Returns None if the kernel forbids the namespaces; the reason is in the run directory.
@@ -49,30 +49,30 @@ def start(spec: ClusterSpec, let_go: Callable[[], None]) -> int | None:
     """
     if pid := run_dir.pid_of(spec.run, NETWORK):
         return pid
-    ours, theirs = os.pipe2(os.O_CLOEXEC)
-    with open(ours, "rb") as pipe:
+    read_end, write_end = os.pipe2(os.O_CLOEXEC)
+    with open(read_end, "rb") as pipe:
         try:
             gc.freeze()
-            pid = forks.fork(lambda: _hold(spec, let_go, theirs))
+            pid = forks.fork(lambda: _hold(spec, close_inherited, write_end))
         finally:
-            os.close(theirs)
-        said = pipe.read()
-    if said == READY:
+            os.close(write_end)
+        response = pipe.read()
+    if response == READY:
         run_dir.remove_marker(spec.run / FAILURE)
         return pid
     code = forks.wait(pid)
-    if not said:  # it crashed or was killed, which is no reason to fall back
-        raise ChildProcessError(0, programs.last_words(spec.logs / f"{NETWORK}.log", code))
+    if not response:  # it crashed or was killed, which is no reason to fall back
+        raise ChildProcessError(0, programs.exit_reason(spec.logs / f"{NETWORK}.log", code))
     run_dir.forget(spec.run, NETWORK)
-    replace_file(spec.run / FAILURE, said)
+    replace_file(spec.run / FAILURE, response)
     return None
 
 
-def _hold(spec: ClusterSpec, let_go: Callable[[], None], supervisor: int) -> int:
+def _hold(spec: ClusterSpec, close_inherited: Callable[[], None], supervisor: int) -> int:
     from pybernetes.services.nodeagent.runtime.process import network_holder
 
-    run_dir.remember(spec.run, NETWORK, os.getpid())
-    let_go()
+    run_dir.write_pid(spec.run, NETWORK, os.getpid())
+    close_inherited()
     programs.detach(spec.data_dir, spec.logs / f"{NETWORK}.log")
     set_process_title(NETWORK, f"pybernetes-network {spec.data_dir}")
     node = IPv4Interface(f"{spec.node_ip(1)}/{spec.pod_cidr.partition('/')[2]}")

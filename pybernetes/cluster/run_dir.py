@@ -24,7 +24,7 @@ LINE_BYTES = 32
 """Every pid file has this size."""
 KILL_TIMEOUT_S = 60.0
 
-_held: list[int] = []
+_lock_descriptors: list[int] = []
 """This process's lock descriptors, which must stay open until it exits."""
 
 
@@ -41,7 +41,7 @@ def lock(run: Path) -> None:
                 os.close(descriptor)
                 raise ClusterError(f"{run.parent}: this cluster is already running") from error
     _overwrite(descriptor, str(os.getpid()))
-    _held.append(descriptor)
+    _lock_descriptors.append(descriptor)
 
 
 def _overwrite(descriptor: int, line: str) -> None:
@@ -49,11 +49,11 @@ def _overwrite(descriptor: int, line: str) -> None:
     os.pwrite(descriptor, f"{line:<{LINE_BYTES - 1}}\n".encode(), 0)
 
 
-def let_go() -> None:
+def close_inherited_lock() -> None:
     """Close a fork's copies of the lock descriptors. The parent keeps the lock."""
-    for descriptor in _held:
+    for descriptor in _lock_descriptors:
         os.close(descriptor)
-    _held.clear()
+    _lock_descriptors.clear()
 
 
 def locked_by(run: Path) -> int | None:
@@ -71,7 +71,7 @@ def locked_by(run: Path) -> int | None:
     return None
 
 
-def remember(run: Path, name: str, pid: int) -> None:
+def write_pid(run: Path, name: str, pid: int) -> None:
     """Write the pid file of the process `name`. Raises OSError."""
     started = start_time(pid)
     if started is not None:
@@ -105,7 +105,7 @@ def pid_of(run: Path, name: str) -> int | None:
     return int(pid) if pid.isdigit() and start_time(int(pid)) == started else None
 
 
-def living(run: Path) -> dict[str, int]:
+def running_pids(run: Path) -> dict[str, int]:
     """Return the pids of the recorded processes that still run, by name."""
     found = {file.stem: pid_of(run, file.stem) for file in sorted(run.glob("*.pid"))}
     return {name: pid for name, pid in found.items() if pid is not None}
@@ -130,9 +130,9 @@ def _signal(pids: set[int], numbers: Iterable[int], wait_s: float) -> set[int]:
     return {pid for pid in pids if not wait_gone(pid, max(0.0, until_s - time.monotonic()))}
 
 
-def end_all(run: Path, grace_s: float) -> None:
+def terminate_all(run: Path, grace_s: float) -> None:
     """Stop every process that a killed supervisor left behind, and delete the pid files."""
-    end(living(run).values(), grace_s)
+    end(running_pids(run).values(), grace_s)
     for file in run.glob("*.pid"):
         file.unlink()
 

@@ -260,22 +260,22 @@ def load(data_dir: Path) -> ClusterSpec | None:
     if data_dir.is_file():
         raise ClusterError(f"{data_dir} is a file; --data-dir must be a directory")
     if not path.exists():
-        there = [entry.name for entry in data_dir.iterdir()] if data_dir.is_dir() else []
-        if strangers := [name for name in there if not _is_leftover(data_dir / name)]:
+        entries = [entry.name for entry in data_dir.iterdir()] if data_dir.is_dir() else []
+        if unexpected := [name for name in entries if not _is_leftover(data_dir / name)]:
             raise ClusterError(
                 f"{data_dir} is not a cluster's data directory: it has no cluster.json but"
-                f" contains {', '.join(sorted(strangers)[:5])}; use a different --data-dir"
+                f" contains {', '.join(sorted(unexpected)[:5])}; use a different --data-dir"
             )
         return None
     try:
         content: Any = json.loads(path.read_text())
         found = content["format"]
-        known: Any = {each.name: each.type for each in fields(ClusterSpec)}
+        types: Any = {each.name: each.type for each in fields(ClusterSpec)}
         if found in (FORMAT, FORMAT_WITHOUT_OWN_STORE):
-            values = {key: value for key, value in content.items() if key in known}
+            values = {key: value for key, value in content.items() if key in types}
             values["data_dir"] = data_dir
             for key, value in values.items():
-                if known[key] in (int, str, bool) and not isinstance(value, known[key]):
+                if types[key] in (int, str, bool) and not isinstance(value, types[key]):
                     raise TypeError(f"{key} has the wrong type")
             fences = [each.name.split(".", 2)[1:] for each in data_dir.glob(f"{FENCED}.*.*")]
             for epoch, server in sorted(fences, key=lambda each: int(each[0])):

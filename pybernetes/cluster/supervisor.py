@@ -50,7 +50,9 @@ STATES = {activation.SERVING: "ready", activation.NOT_SERVING: "starting"}
 class Backups(Protocol):
     """Scheduled backups, which the supervisor polls."""
 
-    def poll(self, spec: ClusterSpec, let_go: Callable[[], None], *, is_ready: bool) -> None: ...
+    def poll(
+        self, spec: ClusterSpec, close_inherited: Callable[[], None], *, is_ready: bool
+    ) -> None: ...
 
     def stop(self) -> None: ...
 
@@ -75,8 +77,8 @@ class Supervisor:
         self._selector = selectors.PollSelector()  # an epoll would be shared with forks
         self._pipes: dict[str, int] = {}
         self._watchers: list[socket.socket] = []
-        self._told = b""
-        self._must_end = False
+        self._published = b""
+        self._must_stop = False
         self._must_resize = False
         self._check_due_s = 0.0
         self._has_network = False
@@ -89,12 +91,12 @@ class Supervisor:
         exist, or certificates cannot be issued.
         """
         gc.disable()  # imports create no garbage
-        self._listen_to_signals()  # before locking: a process that sees the lock may send a signal
+        self._handle_signals()  # before locking: a process that sees the lock may send a signal
         run_dir.lock(self._spec.run)
         notify_started()
         crashes.report_through(self._spec.run / crashes.LINK)
         if owner is not None:
-            self._end_with(owner)
+            self._watch_owner(owner)
         self._control.setblocking(False)
         self._selector.register(self._control, selectors.EVENT_READ, self._accept)
         *others, last = self._processes.to_start()
@@ -108,7 +110,7 @@ class Supervisor:
             preload.prepare_fork(self._spec.pki / "ca.crt")
             for child in group:
                 self._start(child)
-                self._turn(0)
+                self._poll_once(0)
         try:
             issuing.wait()  # before the last one, so that a ready cluster has its kubeconfig
         except ClusterError:
@@ -118,13 +120,13 @@ class Supervisor:
         gc.freeze()
         gc.enable()
         unused_memory.release()
-        while not self._must_end:
+        while not self._must_stop:
             if self._must_resize:
                 self._must_resize = False
                 self._resize()
             else:
-                self._turn(CHECK_INTERVAL_S)
-                self._renewal.poll(self._spec, lambda: self._let_go(""))
+                self._poll_once(CHECK_INTERVAL_S)
+                self._renewal.poll(self._spec, lambda: self._close_inherited(""))
                 self._poll_backups()
         self._renewal.stop()
         if self._backups is not None:
@@ -133,7 +135,7 @@ class Supervisor:
 
     # --- the loop ---
 
-    def _turn(self, wait_s: float) -> None:
+    def _poll_once(self, wait_s: float) -> None:
         """Run one iteration of the loop: wait for events, and handle them."""
         due_s = min(self._check_due_s, self._processes.next_due_s() or self._check_due_s)
         wait_s = min(wait_s, max(0.0, due_s - time.monotonic()))
@@ -153,7 +155,7 @@ class Supervisor:
         if self._backups is not None:
             apiserver = self._processes.children.get("apiserver")
             is_ready = apiserver is not None and apiserver.state == "ready"
-            self._backups.poll(self._spec, lambda: self._let_go(""), is_ready=is_ready)
+            self._backups.poll(self._spec, lambda: self._close_inherited(""), is_ready=is_ready)
 
     def _check_liveness(self) -> None:
         for name, child in self._processes.children.items():
@@ -165,33 +167,33 @@ class Supervisor:
             if child.is_hung:
                 os.kill(child.pid, signal.SIGKILL)
 
-    def _listen_to_signals(self) -> None:
+    def _handle_signals(self) -> None:
         wake, notify = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         signal.set_wakeup_fd(notify)
         for number in (signal.SIGTERM, signal.SIGINT):
-            signal.signal(number, self._end)
-        signal.signal(signal.SIGUSR1, self._look_again)
+            signal.signal(number, self._request_stop)
+        signal.signal(signal.SIGUSR1, self._request_reload)
         self._selector.register(wake, selectors.EVENT_READ, lambda _: os.read(wake, 4096))
 
-    def _end(self, _number: int, _frame: object) -> None:
-        self._must_end = True
+    def _request_stop(self, _number: int, _frame: object) -> None:
+        self._must_stop = True
 
-    def _look_again(self, _number: int, _frame: object) -> None:
+    def _request_reload(self, _number: int, _frame: object) -> None:
         self._must_resize = True
 
-    def _end_with(self, owner: int) -> None:
+    def _watch_owner(self, owner: int) -> None:
         try:
-            ended = pidfd_open(owner)
+            pidfd = pidfd_open(owner)
         except OSError as error:  # EINVAL means an impossible pid
             raise ClusterError(
                 f"--owner: Invalid value: {owner}: there is no such process"
             ) from error
 
         def end(_: object) -> None:
-            self._close(ended)
-            self._must_end = True
+            self._close(pidfd)
+            self._must_stop = True
 
-        self._selector.register(ended, selectors.EVENT_READ, end)
+        self._selector.register(pidfd, selectors.EVENT_READ, end)
 
     # --- processes ---
 
@@ -201,7 +203,7 @@ class Supervisor:
                 self._start_network()
             except ClusterError as error:
                 child.start(0, time.monotonic())
-                self._ended(child, str(error))
+                self._schedule_restart(child, str(error))
                 return
         is_proxy = child.plan.name == old_proxy.PROXY
         if is_proxy and (predecessor := old_proxy.begin_handover(self._spec)):
@@ -219,28 +221,30 @@ class Supervisor:
             sockets = self._listeners.of(plan)
         except ClusterError as error:  # another program took a port while it was closed
             child.start(0, time.monotonic())
-            self._ended(child, str(error))
+            self._schedule_restart(child, str(error))
             return
-        ours, theirs = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
+        read_end, write_end = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
         gc.freeze()  # pages stay shared if the GC does not visit them,
         _clear_type_cache()  # and if this cache's thousands of names are not freed later
         own_pid = os.getpid()
-        given = Activation(
-            sockets | connections, lambda it: _say(theirs, it), lambda: os.getppid() != own_pid
+        handoff = Activation(
+            sockets | connections,
+            lambda it: _report_state(write_end, it),
+            lambda: os.getppid() != own_pid,
         )
         try:
-            pid = forks.fork(lambda: self._become(child, given))
+            pid = forks.fork(lambda: self._run_child(child, handoff))
         except OSError as error:  # out of memory or processes
-            os.close(ours)
+            os.close(read_end)
             child.start(0, time.monotonic())
-            self._ended(child, f"cannot fork: {error.strerror}")
+            self._schedule_restart(child, f"cannot fork: {error.strerror}")
             return
         finally:
-            os.close(theirs)
-        self._pipes[plan.name] = ours
-        self._selector.register(ours, selectors.EVENT_READ, lambda _: self._hear(child))
-        ended = pidfd_open(pid)
-        self._selector.register(ended, selectors.EVENT_READ, lambda _: self._reap(child, ended))
+            os.close(write_end)
+        self._pipes[plan.name] = read_end
+        self._selector.register(read_end, selectors.EVENT_READ, lambda _: self._read_states(child))
+        pidfd = pidfd_open(pid)
+        self._selector.register(pidfd, selectors.EVENT_READ, lambda _: self._reap(child, pidfd))
         child.start(pid, time.monotonic())
 
     def _start_network(self) -> None:
@@ -248,22 +252,22 @@ class Supervisor:
         if not run_dir.pid_of(self._spec.run, NETWORK):
             old_proxy.kill(self._spec)  # its sockets are in the old network namespace
         try:
-            pid = rootless.start(self._spec, lambda: self._let_go(""))
+            pid = rootless.start(self._spec, lambda: self._close_inherited(""))
             if pid is not None:
-                ended = pidfd_open(pid)
+                pidfd = pidfd_open(pid)
                 self._selector.register(
-                    ended, selectors.EVENT_READ, lambda _: self._network_ended(pid, ended)
+                    pidfd, selectors.EVENT_READ, lambda _: self._on_network_exit(pid, pidfd)
                 )
         except OSError as error:
             raise ClusterError(f"cannot start the pod network: {error.strerror}") from error
         self._has_network = True
 
-    def _network_ended(self, pid: int, ended: int) -> None:
+    def _on_network_exit(self, pid: int, pidfd: int) -> None:
         """Restart the network's users.
 
         That starts a new network, in which they recreate the pods.
         """
-        self._close(ended)
+        self._close(pidfd)
         rootless.reap(pid)
         self._has_network = False
         print(f"{NETWORK}: exited; restarting the proxy, the nodes and their pods", flush=True)
@@ -271,19 +275,19 @@ class Supervisor:
             if child.pid and uses_network(child.plan):
                 os.kill(child.pid, signal.SIGKILL)
 
-    def _become(self, child: Child, given: Activation) -> int:
+    def _run_child(self, child: Child, handoff: Activation) -> int:
         spec, plan = self._spec, child.plan
         try:  # while this fork still shares the lock, so the next supervisor finds every process
-            run_dir.remember(spec.run, plan.name, os.getpid())
+            run_dir.write_pid(spec.run, plan.name, os.getpid())
         except OSError as error:
             print(f"{plan.name}: cannot write its pid file: {error.strerror}")
-        self._let_go(plan.name)
-        activation.activate(given)
+        self._close_inherited(plan.name)
+        activation.activate(handoff)
         log = spec.logs / f"{plan.name}.log"
         flags = store_data.flags(spec, plan)
         return programs.run(plan.name, plan.program, flags, spec.data_dir, log)
 
-    def _let_go(self, name: str) -> None:
+    def _close_inherited(self, name: str) -> None:
         """In a fork, close the descriptors of the supervisor and of the other services."""
         signal.set_wakeup_fd(-1)
         for key in list(self._selector.get_map().values()):
@@ -292,9 +296,9 @@ class Supervisor:
         for each in (*self._held, *self._watchers):
             each.close()
         self._listeners.close_others(name)
-        run_dir.let_go()
+        run_dir.close_inherited_lock()
 
-    def _hear(self, child: Child) -> None:
+    def _read_states(self, child: Child) -> None:
         """Read a service's state reports from its pipe."""
         states = os.read(self._pipes[child.plan.name], PIPE_BYTES).decode().split()
         if not states:  # close now: another child's pipe may reuse the descriptor before `_reap`
@@ -310,9 +314,9 @@ class Supervisor:
             elif state == activation.NODE_NOT_READY:
                 self._processes.nodes_ready.discard(child.plan.name)
 
-    def _reap(self, child: Child, ended: int) -> None:
+    def _reap(self, child: Child, pidfd: int) -> None:
         """Reap a process that has exited, and schedule its restart if needed."""
-        self._close(ended)
+        self._close(pidfd)
         _, status = os.waitpid(child.pid, 0)
         name = child.plan.name
         if name in self._pipes:
@@ -323,16 +327,16 @@ class Supervisor:
             child.pid, child.state, child.is_paused = 0, "stopped", False
             return
         code = os.waitstatus_to_exitcode(status)
-        why = programs.last_words(self._spec.logs / f"{name}.log", code)
+        reason = programs.exit_reason(self._spec.logs / f"{name}.log", code)
         if child.is_hung:
-            why = "hung: killed by the supervisor"
-        self._ended(child, why, was_killed=code == -signal.SIGKILL)
+            reason = "hung: killed by the supervisor"
+        self._schedule_restart(child, reason, was_killed=code == -signal.SIGKILL)
 
-    def _ended(self, child: Child, why: str, *, was_killed: bool = False) -> None:
-        child.end(why, time.monotonic(), was_killed=was_killed)
+    def _schedule_restart(self, child: Child, reason: str, *, was_killed: bool = False) -> None:
+        child.end(reason, time.monotonic(), was_killed=was_killed)
         if child.delay_s >= CLOSED_FROM_S:
             self._listeners.close(child.plan.name)
-        print(f"{child.plan.name}: {why}; restart in {child.delay_s:.1f} s", flush=True)
+        print(f"{child.plan.name}: {reason}; restart in {child.delay_s:.1f} s", flush=True)
 
     def _close(self, descriptor: int) -> None:
         self._selector.unregister(descriptor)
@@ -374,7 +378,7 @@ class Supervisor:
             self._stop(group)
         old_proxy.kill(self._spec)
         try:
-            cleanup.clean(self._spec, lambda: self._let_go(""))
+            cleanup.clean(self._spec, lambda: self._close_inherited(""))
         finally:
             rootless.stop(self._spec)
 
@@ -390,7 +394,7 @@ class Supervisor:
                 os.kill(child.pid, signal.SIGCONT)
             until_s = time.monotonic() + grace_s
             while any(child.pid for child in running) and time.monotonic() < until_s:
-                self._turn(max(0.0, until_s - time.monotonic()))
+                self._poll_once(max(0.0, until_s - time.monotonic()))
 
     # --- status watchers ---
 
@@ -401,17 +405,17 @@ class Supervisor:
             self._watchers.append(watcher)
             # Watchers send nothing: one that is readable has disconnected.
             self._selector.register(watcher, selectors.EVENT_READ, self._drop)
-            self._tell(watcher, self._processes.encode())
+            self._send_status(watcher, self._processes.encode())
 
     def _publish(self) -> None:
         status = self._processes.encode()
-        if status == self._told:
+        if status == self._published:
             return
-        self._told = status
+        self._published = status
         for watcher in list(self._watchers):
-            self._tell(watcher, status)
+            self._send_status(watcher, status)
 
-    def _tell(self, watcher: socket.socket, status: bytes) -> None:
+    def _send_status(self, watcher: socket.socket, status: bytes) -> None:
         """Send a status. Drop a watcher that has disconnected or does not read."""
         try:
             if watcher.send(status) == len(status):
@@ -426,7 +430,7 @@ class Supervisor:
         self._watchers.remove(watcher)
 
 
-def _say(pipe: int, state: str) -> None:
+def _report_state(pipe: int, state: str) -> None:
     with suppress(BrokenPipeError, BlockingIOError):  # the supervisor is dead, or frozen for hours
         os.write(pipe, state.encode() + b"\n")
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from pybernetes.cluster import launch
 from pybernetes.cluster.pki import certificates
-from pybernetes.cluster.plan import AUTHORITIES, CROSS_SIGNED, ROTATION, SIGNING_KEY
+from pybernetes.cluster.plan import CA_NAMES, CROSS_SIGNED, ROTATION, SIGNING_KEY
 from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec
 from pybernetes.component.config import environment_prefix
 from pybernetes.component.files import replace_file
@@ -35,7 +35,7 @@ SETTINGS = (
 SERVICES = ("store", "apiserver", "scheduler", "controller")
 _CA_FILES = ("ca.key", CROSS_SIGNED, "ca.crt")
 KEYS = (
-    *(str(Path("pki", each, name)) for each in AUTHORITIES for name in _CA_FILES),
+    *(str(Path("pki", each, name)) for each in CA_NAMES for name in _CA_FILES),
     f"pki/{SIGNING_KEY}",
     f"pki/{ROTATION}",
     *(f"pki/{EXTERNAL_ETCD}/{name}" for name in ("ca.crt", "client.crt", "client.key")),

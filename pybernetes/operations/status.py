@@ -29,7 +29,7 @@ def observe(spec: ClusterSpec) -> Status | None:
     if status is not None:
         state = "running" if launch.read(spec).code == launch.code_version() else "outdated"
         return {**status, "supervisor": {"state": state, "pid": pid}}
-    pid, living = run_dir.locked_by(spec.run), run_dir.living(spec.run)
+    pid, living = run_dir.locked_by(spec.run), run_dir.running_pids(spec.run)
     if pid is None and not living:
         return None
     rows = [

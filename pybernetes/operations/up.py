@@ -94,7 +94,7 @@ def bring_up(
     if saved and is_restart and not force:
         require_spare_member(saved)
     if supervisor is None or saved is None:
-        was_down = not (launch.exists(spec) or run_dir.living(spec.run))
+        was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
         spec, supervisor = _start(spec, saved, given, owner, etcd_content)
         _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
         return spec
@@ -291,15 +291,15 @@ def _take_over(spec: ClusterSpec) -> list[str]:
 
     The proxy forwards traffic until its successor has taken over.
     """
-    living = run_dir.living(spec.run)
+    living = run_dir.running_pids(spec.run)
     agents = [pid for name, pid in living.items() if name.startswith("node-")]
     run_dir.end(agents, 0)  # on SIGTERM they may be configured to stop their pods
     kept = (*old_proxy.NAMES, NETWORK)
     # In order: leaders release their Leases, requests finish, the store's leadership moves.
     for prefixes in (*STOP_ORDER, ("",)):
-        left = (each for each in run_dir.living(spec.run).items() if each[0] not in kept)
+        left = (each for each in run_dir.running_pids(spec.run).items() if each[0] not in kept)
         run_dir.end([pid for name, pid in left if name.startswith(prefixes)], TAKEOVER_GRACE_S)
-    return list(run_dir.living(spec.run))
+    return list(run_dir.running_pids(spec.run))
 
 
 def _fork(spec: ClusterSpec, held: list[socket.socket], owner: int | None) -> int:
@@ -391,7 +391,7 @@ def _wait_ready(
             tell(f"Node {node}", f"node {shown} is Ready")
         if not control.unready(spec, status):
             return
-    if started is not None and not run_dir.living(spec.run):
+    if started is not None and not run_dir.running_pids(spec.run):
         launch.forget(spec)
     local.require_member(spec)
     log = spec.logs / "supervisor.log"
@@ -417,7 +417,7 @@ def stop(spec: ClusterSpec, supervisor: int | None) -> None:
         supervisor = run_dir.locked_by(spec.run)
     was_killed = supervisor is None or run_dir.end([supervisor], STOP_TIMEOUT_S)
     if was_killed or any(spec.run.glob("*.pid")):  # otherwise it has cleaned up itself
-        run_dir.end_all(spec.run, STOP_TIMEOUT_S)
+        run_dir.terminate_all(spec.run, STOP_TIMEOUT_S)
         rootless.stop(spec)
         cleanup.clean(spec)
     launch.forget(spec)

@@ -62,7 +62,7 @@ async def evaluate(client: ObjectsClient, spec: ClusterSpec | None, query: Query
 
     The cluster's CIDRs come from `spec`, so without it the target cannot be an IP.
     """
-    return "\n".join(await _Evaluator(client, spec).answer(query))
+    return "\n".join(await _Evaluator(client, spec).evaluate(query))
 
 
 def explain(spec: ClusterSpec, kubeconfig: Path, query: Query) -> str:

@@ -21,7 +21,7 @@ from pybernetes.component.clock import SystemClock
 from pybernetes.component.files import replace_file
 
 from .. import forks
-from ..plan import AUTHORITIES, ROTATION, SIGNING_KEY, certificates
+from ..plan import CA_NAMES, ROTATION, SIGNING_KEY, certificates
 from ..spec import LOOPBACK, ClusterError, ClusterSpec
 
 CHECK_FILE = "checked.json"
@@ -105,7 +105,7 @@ def locked(spec: ClusterSpec) -> Iterator[None]:
 
 def require_cas(spec: ClusterSpec, *, is_running: bool) -> None:
     """Raise ClusterError where a new CA would silently replace one that clients trust."""
-    for directory in () if spec.worker else AUTHORITIES:
+    for directory in () if spec.worker else CA_NAMES:
         cert, key = spec.pki / directory / "ca.crt", spec.pki / directory / "ca.key"
         if (is_running or cert.exists()) and not (cert.exists() and key.exists()):
             raise ClusterError(
@@ -128,7 +128,7 @@ def _make(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: b
 
 def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: bool) -> datetime:
     """Issue the certificates and write the kubeconfig; return when the first renewal is due."""
-    from .issuer import issue, make_ca, make_signing_key, renewed_from
+    from .issuer import issue, make_ca, make_signing_key, renewal_time
 
     renewals = []
     lifetime = timedelta(seconds=spec.certificate_lifetime_s)
@@ -139,7 +139,7 @@ def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: 
             on_services()
         directory_of_ca = spec.pki / each.authority
         files = issue(
-            make_ca(directory_of_ca, name=AUTHORITIES[each.authority]),
+            make_ca(directory_of_ca, name=CA_NAMES[each.authority]),
             each.user,
             each.groups,
             each.hosts,
@@ -149,7 +149,7 @@ def _issue(spec: ClusterSpec, on_services: Callable[[], object], *, is_running: 
             keep_key=is_running,
             is_rsa=each.file_name == ADMIN,
         )
-        renewals.append(renewed_from(files.cert, lifetime))
+        renewals.append(renewal_time(files.cert, lifetime))
     from .. import kubeconfig  # loads YAML, which the services need not wait for
 
     if is_running:
@@ -173,7 +173,7 @@ def _last_check(spec: ClusterSpec) -> dict[str, Any]:
 
 
 def _spec_digest(spec: ClusterSpec) -> str:
-    inputs = (certificates(spec), AUTHORITIES, spec.name, _server(spec), str(spec.data_dir))
+    inputs = (certificates(spec), CA_NAMES, spec.name, _server(spec), str(spec.data_dir))
     text = repr(inputs) + spec.certificate_lifetime + spec.context
     return hashlib.sha256(text.encode()).hexdigest()
 

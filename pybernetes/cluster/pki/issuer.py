@@ -66,7 +66,7 @@ def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pyberne
 def successor(old: Authority, name: str, now: datetime) -> tuple[bytes, bytes, bytes]:
     """Return a new CA in PEM: its key, its certificate, and that certificate signed by `old`."""
     key, subject = ec.generate_private_key(ec.SECP256R1()), _name(name, ())
-    own = _ca_builder(subject, subject, key, now).sign(key, hashes.SHA256())
+    self_signed = _ca_builder(subject, subject, key, now).sign(key, hashes.SHA256())
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(old.key.public_key())
     cross_signed = (
         _ca_builder(subject, old.certificate.subject, key, now)
@@ -74,7 +74,7 @@ def successor(old: Authority, name: str, now: datetime) -> tuple[bytes, bytes, b
         .sign(old.key, hashes.SHA256())
     )
     pem = serialization.Encoding.PEM
-    return _pem_of_key(key), own.public_bytes(pem), cross_signed.public_bytes(pem)
+    return _pem_of_key(key), self_signed.public_bytes(pem), cross_signed.public_bytes(pem)
 
 
 def _ca_builder(
@@ -132,12 +132,12 @@ def issue(
     now = (clock or SystemClock()).now()
     stem = file_name or name.replace(":", "-")
     files = TlsFiles(authority.file, directory / f"{stem}.crt", directory / f"{stem}.key")
-    old_key = _key_in(files.key)
+    old_key = _read_key(files.key)
     if is_rsa and not keep_key and not isinstance(old_key, rsa.RSAPrivateKey):
         old_key = None
-    if old_key is not None and _still_good(files.cert, old_key, authority, sans, now, lifetime):
+    if old_key is not None and _is_reusable(files.cert, old_key, authority, sans, now, lifetime):
         return files
-    if files.cert.exists() and is_of_another_ca(files.cert.read_bytes(), authority):
+    if files.cert.exists() and has_other_issuer(files.cert.read_bytes(), authority):
         keep_key = False
     key = old_key if keep_key and old_key else _new_key(is_rsa=is_rsa)
     pem = _sign(authority, _name(name, organizations), sans, key.public_key(), now, lifetime)
@@ -149,7 +149,7 @@ def issue(
 
 def public_key(file: Path) -> bytes:
     """Return the public half (PEM) of the private key in a file, which is generated if missing."""
-    key = _key_in(file)
+    key = _read_key(file)
     if key is None:
         key = _new_key(is_rsa=False)
         _write(file, _pem_of_key(key), 0o600)
@@ -218,7 +218,7 @@ def is_issued_by(certificate: Path, ca: Path) -> bool:
     return True
 
 
-def is_of_another_ca(pem: bytes, authority: Authority) -> bool:
+def has_other_issuer(pem: bytes, authority: Authority) -> bool:
     """Return whether the first certificate in `pem` names a different issuer."""
     try:
         return x509.load_pem_x509_certificate(pem).issuer != authority.certificate.subject
@@ -226,7 +226,7 @@ def is_of_another_ca(pem: bytes, authority: Authority) -> bool:
         return False
 
 
-def renewed_from(file: Path, lifetime: timedelta = CERTIFICATE_VALIDITY) -> datetime:
+def renewal_time(file: Path, lifetime: timedelta = CERTIFICATE_VALIDITY) -> datetime:
     """Return when a certificate is due for renewal."""
     return _due(x509.load_pem_x509_certificate(file.read_bytes()), lifetime)
 
@@ -241,7 +241,7 @@ def _new_key(*, is_rsa: bool) -> Key:
     return ec.generate_private_key(ec.SECP256R1())
 
 
-def _key_in(file: Path) -> Key | None:
+def _read_key(file: Path) -> Key | None:
     try:
         # Validation costs as much as a new RSA key, and only the public half is used here.
         key = serialization.load_pem_private_key(
@@ -252,7 +252,7 @@ def _key_in(file: Path) -> Key | None:
     return key if isinstance(key, Key) else None
 
 
-def _still_good(
+def _is_reusable(
     file: Path,
     key: Key,
     authority: Authority,
@@ -264,8 +264,8 @@ def _still_good(
         chain = x509.load_pem_x509_certificates(file.read_bytes())
     except (FileNotFoundError, ValueError):
         return False
-    is_ours = chain[0].public_key() == key.public_key()
-    return is_ours and _is_current(chain, authority, sans, now, lifetime)
+    matches_key = chain[0].public_key() == key.public_key()
+    return matches_key and _is_current(chain, authority, sans, now, lifetime)
 
 
 def _is_current(
@@ -278,10 +278,10 @@ def _is_current(
     certificate, *rest = chain
     if b"".join(each.public_bytes(serialization.Encoding.PEM) for each in rest) != authority.chain:
         return False
-    there: set[x509.GeneralName] = set()
+    actual: set[x509.GeneralName] = set()
     try:
         certificate.verify_directly_issued_by(authority.certificate)
-        there.update(
+        actual.update(
             certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         )
     except x509.ExtensionNotFound:
@@ -289,9 +289,9 @@ def _is_current(
     except (ValueError, InvalidSignature):
         return False
     wanted = {_general_name(san) for san in sans}
-    begins, ends = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    is_current = begins <= now < _due(certificate, lifetime)
-    return there == wanted and is_current and ends - begins <= lifetime + BACKDATE
+    not_before, not_after = certificate.not_valid_before_utc, certificate.not_valid_after_utc
+    is_current = not_before <= now < _due(certificate, lifetime)
+    return actual == wanted and is_current and not_after - not_before <= lifetime + BACKDATE
 
 
 def _builder(

@@ -10,11 +10,11 @@ from typing import Final
 
 from pybernetes.machinery.dataclass import dataclass
 
-from ..plan import CROSS_SIGNED, SIGNING_KEY, STORE_AUTHORITY
+from ..plan import CROSS_SIGNED, SIGNING_KEY, STORE_CA_DIRECTORY
 
 TRUST, SIGN, DROP, DONE = "trust", "sign", "drop", "done"
 CA, STORE_CA, TOKEN_KEY = "ca", "store-ca", "service-account-key"
-CA_DIRECTORIES: Final = {CA: "", STORE_CA: f"{STORE_AUTHORITY}/"}
+CA_DIRECTORIES: Final = {CA: "", STORE_CA: f"{STORE_CA_DIRECTORY}/"}
 FILES: Final = {
     **{
         key: tuple(directory + name for name in ("ca.key", CROSS_SIGNED, "ca.crt"))
@@ -68,8 +68,8 @@ def advance(state: State, now: str) -> State:
             files[name] = "".join([*found[-1:], *found[:-1]])
         else:
             files[name] = "" if name.endswith(CROSS_SIGNED) else "".join(found[:1])
-    kept = blocks(files["ca.crt"])
-    dropped = "".join(each for each in blocks(state.files["ca.crt"]) if each not in kept)
+    remaining = blocks(files["ca.crt"])
+    dropped = "".join(each for each in blocks(state.files["ca.crt"]) if each not in remaining)
     serial = state.serial + 1
     return replace(state, serial=serial, phase=phase, since=now, dropped=dropped, files=files)
 

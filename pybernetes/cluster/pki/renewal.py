@@ -23,11 +23,11 @@ class Renewal:
     """Forks a process that issues certificates whenever they are due by the wall clock."""
 
     def __init__(self) -> None:
-        self._good = (0.0, 0.0)
+        self._valid_between = (0.0, 0.0)
         self._worker = 0
         self._retry_at_s = 0.0
 
-    def poll(self, spec: ClusterSpec, let_go: Callable[[], None]) -> None:
+    def poll(self, spec: ClusterSpec, close_inherited: Callable[[], None]) -> None:
         """Start or reap the worker; never blocks. `close_inherited` runs first in the fork."""
         if spec.worker:  # a worker's machine agent gets certificates from the control plane
             return
@@ -38,15 +38,15 @@ class Renewal:
             self._worker = 0
             if status == 0:
                 self._retry_at_s = 0.0
-        if self._is_good() or time.monotonic() < self._retry_at_s:
+        if self._is_current() or time.monotonic() < self._retry_at_s:
             return
-        self._good = certificates.valid_between(spec)
-        if self._is_good():
+        self._valid_between = certificates.valid_between(spec)
+        if self._is_current():
             return
         self._retry_at_s = time.monotonic() + min(RETRY_MAX_S, spec.certificate_lifetime_s / 10)
 
         def renew() -> int:
-            let_go()
+            close_inherited()
             return certificates.make(spec, is_running=True)
 
         try:
@@ -61,15 +61,15 @@ class Renewal:
             forks.wait(self._worker)
             self._worker = 0
 
-    def _is_good(self) -> bool:
-        return self._good[0] <= SystemClock().now().timestamp() < self._good[1]
+    def _is_current(self) -> bool:
+        return self._valid_between[0] <= SystemClock().now().timestamp() < self._valid_between[1]
 
 
 def expiry(spec: ClusterSpec) -> dict[str, str]:
     """Return when the first certificate and the first CA expire; "" where one is unreadable."""
     leaves = (spec.pki / it.authority / f"{it.file_name}.crt" for it in plan.certificates(spec))
     cas = (
-        spec.pki / directory / "ca.crt" for directory in ([""] if spec.worker else plan.AUTHORITIES)
+        spec.pki / directory / "ca.crt" for directory in ([""] if spec.worker else plan.CA_NAMES)
     )
     return {"expires": _earliest(leaves), "ca_expires": _earliest(cas)}
 

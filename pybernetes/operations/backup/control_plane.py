@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 
 from pybernetes.cluster import launch
-from pybernetes.cluster.plan import AUTHORITIES, SIGNING_KEY
+from pybernetes.cluster.plan import CA_NAMES, SIGNING_KEY
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import BadRequest
 
@@ -22,7 +22,7 @@ SIMULATED_CONFIG = f"{COPIES}/simulated_config"
 LOCAL = ("data_dir", "ports", "environment")
 """Fields of ClusterSpec that mean nothing on another machine."""
 REQUIRED = (
-    *(str(Path("pki", each, name)) for each in AUTHORITIES for name in ("ca.crt", "ca.key")),
+    *(str(Path("pki", each, name)) for each in CA_NAMES for name in ("ca.crt", "ca.key")),
     f"pki/{SIGNING_KEY}",
 )
 

@@ -141,7 +141,7 @@ def _is_local(spec: ClusterSpec) -> bool:
 
 
 def _refuse_running(spec: ClusterSpec) -> None:
-    if run_dir.locked_by(spec.run) is not None or run_dir.living(spec.run):
+    if run_dir.locked_by(spec.run) is not None or run_dir.running_pids(spec.run):
         raise ClusterError(
             f"{spec.data_dir}: this cluster is running; stop it with `pybernetes down` first"
         )

@@ -107,7 +107,7 @@ async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Time
 def _follow_restore(spec: ClusterSpec, epoch: int) -> ClusterSpec:
     """Restart a worker's services, not its pods: in an external etcd, revisions go backwards."""
     log.info("the cluster was restored; restarting the node agent and the proxy", epoch=epoch)
-    services = run_dir.living(spec.run).items()
+    services = run_dir.running_pids(spec.run).items()
     run_dir.end([pid for name, pid in services if name.startswith(("node-", "proxy"))], 0)
     (spec.pki / ROTATION).unlink(missing_ok=True)  # the backup may be from an earlier phase
     spec = replace(load(spec.data_dir) or spec, epoch=epoch)

@@ -133,7 +133,7 @@ def stop_removed(spec: ClusterSpec) -> None:
 def kill_control_plane(spec: ClusterSpec, *more: str) -> None:
     """Kill the control plane of a machine without a supervisor, and the processes `more`."""
     prefixes = ("store-", "apiserver", "scheduler", "controller", *more)
-    living = run_dir.living(spec.run).items()
+    living = run_dir.running_pids(spec.run).items()
     run_dir.end([pid for name, pid in living if name.startswith(prefixes)], 0)
 
 

@@ -29,7 +29,7 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
         name = f"{each.file_name}.crt"
         try:
             old = files.get(name, b"")
-            if issuer.is_of_another_ca(old, ca):  # its key may have leaked with the old CA's
+            if issuer.has_other_issuer(old, ca):  # its key may have leaked with the old CA's
                 pem: bytes | None = b""
             else:
                 pem = issuer.reissue(ca, each.user, each.groups, each.hosts, old, lifetime)

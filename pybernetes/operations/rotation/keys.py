@@ -2,7 +2,7 @@
 
 from pybernetes.cluster.pki import certificates, issuer, phases, rotation_state
 from pybernetes.cluster.pki.phases import State
-from pybernetes.cluster.plan import AUTHORITIES
+from pybernetes.cluster.plan import CA_NAMES
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.clock import SystemClock
 from pybernetes.machinery import timestamps
@@ -16,7 +16,7 @@ def begin(spec: ClusterSpec, state: State, keys: tuple[str, ...]) -> State:
         pems: tuple[bytes, ...] = (issuer.new_signing_key(),)
         if (directory := phases.CA_DIRECTORIES.get(key)) is not None:
             # The name differs from the old CA's, so that no verifier has to choose between them.
-            name = f"{AUTHORITIES[directory.rstrip('/')]}-{now:%Y%m%d%H%M%S}-{state.serial + 1}"
+            name = f"{CA_NAMES[directory.rstrip('/')]}-{now:%Y%m%d%H%M%S}-{state.serial + 1}"
             own_key, certificate, cross_signed = issuer.successor(
                 issuer.make_ca(spec.pki / directory), name, now
             )

@@ -216,7 +216,7 @@ def test_dependents_of_an_unreadable_owner_stay_until_it_is_deleted(pyb_factory:
             return cluster.kubectl("get", "configmaps", "-o", "name").split()
 
         create("ConfigMap", "dependent", ownerReferences=owned_by(create("Secret", "owner")))
-        pki = up.spec.pki / plan.STORE_AUTHORITY
+        pki = up.spec.pki / plan.STORE_CA_DIRECTORY
         client = pki / plan.STORE_CLIENT
         tls = TlsFiles(pki / "ca.crt", client.with_suffix(".crt"), client.with_suffix(".key"))
         (store,) = (each.health for each in plan.processes(up.spec) if each.name == "store-1")

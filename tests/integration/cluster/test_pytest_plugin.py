@@ -162,7 +162,7 @@ def test_a_killed_run_leaves_no_process(pytester: pytest.Pytester) -> None:
         run.send_signal(signal.SIGKILL)
     assert supervisor is not None
     assert run_dir.wait_gone(supervisor, 20)
-    assert run_dir.living(directory) == {}
+    assert run_dir.running_pids(directory) == {}
 
 
 def test_an_unknown_marker_argument_prints_the_usage(pytester: pytest.Pytester) -> None:

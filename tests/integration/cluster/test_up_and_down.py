@@ -181,7 +181,7 @@ def test_a_cluster_stops_when_its_owner_process_exits(tmp_path: Path) -> None:
         assert supervisor is not None
         owner.kill()
     assert run_dir.wait_gone(supervisor, 30)
-    assert run_dir.living(cluster.data_dir / "run") == {}
+    assert run_dir.running_pids(cluster.data_dir / "run") == {}
     assert "there is no such process" in failing(
         "up", f"--data-dir={cluster.data_dir}", "--owner=-1"
     )

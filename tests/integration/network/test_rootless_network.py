@@ -242,7 +242,7 @@ def test_pod_network_survives_kills_of_cluster_components(rootless: Rootless) ->
         faults.kill(rootless.spec, name)
     rootless.run("up")
     rootless.assert_pods_are_connected()
-    old_proxy = run_dir.living(rootless.spec.run)["proxy"]
+    old_proxy = run_dir.running_pids(rootless.spec.run)["proxy"]
     faults.kill(rootless.spec, "supervisor")
     rootless.run("up")
     assert 'event="took over" unclaimed=0' in (rootless.spec.logs / "proxy.log").read_text()
@@ -258,7 +258,7 @@ def test_pods_restart_when_the_network_holder_is_killed(rootless: Rootless) -> N
         (status,) = pod["status"]["containerStatuses"]
         return bool(status["restartCount"] and status["ready"])
 
-    run_dir.end([run_dir.living(rootless.spec.run)["network"]], 0)
+    run_dir.end([run_dir.running_pids(rootless.spec.run)["network"]], 0)
     for name in "ab":
         rootless.pyb.wait("pod", name, is_restarted, timeout_s=WAIT_S)
     rootless.run("up")  # waits for the proxy
@@ -273,7 +273,7 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
             return ""
 
     cluster_namespace = user_namespace_of(
-        Path("/proc", str(run_dir.living(rootless.spec.run)["network"]))
+        Path("/proc", str(run_dir.running_pids(rootless.spec.run)["network"]))
     )
     inside = [
         int(each.name)

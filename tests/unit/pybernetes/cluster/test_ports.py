@@ -48,7 +48,7 @@ def test_a_port_is_found_even_if_all_ports_are_ephemeral(
     monkeypatch.setattr(ports, "LENT_PORTS", range_file)
     ports._way_through_ours.cache_clear()
     try:
-        assert ports.free_port() in ports.OUR_PORTS
+        assert ports.free_port() in ports.PORT_RANGE
     finally:
         ports._way_through_ours.cache_clear()
 
@@ -58,7 +58,7 @@ def test_nodes_use_the_kubelet_port_unless_it_is_in_use(tmp_path: Path) -> None:
     with socket.create_server((spec.node_ip(2), ports.KUBELET_PORT)):
         chosen = ports.choose(spec)
         assert chosen["node-1"] == ports.KUBELET_PORT
-        assert chosen["node-2"] in ports.OUR_PORTS
+        assert chosen["node-2"] in ports.PORT_RANGE
         unchanged = ports.choose(replace(spec, ports=chosen))
         assert unchanged == chosen
     moved = ports.choose(replace(spec, ports=chosen))
@@ -81,7 +81,7 @@ def test_a_new_listener_does_not_reuse_the_saved_port_of_another(tmp_path: Path)
     spec = ClusterSpec(tmp_path, privileged=False, pod_cidr="127.251.0.0/16")
     older = {name: port for name, port in ports.choose(spec).items() if name != "store-1-metrics"}
     spare = {ports.free_port() for _ in range(20)}
-    others = {f"other-{port}": port for port in ports.OUR_PORTS if port not in spare}
+    others = {f"other-{port}": port for port in ports.PORT_RANGE if port not in spare}
     assert ports.choose(replace(spec, ports=older | others))["store-1-metrics"] in spare
 
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pybernetes.cluster.programs import MODULES, last_words
+from pybernetes.cluster.programs import MODULES, exit_reason
 
 TITLED = """
 import sys
@@ -34,7 +34,7 @@ def test_every_console_script_can_be_forked() -> None:
 def test_the_exit_reason_has_the_exit_code_and_the_last_log_line(tmp_path: Path) -> None:
     log = tmp_path / "log"
     log.write_text("starting\nno such disk\n\n")
-    assert last_words(log, 1) == "exited with 1: no such disk"
-    assert last_words(log, -9) == "killed by SIGKILL"
+    assert exit_reason(log, 1) == "exited with 1: no such disk"
+    assert exit_reason(log, -9) == "killed by SIGKILL"
     log.write_text("")
-    assert last_words(log, 3) == "exited with 3"
+    assert exit_reason(log, 3) == "exited with 3"

@@ -26,12 +26,15 @@ def test_every_process_with_a_pid_file_is_terminated(tmp_path: Path) -> None:
     ):
         assert ignoring_sigterm.stdout is not None
         ignoring_sigterm.stdout.readline()
-        run_dir.remember(tmp_path, "store-1", process.pid)
-        run_dir.remember(tmp_path, "store-2", ignoring_sigterm.pid)
-        assert run_dir.living(tmp_path) == {"store-1": process.pid, "store-2": ignoring_sigterm.pid}
-        run_dir.end_all(tmp_path, 0.2)
+        run_dir.write_pid(tmp_path, "store-1", process.pid)
+        run_dir.write_pid(tmp_path, "store-2", ignoring_sigterm.pid)
+        assert run_dir.running_pids(tmp_path) == {
+            "store-1": process.pid,
+            "store-2": ignoring_sigterm.pid,
+        }
+        run_dir.terminate_all(tmp_path, 0.2)
         assert (process.wait(), ignoring_sigterm.wait()) == (-15, -9)
-    assert run_dir.living(tmp_path) == {}
+    assert run_dir.running_pids(tmp_path) == {}
     assert list(tmp_path.iterdir()) == []
 
 
@@ -47,7 +50,7 @@ def test_a_reused_pid_is_ignored(tmp_path: Path) -> None:
     process = subprocess.Popen(SLEEPER)
     try:
         (tmp_path / "store-1.pid").write_text(f"{process.pid} 1\n")
-        assert run_dir.living(tmp_path) == {}
+        assert run_dir.running_pids(tmp_path) == {}
     finally:
         process.kill()
         process.wait()
@@ -85,7 +88,7 @@ def test_checking_the_lock_does_not_block_acquiring_it(tmp_path: Path) -> None:
     try:
         for _ in range(500):
             run_dir.lock(tmp_path)
-            run_dir.let_go()
+            run_dir.close_inherited_lock()
     finally:
         stop.set()
         poller.join()

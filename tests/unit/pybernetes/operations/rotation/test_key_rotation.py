@@ -25,7 +25,7 @@ NOW = "2030-01-01T00:00:00Z"
 @pytest.fixture
 def spec(tmp_path: Path) -> ClusterSpec:
     cluster_spec = ClusterSpec(tmp_path)
-    for directory, name in plan.AUTHORITIES.items():
+    for directory, name in plan.CA_NAMES.items():
         issuer.make_ca(cluster_spec.pki / directory, name=name)
     issuer.make_signing_key(cluster_spec.pki / plan.SIGNING_KEY)
     return cluster_spec
