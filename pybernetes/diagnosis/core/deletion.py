@@ -52,14 +52,15 @@ def finalizers(inquiry: Inquiry, ref: Ref, meta: ObjectMeta) -> Iterator[Cause]:
         ref.kind == "PersistentVolume" and _DEPENDENCY_FINALIZERS.keys() & meta.finalizers
     )
     if not is_protected and (
-        blocking := [name for name in meta.finalizers if name not in _DEPENDENCY_FINALIZERS]
+        stuck := [name for name in meta.finalizers if name not in _DEPENDENCY_FINALIZERS]
     ):
-        path = f"/metadata/finalizers/{meta.finalizers.index(blocking[0])}"
-        patch = [{"op": "test", "path": path, "value": blocking[0]}, {"op": "remove", "path": path}]
+        path = f"/metadata/finalizers/{meta.finalizers.index(stuck[0])}"
+        patch = [{"op": "test", "path": path, "value": stuck[0]}, {"op": "remove", "path": path}]
         remove = kubectl(
             "patch", ref, "--type=json", "-p", json.dumps(patch, separators=(",", ":"))
         )
-        summary = f"{subject} is being deleted, but finalizer {abbreviate(blocking)} has not been removed."
+        names = abbreviate(stuck)
+        summary = f"{subject} is being deleted, but finalizer {names} has not been removed."
         step = (
             "Check the finalizer's controller. Only if it is gone for good, remove the finalizer,"
             f" which skips its cleanup: {remove}"

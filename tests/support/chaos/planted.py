@@ -121,7 +121,7 @@ def revive_pods(put: Function, self: Any, key: bytes, value: bytes, lease: int =
     return put(self, key, value, lease)
 
 
-@bug("I13", "cluster.cleaning:clean")
+@bug("I13", "cluster.cleanup:clean")
 def leave_pods_running(_clean: Function, *_arguments: Any) -> None:
     """`down` stops the services only."""
 
