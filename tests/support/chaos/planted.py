@@ -105,7 +105,7 @@ def diverge(put: Function, self: Any, key: bytes, value: bytes, lease: int = 0) 
     return put(self, key, value, lease)
 
 
-@bug("I11", "services.controller.core.batch.job:_pending")
+@bug("I11", "services.controller.core.batch.job:_pending_indexes")
 def repeat_an_index(pending: Function, job: Any, busy: Any, counts: Any, missing: int) -> Any:
     """The Job controller once starts index 0 again after it has succeeded."""
     if any(first == 0 for first, _ in counts.completed_indexes) and next(_calls) == 0:
