@@ -20,7 +20,7 @@ pytestmark = pytest.mark.needs("root")
 
 LAYERS = (layer(Entry("one/file", b"1")), layer(Entry("one/two/file", b"2")))
 PACKAGE_DIR = Path(images.__file__).parent
-FILES = [PACKAGE_DIR / name for name in ("store.py", "layers.py", "folders.py", "keep.py")]
+FILES = [PACKAGE_DIR / name for name in ("store.py", "layers.py", "folders.py", "add.py")]
 CONCURRENCY = 8
 
 
