@@ -1,4 +1,4 @@
-"""Collects and installs what control-plane machines share: CAs, keys and settings.
+"""Collects and installs the CAs, keys and settings that control-plane machines share.
 
 A machine gets them when it joins the control plane, and a backup holds them.
 """
@@ -22,7 +22,7 @@ WORKER_SETTINGS = (
     *("no_masquerade", "load_balancer", "load_balancer_cidr", "cloud_provider", "epoch", "vxlan"),
     "cluster_id",
 )
-"""The fields of ClusterSpec that every machine takes over from the cluster."""
+"""The fields of ClusterSpec that every machine inherits from the cluster."""
 SETTINGS = (
     *WORKER_SETTINGS,
     "controllers",
@@ -31,7 +31,7 @@ SETTINGS = (
     "tls_sans",
     "etcd_servers",
 )
-"""Those that control-plane machines take over."""
+"""The fields that control-plane machines inherit."""
 SERVICES = ("store", "apiserver", "scheduler", "controller")
 _CA_FILES = ("ca.key", CROSS_SIGNED, "ca.crt")
 KEYS = (
@@ -47,7 +47,7 @@ _COPY = re.compile(rf"{COPIES}/\w+")
 
 @dataclass(frozen=True, slots=True)
 class Shared:
-    """All of it, ready to be sent or archived."""
+    """The shared settings and files, ready to be sent or archived."""
 
     settings: dict[str, Any]
     """Fields of ClusterSpec."""
@@ -62,8 +62,11 @@ def settings_of(spec: ClusterSpec, names: Iterable[str]) -> dict[str, Any]:
 
 
 def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
-    """Read it from a control-plane machine, with the variables of `services`. Raises OSError."""
-    with certificates.locked(spec):  # all of one phase of a rotation
+    """Read a control-plane machine's shared files and the variables of `services`.
+
+    Raises OSError.
+    """
+    with certificates.locked(spec):  # so that all files are from one rotation phase
         paths = {name: spec.data_dir / name for name in KEYS}
         files = {name: path.read_bytes() for name, path in paths.items() if path.exists()}
 

@@ -1,4 +1,4 @@
-"""`pybernetes status --verbose`: what the controller and the proxy report about themselves."""
+"""`pybernetes status --verbose`: the status reports of the controller and the proxy."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator

@@ -27,7 +27,7 @@ MANIFEST, CONTROL_PLANE, LEASES, SUMS = (
     *("manifest.json", "control-plane.json", "leases.json", "SHA256SUMS"),
 )
 FILE_BYTES_MAX = 64 << 20
-"""Of one file in the archive: the size of the largest gRPC message."""
+"""The limit for one file in the archive: the size of the largest gRPC message."""
 MEMORY_SHARE = 3
 """A restore needs about three times the size of the keys and values in memory."""
 BLOCK_BYTES = tarfile.BLOCKSIZE
@@ -44,11 +44,11 @@ Leases = dict[int, int]
 
 
 class Manifest(msgspec.Struct, frozen=True, kw_only=True):
-    """What an archive says about itself."""
+    """An archive's metadata."""
 
     format: int = FORMAT
     version: str
-    """Of the pybernetes that wrote it."""
+    """The version of pybernetes that wrote the archive."""
     time: str
     machine: str
     revision: Annotated[int, msgspec.Meta(ge=1, le=NUMBER_MAX)]
@@ -65,14 +65,14 @@ class Backup:
 
 
 class _Version(msgspec.Struct, frozen=True):
-    """What the manifest of every format has."""
+    """The manifest fields that all formats share."""
 
     format: int
     version: str
 
 
 class _Invalid(Exception):
-    """The text says what is wrong with the archive."""
+    """The archive is invalid; the message gives the reason."""
 
 
 class Writer:
@@ -113,12 +113,12 @@ class Writer:
 
 
 def verify(file: IO[bytes], name: str) -> None:
-    """Check a whole archive, one page at a time. Raises ClusterError, which calls it `name`."""
+    """Check a whole archive, one page at a time. Raises ClusterError, prefixed with `name`."""
     _read(file, name, keeps_keys=False)
 
 
 def read(file: IO[bytes], name: str) -> Backup:
-    """Verify an archive, then load it. Raises ClusterError, which calls it `name`."""
+    """Verify an archive, then load it. Raises ClusterError, prefixed with `name`."""
     verify(file, name)
     return _read(file, name, keeps_keys=True)
 
@@ -146,7 +146,7 @@ def _read(file: IO[bytes], name: str, *, keeps_keys: bool) -> Backup:
 
 
 def _files(stream: IO[bytes] | gzip.GzipFile) -> Iterator[tuple[str, bytes]]:
-    """Yield the files before SHA256SUMS, then check that one and the end of the archive.
+    """Yield the files before SHA256SUMS, then verify the checksums and the end of the archive.
 
     `tarfile.open` is not used: it reads extension headers of any size into memory.
     """

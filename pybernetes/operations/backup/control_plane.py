@@ -36,9 +36,9 @@ class _Content(msgspec.Struct, frozen=True):
 
 
 def collect(spec: ClusterSpec) -> Shared:
-    """Read what an archive needs. Raises ClusterError or OSError.
+    """Read the files and settings for an archive. Raises ClusterError or OSError.
 
-    `down` forgets the settings from the environment, so a stopped cluster takes this process's.
+    `down` discards the settings from the environment, so a stopped cluster uses this process's.
     """
     if not launch.exists(spec):
         spec = replace(spec, environment={**spec.environment, **launch.settings_of(os.environ)})

@@ -1,4 +1,4 @@
-"""Where archives are kept: a directory, or a prefix in an S3 bucket."""
+"""Archive storage: a directory, or a prefix in an S3 bucket."""
 
 import os
 import stat
@@ -22,7 +22,7 @@ class Destination(Protocol):
     """A flat collection of archives. Its methods raise ClusterError or OSError."""
 
     def url(self, name: str) -> str:
-        """Return what `pybernetes restore` takes to read an archive."""
+        """Return an archive's location, as `pybernetes restore` accepts it."""
 
     def create(self, name: str) -> AbstractContextManager[IO[bytes]]:
         """Return a file that becomes a private archive if the block ends without an error."""
@@ -44,7 +44,6 @@ class Directory:
         self._path = path
 
     def url(self, name: str) -> str:
-        """Return an archive's path."""
         return str(self._path / name)
 
     @contextmanager
@@ -66,7 +65,6 @@ class Directory:
         sync_directory(self._path)
 
     def open(self, name: str) -> IO[bytes]:
-        """Open an archive."""
         path = self._path / name
         if not stat.S_ISREG(path.stat().st_mode):
             raise ClusterError(f"{path} is not a regular file; name one archive")
@@ -77,7 +75,6 @@ class Directory:
         return sorted(name for name in os.listdir(self._path) if name.startswith(prefix))
 
     def delete(self, name: str) -> None:
-        """Delete a file."""
         (self._path / name).unlink(missing_ok=True)
 
 

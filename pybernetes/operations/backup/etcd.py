@@ -21,7 +21,7 @@ EVERYTHING = (b"\0", b"\0")
 REGISTRY = (b"/registry/", b"/registry0")
 """The API server's keys. An external etcd may have others, which are not the cluster's."""
 LOADING = b"/pybernetes/restore"
-"""Holds the ID of the restore that loads an etcd, which may then be run again."""
+"""Holds the ID of the restore that is loading an etcd, so that this restore can be retried."""
 
 PROBE_S = 5.0
 """Longer than an election."""
@@ -40,14 +40,14 @@ class Unavailable(ClusterError):
 
 @dataclass(frozen=True, slots=True)
 class Servers:
-    """How to reach a store."""
+    """The addresses and TLS files of a store."""
 
     addresses: tuple[str, ...]
     tls: TlsFiles | None
 
 
 class Connection:
-    """To one server that is part of a quorum."""
+    """A connection to one server that is part of a quorum."""
 
     def __init__(self, channel: grpc.aio.Channel, revision: int) -> None:
         self._kv = pb_grpc.KVStub(channel)

@@ -1,4 +1,4 @@
-"""DATA/last-backup.json: a machine's last successful backup, and the last scheduled one to fail."""
+"""DATA/last-backup.json: a machine's last successful backup, and its last scheduled failure."""
 
 import fcntl
 import json
@@ -17,7 +17,7 @@ FILE = "last-backup.json"
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The file's content. Times are RFC 3339, and empty for what has never happened."""
+    """The file's content. Times are RFC 3339, or empty if the event never occurred."""
 
     time: str = ""
     destination: str = ""

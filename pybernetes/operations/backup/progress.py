@@ -15,7 +15,7 @@ FILE = "restore.partial"
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """The record."""
+    """The content of restore.partial."""
 
     id: str
     archive: str

@@ -36,7 +36,7 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
             run = _begin(spec, is_confirmed=is_confirmed)
         backup = restoring.read(run.archive, None)
         kept = Path(run.archive).parent
-        if any(kept.glob("store-*")):  # by an interrupted run
+        if any(kept.glob("store-*")):  # left by an interrupted run
             kept = replacing.new_directory(spec.data_dir)
         shutil.copy(spec.data_dir / "cluster.json", kept)
         replacing.set_aside(spec.data_dir, kept)
@@ -52,7 +52,7 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
 
 
 def _begin(spec: ClusterSpec, *, is_confirmed: bool) -> Progress:
-    """Ask, stop the services, and save the survivor's data as an archive."""
+    """Get confirmation, stop the services, and save the survivor's data as an archive."""
     _refuse_quorum(spec)
     print(_summary(spec, saving.read_offline(spec)), flush=True)
     if not is_confirmed:

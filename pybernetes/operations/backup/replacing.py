@@ -34,7 +34,7 @@ def first_revision(backup_revision: int, now_s: float) -> int:
 
 @contextmanager
 def exclusive(data_dir: Path) -> Iterator[None]:
-    """Keep other restores and the systemd service out of a data directory. Raises ClusterError."""
+    """Lock a data directory against other restores and the systemd service. Raises ClusterError."""
     wait = 0 if systemd.find(data_dir) else fcntl.LOCK_NB  # a starting service holds it briefly
     lock = os.open(data_dir, os.O_RDONLY | os.O_CLOEXEC)
     try:
@@ -56,12 +56,12 @@ def stop_control_plane(spec: ClusterSpec) -> None:
 
 
 def new_directory(data_dir: Path) -> Path:
-    """Create a directory for what is replaced."""
+    """Create a directory for the files that are replaced."""
     return Path(tempfile.mkdtemp("", f"replaced.{SystemClock().now():%Y%m%dT%H%M%SZ}.", data_dir))
 
 
 def set_aside(data_dir: Path, kept: Path, names: Iterable[str] = ()) -> None:
-    """Move the store's data and other entries of a data directory to `kept`. Raises OSError."""
+    """Move the store's data and the entries `names` to `target`. Raises OSError."""
     for path in (*sorted(data_dir.glob("store-*")), *(data_dir / name for name in names)):
         if os.path.lexists(path):
             path.rename(kept / path.name)
@@ -100,7 +100,7 @@ def finish(spec: ClusterSpec) -> None:
 
 
 def rejoin_advice(spec: ClusterSpec, others: str) -> str:
-    """Return what happens to the other machines."""
+    """Return instructions for rejoining the other control-plane machines."""
     return (
         f"This is now the only control-plane machine. These stop their control planes once it"
         f" reaches them: {others}. To rejoin, run on each:\n\n"

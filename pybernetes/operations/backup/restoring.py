@@ -47,7 +47,7 @@ REPLACED = (
     *("pki", COPIES, "kubeconfig", f"run/{launch.FILE}", history.FILE, retention.ID_FILE),
     *(local.ROSTER, local.JOINING, local.REMOVED),
 )
-"""Set aside with the store. A new backup ID keeps retention away from earlier archives."""
+"""Moved aside with the store. With a new backup ID, retention does not delete earlier archives."""
 NODE_VARIABLES = tuple(environment_prefix(f"pybernetes-{it}") for it in control_plane.NODE_SERVICES)
 
 
@@ -203,7 +203,7 @@ def _write(
     if old is not None:
         _set_aside(old)
     save(spec)  # first: a directory with other files but no cluster.json is refused
-    spec.pki.mkdir(exist_ok=True, mode=0o700)  # or `up` would take the cluster for a new one
+    spec.pki.mkdir(exist_ok=True, mode=0o700)  # otherwise `up` would treat the cluster as new
     spec = control_plane_files.install(spec, shared)
     has_file = control_plane.SIMULATED_CONFIG in shared.files
     file = spec.data_dir / control_plane.SIMULATED_CONFIG

@@ -1,4 +1,4 @@
-"""One scheduled backup, and the deletion of the archives that it makes unnecessary."""
+"""Writes one scheduled backup, and deletes the archives that are beyond retention."""
 
 import re
 import secrets

@@ -41,7 +41,6 @@ class Bucket:
             self._client = boto3.Session().client("s3", config=CONFIG)
 
     def url(self, name: str) -> str:
-        """Return an archive's s3:// URL."""
         return f"{S3}{self._bucket}/{self._prefix}{name}"
 
     @contextmanager
@@ -64,7 +63,6 @@ class Bucket:
             yield file
 
     def names(self, prefix: str) -> list[str]:
-        """Return the names that start with a prefix."""
         with self._errors(""):
             pages = self._client.get_paginator("list_objects_v2").paginate(
                 Bucket=self._bucket, Prefix=self._prefix + prefix, Delimiter="/"
@@ -73,7 +71,6 @@ class Bucket:
         return sorted(key.removeprefix(self._prefix) for key in keys)
 
     def delete(self, name: str) -> None:
-        """Delete an object."""
         with self._errors(name):
             self._client.delete_object(Bucket=self._bucket, Key=self._prefix + name)
 

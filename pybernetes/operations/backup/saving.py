@@ -36,7 +36,7 @@ class Saved:
 
 
 def name_prefix(spec: ClusterSpec) -> str:
-    """Return how the names of this machine's archives start."""
+    """Return the name prefix of this machine's archives."""
     return "".join(f"{part}-" for part in ("pybernetes", spec.name, spec.machine) if part)
 
 

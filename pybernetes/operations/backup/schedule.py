@@ -12,11 +12,11 @@ from pybernetes.component.clock import SystemClock
 from . import history
 
 RETRY_MAX_S = 300.0
-"""After a failure; the interval if that is shorter."""
+"""The retry delay after a failure; at most the backup interval."""
 DURATION_MAX_S = 3_600
 """A backup that takes longer, such as to a hung network file system, is killed."""
 START_S = 60.0
-"""How long a backup waits for a cluster that starts. After that it is tried, and may fail."""
+"""How long a backup waits for a starting cluster. After that it is attempted, and may fail."""
 NICE = 10
 FAILED = 3
 """The exit code of a worker that has recorded its failure."""
@@ -34,7 +34,7 @@ class Schedule:
         self._history = history.History()
 
     def poll(self, spec: ClusterSpec, let_go: Callable[[], None], *, is_ready: bool) -> None:
-        """Start or reap the worker; never blocks. `let_go` closes the caller's files in a fork."""
+        """Start or reap the worker; never blocks. `close_inherited` runs first in the fork."""
         if self._worker and not self._reap(spec):
             return
         if spec is not self._spec:
@@ -53,7 +53,7 @@ class Schedule:
             history.record_failure(spec, f"cannot fork: {error.strerror}")
 
     def stop(self) -> None:
-        """End the worker, if there is one; the next backup deletes its partial file."""
+        """Kill the worker, if there is one; the next backup deletes its partial file."""
         if self._worker:
             os.kill(self._worker, signal.SIGKILL)
             self._worker = 0

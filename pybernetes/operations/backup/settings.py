@@ -1,4 +1,4 @@
-"""What `up` does for --backup-to: it checks the destination and keeps the S3 credentials."""
+"""Handles `up --backup-to`: checks the destination and saves the S3 credentials."""
 
 import json
 import os
@@ -28,7 +28,8 @@ AWS_FILES = {
 def check(spec: ClusterSpec, given: Collection[str]) -> None:
     """Raise ClusterError if scheduled backups cannot work.
 
-    The destination is tried only if --backup-to is `given`: a cluster must start while it is away.
+    The destination is probed only if --backup-to is `given`: a cluster must be able to start while
+    it is unreachable.
     """
     if not spec.backup_to and "backup_to" not in given:
         raise ClusterError("--backup-interval and --backup-keep need --backup-to")
@@ -75,7 +76,10 @@ def _in_a_fork(spec: ClusterSpec) -> str:
 
 
 def save_credentials(spec: ClusterSpec) -> None:
-    """Keep this process's AWS_* variables for scheduled backups; without any, the saved ones."""
+    """Save this process's AWS_* variables for scheduled backups.
+
+    If it has none, keep the old ones.
+    """
     file, variables = spec.data_dir / CREDENTIALS, _variables()
     if not spec.backup_to.startswith(S3):
         file.unlink(missing_ok=True)

@@ -30,7 +30,7 @@ def members(spec: ClusterSpec) -> list[Member]:
 
 
 def servers(spec: ClusterSpec) -> Servers:
-    """Return how this machine's API server reaches its store."""
+    """Return the store addresses and TLS files that this machine's API server uses."""
     addresses = tuple(url.rpartition("://")[2] for url in plan.store_endpoints(spec).split(","))
     files = plan.store_tls_files(spec, plan.STORE_CLIENT)
     return Servers(addresses, TlsFiles(*files) if files else None)

@@ -1,4 +1,4 @@
-"""What a restored cluster is: its spec, its epoch, and which of a backup's keys it has. Pure."""
+"""Derives a restored cluster's spec, epoch and keys from a backup. Pure."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
@@ -42,7 +42,8 @@ def restored_spec(
     spec = replace(original, backup_to="", provider_id="", etcd_servers="", stores=stores)
     if old is not None:
         spec = replace(spec, **{name: getattr(old, name) for name in KEPT})
-        if old.machine and not original.machine:  # it has grown since the backup
+        # the cluster became multi-machine after the backup
+        if old.machine and not original.machine:
             spec = replace(spec, machine=old.machine, images=old.images, cluster_id=old.cluster_id)
     if "machine" in given and not spec.machine:
         raise ClusterError("--machine-name: the backup is of a single-machine cluster")
@@ -84,7 +85,7 @@ def as_machine(
 def new_epoch(spec: ClusterSpec, known: Iterable[ClusterSpec], now_s: float) -> ClusterSpec:
     """Return the spec of the only control-plane machine of a new epoch.
 
-    The epoch is the time: counting would give two restores of one archive the same.
+    The epoch is a timestamp: a counter would give two restores of one archive the same epoch.
     """
     highest = max(max(each.epoch, each.fenced_epoch) for each in known)
     return replace(
@@ -97,7 +98,7 @@ def new_epoch(spec: ClusterSpec, known: Iterable[ClusterSpec], now_s: float) -> 
 
 
 def kept_keys(keys: Iterable[KeyValue], spec: ClusterSpec, *, is_copy: bool) -> list[KeyValue]:
-    """Return the keys that a restored cluster starts with. A copy knows no other machine."""
+    """Return the keys that a restored cluster starts with. A copy omits the other machines."""
     dropped = OF_OLD_SERVERS + OF_OTHER_MACHINES * is_copy
     own = {NODES + spec.node_name(number).encode() for number in range(1, spec.nodes + 1)}
     forgets_nodes = is_copy and not spec.has_simulated

@@ -1,4 +1,4 @@
-"""Carries out a schedule of faults, and measures how long each target takes to be ready again."""
+"""Injects a schedule of faults, and measures each target's recovery time."""
 
 import asyncio
 import math
@@ -23,7 +23,10 @@ RETRY_S = 0.1
 
 
 class Injector:
-    """Breaks one cluster. When cancelled it still ends every fault that it has begun."""
+    """Injects faults into one cluster.
+
+    If cancelled, it still ends every fault that it has begun.
+    """
 
     def __init__(
         self,
@@ -31,7 +34,7 @@ class Injector:
         say: Callable[[str], None],
         command: Sequence[str] = faults.PYBERNETES,
     ) -> None:
-        """`say` takes lines of progress; `command` is how to run `pybernetes`."""
+        """`log` receives progress lines; `command` is how to run `pybernetes`."""
         self._spec = spec
         self._say = say
         self._command = command
@@ -43,7 +46,7 @@ class Injector:
         """Set when the last fault has ended; the cluster may still be recovering."""
 
     async def run(self, schedule: Sequence[Fault]) -> None:
-        """Return when every target has recovered, or has had RECOVERY_TIMEOUT_S to."""
+        """Return when every target has recovered, or has exceeded RECOVERY_TIMEOUT_S."""
         self._started_s, self._left = time.monotonic(), len(schedule)
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -76,7 +79,7 @@ class Injector:
         self.outcomes.append(Outcome(fault, started_s, ended_s, recovered_s))
 
     async def _hold(self, fault: Fault) -> int:
-        """Inject a fault for its duration; return the pid of what was killed, or 0."""
+        """Inject a fault for its duration; return the pid of the killed process, or 0."""
         killed = faults.kill(self._spec, fault.target) if fault.kind == KILL else 0
         if fault.kind == FREEZE:
             faults.freeze(self._spec, fault.target)
@@ -96,7 +99,7 @@ class Injector:
                 await asyncio.sleep(RETRY_S)
 
     async def _replace_supervisor(self) -> None:
-        """Run `pybernetes up` as an administrator would, until it works or there is a `down`."""
+        """Retry `pybernetes up` until it succeeds or the cluster is stopped with `down`."""
         async with self._starting:
             while launch.exists(self._spec) and run_dir.locked_by(self._spec.run) is None:
                 try:
@@ -106,7 +109,7 @@ class Injector:
                     await asyncio.sleep(RETRY_S)
 
     def _is_ready(self, status: Status, target: str, killed: int) -> bool:
-        """Say whether a target has recovered. After the disk or the supervisor, all must have."""
+        """Return whether a target has recovered; for the disk or supervisor, the whole cluster."""
         for each in status["processes"]:
             if each["name"] == target:
                 return bool(each["state"] == "ready" and each["pid"] != killed)

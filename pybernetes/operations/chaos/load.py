@@ -1,4 +1,4 @@
-"""Requests at a steady rate while faults are injected, each with its outcome."""
+"""Sends requests at a steady rate while faults are injected, and records their outcomes."""
 
 import asyncio
 import time
@@ -30,7 +30,7 @@ async def repeat(
 
 
 def session() -> aiohttp.ClientSession:
-    """Return a session that opens a new connection for each request and raises from 400 on."""
+    """Return a session that opens a new connection per request, and raises for status >= 400."""
     connector = aiohttp.TCPConnector(force_close=True)
     return aiohttp.ClientSession(connector=connector, raise_for_status=True)
 

@@ -11,7 +11,7 @@ from .schedule import Fault
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of a fault. Times are of the monotonic clock."""
+    """A fault's timing and recovery, on the monotonic clock."""
 
     fault: Fault
     started_s: float
@@ -33,7 +33,7 @@ class Request:
 def format_table(outcomes: Sequence[Outcome], requests: Mapping[str, Sequence[Request]]) -> str:
     """Return a row for each kind of fault and process, with a column for each kind of request.
 
-    A failed request counts for every fault that was in effect, or not recovered from, meanwhile.
+    A failed request counts for every fault that it overlaps, up to that fault's recovery.
     """
     failed = {name: [each for each in made if each.error] for name, made in requests.items()}
     groups: dict[str, list[Outcome]] = {}

@@ -1,4 +1,4 @@
-"""Which faults hit which processes when. A pure function of the seed."""
+"""Generates the fault schedule, as a pure function of the seed."""
 
 import random
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ DISK_S = (1.0, 5.0)
 SUPERVISOR_DOWN_S = (0.5, 2.0)
 """Until `pybernetes up` replaces a killed supervisor."""
 REST_S = 1.0
-"""A target is left alone for so long after its fault."""
+"""The minimum pause after a target's fault, before its next one."""
 
 
 @dataclass(frozen=True, slots=True)

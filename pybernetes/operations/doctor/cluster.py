@@ -22,7 +22,7 @@ ACTIONS: Final = {
     "api": "reach the API server",
     "egress": "reach the outside address",
 }
-"""What a pod tries, by the name of the check."""
+"""The action that a pod attempts, by check name."""
 SHOW_STATUS: Final = "pybernetes status --verbose"
 LIST_POLICIES: Final = "kubectl get networkpolicy -n kube-system"
 

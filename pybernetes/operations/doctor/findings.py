@@ -1,4 +1,4 @@
-"""What `pybernetes why` adds for a local cluster: faults of the host, and the lack of --full."""
+"""Findings of `pybernetes why` for a local cluster: host faults, and the lack of --full."""
 
 import re
 from contextlib import suppress
@@ -48,7 +48,7 @@ def of_host(spec: ClusterSpec) -> list[Finding]:
 
 
 async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) -> Finding:
-    """Blame the cluster's settings or the host, if a container's log shows a typical error."""
+    """Add a hint about the cluster's settings or the host if a log shows a typical error."""
     log, cause, step = "\n".join(finding.log), "", f"Run pods as Kubernetes does: {USE_FULL}"
     if not spec.privileged and _USER_ERROR.search(log):
         from pybernetes.cluster.host_isolation import subordinate_id_restriction

@@ -1,4 +1,4 @@
-"""Checks what this Linux host allows the current user. They need no cluster, and change nothing."""
+"""Checks this Linux host for the current user. The checks need no cluster, and change nothing."""
 
 import ctypes
 import os
@@ -16,7 +16,7 @@ from .checks import ERROR, OK, WARNING, Check, check
 FILES_MIN: Final = 4096
 """The proxy needs two to six descriptors for each connection through a Service."""
 INOTIFY_FREE_MIN: Final = 16
-"""Instances. A node needs up to three, and so does many a pod; they count against one user."""
+"""Free inotify instances. A node needs up to three, as do many pods; the limit is per user."""
 IN_DELETE_SELF: Final = 0x400
 
 
