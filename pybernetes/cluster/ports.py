@@ -24,7 +24,7 @@ MACHINES_PORT = 6_445
 WELL_KNOWN = {MACHINE: MACHINES_PORT, "store-1-peer": 2_380}
 """The ports that a multi-machine cluster uses if they are free."""
 
-LENT_PORTS = Path("/proc/sys/net/ipv4/ip_local_port_range")
+EPHEMERAL_RANGE_FILE = Path("/proc/sys/net/ipv4/ip_local_port_range")
 IP_FREEBIND = 15
 """Linux's socket option for addresses that the machine does not have; Python has no name for it."""
 PORT_RANGE = range(10_000, 30_000)
@@ -77,7 +77,7 @@ def free_port(assigned: Collection[int] = ()) -> int:
     Successive calls return different ports, so a process can allocate several before it binds the
     first. Raises LookupError if none is free.
     """
-    for port in islice(_way_through_ours(), len(PORT_RANGE)):
+    for port in islice(_candidate_ports(), len(PORT_RANGE)):
         if port in assigned:
             continue
         with socket.socket() as probe:
@@ -119,12 +119,12 @@ def is_free(port: int, host: str = "127.0.0.1", *, is_udp: bool = False) -> bool
 
 
 @cache
-def _way_through_ours() -> Iterator[int]:
+def _candidate_ports() -> Iterator[int]:
     """Cycle through the port range, in an order that is random for each process.
 
     Processes with the same order would, after one collision, keep choosing the same ports.
     """
-    ephemeral_start = int(LENT_PORTS.read_text().split()[0])
+    ephemeral_start = int(EPHEMERAL_RANGE_FILE.read_text().split()[0])
     # If nearly all ports are ephemeral, any port is as good as another.
     usable = range(PORT_RANGE.start, min(PORT_RANGE.stop, ephemeral_start)) or PORT_RANGE
     # A port is unprotected until its service listens, so pytest-xdist workers get disjoint shares.

@@ -19,7 +19,7 @@ from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
 from .status import RESPONSE_TIMEOUT_S
 from .table import table
 
-SILENT = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
+NO_RESPONSE = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
 
 
 def observe(spec: ClusterSpec) -> dict[str, Json]:
@@ -27,16 +27,16 @@ def observe(spec: ClusterSpec) -> dict[str, Json]:
 
     async def both() -> dict[str, Json]:
         async with asyncio.TaskGroup() as tasks:
-            asked = {
-                name: tasks.create_task(_ask(spec, name, read))
+            queries = {
+                name: tasks.create_task(_query(spec, name, read))
                 for name, read in (("controller", _controllers), ("proxy", _routes))
             }
-        return {name: task.result() for name, task in asked.items()}
+        return {name: task.result() for name, task in queries.items()}
 
     return asyncio.run(both())
 
 
-async def _ask(
+async def _query(
     spec: ClusterSpec, name: str, read: Callable[[grpc.aio.Channel], Awaitable[Json]]
 ) -> Json:
     files = TlsFiles(*(spec.pki / each for each in ("ca.crt", "admin.crt", "admin.key")))
@@ -44,8 +44,8 @@ async def _ask(
         async with dial(f"{LOOPBACK}:{spec.ports[name]}", files) as channel:
             return await read(channel)
     except grpc.aio.AioRpcError as error:
-        what = "does not respond" if error.code() in SILENT else "returned an error"
-        return {"error": f"The {name} {what}: {error.details()}"}
+        problem = "does not respond" if error.code() in NO_RESPONSE else "returned an error"
+        return {"error": f"The {name} {problem}: {error.details()}"}
     except OSError as error:
         return {"error": f"Cannot query the {name} without the admin certificate: {error}"}
 

@@ -17,7 +17,7 @@ from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 
 from .archive import Leases
 
-EVERYTHING = (b"\0", b"\0")
+ALL_KEYS = (b"\0", b"\0")
 REGISTRY = (b"/registry/", b"/registry0")
 """The API server's keys. An external etcd may have others, which are not the cluster's."""
 LOADING = b"/pybernetes/restore"
@@ -91,7 +91,7 @@ class Connection:
         marker = await self._kv.Range(pb.RangeRequest(key=LOADING), timeout=CALL_S)
         if [each.value for each in marker.kvs] == [restore_id.encode()]:
             return
-        if count := await self.count(EVERYTHING):
+        if count := await self.count(ALL_KEYS):
             raise ClusterError(
                 f"--etcd-servers: this etcd is not empty (keys: {count}); a backup is restored only"
                 " into an empty one"

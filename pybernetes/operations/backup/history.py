@@ -35,8 +35,8 @@ def read(spec: ClusterSpec) -> History:
     """Return the history; an empty one if the file is missing or damaged."""
     try:
         found = json.loads((spec.data_dir / FILE).read_bytes())
-        known: Any = {each.name: type(each.default) for each in fields(History)}
-        history = History(**{k: v for k, v in found.items() if type(v) is known.get(k)})
+        types: Any = {each.name: type(each.default) for each in fields(History)}
+        history = History(**{k: v for k, v in found.items() if type(v) is types.get(k)})
         if history.scheduled_time:
             timestamps.parse(history.scheduled_time)
     except (FileNotFoundError, ValueError, AttributeError):
@@ -56,12 +56,12 @@ def update(spec: ClusterSpec, **changes: Any) -> None:
         os.close(lock)
 
 
-def record_failure(spec: ClusterSpec, why: str) -> None:
+def record_failure(spec: ClusterSpec, reason: str) -> None:
     """Log why a scheduled backup failed, and record it if the disk has space."""
-    print(f"backup to {spec.backup_to} failed: {why}", flush=True)
+    print(f"backup to {spec.backup_to} failed: {reason}", flush=True)
     try:
         now = timestamps.format(SystemClock().now())
-        update(spec, failure_time=now, failure=why, failing=True)
+        update(spec, failure_time=now, failure=reason, failing=True)
     except OSError as error:
         print(f"cannot write {FILE}: {error.strerror}", flush=True)
 

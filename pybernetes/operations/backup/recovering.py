@@ -35,18 +35,18 @@ def recover(spec: ClusterSpec, *, is_confirmed: bool) -> ClusterSpec:
             progress.refuse_half_restored(spec.data_dir)
             run = _begin(spec, is_confirmed=is_confirmed)
         backup = restoring.read(run.archive, None)
-        kept = Path(run.archive).parent
-        if any(kept.glob("store-*")):  # left by an interrupted run
-            kept = replacing.new_directory(spec.data_dir)
-        shutil.copy(spec.data_dir / "cluster.json", kept)
-        replacing.set_aside(spec.data_dir, kept)
+        replaced_dir = Path(run.archive).parent
+        if any(replaced_dir.glob("store-*")):  # left by an interrupted run
+            replaced_dir = replacing.new_directory(spec.data_dir)
+        shutil.copy(spec.data_dir / "cluster.json", replaced_dir)
+        replacing.set_aside(spec.data_dir, replaced_dir)
         spec = takeover.new_epoch(spec, (spec,), SystemClock().now().timestamp())
         save(spec)
-        keys = takeover.kept_keys(backup.keys, spec, is_copy=False)
+        keys = takeover.restored_keys(backup.keys, spec, is_copy=False)
         replacing.write_store(spec, replace(backup, keys=keys))
         replacing.finish(spec)
-    print(f"Recovered. The previous store data is kept in {kept}")
-    if others := _others(spec):
+    print(f"Recovered. The previous store data is kept in {replaced_dir}")
+    if others := _other_servers(spec):
         print(replacing.rejoin_advice(spec, peers.describe(others)))
     return spec
 
@@ -72,20 +72,20 @@ def _refuse_quorum(spec: ClusterSpec) -> None:
     if etcd.has_quorum(stores.servers(spec)):
         raise ClusterError("the store has a quorum: there is nothing to recover")
     restored = {spec.fenced_by: "the restored machine"} if spec.fenced_by else {}
-    if found := peers.with_quorum(spec, {**restored, **_others(spec)}):
+    if found := peers.with_quorum(spec, {**restored, **_other_servers(spec)}):
         raise ClusterError(
             f"the store has a quorum without this machine, at {peers.describe(found)}: there is"
             " nothing to recover; see `pybernetes status` here and there"
         )
 
 
-def _others(spec: ClusterSpec) -> dict[str, str]:
+def _other_servers(spec: ClusterSpec) -> dict[str, str]:
     return peers.servers(spec, roster.saved_copy(spec))
 
 
 def _summary(spec: ClusterSpec, found: Replayed) -> str:
     written = timestamps.format(datetime.fromtimestamp(found.written_s, UTC))
-    dropped = peers.describe(_others(spec)) or "none on other machines"
+    dropped = peers.describe(_other_servers(spec)) or "none on other machines"
     return (
         f"This machine's store data ends at revision {found.state.mvcc.revision}, last written"
         f" {written}.\nMembers that are dropped: {dropped}.\nWrites that only other members"

@@ -60,12 +60,12 @@ def new_directory(data_dir: Path) -> Path:
     return Path(tempfile.mkdtemp("", f"replaced.{SystemClock().now():%Y%m%dT%H%M%SZ}.", data_dir))
 
 
-def set_aside(data_dir: Path, kept: Path, names: Iterable[str] = ()) -> None:
+def set_aside(data_dir: Path, target: Path, names: Iterable[str] = ()) -> None:
     """Move the store's data and the entries `names` to `target`. Raises OSError."""
     for path in (*sorted(data_dir.glob("store-*")), *(data_dir / name for name in names)):
         if os.path.lexists(path):
-            path.rename(kept / path.name)
-    sync_directory(kept)
+            path.rename(target / path.name)
+    sync_directory(target)
 
 
 def write_store(spec: ClusterSpec, backup: Backup) -> None:

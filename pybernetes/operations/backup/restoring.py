@@ -77,13 +77,15 @@ def restore(directory: Path, request: Request) -> ClusterSpec:
     if spec.machine:
         spec = _as_machine(spec, original, old, machines, request)
     spec = takeover.new_epoch(spec, (original, old or original), SystemClock().now().timestamp())
-    spec = _checked(replace(spec, store_member=spec.machine))
+    spec = _check_and_choose_ports(replace(spec, store_member=spec.machine))
     shared = _shared(shared, spec, original, request)
     others = peers.servers(spec, machines, roster.saved_copy(old) if old else {})
     if not (request.is_copy or request.replaces):
         _refuse_responding(others)
     print(f"Verified the backup of {backup.manifest.time}: {len(backup.keys)} keys.", flush=True)
-    backup = replace(backup, keys=takeover.kept_keys(backup.keys, spec, is_copy=request.is_copy))
+    backup = replace(
+        backup, keys=takeover.restored_keys(backup.keys, spec, is_copy=request.is_copy)
+    )
     with replacing.exclusive(directory):
         if old is not None:
             _refuse_running(old)
@@ -104,10 +106,10 @@ def read(location: str, spec: ClusterSpec | None) -> Backup:
     """Verify and load an archive, with the S3 credentials of `spec` if this process has none."""
     if spec is not None:
         settings.default_to_saved_credentials(spec)
-    place, name = locations.split(location)
+    directory, name = locations.split(location)
     if not name:
         raise ClusterError(f"{location}: name one archive")
-    with destinations.destination(place).open(name) as file:
+    with destinations.destination(directory).open(name) as file:
         return archive.read(file, location)
 
 
@@ -157,7 +159,7 @@ def _refuse_responding(others: Mapping[str, str]) -> None:
         )
 
 
-def _checked(spec: ClusterSpec) -> ClusterSpec:
+def _check_and_choose_ports(spec: ClusterSpec) -> ClusterSpec:
     """Choose ports, and raise ClusterError if `up` would refuse to start the cluster here."""
     validate(spec)
     if spec.privileged and not preflight.is_privileged():
@@ -216,10 +218,10 @@ def _write(
 
 def _set_aside(old: ClusterSpec) -> None:
     _refuse_running(old)  # again: from now on `up` refuses to start it
-    kept = replacing.new_directory(old.data_dir)
-    shutil.copy(old.data_dir / "cluster.json", kept)
-    replacing.set_aside(old.data_dir, kept, REPLACED)
-    print(f"What the backup replaces is kept in {kept}")
+    replaced_dir = replacing.new_directory(old.data_dir)
+    shutil.copy(old.data_dir / "cluster.json", replaced_dir)
+    replacing.set_aside(old.data_dir, replaced_dir, REPLACED)
+    print(f"What the backup replaces is kept in {replaced_dir}")
 
 
 async def _load_etcd(spec: ClusterSpec, shared: Shared, backup: Backup, run: Progress) -> None:

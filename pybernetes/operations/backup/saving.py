@@ -119,7 +119,7 @@ class _Content:
 async def _copy_live(spec: ClusterSpec, content: _Content) -> None:
     async with etcd.connect(stores.servers(spec)) as store:
         with content.at(store.revision) as writer:
-            async for page in store.pages(etcd.REGISTRY if spec.etcd_servers else etcd.EVERYTHING):
+            async for page in store.pages(etcd.REGISTRY if spec.etcd_servers else etcd.ALL_KEYS):
                 content.add(writer, page)
             writer.finish(await store.time_to_live(content.leases))
 
@@ -127,7 +127,7 @@ async def _copy_live(spec: ClusterSpec, content: _Content) -> None:
 def _copy_state(state: State, content: _Content) -> None:
     keys = (
         KeyValue(key=it.key, value=it.value, mod_revision=it.mod_revision, lease=it.lease)
-        for it in state.mvcc.live_records(*etcd.EVERYTHING)
+        for it in state.mvcc.live_records(*etcd.ALL_KEYS)
     )
     with content.at(state.mvcc.revision) as writer:
         for page in _pages(keys):

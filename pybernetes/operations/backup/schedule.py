@@ -33,7 +33,9 @@ class Schedule:
         self._spec: ClusterSpec | None = None
         self._history = history.History()
 
-    def poll(self, spec: ClusterSpec, let_go: Callable[[], None], *, is_ready: bool) -> None:
+    def poll(
+        self, spec: ClusterSpec, close_inherited: Callable[[], None], *, is_ready: bool
+    ) -> None:
         """Start or reap the worker; never blocks. `close_inherited` runs first in the fork."""
         if self._worker and not self._reap(spec):
             return
@@ -48,7 +50,7 @@ class Schedule:
         self._started_s = time.monotonic()
         self._retry_at_s = self._started_s + min(RETRY_MAX_S, spec.backup_interval_s)
         try:
-            self._worker = forks.fork(lambda: _work(spec, let_go))
+            self._worker = forks.fork(lambda: _work(spec, close_inherited))
         except OSError as error:
             history.record_failure(spec, f"cannot fork: {error.strerror}")
 
@@ -68,14 +70,14 @@ class Schedule:
             return False
         code = os.waitstatus_to_exitcode(status)
         if code not in (0, FAILED):
-            why = f"it exited with {code}; see logs/supervisor.log"
-            history.record_failure(spec, f"it took over {DURATION_MAX_S} s" if is_late else why)
+            reason = f"it exited with {code}; see logs/supervisor.log"
+            history.record_failure(spec, f"it took over {DURATION_MAX_S} s" if is_late else reason)
         self._worker, self._history = 0, history.read(spec)
         return True
 
 
-def _work(spec: ClusterSpec, let_go: Callable[[], None]) -> int:
-    let_go()
+def _work(spec: ClusterSpec, close_inherited: Callable[[], None]) -> int:
+    close_inherited()
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, signal.SIG_DFL)
     os.nice(NICE)

@@ -41,13 +41,13 @@ def check(spec: ClusterSpec, given: Collection[str]) -> None:
                 f"--backup-to: Invalid value: {spec.backup_to}: must be outside the data directory,"
                 " which `down --purge` deletes"
             )
-        if why := _in_a_fork(spec):
-            raise ClusterError(f"--backup-to: {why}")
+        if problem := _probe_in_fork(spec):
+            raise ClusterError(f"--backup-to: {problem}")
 
 
-def _in_a_fork(spec: ClusterSpec) -> str:
+def _probe_in_fork(spec: ClusterSpec) -> str:
     """Return why the destination is unusable, without loading boto3 into the future supervisor."""
-    ours, theirs = os.pipe()
+    read_end, write_end = os.pipe()
 
     def probe() -> int:
         from .destinations import PARTIAL, destination
@@ -61,18 +61,18 @@ def _in_a_fork(spec: ClusterSpec) -> str:
             target.names(name)
             target.delete(name)
         except ClusterError as error:
-            os.write(theirs, str(error).encode())
+            os.write(write_end, str(error).encode())
         except OSError as error:
-            os.write(theirs, f"cannot write to {spec.backup_to}: {error.strerror}".encode())
+            os.write(write_end, f"cannot write to {spec.backup_to}: {error.strerror}".encode())
         return 0
 
-    with open(ours, "rb") as pipe:
+    with open(read_end, "rb") as pipe:
         try:
             pid = forks.fork(probe)
         finally:
-            os.close(theirs)
-        why = pipe.read().decode()
-    return why if forks.wait(pid) == 0 else f"cannot check {spec.backup_to}"
+            os.close(write_end)
+        problem = pipe.read().decode()
+    return problem if forks.wait(pid) == 0 else f"cannot check {spec.backup_to}"
 
 
 def save_credentials(spec: ClusterSpec) -> None:

@@ -10,7 +10,7 @@ from pybernetes.rpc.etcd.kv_pb2 import KeyValue
 from ..machines import core
 from ..machines.core import Machine, Machines
 
-KEPT = (
+MACHINE_FIELDS = (
     *("name", "ports", "api_address", "api_port", "runtime", "cri_socket", "transport"),
     *("provider_id", *BACKUP_SCHEDULE),
 )
@@ -18,7 +18,7 @@ KEPT = (
 
 NODES = b"/registry/nodes/"
 LEASES = b"/registry/coordination.k8s.io/leases/kube-system/"
-OF_OLD_SERVERS = (
+OLD_SERVER_KEYS = (
     b"/registry/masterleases/",
     b"/registry/endpoints/default/kubernetes\0",
     b"/registry/discovery.k8s.io/endpointslices/default/kubernetes\0",
@@ -27,7 +27,7 @@ OF_OLD_SERVERS = (
 )
 """Records that name the former API servers and leaders. Prefixes; a key ends with a zero byte."""
 SECRETS = b"/registry/secrets/kube-system/"
-OF_OTHER_MACHINES = (
+OTHER_MACHINE_KEYS = (
     SECRETS + b"pybernetes-machines\0",
     SECRETS + b"join-token-",
     SECRETS + b"bootstrap-token-",
@@ -41,7 +41,7 @@ def restored_spec(
     stores = 0 if given.get("etcd_servers") else (old and old.stores) or original.stores or 1
     spec = replace(original, backup_to="", provider_id="", etcd_servers="", stores=stores)
     if old is not None:
-        spec = replace(spec, **{name: getattr(old, name) for name in KEPT})
+        spec = replace(spec, **{name: getattr(old, name) for name in MACHINE_FIELDS})
         # the cluster became multi-machine after the backup
         if old.machine and not original.machine:
             spec = replace(spec, machine=old.machine, images=old.images, cluster_id=old.cluster_id)
@@ -82,12 +82,12 @@ def as_machine(
     return replace(spec, machine=name, first_subnet=subnet, nodes=1)
 
 
-def new_epoch(spec: ClusterSpec, known: Iterable[ClusterSpec], now_s: float) -> ClusterSpec:
+def new_epoch(spec: ClusterSpec, specs: Iterable[ClusterSpec], now_s: float) -> ClusterSpec:
     """Return the spec of the only control-plane machine of a new epoch.
 
     The epoch is a timestamp: a counter would give two restores of one archive the same epoch.
     """
-    highest = max(max(each.epoch, each.fenced_epoch) for each in known)
+    highest = max(max(each.epoch, each.fenced_epoch) for each in specs)
     return replace(
         spec,
         epoch=max(highest + 1, int(now_s * 1000)),
@@ -97,9 +97,9 @@ def new_epoch(spec: ClusterSpec, known: Iterable[ClusterSpec], now_s: float) -> 
     )
 
 
-def kept_keys(keys: Iterable[KeyValue], spec: ClusterSpec, *, is_copy: bool) -> list[KeyValue]:
+def restored_keys(keys: Iterable[KeyValue], spec: ClusterSpec, *, is_copy: bool) -> list[KeyValue]:
     """Return the keys that a restored cluster starts with. A copy omits the other machines."""
-    dropped = OF_OLD_SERVERS + OF_OTHER_MACHINES * is_copy
+    dropped = OLD_SERVER_KEYS + OTHER_MACHINE_KEYS * is_copy
     own = {NODES + spec.node_name(number).encode() for number in range(1, spec.nodes + 1)}
     forgets_nodes = is_copy and not spec.has_simulated
     return [

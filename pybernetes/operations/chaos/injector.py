@@ -31,23 +31,23 @@ class Injector:
     def __init__(
         self,
         spec: ClusterSpec,
-        say: Callable[[str], None],
+        log: Callable[[str], None],
         command: Sequence[str] = faults.PYBERNETES,
     ) -> None:
         """`log` receives progress lines; `command` is how to run `pybernetes`."""
         self._spec = spec
-        self._say = say
+        self._log = log
         self._command = command
         self._starting = asyncio.Lock()
         self._started_s = 0.0
-        self._left = 0
+        self._remaining = 0
         self.outcomes: list[Outcome] = []
         self.all_ended = asyncio.Event()
         """Set when the last fault has ended; the cluster may still be recovering."""
 
     async def run(self, schedule: Sequence[Fault]) -> None:
         """Return when every target has recovered, or has exceeded RECOVERY_TIMEOUT_S."""
-        self._started_s, self._left = time.monotonic(), len(schedule)
+        self._started_s, self._remaining = time.monotonic(), len(schedule)
         try:
             async with asyncio.TaskGroup() as tasks:
                 for fault in schedule:
@@ -66,15 +66,15 @@ class Injector:
             self._progress(f"{fault.label}: skipped, it is not running")
             return
         finally:
-            self._left -= 1
-            if not self._left:
+            self._remaining -= 1
+            if not self._remaining:
                 self.all_ended.set()
         ended_s, recovered_s = time.monotonic(), math.inf
         with suppress(TimeoutError):
             async with asyncio.timeout(RECOVERY_TIMEOUT_S):
                 if (fault.kind, fault.target) == (KILL, SUPERVISOR):
                     await self._replace_supervisor()
-                await self._until(lambda status: self._is_ready(status, fault.target, killed))
+                await self._wait_until(lambda status: self._is_ready(status, fault.target, killed))
                 recovered_s = time.monotonic()
         self.outcomes.append(Outcome(fault, started_s, ended_s, recovered_s))
 
@@ -115,15 +115,15 @@ class Injector:
                 return bool(each["state"] == "ready" and each["pid"] != killed)
         return not control.unready(self._spec, status)
 
-    async def _until(self, wanted: Callable[[Status], bool]) -> None:
+    async def _wait_until(self, predicate: Callable[[Status], bool]) -> None:
         while True:
             with suppress(ConnectionError):  # the supervisor is being replaced
                 reader, writer = await asyncio.open_unix_connection(self._spec.control_address)
                 with closing(writer):
                     async for line in reader:
-                        if line.endswith(b"\n") and wanted(orjson.loads(line)):
+                        if line.endswith(b"\n") and predicate(orjson.loads(line)):
                             return
             await asyncio.sleep(RETRY_S)
 
     def _progress(self, text: str) -> None:
-        self._say(f"  {time.monotonic() - self._started_s:5.1f} s  {text}")
+        self._log(f"  {time.monotonic() - self._started_s:5.1f} s  {text}")

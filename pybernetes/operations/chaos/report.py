@@ -35,15 +35,17 @@ def format_table(outcomes: Sequence[Outcome], requests: Mapping[str, Sequence[Re
 
     A failed request counts for every fault that it overlaps, up to that fault's recovery.
     """
-    failed = {name: [each for each in made if each.error] for name, made in requests.items()}
+    failed = {name: [each for each in sent if each.error] for name, sent in requests.items()}
     groups: dict[str, list[Outcome]] = {}
     for each in outcomes:
         groups.setdefault(each.fault.label.rstrip("0123456789").rstrip("-"), []).append(each)
     rows = [["FAULT", "COUNT", "RECOVERY MEDIAN", "MAX", *(f"FAILED {x.upper()}" for x in failed)]]
     for label, group in sorted(groups.items()):
-        hit = [str(sum(_overlaps(each, group) for each in some)) for some in failed.values()]
+        hit = [
+            str(sum(_overlaps(each, group) for each in failures)) for failures in failed.values()
+        ]
         rows.append([label, *_recovery(group), *hit])
-    totals = [f"{len(failed[name])} of {len(made)}" for name, made in requests.items()]
+    totals = [f"{len(failed[name])} of {len(sent)}" for name, sent in requests.items()]
     rows.append(["all", *_recovery(outcomes), *totals])
     widths = [max(map(len, column)) + 2 for column in zip(*rows, strict=True)]
     return "\n".join("".join(map(str.ljust, row, widths)).rstrip() for row in rows)

@@ -35,8 +35,10 @@ def run(
         raise ClusterError(f"--seconds: Invalid value: {seconds}: must be in (0, {SECONDS_MAX}]")
     for kind in kinds:
         if kind not in KINDS:
-            known = ", ".join(f'"{each}"' for each in KINDS)
-            raise ClusterError(f'--faults: Unsupported value: "{kind}": supported values: {known}')
+            supported = ", ".join(f'"{each}"' for each in KINDS)
+            raise ClusterError(
+                f'--faults: Unsupported value: "{kind}": supported values: {supported}'
+            )
     for target in targets:
         faults.check_target(spec, target)
     if DISK in kinds:

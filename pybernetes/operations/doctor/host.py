@@ -79,10 +79,10 @@ def _inotify_restriction() -> Restriction | None:
     return None
 
 
-def _raise_inotify_limit(what: str) -> Restriction:
-    with open(f"/proc/sys/fs/inotify/max_user_{what}") as file:
+def _raise_inotify_limit(limit_name: str) -> Restriction:
+    with open(f"/proc/sys/fs/inotify/max_user_{limit_name}") as file:
         limit = int(file.read())
     return Restriction(
-        f"this user is running out of inotify {what}, so pods may fail to watch files",
-        f"sudo sysctl fs.inotify.max_user_{what}={max(4 * limit, 512)}",
+        f"this user is running out of inotify {limit_name}, so pods may fail to watch files",
+        f"sudo sysctl fs.inotify.max_user_{limit_name}={max(4 * limit, 512)}",
     )

@@ -12,7 +12,7 @@ from pybernetes.cluster.spec import ClusterSpec
 
 
 def test_free_ports_are_outside_the_ephemeral_range() -> None:
-    ephemeral_min, ephemeral_max = map(int, ports.LENT_PORTS.read_text().split())
+    ephemeral_min, ephemeral_max = map(int, ports.EPHEMERAL_RANGE_FILE.read_text().split())
     found = [ports.free_port() for _ in range(200)]
     assert [each for each in found if ephemeral_min <= each <= ephemeral_max] == []
     assert len(set(found)) == len(found)
@@ -22,7 +22,7 @@ def test_a_port_in_use_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
     free = ports.free_port()
     with socket.create_server(("127.0.0.1", 0)) as listener:
         monkeypatch.setattr(
-            ports, "_way_through_ours", lambda: iter((listener.getsockname()[1], free))
+            ports, "_candidate_ports", lambda: iter((listener.getsockname()[1], free))
         )
         assert ports.free_port() == free
 
@@ -45,12 +45,12 @@ def test_a_port_is_found_even_if_all_ports_are_ephemeral(
 ) -> None:
     range_file = tmp_path / "range"
     range_file.write_text("1024\t65535\n")
-    monkeypatch.setattr(ports, "LENT_PORTS", range_file)
-    ports._way_through_ours.cache_clear()
+    monkeypatch.setattr(ports, "EPHEMERAL_RANGE_FILE", range_file)
+    ports._candidate_ports.cache_clear()
     try:
         assert ports.free_port() in ports.PORT_RANGE
     finally:
-        ports._way_through_ours.cache_clear()
+        ports._candidate_ports.cache_clear()
 
 
 def test_nodes_use_the_kubelet_port_unless_it_is_in_use(tmp_path: Path) -> None:

@@ -78,5 +78,5 @@ def test_a_restore_drops_old_api_servers_and_a_copy_also_other_nodes():
     others = [b"/registry/nodes/ab", b"/registry/secrets/kube-system/pybernetes-machines"]
     servers = [b"/registry/masterleases/10.0.0.2", b"/registry/endpoints/default/kubernetes"]
     keys = [KeyValue(key=key) for key in (*own, *others, *servers)]
-    assert [item.key for item in takeover.kept_keys(keys, SPEC, is_copy=True)] == own
-    assert [item.key for item in takeover.kept_keys(keys, SPEC, is_copy=False)] == own + others
+    assert [item.key for item in takeover.restored_keys(keys, SPEC, is_copy=True)] == own
+    assert [item.key for item in takeover.restored_keys(keys, SPEC, is_copy=False)] == own + others
