@@ -10,7 +10,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component.files import replace_file
 
 FLAGS = {"ca.crt": "--etcd-cafile", "client.crt": "--etcd-certfile", "client.key": "--etcd-keyfile"}
-"""By the name of the copy."""
+"""The flags, by the file name of the copy in the data directory."""
 HELP = {
     "ca.crt": "CA certificate that verifies etcd",
     "client.crt": "client certificate for etcd",
@@ -40,7 +40,7 @@ def check(
 
 
 def install(spec: ClusterSpec, content: Mapping[str, bytes]) -> None:
-    """Write what `check` returned. The API server reloads it. Raises OSError."""
+    """Write the files that `check` returned. The API server reloads them. Raises OSError."""
     for name, pem in content.items():
         spec.etcd_pki.mkdir(exist_ok=True, mode=0o700)
         replace_file(spec.etcd_pki / name, pem)

@@ -42,7 +42,7 @@ def check_target(spec: ClusterSpec, name: str) -> None:
 
 
 def wait_running(spec: ClusterSpec, name: str) -> None:
-    """Wait a moment for a service that is being restarted. Raises ClusterError."""
+    """Wait briefly for a service that is being restarted. Raises ClusterError."""
     check_target(spec, name)
     deadline_s = time.monotonic() + RESTART_TIMEOUT_S
     while not _pid(spec, name) and name != SUPERVISOR and time.monotonic() < deadline_s:
@@ -119,14 +119,14 @@ def check_disk(directory: Path) -> None:
 
 
 class DiskFiller:
-    """A file without a name: its space is free again after the block, even if we are killed."""
+    """Fills a disk with an unlinked file, which is freed on exit even if this process is killed."""
 
     def __init__(self, directory: Path) -> None:
         check_disk(directory)
         self._file = tempfile.TemporaryFile(dir=directory)  # noqa: SIM115
 
     def fill(self) -> None:
-        """Take all space that is free now."""
+        """Allocate all free space."""
         descriptor = self._file.fileno()
         stat = os.fstatvfs(descriptor)
         step = min(stat.f_bfree * stat.f_frsize, FILL_STEP_BYTES)

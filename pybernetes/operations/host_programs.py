@@ -1,4 +1,4 @@
-"""Warns of pods that ran the host's programs, when a cluster changes to `--images always`."""
+"""Warns about pods that ran the host's programs when a cluster changes to `--images always`."""
 
 import asyncio
 import sys
@@ -15,7 +15,7 @@ NAMED_MAX = 10
 
 
 def warn_of_pods(spec: ClusterSpec, images_before: str) -> None:
-    """Name the pods whose images the running cluster lacks, on standard error."""
+    """Print the pods whose images the running cluster lacks to standard error."""
     try:
         pods = asyncio.run(_pods_of_process_runtime(spec))
     except (ApiError, KubeconfigError) as error:

@@ -19,11 +19,11 @@ from pybernetes.services.nodeagent.runtime.choice import START_TIMEOUT_S, detect
 from pybernetes.services.nodeagent.runtime.choose import auto_choice
 
 ENGINES = ("docker", "podman")
-"""Programs that know images which were built here."""
+"""The container engines that may have locally built images."""
 
 
 def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool = True) -> list[str]:
-    """Bring an image of an engine's store, or an archive, to all nodes; return names.
+    """Load an engine's image, or an archive, into all nodes; return the image names.
 
     `name` is for an image that has none. Raises ClusterError.
     """
@@ -52,7 +52,8 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
                     names = asyncio.run(archives.load(store, archive, platform.machine(), name))
                 except (ImageError, ValueError) as error:
                     raise ClusterError(f"{source}: {error}") from error
-                store.flush()  # or a reboot would discard an image that cannot be pulled again
+                # otherwise a reboot would discard an image that cannot be pulled again
+                store.flush()
                 return names
     raise ClusterError(f"nodes of runtime {runtime} have no images")
 
@@ -69,7 +70,7 @@ def images_of(spec: ClusterSpec) -> list[ImageEntry]:
 
 
 def _runtime_of(spec: ClusterSpec) -> str:
-    """Return the nodes' runtime. If `auto` has not chosen yet, it does so now, also for them."""
+    """Return the nodes' runtime. If `auto` has not chosen yet, this call chooses for the nodes."""
     if spec.runtime != "auto":
         return spec.runtime
     return asyncio.run(auto_choice(spec.data_dir / "nodes" / "node-1", spec.image_store)).runtime
@@ -92,7 +93,7 @@ def _import_with_ctr(socket: str, archive: Path) -> list[str]:
 
 
 def _tagged(images: list[str], name: str) -> list[str]:
-    """Give a Docker image another name, if there is one; return the names to report."""
+    """Tag a Docker image as `name`, if that is given; return the names to report."""
     if not name:
         return images
     _run("docker", "image", "tag", "--", images[-1], name)
@@ -107,7 +108,7 @@ def _store(spec: ClusterSpec) -> Store:
 
 @contextmanager
 def _archive(source: str, *, may_be_file: bool) -> Iterator[Path]:
-    """Yield the archive that is meant: a file or directory, or what an engine makes of an image."""
+    """Yield `source` as an archive: a file or directory, or an image saved from an engine."""
     path = expand(source)
     if may_be_file and path.exists():
         yield path
@@ -128,7 +129,6 @@ def _archive(source: str, *, may_be_file: bool) -> Iterator[Path]:
 
 
 def _has(engine: str, image: str) -> bool:
-    """Say whether an engine has an image."""
     if shutil.which(engine) is None:
         return False
     command = (engine, "image", "inspect", "--", image)

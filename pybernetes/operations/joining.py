@@ -34,9 +34,9 @@ ALPHABET: Final = string.ascii_lowercase + string.digits
 TOKEN_TYPE: Final = "bootstrap.kubernetes.io/token"
 NAMESPACE: Final = "kube-system"
 POD_CIDR: Final = "pybernetes.io-pod-cidr"
-"""In a token's Secret: addresses that are kept for whoever joins with it."""
+"""The key in a token's Secret with the pod CIDR that is reserved for the joining node."""
 SUBNETS: Final = 256
-"""Each node has one of the pod network."""
+"""The number of /24 subnets in the pod network; each node has one."""
 PORT: Final = 10250
 NEWCOMERS: Final = "system:bootstrappers"
 BINDINGS: Final = {
@@ -57,9 +57,9 @@ PROXY_ROLES: Final = ("system:node-proxier", "system:auth-delegator")
 
 
 async def invite(spec: ClusterSpec) -> str:
-    """Make a token, and let its owners become nodes; return the kubeconfig for one new node.
+    """Create a bootstrap token and its RBAC bindings; return the kubeconfig for one new node.
 
-    It says also which addresses the node has. Raises ApiError, ClusterError.
+    The kubeconfig also has the node's addresses. Raises ApiError, ClusterError.
     """
     token_id, secret = random_text(TOKEN_ID_CHARACTERS), random_text(TOKEN_SECRET_CHARACTERS)
     async with connect(spec.kubeconfig) as client:
@@ -103,9 +103,9 @@ async def authorize_proxy(client: ObjectsClient, id: str, *, can_renew: bool) ->
 
 
 def free_cidr(spec: ClusterSpec, taken: Container[str]) -> str:
-    """Return a /24 of the pod network that no node has, nor one that `up` may yet make.
+    """Return a /24 of the pod network that is unused, and outside the range of `up`'s nodes.
 
-    Raises ClusterError when all are taken.
+    Raises ClusterError if all are taken.
     """
     for number in range(NODES_MAX + 1, SUBNETS):
         if spec.subnet(number) not in taken:
@@ -114,7 +114,7 @@ def free_cidr(spec: ClusterSpec, taken: Container[str]) -> str:
 
 
 def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:
-    """Return what a node agent of this cluster is to be told, as its flags."""
+    """Return the flags for a node agent that joins this cluster."""
     address = str(ipaddress.ip_network(pod_cidr)[1])
     return {
         "node-ip": address,
@@ -141,5 +141,5 @@ def _binding(name: str, role: str, subject: str, kind: str = "Group") -> Json:
 
 
 def random_text(length: int) -> str:
-    """Return a part of a token."""
+    """Return a random token ID or secret."""
     return "".join(secrets.choice(ALPHABET) for _ in range(length))

@@ -29,7 +29,7 @@ from . import probe
 NAMESPACE: Final = "kube-system"
 LABEL: Final = "pybernetes.io/doctor"
 TIMEOUT_S: Final = 120
-"""For each of the three waits. The pods of a doctor that was killed end after their sum."""
+"""The timeout of each of the three waits. If doctor is killed, its pods stop after their sum."""
 PYTHON_PATHS: Final = ("/usr", "/lib", "/lib64", "/nix/store", "/etc/ld.so.cache", sys.base_prefix)
 
 Targets = Mapping[str, tuple[str, int]]
@@ -62,10 +62,10 @@ async def run_probes(spec: ClusterSpec, more: Targets, *, has_dns: bool) -> dict
 
 
 def _provide_image(spec: ClusterSpec, runtime: str) -> str:
-    """Return an image that the nodes have; empty if pods can do without. Raises ClusterError."""
+    """Return an image that the nodes have; empty if pods need none. Raises ClusterError."""
     if runtime == "process" and spec.images != "always":
         return ""
-    if runtime != "docker":  # there the node agent loads it, for the pod's sandbox
+    if runtime != "docker":  # with Docker, the node agent loads it for the pod's sandbox
         from ..images import load_image
 
         with tempfile.NamedTemporaryFile(prefix="pybernetes-", buffering=0) as archive:

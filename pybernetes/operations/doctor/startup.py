@@ -6,7 +6,7 @@ from pybernetes.cluster.spec import ClusterSpec
 
 
 def notes(spec: ClusterSpec) -> Iterator[str]:
-    """Yield what the user of a cluster that has just started must know about the host."""
+    """Yield notes and warnings about the host, for a cluster that has just started."""
     from pybernetes.cluster import host_network, rootless
     from pybernetes.services.nodeagent.runtime.choice import NO_ENGINE, recorded_runtime
 

@@ -19,7 +19,7 @@ from pybernetes.component.descriptors import raise_descriptor_limit
 from . import tunnel
 
 POLL_S = 0.25
-"""The kernel has no event for a new listener."""
+"""The polling interval: the kernel has no event for a new listener."""
 RESCAN_S = 3
 """One socket may replace another between two polls."""
 GREETING_TIMEOUT_S = 10
@@ -49,7 +49,7 @@ def _sockets_in_use() -> tuple[str, ...]:
 
 @lru_cache(maxsize=1)
 def _ports(_version: object) -> list[int]:
-    """Return the listening ports. That takes 10 ms, so the result is kept for a `_version`."""
+    """Return the listening ports. That takes 10 ms, so the result is cached for each `_version`."""
     ports: set[int] = set()
     for name in ("tcp", "tcp6"):
         with suppress(FileNotFoundError), open(f"/proc/net/{name}") as table:  # IPv6 may be off
@@ -68,7 +68,7 @@ def _report(data: Path) -> bytes:
 
 
 async def _serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    # A client that fails or is refused learns it from the closed connection.
+    # Closing the connection is the only error report to the client.
     with closing(writer), suppress(OSError, ValueError):
         token, port = (await asyncio.wait_for(reader.readline(), GREETING_TIMEOUT_S)).split()
         if not hmac.compare_digest(token, os.environ[tunnel.TOKEN_VARIABLE].encode()):

@@ -28,20 +28,20 @@ from .engine import docker
 VOLUME = "/var/lib/pybernetes"
 DATA = f"{VOLUME}/data"
 HOST_FILES = f"{VOLUME}/host"
-"""Followed by its absolute path on the host, the place for the copy of a file."""
+"""The prefix for copies of host files; the file's absolute path on the host follows."""
 ON_HOST = re.compile(rf"{DATA}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])")
-"""The data directory, in paths that the host has too."""
+"""Matches the container's data directory in paths that also exist on the host."""
 DATA_VARIABLE = "PYBERNETES_DATA_DIR"
 
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """The content of `places.IN_DOCKER`."""
+    """The content of `data_dirs.IN_DOCKER`."""
 
     directory: Path
     """The data directory on the host."""
     name: str
-    """Of the container and of its volume."""
+    """The name of the container and of its volume."""
     base_image: str = ""
     ingress: str = "auto"
     """The flag as it was given. The cluster itself gets the ports that were chosen for `auto`."""
@@ -193,7 +193,7 @@ class Container:
 
 
 class Failed(Exception):
-    """A command in the container has printed why it failed."""
+    """A command in the container failed, and has already printed the reason."""
 
     def __init__(self, code: int) -> None:
         self.code = code

@@ -1,4 +1,4 @@
-"""A process on the host: repeats the container's loopback ports, and copies the credentials.
+"""The host process that forwards the container's loopback ports, and copies the credentials.
 
 It holds the data directory's lock, as a supervisor does, and exits when the container stops.
 """
@@ -24,7 +24,7 @@ FIRST_REPORT_TIMEOUT_S = 60
 
 
 class Forwarder:
-    """Follows the agent's reports."""
+    """Opens listeners and copies files according to the agent's reports."""
 
     def __init__(self, directory: Path, tunnel_port: int, token: str) -> None:
         self._directory = directory
@@ -34,10 +34,13 @@ class Forwarder:
         self._spec: ClusterSpec | None = None
         self._servers: dict[int, asyncio.Server] = {}
         self._host_ports: dict[int, int] = {}
-        """By the container's port. They are kept, so that a restarted service gets the same one."""
+        """Host ports by container port.
+
+        Entries stay, so that a restarted service gets the same port.
+        """
 
     async def run(self) -> None:
-        """Run until the container stops. Closing standard output tells `up` that all is ready."""
+        """Run until the container stops. Closing standard output signals readiness to `up`."""
         reader, writer = await self._connect(tunnel.REPORTS)
         with closing(writer):
             first = await asyncio.wait_for(reader.readline(), FIRST_REPORT_TIMEOUT_S)

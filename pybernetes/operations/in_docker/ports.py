@@ -14,7 +14,7 @@ from pybernetes.machinery import ingress_ports
 FILE = "run/ports.json"
 """The host's port for each forwarded port of the container."""
 ALTERNATIVES = 100
-"""How many ports after the usual one are tried."""
+"""How many ports after the default one are tried."""
 
 
 def fixed(spec: ClusterSpec | None) -> list[int]:
@@ -30,7 +30,7 @@ def is_free(port: int) -> bool:
 
 
 def choose(usual: int, earlier: int | None, taken: Collection[int]) -> int:
-    """Return a free port: the earlier one, the usual one, or one after it. Raises ClusterError."""
+    """Return a free port: the previous one, the default, or a later one. Raises ClusterError."""
     first = port_on_host(usual)
     candidates: list[int] = [earlier or usual, usual, *range(first, first + ALTERNATIVES)]
     for port in candidates:

@@ -15,7 +15,7 @@ REPORTS = 0
 TOKEN_VARIABLE = "PYBERNETES_TUNNEL_TOKEN"
 TOKEN_BYTES = 24
 FILES = ("cluster.json", "pki/ca.crt", "pki/admin.crt", "pki/admin.key", "pki/rotation.json")
-"""What the host needs of the data directory to write a kubeconfig."""
+"""The files of the data directory that the host needs to write a kubeconfig."""
 CHUNK_BYTES = 256 << 10
 BACKLOG = 1024
 DESCRIPTORS = 10_240

@@ -1,4 +1,4 @@
-"""kind's cluster config (kind.x-k8s.io/v1alpha4): what is honoured, and warnings for the rest."""
+"""kind's cluster config (kind.x-k8s.io/v1alpha4): supported settings, and warnings for the rest."""
 
 import ipaddress
 import re
@@ -28,7 +28,7 @@ class _Strict(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, ren
 
 
 class PortMapping(_Strict, frozen=True, kw_only=True):
-    """A port of the host that leads to a port of a node."""
+    """Maps a port of the host to a port of a node."""
 
     container_port: Annotated[int, Meta(ge=1, le=65535)]
     host_port: Annotated[int, Meta(ge=-1, le=65535)] = 0
@@ -38,7 +38,7 @@ class PortMapping(_Strict, frozen=True, kw_only=True):
 
     @property
     def address(self) -> str:
-        """Where it really listens."""
+        """The effective listen address."""
         return self.listen_address if _is_loopback(self.listen_address) else LOOPBACK
 
 
@@ -99,7 +99,7 @@ DEFAULT = Cluster(kind="Cluster", api_version="kind.x-k8s.io/v1alpha4", nodes=(N
 
 
 def parse(text: bytes) -> Cluster:
-    """Return the cluster that a config file describes. Raises ValueError, naming the place."""
+    """Parse a config file. Raises ValueError with the field path."""
     cluster = msgspec.convert(_without_nulls(yaml_text.parse(text)), Cluster)
     cluster = msgspec.structs.replace(cluster, nodes=cluster.nodes or DEFAULT.nodes)
     if all(node.role != CONTROL_PLANE for node in cluster.nodes):
@@ -169,7 +169,7 @@ def api_address(networking: Networking) -> str:
 
 
 def warnings(cluster: Cluster, image: str, *, is_privileged: bool) -> Iterator[str]:
-    """Name each setting that is not honoured; `image` is the flag, which overrides the nodes'."""
+    """Yield a warning for each ignored setting. `image` is --image, which overrides the nodes'."""
     images = {"--image": image}
     if not image:
         images = {f"nodes[{i}].image": node.image for i, node in enumerate(cluster.nodes)}

@@ -65,7 +65,7 @@ def _port_mappings(name: str, node: config.Node, say: Callable[[str], None]) -> 
             say(f"WARNING: hostPort {port} is in use or needs root: {name} cannot listen there")
         else:
             say(f" • Port {each.address}:{port}/{protocol} leads to {name}:{each.container_port}")
-        # NodePorts and hostPorts answer on 127.0.0.1 anyway.
+        # NodePorts and hostPorts already listen on 127.0.0.1.
         if (each.address, port) != (LOOPBACK, each.container_port):
             yield [each.address, port, each.container_port, protocol]
 
@@ -86,7 +86,7 @@ def start(
 
 
 async def _finish(spec: ClusterSpec, cluster: config.Cluster) -> None:
-    """Label the nodes, which may not give themselves a role; wait for the mirror pods."""
+    """Label the nodes, which cannot set their own role label; wait for the mirror pods."""
     from pybernetes.api.core_v1 import Node, Pod
     from pybernetes.client.connect import connect
 

@@ -31,7 +31,7 @@ def target(explicit: str) -> Path:
 
 
 def merged(tree: Json, ours: Json) -> Json:
-    """Return a kubeconfig with our entries, which share one name, as the current context."""
+    """Return `tree` with the entries of `added`, which share one name, as the current context."""
     name = ours["current-context"]
     rest = without(tree, name)
     sections = {each: [*(rest.get(each) or ()), *ours[each]] for each in SECTIONS}
@@ -99,7 +99,7 @@ def _encode(tree: Json) -> bytes:
 
 @contextmanager
 def _locked(path: Path) -> Iterator[None]:
-    """Hold the lock file that kubectl and kind use; nothing announces its removal."""
+    """Hold the lock file that kubectl and kind use, polling until it is free."""
     lock = path.with_name(f"{path.name}.lock")
     deadline_s = time.monotonic() + LOCK_WAIT_S
     while True:

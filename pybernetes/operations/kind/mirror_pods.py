@@ -29,7 +29,7 @@ COMPONENTS = {
     "scheduler": "kube-scheduler",
     "proxy": "kube-proxy",
 }
-"""kubeadm's names of our processes."""
+"""kubeadm's component names, by process name."""
 
 
 def pod_of(process: Process, node: str) -> Pod:
@@ -55,7 +55,7 @@ def pod_of(process: Process, node: str) -> Pod:
 
 
 def status_of(pod: Pod, process: Mapping[str, Any], node_ip: str, now: datetime) -> PodStatus:
-    """Return a pod's status from the supervisor's; its times stay while nothing changes."""
+    """Derive a pod's status from the supervisor's. Timestamps change only on transitions."""
     is_ready = process["state"] == "ready"
     before = {(each.type, each.status): each.last_transition_time for each in pod.status.conditions}
     conditions = dict.fromkeys(("Initialized", "Ready", "ContainersReady", "PodScheduled"), "True")

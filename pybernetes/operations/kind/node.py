@@ -57,7 +57,7 @@ class KindNode:
         ]
         shown = [each for each in processes(spec) if each.name in COMPONENTS]
         self._pods = {each.name: pod_of(each, node["name"]) for each in shown if node["mirrors"]}
-        """By the name of the process."""
+        """The mirror pods, by process name."""
         self._processes: dict[str, Any] = {}
         self._changed = asyncio.Event()
 
@@ -72,7 +72,7 @@ class KindNode:
         return service_logs.read(self._spec.logs / f"{process}.log", follow=follow, tail=tail)
 
     async def run(self, pods: Informer[Pod], reporter: MirrorReporter) -> None:
-        """Keep the mirror pods in line with what the supervisor reports."""
+        """Keep the mirror pods in sync with the supervisor's status."""
         if not self._pods:
             return
         await pods.synced.wait()
@@ -96,7 +96,8 @@ class KindNode:
     async def _follow_supervisor(self) -> None:
         """Follow until the supervisor dies; its successor restarts this agent."""
         with socket.socket(socket.AF_UNIX) as control, suppress(ConnectionError):
-            control.connect(self._spec.control_address)  # uvloop cannot, to an abstract address
+            # uvloop cannot connect to an abstract address
+            control.connect(self._spec.control_address)
             reader, writer = await asyncio.open_unix_connection(sock=control)
             with closing(writer):
                 async for line in reader:
@@ -104,7 +105,7 @@ class KindNode:
                     self._changed.set()
 
     async def _sync(self, pods: Informer[Pod], reporter: MirrorReporter) -> bool:
-        """Write what differs; return whether nothing did."""
+        """Write each status that differs; return whether all were current."""
         is_current, now = True, SystemClock().now().replace(microsecond=0)
         for name, pod in self._pods.items() if self._processes else ():
             found = pods.get(NAMESPACE, pod.metadata.name)

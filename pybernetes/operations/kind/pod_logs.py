@@ -13,7 +13,7 @@ READ_TIMEOUT_S = 30.0
 
 
 def export(spec: ClusterSpec, directory: Path) -> list[str]:
-    """Write NODE/pods/NAMESPACE_POD_UID/CONTAINER/RESTARTS.log; return what went wrong."""
+    """Write NODE/pods/NAMESPACE_POD_UID/CONTAINER/RESTARTS.log; return the errors."""
     try:
         return asyncio.run(_export(spec, directory))
     except aiohttp.ClientError as error:

@@ -32,13 +32,13 @@ class _Reader:
         self._path = path
         self._file = path.open("rb")
         self._time = "1970-01-01T00:00:00Z"
-        """Of the latest line that has one: a traceback's lines have none."""
+        """The latest timestamp read; the lines of a traceback have none."""
 
     def close(self) -> None:
         self._file.close()
 
     def lines(self) -> Iterator[LogLine]:
-        with suppress(FileNotFoundError):  # rotated, and the next file is not there yet
+        with suppress(FileNotFoundError):  # rotated, and the new file does not exist yet
             if not os.path.samestat(os.fstat(self._file.fileno()), self._path.stat()):
                 yield from self._rest()
                 with self._file:

@@ -24,7 +24,7 @@ from . import client as calls
 from . import local
 
 WAIT_S: Final = 20.0
-"""Between two reports; a tenth of the certificates' lifetime if that is shorter."""
+"""The interval between reports; at most a tenth of the certificates' lifetime."""
 RETRY_S: Final = 10.0
 """How long a call is retried before its error is logged."""
 
@@ -58,7 +58,7 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
         from . import fencing, server
 
         if spec.fenced_by:
-            fencing.enforce(spec)  # the previous agent may have died before it did
+            fencing.enforce(spec)  # the previous agent may have died before enforcing the fence
             return await server.start_fenced(spec, tasks)
         service = await server.start(spec, tasks, resources, report_now)
     client = await resources.enter_async_context(
@@ -69,7 +69,7 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
 
 
 async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Timeout]) -> None:
-    """While a call waits, `polls` holds what ends it, so that a new report can be sent."""
+    """Long-poll the control plane. Expiring a timeout in `polls` sends a new report at once."""
     servers: list[pb.Server] = []  # unknown, so the first call returns at once
     wait_s = min(WAIT_S, spec.certificate_lifetime_s / 10)
     while True:
