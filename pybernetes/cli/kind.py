@@ -183,7 +183,7 @@ def _create(arguments: Arguments) -> None:
         _log(arguments, f"WARNING: {text}")
     for variable in filter(os.environ.get, IGNORED_VARIABLES):
         _log(arguments, f"WARNING: {variable} is ignored: nodes are not containers")
-    given = create.shape(name, cluster, lambda text: _log(arguments, text))
+    given = create.spec_fields(name, cluster, lambda text: _log(arguments, text))
     directory.mkdir(mode=0o700, parents=True)  # of two concurrent commands, only one may clean up
     try:
         spec = create.start(directory, given, cluster, timeout_s)

@@ -207,9 +207,9 @@ def _up(arguments: argparse.Namespace) -> int:
             )
         raise
     if before and before.images != spec.images == "always":
-        from pybernetes.operations.host_programs import warn_of_pods
+        from pybernetes.operations.host_programs import warn_about_missing_images
 
-        warn_of_pods(spec, before.images)
+        warn_about_missing_images(spec, before.images)
     for note in startup.notes(spec):
         print(note)
     if spec.worker:

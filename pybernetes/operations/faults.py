@@ -37,8 +37,8 @@ def targets(spec: ClusterSpec) -> list[str]:
 def check_target(spec: ClusterSpec, name: str) -> None:
     """Raise ClusterError unless the cluster has a process of this name."""
     if name not in targets(spec):
-        known = ", ".join(f'"{each}"' for each in targets(spec))
-        raise ClusterError(f'Unsupported value: "{name}": the processes of this cluster: {known}')
+        names = ", ".join(f'"{each}"' for each in targets(spec))
+        raise ClusterError(f'Unsupported value: "{name}": the processes of this cluster: {names}')
 
 
 def wait_running(spec: ClusterSpec, name: str) -> None:
@@ -87,9 +87,9 @@ def resume(spec: ClusterSpec, name: str, command: Sequence[str] = PYBERNETES) ->
 
 def run(*arguments: str, command: Sequence[str] = PYBERNETES) -> None:
     """Run a command of `pybernetes`. Raises ClusterError with its message."""
-    done = subprocess.run([*command, *arguments], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise ClusterError(done.stderr.strip() or f"`pybernetes {arguments[0]}` failed")
+    result = subprocess.run([*command, *arguments], capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise ClusterError(result.stderr.strip() or f"`pybernetes {arguments[0]}` failed")
 
 
 def _signal(spec: ClusterSpec, name: str, number: int) -> int:

@@ -14,7 +14,7 @@ from pybernetes.services.nodeagent.images.store import Store
 NAMED_MAX = 10
 
 
-def warn_of_pods(spec: ClusterSpec, images_before: str) -> None:
+def warn_about_missing_images(spec: ClusterSpec, images_before: str) -> None:
     """Print the pods whose images the running cluster lacks to standard error."""
     try:
         pods = asyncio.run(_pods_of_process_runtime(spec))

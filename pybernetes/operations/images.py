@@ -30,7 +30,7 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
     runtime = _runtime_of(spec)
     if runtime == "docker":
         _require_docker()
-        if _has("docker", source):
+        if _engine_has_image("docker", source):
             return _tagged([source], name)
     if runtime == "cri" and name:
         raise ClusterError("--as is not supported with the cri runtime; use `ctr images tag`")
@@ -42,8 +42,8 @@ def load_image(spec: ClusterSpec, source: str, name: str, *, may_be_file: bool =
     with _archive(source, may_be_file=may_be_file) as archive:
         match runtime:
             case "docker":
-                said = _run("docker", "load", "--quiet", "--input", str(archive))
-                return _tagged([line.partition(": ")[2] for line in said.splitlines()], name)
+                output = _run("docker", "load", "--quiet", "--input", str(archive))
+                return _tagged([line.partition(": ")[2] for line in output.splitlines()], name)
             case "cri":
                 return _import_with_ctr(spec.cri_socket, archive)
             case "process":
@@ -80,16 +80,16 @@ def _require_docker() -> None:
     """Raise ClusterError unless this shell's engine is one that the nodes can use."""
     found = asyncio.run(detect_runtime(START_TIMEOUT_S))
     if found.runtime != "docker":
-        why = Restriction(found.reason, found.fix)
-        raise ClusterError(f"this cluster's images are kept by Docker: {why}")
+        restriction = Restriction(found.reason, found.fix)
+        raise ClusterError(f"this cluster's images are kept by Docker: {restriction}")
 
 
 def _import_with_ctr(socket: str, archive: Path) -> list[str]:
     """Import into containerd. Since 2.0, `ctr` prints whole names only with `--local`."""
     command = ("ctr", "-a", socket.removeprefix("unix://"), "-n", "k8s.io", "images", "import")
     flags = ["--local"] if "--local" in _run(*command, "--help") else []  # 1.6 lacks it
-    said = _run(*command, *flags, str(archive))
-    return [line.split()[1] for line in said.splitlines() if "unpacking" in line]
+    output = _run(*command, *flags, str(archive))
+    return [line.split()[1] for line in output.splitlines() if "unpacking" in line]
 
 
 def _tagged(images: list[str], name: str) -> list[str]:
@@ -113,13 +113,15 @@ def _archive(source: str, *, may_be_file: bool) -> Iterator[Path]:
     if may_be_file and path.exists():
         yield path
         return
-    engine = next((each for each in ENGINES if _has(each, source)), None)
+    engine = next((each for each in ENGINES if _engine_has_image(each, source)), None)
     if engine is None and not may_be_file:
         raise ClusterError(f'image: "{source}" not present locally')
     if engine is None:
-        known = " or ".join(each for each in ENGINES if shutil.which(each))
+        installed = " or ".join(each for each in ENGINES if shutil.which(each))
         where = (
-            f"an image of {known}" if known else "an image (Docker and Podman are not installed)"
+            f"an image of {installed}"
+            if installed
+            else "an image (Docker and Podman are not installed)"
         )
         raise ClusterError(f"{source} is neither a file nor {where}")
     with TemporaryDirectory(prefix="pybernetes-") as directory:
@@ -128,7 +130,7 @@ def _archive(source: str, *, may_be_file: bool) -> Iterator[Path]:
         yield path
 
 
-def _has(engine: str, image: str) -> bool:
+def _engine_has_image(engine: str, image: str) -> bool:
     if shutil.which(engine) is None:
         return False
     command = (engine, "image", "inspect", "--", image)
@@ -137,9 +139,9 @@ def _has(engine: str, image: str) -> bool:
 
 def _run(*command: str) -> str:
     try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        result = subprocess.run(command, capture_output=True, text=True, check=False)
     except FileNotFoundError as error:
         raise ClusterError(f"{command[0]} is not installed") from error
-    if done.returncode != 0:
-        raise ClusterError(f"{' '.join(command[:2])}: {done.stderr.strip()}")
-    return done.stdout
+    if result.returncode != 0:
+        raise ClusterError(f"{' '.join(command[:2])}: {result.stderr.strip()}")
+    return result.stdout

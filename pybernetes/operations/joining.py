@@ -27,7 +27,7 @@ from pybernetes.machinery.errors import AlreadyExists
 from pybernetes.machinery.resource import Json
 from pybernetes.machinery.signers import PROXY_RENEWAL, PROXY_USER
 
-TOKEN_LIFE: Final = timedelta(days=1)
+TOKEN_TTL: Final = timedelta(days=1)
 TOKEN_ID_CHARACTERS: Final = 6
 TOKEN_SECRET_CHARACTERS: Final = 16
 ALPHABET: Final = string.ascii_lowercase + string.digits
@@ -38,12 +38,12 @@ POD_CIDR: Final = "pybernetes.io-pod-cidr"
 SUBNETS: Final = 256
 """The number of /24 subnets in the pod network; each node has one."""
 PORT: Final = 10250
-NEWCOMERS: Final = "system:bootstrappers"
+BOOTSTRAPPERS: Final = "system:bootstrappers"
 BINDINGS: Final = {
-    "create-csrs-for-bootstrapping": ("system:node-bootstrapper", NEWCOMERS),
+    "create-csrs-for-bootstrapping": ("system:node-bootstrapper", BOOTSTRAPPERS),
     "auto-approve-csrs-for-group": (
         "system:certificates.k8s.io:certificatesigningrequests:nodeclient",
-        NEWCOMERS,
+        BOOTSTRAPPERS,
     ),
     "auto-approve-renewals-for-nodes": (
         "system:certificates.k8s.io:certificatesigningrequests:selfnodeclient",
@@ -66,18 +66,18 @@ async def invite(spec: ClusterSpec) -> str:
         for name, (role, group) in BINDINGS.items():
             with suppress(AlreadyExists):
                 await client.create(ClusterRoleBinding, _binding(name, role, group))
-        nodes, kept = await client.list(Node), await client.list(Secret, NAMESPACE)
-        promised = [b64decode(each.data.get(POD_CIDR, "")).decode() for each in kept.items]
-        pod_cidr = free_cidr(spec, {*promised, *(node.spec.pod_cidr for node in nodes.items)})
-        held = {
+        nodes, token_secrets = await client.list(Node), await client.list(Secret, NAMESPACE)
+        reserved = [b64decode(each.data.get(POD_CIDR, "")).decode() for each in token_secrets.items]
+        pod_cidr = free_cidr(spec, {*reserved, *(node.spec.pod_cidr for node in nodes.items)})
+        data = {
             "token-id": token_id,
             "token-secret": secret,
-            "expiration": timestamps.format(SystemClock().now() + TOKEN_LIFE),
+            "expiration": timestamps.format(SystemClock().now() + TOKEN_TTL),
             "usage-bootstrap-authentication": "true",
             POD_CIDR: pod_cidr,
         }
         metadata = {"name": f"bootstrap-token-{token_id}"}
-        tree = {"metadata": metadata, "type": TOKEN_TYPE, "stringData": held}
+        tree = {"metadata": metadata, "type": TOKEN_TYPE, "stringData": data}
         await client.create(Secret, tree, NAMESPACE)
         await authorize_proxy(client, token_id, can_renew=True)
     certificates.require_cas(spec, is_running=True)

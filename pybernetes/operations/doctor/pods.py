@@ -47,17 +47,17 @@ async def run_probes(spec: ClusterSpec, more: Targets, *, has_dns: bool) -> dict
         node = await client.get(Node, spec.node_name(1))
         runtime = node.status.node_info.container_runtime_version.partition("://")[0]
         image = await asyncio.to_thread(_provide_image, spec, runtime)
-        trial = _Trial(connection, f"doctor-{secrets.token_hex(4)}", image)
+        probe_run = _ProbeRun(connection, f"doctor-{secrets.token_hex(4)}", image)
         try:
-            service, server_ip = await trial.serve(spec.node_name(spec.nodes))
+            service, server_ip = await probe_run.serve(spec.node_name(spec.nodes))
             targets = {"pod-to-pod": (server_ip, probe.PORT), "service": (service, probe.PORT)}
             if has_dns:
-                targets |= {"dns": (trial.name, 0), "api": (spec.kubernetes_address, 443)}
-            return await trial.probe(spec.node_name(1), {**targets, **more})
+                targets |= {"dns": (probe_run.name, 0), "api": (spec.kubernetes_address, 443)}
+            return await probe_run.probe(spec.node_name(1), {**targets, **more})
         finally:
             for kind in (Service, Pod):
                 await client.delete_collection_raw(
-                    kind.resource, NAMESPACE, label_selector=f"{LABEL}={trial.name}"
+                    kind.resource, NAMESPACE, label_selector=f"{LABEL}={probe_run.name}"
                 )
 
 
@@ -74,7 +74,7 @@ def _provide_image(spec: ClusterSpec, runtime: str) -> str:
     return pause.IMAGE
 
 
-class _Trial:
+class _ProbeRun:
     """The objects of one run. All have the label LABEL, with `name` as its value."""
 
     def __init__(self, connection: Connection, name: str, image: str) -> None:
@@ -179,5 +179,5 @@ def _has_ready_endpoint(endpoints: EndpointSlice) -> bool:
 
 def _message(pod: Pod) -> str:
     """Return the termination message of a pod's only container."""
-    ends = (each.state.terminated for each in pod.status.container_statuses)
-    return next((each.message for each in ends if each), "")
+    terminations = (each.state.terminated for each in pod.status.container_statuses)
+    return next((each.message for each in terminations if each), "")

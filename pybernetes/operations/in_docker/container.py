@@ -56,8 +56,8 @@ class Container:
 
     def inspect(self) -> dict[str, Any] | None:
         """Return Docker's description of the container; None if there is none."""
-        done = engine.attempt("container", "inspect", self.name)
-        return json.loads(done.stdout)[0] if done.returncode == 0 else None
+        result = engine.attempt("container", "inspect", self.name)
+        return json.loads(result.stdout)[0] if result.returncode == 0 else None
 
     def is_running(self) -> bool:
         """Return whether the container runs."""
@@ -65,11 +65,11 @@ class Container:
             shutil.which("docker") and (found := self.inspect()) and found["State"]["Running"]
         )
 
-    def replace(self, wanted: str) -> None:
+    def replace(self, image_name: str) -> None:
         """Create the container, unless it exists and has this image. The volume is kept."""
         found = self.inspect()
         if found is not None:
-            if found["Config"]["Image"] == wanted:
+            if found["Config"]["Image"] == image_name:
                 return
             if found["State"]["Running"]:
                 print("The image has changed: restarting the cluster and its pods.", flush=True)
@@ -84,7 +84,7 @@ class Container:
             f"--volume={self.name}:{VOLUME}",
             f"--publish={LOOPBACK}::{tunnel.PORT}",
             *(f"--env={DATA_VARIABLE}={DATA}", f"--env={tunnel.TOKEN_VARIABLE}"),
-            *("--entrypoint=python3", wanted, "-m", f"{__package__}.agent"),
+            *("--entrypoint=python3", image_name, "-m", f"{__package__}.agent"),
         )
         image.remove_unused([found["Config"]["Image"]] if found else [])
 
@@ -95,9 +95,9 @@ class Container:
         self._run_privileged("start", self.name)
 
     def _run_privileged(self, *arguments: str) -> None:
-        done = engine.attempt(*arguments)
-        if done.returncode != 0:
-            error = done.stderr.strip().partition("\n")[0]
+        result = engine.attempt(*arguments)
+        if result.returncode != 0:
+            error = result.stderr.strip().partition("\n")[0]
             refusal = Restriction(
                 f"Docker cannot {arguments[0]} a privileged container: {error}",
                 "use an engine that allows `docker run --privileged`, or on Linux run `pybernetes"

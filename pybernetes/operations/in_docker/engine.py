@@ -42,10 +42,10 @@ def attempt(
 
 def docker(*arguments: str, stdin: IO[bytes] | None = None, stdout: IO[bytes] | None = None) -> str:
     """Run `docker`; return its output. Raises ClusterError if it fails."""
-    done = attempt(*arguments, stdin=stdin, stdout=stdout)
-    if done.returncode != 0:
-        raise ClusterError(f"docker {arguments[0]}: {done.stderr.strip()}")
-    return (done.stdout or "").strip()
+    result = attempt(*arguments, stdin=stdin, stdout=stdout)
+    if result.returncode != 0:
+        raise ClusterError(f"docker {arguments[0]}: {result.stderr.strip()}")
+    return (result.stdout or "").strip()
 
 
 def has(kind: str, name: str) -> bool:
@@ -59,8 +59,8 @@ def require() -> None:
     endpoint = os.environ.get("DOCKER_HOST") or docker("context", "inspect", template)
     if remote := of_endpoint(endpoint):
         raise _refusal(remote)
-    done = attempt("info", "--format={{json .}}")
-    if restriction := of_info(json.loads(done.stdout or "{}"), done.stderr.strip(), endpoint):
+    result = attempt("info", "--format={{json .}}")
+    if restriction := of_info(json.loads(result.stdout or "{}"), result.stderr.strip(), endpoint):
         raise _refusal(restriction)
 
 

@@ -46,12 +46,12 @@ class Forwarder:
             first = await asyncio.wait_for(reader.readline(), FIRST_REPORT_TIMEOUT_S)
             if not first:
                 raise ConnectionError("the container has closed the connection")
-            await self._follow(first)
+            await self._apply_report(first)
             print("ready", flush=True)
             os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
             async for line in reader:
                 try:
-                    await self._follow(line)
+                    await self._apply_report(line)
                 except (OSError, ClusterError) as error:  # on a full disk, ports keep working
                     print(error, file=sys.stderr)
 
@@ -68,7 +68,7 @@ class Forwarder:
             writer.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             await tunnel.join((reader, writer), await self._connect(port))
 
-    async def _follow(self, line: bytes) -> None:
+    async def _apply_report(self, line: bytes) -> None:
         report = json.loads(line)
         if report["files"] != self._files:
             self._copy(report["files"])

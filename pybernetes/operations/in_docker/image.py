@@ -95,9 +95,9 @@ def _build(image: str, directory: str, values: list[str]) -> None:
         *(f"--file={directory}/{BUILD_FILES[0]}", directory),
     )
     # Without a deadline: it downloads a few hundred megabytes.
-    done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
-    if done.returncode != 0:
-        last = done.stdout.decode(errors="replace").strip().splitlines()[-ERROR_LINES:]
+    result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    if result.returncode != 0:
+        last = result.stdout.decode(errors="replace").strip().splitlines()[-ERROR_LINES:]
         failure = Restriction(
             "The build needs the base image's registry and PyPI",
             "set HTTPS_PROXY, or choose an image with Python 3.11 or newer and pip with"

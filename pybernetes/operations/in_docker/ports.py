@@ -29,19 +29,19 @@ def is_free(port: int) -> bool:
     return False
 
 
-def choose(usual: int, earlier: int | None, taken: Collection[int]) -> int:
+def choose(default: int, previous: int | None, taken: Collection[int]) -> int:
     """Return a free port: the previous one, the default, or a later one. Raises ClusterError."""
-    first = port_on_host(usual)
-    candidates: list[int] = [earlier or usual, usual, *range(first, first + ALTERNATIVES)]
+    first = port_on_host(default)
+    candidates: list[int] = [previous or default, default, *range(first, first + ALTERNATIVES)]
     for port in candidates:
         if port not in taken and is_free(port):
             return port
     raise ClusterError(f"the ports from {first} to {first + ALTERNATIVES - 1} are all in use")
 
 
-def listen(port: int, earlier: int) -> socket.socket:
+def listen(port: int, previous: int) -> socket.socket:
     """Return the host's listener for a port of the container. Raises OSError."""
-    for each in (port, earlier, port_on_host(port)):
+    for each in (port, previous, port_on_host(port)):
         with suppress(OSError):
             return socket.create_server((LOOPBACK, each))
     return socket.create_server((LOOPBACK, 0))

@@ -106,8 +106,8 @@ def parse(text: bytes) -> Cluster:
         raise ValueError("must have at least one control-plane node")
     for index, node in enumerate(cluster.nodes):
         for key, value in labels(node).items():
-            if faults := (*names.qualified_name(key), *names.label_value(value)):
-                raise ValueError(f"nodes[{index}].labels: {key}={value}: {'; '.join(faults)}")
+            if problems := (*names.qualified_name(key), *names.label_value(value)):
+                raise ValueError(f"nodes[{index}].labels: {key}={value}: {'; '.join(problems)}")
     return cluster
 
 
@@ -173,23 +173,23 @@ def warnings(cluster: Cluster, image: str, *, is_privileged: bool) -> Iterator[s
     images = {"--image": image}
     if not image:
         images = {f"nodes[{i}].image": node.image for i, node in enumerate(cluster.nodes)}
-    for place, name in images.items():
+    for field, name in images.items():
         found = _IMAGE.fullmatch(name)
         if name and not (found and found[1] == KUBERNETES_MINOR):
-            yield f"{place} {name} is ignored: the cluster runs Kubernetes {KUBERNETES_MINOR}"
-    for place, value, why in (
+            yield f"{field} {name} is ignored: the cluster runs Kubernetes {KUBERNETES_MINOR}"
+    for field, value, reason in (
         ("featureGates", cluster.feature_gates, "feature gates cannot be changed"),
         ("runtimeConfig", cluster.runtime_config, "the set of APIs cannot be changed"),
     ):
-        yield from (f"{place}.{key} is ignored: {why}" for key in value)
-    for place, patches, program in (
+        yield from (f"{field}.{key} is ignored: {reason}" for key in value)
+    for field, patches, program in (
         ("kubeadmConfigPatches", cluster.kubeadm_config_patches, "kubeadm"),
         ("kubeadmConfigPatchesJSON6902", cluster.json_patches, "kubeadm"),
         ("containerdConfigPatches", cluster.containerd_config_patches, "containerd"),
         ("containerdConfigPatchesJSON6902", cluster.containerd_json_patches, "containerd"),
     ):
         if patches:
-            yield f"{place} is ignored: the cluster has no {program} of its own"
+            yield f"{field} is ignored: the cluster has no {program} of its own"
     if sum(node.role == CONTROL_PLANE for node in cluster.nodes) > 1:
         yield "several control-plane nodes share one API server and one store"
     networking = _networking_warnings(cluster.networking, is_privileged=is_privileged)
@@ -204,9 +204,9 @@ def _networking_warnings(networking: Networking, *, is_privileged: bool) -> Iter
     if networking.api_server_address not in ("", api_address(networking)):
         yield f"apiServerAddress {networking.api_server_address} is ignored: using {LOOPBACK}"
     usable = subnets(networking, is_privileged=is_privileged).values()
-    for place, cidr in (("pod", networking.pod_subnet), ("service", networking.service_subnet)):
+    for field, cidr in (("pod", networking.pod_subnet), ("service", networking.service_subnet)):
         if cidr and cidr not in usable:
-            yield f"{place}Subnet {cidr} is ignored: it needs root, and must be an IPv4 /16"
+            yield f"{field}Subnet {cidr} is ignored: it needs root, and must be an IPv4 /16"
     if networking.disable_default_cni:
         yield "disableDefaultCNI is ignored: the pod network is built in"
     if networking.kube_proxy_mode:
@@ -223,11 +223,11 @@ def _node_warnings(node: Node) -> Iterator[str]:
                 f" {mount.host_path} for {mount.container_path}"
             )
     for index, mapping in enumerate(node.extra_port_mappings):
-        place = f"extraPortMappings[{index}]"
+        field = f"extraPortMappings[{index}]"
         if mapping.protocol.upper() == "SCTP":
-            yield f"{place} is ignored: SCTP is not supported"
+            yield f"{field} is ignored: SCTP is not supported"
         elif mapping.listen_address not in ("", mapping.address):
-            yield f"{place}.listenAddress {mapping.listen_address} is ignored: using {LOOPBACK}"
+            yield f"{field}.listenAddress {mapping.listen_address} is ignored: using {LOOPBACK}"
     for index, patch in enumerate(node.kubeadm_config_patches):
         if not _labels_in(patch):
             yield f"kubeadmConfigPatches[{index}] is ignored: a patch may set only node-labels"

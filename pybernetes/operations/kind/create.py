@@ -25,7 +25,7 @@ SETTINGS = {
 """Environment variables for flags of `pybernetes up` that kind does not have."""
 
 
-def shape(name: str, cluster: config.Cluster, say: Callable[[str], None]) -> dict[str, Any]:
+def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) -> dict[str, Any]:
     """Return the fields of ClusterSpec for a config. Raises ClusterError."""
     names = config.node_names(name, cluster)
     roles: list[str] = [node.role for node in cluster.nodes]
@@ -34,7 +34,7 @@ def shape(name: str, cluster: config.Cluster, say: Callable[[str], None]) -> dic
             "name": names[index],
             "taints": [TAINT] if node.role == CONTROL_PLANE and "worker" in roles else [],
             "mirrors": index == roles.index(CONTROL_PLANE),
-            "port_mappings": list(_port_mappings(names[index], node, say)),
+            "port_mappings": list(_port_mappings(names[index], node, log)),
         }
         for index, node in enumerate(cluster.nodes)
     ]
@@ -54,7 +54,7 @@ def shape(name: str, cluster: config.Cluster, say: Callable[[str], None]) -> dic
     }
 
 
-def _port_mappings(name: str, node: config.Node, say: Callable[[str], None]) -> Iterator[list[Any]]:
+def _port_mappings(name: str, node: config.Node, log: Callable[[str], None]) -> Iterator[list[Any]]:
     """Yield address, host port, node port and protocol of each mapping that needs a route."""
     for each in node.extra_port_mappings:
         port = each.host_port if each.host_port > 0 else ports.free_port()
@@ -62,9 +62,9 @@ def _port_mappings(name: str, node: config.Node, say: Callable[[str], None]) -> 
         if protocol == "SCTP":
             continue
         if not ports.is_free(port, each.address, is_udp=protocol == "UDP"):
-            say(f"WARNING: hostPort {port} is in use or needs root: {name} cannot listen there")
+            log(f"WARNING: hostPort {port} is in use or needs root: {name} cannot listen there")
         else:
-            say(f" • Port {each.address}:{port}/{protocol} leads to {name}:{each.container_port}")
+            log(f" • Port {each.address}:{port}/{protocol} leads to {name}:{each.container_port}")
         # NodePorts and hostPorts already listen on 127.0.0.1.
         if (each.address, port) != (LOOPBACK, each.container_port):
             yield [each.address, port, each.container_port, protocol]

@@ -30,12 +30,12 @@ def target(explicit: str) -> Path:
     return next((each for each in files if each.exists()), files[-1])
 
 
-def merged(tree: Json, ours: Json) -> Json:
+def merged(tree: Json, added: Json) -> Json:
     """Return `tree` with the entries of `added`, which share one name, as the current context."""
-    name = ours["current-context"]
+    name = added["current-context"]
     rest = without(tree, name)
-    sections = {each: [*(rest.get(each) or ()), *ours[each]] for each in SECTIONS}
-    return {**ours, **rest, **sections, "current-context": name}
+    sections = {each: [*(rest.get(each) or ()), *added[each]] for each in SECTIONS}
+    return {**added, **rest, **sections, "current-context": name}
 
 
 def without(tree: Json, name: str) -> Json:
@@ -49,14 +49,14 @@ def without(tree: Json, name: str) -> Json:
     return rest
 
 
-def add(path: Path, ours: Json) -> None:
+def add(path: Path, added: Json) -> None:
     """Merge a cluster's entries into a file. Raises ClusterError, OSError."""
     if path.exists() and not path.is_file():  # such as /dev/null, which must not be replaced
-        path.write_bytes(_encode(ours))
+        path.write_bytes(_encode(added))
         return
     path.parent.mkdir(parents=True, exist_ok=True)
     with _locked(path):
-        _write(path, merged(read(path), ours))
+        _write(path, merged(read(path), added))
 
 
 def remove(path: Path, name: str) -> None:

@@ -29,8 +29,8 @@ async def _export(spec: ClusterSpec, directory: Path) -> list[str]:
         timeout=aiohttp.ClientTimeout(sock_connect=READ_TIMEOUT_S, sock_read=READ_TIMEOUT_S),
         raise_for_status=True,
     ) as session:
-        async with session.get("/api/v1/pods") as answer:
-            pods = (await answer.json())["items"]
+        async with session.get("/api/v1/pods") as response:
+            pods = (await response.json())["items"]
         for pod in pods:
             meta, status = pod["metadata"], pod["status"]
             name = "{namespace}_{name}_{uid}".format_map(meta)
@@ -40,11 +40,11 @@ async def _export(spec: ClusterSpec, directory: Path) -> list[str]:
                 if not each.get("containerID"):  # it has not started
                     continue
                 url = "/api/v1/namespaces/{namespace}/pods/{name}/log".format_map(meta)
-                folder = directory / pod["spec"]["nodeName"] / "pods" / name / each["name"]
-                file = folder / f"{each.get('restartCount', 0)}.log"
+                log_dir = directory / pod["spec"]["nodeName"] / "pods" / name / each["name"]
+                file = log_dir / f"{each.get('restartCount', 0)}.log"
                 try:
-                    async with session.get(url, params={"container": each["name"]}) as answer:
-                        await asyncio.to_thread(_write, file, await answer.read())
+                    async with session.get(url, params={"container": each["name"]}) as response:
+                        await asyncio.to_thread(_write, file, await response.read())
                 except aiohttp.ClientError as error:
                     problems.append(f"{name}: {error}")
     return problems

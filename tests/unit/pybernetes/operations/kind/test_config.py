@@ -13,13 +13,13 @@ def parse(text: str) -> config.Cluster:
 
 def test_nodes_are_named_and_tainted_as_by_kind() -> None:
     cluster = parse("nodes: [{role: worker}, {}, {role: worker}]")
-    nodes = create.shape("a", cluster, print)["kind_nodes"]
+    nodes = create.spec_fields("a", cluster, print)["kind_nodes"]
     assert [(each["name"], each["taints"], each["mirrors"]) for each in nodes] == [
         ("a-worker", [], False),
         ("a-control-plane", [create.TAINT], True),
         ("a-worker2", [], False),
     ]
-    assert create.shape("a", parse("nodes:"), print)["kind_nodes"][0]["taints"] == []
+    assert create.spec_fields("a", parse("nodes:"), print)["kind_nodes"][0]["taints"] == []
 
 
 @pytest.mark.parametrize("name", ["A", "../a", "a-", "a" * 39])
@@ -44,7 +44,7 @@ nodes:
         "ingress-ready": "true",
         "ssd": "true",
     }
-    (node,) = create.shape("a", cluster, print)["kind_nodes"]
+    (node,) = create.spec_fields("a", cluster, print)["kind_nodes"]
     assert node["port_mappings"] == [["127.0.0.1", 8443, 443, "TCP"]]
     assert list(config.warnings(cluster, f"kindest/node:{VERSION}", is_privileged=False)) == []
 

@@ -20,7 +20,7 @@ kind: Cluster
 apiVersion: kind.x-k8s.io/v1alpha4
 nodes: [{{extraPortMappings: [{{containerPort: 53, hostPort: {port}, protocol: {protocol}}}]}}]
 """
-        create.shape("a", config.parse(text.encode()), messages.append)
+        create.spec_fields("a", config.parse(text.encode()), messages.append)
     assert messages == [
         f"WARNING: hostPort {port} is in use or needs root: a-control-plane cannot listen there"
     ]
