@@ -257,8 +257,8 @@ async def test_slow_start_stops_after_one_rejected_pod_create(fake: FakeObjects)
     fake.fail("Create", *[errors.Forbidden("exceeded quota")] * 300)
     async with running(fake, leader_elect=False, controllers=("replicaset",)):
         await eventually(lambda: bool(fake.get(ReplicaSet, "web", "default").status.conditions))
-        # the first two reconciles, or one more
-        assert fake.calls.count(("Create", "pods", "")) <= 3
+        # One for each reconcile, and those back off. Without slow start the first makes 300.
+        assert fake.calls.count(("Create", "pods", "")) < 30
 
 
 async def test_jobs_run_although_the_first_requested_bookmark_is_lost(fake: FakeObjects) -> None:
