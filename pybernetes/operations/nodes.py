@@ -4,5 +4,5 @@ from pybernetes.api.core_v1 import Node
 
 
 def is_ready(node: Node) -> bool:
-    """Say whether a Node's agent is running."""
+    """Return whether a Node's Ready condition is True."""
     return any((each.type, each.status) == ("Ready", "True") for each in node.status.conditions)

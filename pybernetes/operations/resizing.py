@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 
 
 def resize(spec: ClusterSpec, running: int, supervisor: int) -> ClusterSpec:
-    """Have the supervisor start or end node agents; return the cluster as it will be.
+    """Make the supervisor start or stop node agents; return the new spec.
 
-    `running` is how many there are. Raises ClusterError.
+    `running` is the current number of nodes. Raises ClusterError.
     """
     listening = listeners(replace(spec, nodes=running))
     spec = replace(spec, ports=ports.choose(spec, listening))
@@ -31,14 +31,14 @@ def resize(spec: ClusterSpec, running: int, supervisor: int) -> ClusterSpec:
 
 
 def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
-    """Remove what is left of nodes whose agents have ended, here and in the API.
+    """Clean up the stopped nodes, on the host and in the API.
 
-    Their pods run elsewhere then; their volumes are kept for when they come back. What an
-    interruption leaves undone here, `down` does. Raises ClusterError.
+    Their pods are then rescheduled; their volumes are kept in case the nodes return. If this is
+    interrupted, `down` finishes the cleanup of the host. Raises ClusterError.
     """
     if not numbers:
         return
-    import asyncio  # most calls of `up` need none
+    import asyncio  # most runs of `up` do not need it
 
     from pybernetes.client import KubeconfigError
 

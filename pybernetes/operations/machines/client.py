@@ -41,7 +41,7 @@ class Client:
     async def call(
         self, method: Callable[..., Awaitable[T]], request: Any, retry_s: float, wait_s: float = 0
     ) -> T:
-        """Call a method of `stub`, again and on other servers for `retry_s` while that may help.
+        """Call a method of `stub`, retrying transient errors on other servers for `retry_s`.
 
         The server may take `wait_s` longer than usual. Raises ApiError.
         """
@@ -74,7 +74,7 @@ def all_servers(spec: ClusterSpec) -> str:
 
 
 def report(spec: ClusterSpec) -> pb.Report:
-    """Return what a machine says about itself."""
+    """Return this machine's status report."""
     found = pb.Report(
         address=spec.api_address,
         version=pybernetes.__version__,
@@ -112,7 +112,10 @@ def _new_public_key(certificate: Path) -> bytes:
 
 
 def save(spec: ClusterSpec, request: pb.SyncRequest, reply: pb.SyncReply) -> None:
-    """Write what a reply has: the CA, its certificates, and the phase last. Raises OSError."""
+    """Write a reply's files: the CA, the certificates, and the rotation phase last.
+
+    Raises OSError.
+    """
     names = (name for name in request.certificates if name in reply.certificates)
     for name in sorted(names, key=lambda name: (name != CA, name == plan.ROTATION)):
         path, content = spec.pki / name, reply.certificates[name]

@@ -22,7 +22,7 @@ TEXT_MAX: Final = 64
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """What a machine says about itself; see protos/pybernetes/rpc/machines/v1.proto."""
+    """A machine's status report; see protos/pybernetes/rpc/machines/v1.proto."""
 
     address: str = ""
     api_port: int = 0
@@ -47,9 +47,9 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     report: Report = Report()
     removed_at: str = ""
     epoch: int = 0
-    """In which it last joined."""
+    """The epoch in which the machine last joined."""
     unfenced: str = ""
-    """The address of its Machines service, until that has been told of a higher epoch."""
+    """The address of its Machines service, until that has acknowledged a higher epoch."""
 
     @property
     def role(self) -> str:
@@ -81,7 +81,7 @@ def id_of(secret: str) -> str:
 
 
 def present(machines: Machines) -> dict[str, Machine]:
-    """Return those that have not been removed, by ID, in the order of their names."""
+    """Return the machines that have not been removed, by ID, sorted by name."""
     found = ((id, each) for id, each in machines.items() if each.state != REMOVED)
     return dict(sorted(found, key=lambda item: item[1].name))
 
@@ -231,7 +231,7 @@ def cancel_leaving(machines: Machines, id: str) -> Changes:
 
 
 def forget(machines: Machines, id: str, now: str) -> Changes:
-    """Return the changes that leave only a note that a machine was removed."""
+    """Return the changes that replace a machine's record with a tombstone."""
     removed = [other for other, each in machines.items() if each.state == REMOVED and other != id]
     removed.sort(key=lambda other: machines[other].removed_at, reverse=True)
     machine = machines[id]

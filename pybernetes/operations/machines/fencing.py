@@ -37,7 +37,7 @@ def credentials(spec: ClusterSpec) -> TlsFiles:
 
 
 def holds_keys(context: Context) -> bool:
-    """Return whether a caller has that certificate."""
+    """Return whether the caller has the certificate of a control-plane machine."""
     return peer_identity(context) == Identity(plan.MACHINE_USER, ("system:masters",))
 
 
@@ -50,7 +50,7 @@ class Fence:
             number=max(spec.epoch, spec.fenced_epoch),
             server=spec.fenced_by or local.own_server(spec),
         )
-        """The highest epoch that it knows of."""
+        """The highest epoch that this machine has observed."""
 
     def respond(self, request: pb.FenceRequest, context: Context) -> pb.FenceReply:
         """Handle another machine's call. Raises Forbidden."""
@@ -60,7 +60,7 @@ class Fence:
         return pb.FenceReply(epoch=self.known)
 
     async def exchange(self, servers: Iterable[str], removed: Iterable[str]) -> set[str]:
-        """Call some machines at once; return those that now know of this epoch."""
+        """Call these machines concurrently; return those that acknowledge this epoch."""
         reached: set[str] = set()
 
         async def call(server: str, *, is_removed: bool) -> None:

@@ -39,12 +39,12 @@ class RefusedError(ClusterError):
 
 @dataclass(frozen=True, slots=True)
 class Invitation:
-    """Where and how a machine joins."""
+    """The server, token and timeout of a join."""
 
     host: str
     port: int
     token: Token | None
-    """None for a machine that the cluster knows."""
+    """None for a machine that rejoins."""
     timeout_s: float
 
     @property
@@ -54,7 +54,7 @@ class Invitation:
 
 
 def join(spec: ClusterSpec, invitation: Invitation, given: frozenset[str]) -> None:
-    """Register, and save all that `up` needs. The fields in `given` override the cluster's.
+    """Register, and save the files that `up` needs. The fields in `given` override the cluster's.
 
     Raises ClusterError, OSError.
     """
@@ -166,7 +166,7 @@ async def _join(
 
 
 def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
-    """If the cluster has been restored, end the old control plane and keep its data and keys."""
+    """If the cluster was restored, stop the old control plane and keep its data and keys."""
     if epoch < max(spec.epoch, spec.fenced_epoch):
         raise RefusedError(f"{target} is from before the cluster was restored; join a current one")
     if epoch == spec.epoch or spec.worker:

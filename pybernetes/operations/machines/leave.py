@@ -23,14 +23,15 @@ PROBE_TIMEOUT_S: Final = 1.0
 
 
 async def announce(spec: ClusterSpec, *, has_stopped: bool) -> None:
-    """Tell the cluster that this machine leaves. Raises ApiError, OSError."""
+    """Notify the cluster that this machine is leaving. Raises ApiError, OSError."""
     known = [spec.fenced_by] if spec.fenced_by else local.read_servers(local.servers_file(spec))
     others = [each for each in known if spec.worker or each != local.own_server(spec)]
     request = pb.LeaveRequest(secret=local.secret(spec), has_stopped=has_stopped)
     async with calls.connect(",".join(others or known), spec.pki / calls.CA) as client:
         try:
             await client.call(client.stub.Leave, request, RETRY_S)
-        except Unauthorized:  # the cluster does not know it, so there is nothing to remove
+        # the cluster has no record of this machine, so there is nothing to remove
+        except Unauthorized:
             return
 
 
@@ -71,7 +72,7 @@ async def remove(spec: ClusterSpec, name: str, *, force: bool) -> None:
 
 
 async def _is_running(client: ObjectsClient, name: str, node_ip: str) -> bool:
-    """Try its node agent's port: a Node is still Ready long after its machine has died."""
+    """Probe the node agent's port: a Node stays Ready long after its machine has died."""
     try:
         port = (await client.get(Node, name)).status.daemon_endpoints.kubelet_endpoint.port
         address = (node_ip, port)

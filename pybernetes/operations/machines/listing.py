@@ -40,7 +40,7 @@ def observe(spec: ClusterSpec) -> Json:
 
 
 def is_healthy(found: Json) -> bool:
-    """Say whether the result of `observe` has only Ready machines."""
+    """Return whether all machines in the result of `observe` are Ready."""
     return "machines" in found and all(each["state"] == "Ready" for each in found["machines"])
 
 

@@ -109,7 +109,7 @@ def require_no_store_peers(spec: ClusterSpec) -> None:
 
 
 def fenced_text(spec: ClusterSpec) -> str:
-    """Return what `up` and `status` say on a fenced machine."""
+    """Return the message of `up` and `status` on a fenced machine."""
     return (
         f"{spec.machine} has stopped its control plane, because the cluster was restored or"
         " recovered on another machine. Its pods and data are kept. To rejoin, run:\n\n"
@@ -118,7 +118,7 @@ def fenced_text(spec: ClusterSpec) -> str:
 
 
 def rejoin_command(server: str) -> str:
-    """Return what a control-plane machine of an earlier epoch runs to join `server`."""
+    """Return the command with which a fenced control-plane machine rejoins `server`."""
     address = shlex.quote(server.removesuffix(f":{MACHINES_PORT}"))
     return f"pybernetes join {address} --control-plane"
 
@@ -143,5 +143,5 @@ def new_cluster_id() -> str:
 
 
 def default_name() -> str:
-    """Return the name of a machine whose user gives none."""
+    """Return the default machine name: the host name."""
     return socket.gethostname().lower()

@@ -12,14 +12,14 @@ MEMBERS_MIN: Final = 3
 
 
 def would_lose_quorum(own: str, is_healthy: Mapping[str, bool]) -> bool:
-    """Say whether the member `own` is needed for a quorum that the others could have kept."""
+    """Return whether stopping the healthy member `own` would lose the store's quorum."""
     quorum = len(is_healthy) // 2 + 1
     is_needed = is_healthy.get(own, False) and sum(is_healthy.values()) <= quorum
     return len(is_healthy) >= MEMBERS_MIN and is_needed
 
 
 def require_spare_member(spec: ClusterSpec) -> None:
-    """Raise ClusterError if the API would stop with this machine's store member."""
+    """Raise ClusterError if stopping this machine's store member would lose quorum."""
     servers, own = local.read_servers(local.servers_file(spec)), local.own_server(spec)
     if len(servers) < MEMBERS_MIN:
         return

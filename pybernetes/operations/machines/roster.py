@@ -63,9 +63,9 @@ async def read(client: ObjectsClient) -> Machines:
 
 
 async def change(client: ObjectsClient, decide: Callable[[Machines], Changes]) -> Machines:
-    """Apply what `decide` returns for the current records, atomically; return the new records.
+    """Atomically apply the changes that `decide` returns; return the new records.
 
-    Raises ApiError, and what `decide` raises.
+    Raises ApiError, and any error of `decide`.
     """
     while True:
         secret = await _get(client)

@@ -31,7 +31,7 @@ from .service import Service
 
 REQUEST_BYTES_MAX: Final = 64 << 10
 API_TIMEOUT_S: Final = 5.0
-"""Shorter than the clients' timeout, so that they learn the cause."""
+"""Shorter than the clients' timeout, so that they receive the cause."""
 DRAIN_S: Final = 1.0
 ROLE_LABEL: Final = "node-role.kubernetes.io/control-plane"
 
@@ -69,7 +69,7 @@ async def start(
 
 
 async def start_fenced(spec: ClusterSpec, tasks: asyncio.TaskGroup) -> run.Service:
-    """Serve only the news of a higher epoch. Raises OSError."""
+    """Serve only Fence, which reports the higher epoch. Raises OSError."""
     rpc, running = await _listen(spec, fencing.Fenced(spec), tasks, lambda: None)
     rpc.set_serving(True)
     return running
@@ -78,7 +78,7 @@ async def start_fenced(spec: ClusterSpec, tasks: asyncio.TaskGroup) -> run.Servi
 async def _listen(
     spec: ClusterSpec, service: MachinesServicer, tasks: asyncio.TaskGroup, wake: Callable[[], None]
 ) -> tuple[RpcServer, run.Service]:
-    """`wake` ends the calls that wait, when the process stops."""
+    """Start the server. On shutdown, `wake` ends the long polls."""
     tls = fencing.credentials(spec)
     rpc = RpcServer(local.own_server(spec), tls, receive_max=REQUEST_BYTES_MAX)
     add_MachinesServicer_to_server(service, rpc.server)
@@ -105,7 +105,7 @@ async def _listen(
 
 
 async def _label_node(client: ObjectsClient, name: str) -> None:
-    """Give this machine's Node its role whenever it lacks it; a node may not set that label."""
+    """Keep the role label on this machine's Node; a node may not set that label itself."""
     nodes = Informer(client, Node, field_selector=f"metadata.name={name}", rng=random.Random())
     changed = asyncio.Event()
     nodes.add_handler(lambda _old, _new: changed.set())

@@ -100,7 +100,7 @@ class Service(MachinesServicer):
         return self._fence.respond(request, context)
 
     def wake(self) -> None:
-        """Let waiting Sync calls look for news."""
+        """Wake the waiting Sync calls, so that they check for changes."""
         self._changed.set()
         self._changed = asyncio.Event()
 
@@ -165,7 +165,7 @@ class Service(MachinesServicer):
         return reply
 
     async def Sync(self, request: pb.SyncRequest, context: Context) -> pb.SyncReply:
-        """Record a report, and wait until there is something new for the machine."""
+        """Record a report, and wait until there is an update for the machine."""
         id, machines = await self._authenticate(request.secret)
         is_behind = request.epoch < self._spec.epoch and machines[id].is_control_plane
         if machines[id].state != core.REMOVED and (is_behind or request.epoch > self._spec.epoch):
@@ -229,7 +229,7 @@ class Service(MachinesServicer):
         return reply
 
     def _servers_of(self, machines: Machines) -> list[pb.Server]:
-        """Just after a restore, the cached roster may still have those of the earlier epoch."""
+        """Return this epoch's servers. After a restore, the cached roster may have older ones."""
         reports = (it.report for it in core.servers(machines) if it.epoch == self._spec.epoch)
         return [
             pb.Server(api=f"{it.address}:{it.api_port}", machines=f"{it.address}:{it.port}")

@@ -23,10 +23,9 @@ class Token:
     id: str
     secret: str
     fingerprint: str
-    """Of the cluster's CA."""
+    """The fingerprint of the cluster's CA."""
 
     def __str__(self) -> str:
-        """Return its text."""
         return f"{self.id}.{self.secret}.{self.fingerprint}"
 
 

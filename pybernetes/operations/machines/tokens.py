@@ -29,7 +29,7 @@ CONTROL_PLANE, WORKER = "control-plane", "worker"
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """What the cluster knows of a token."""
+    """The stored record of a token."""
 
     id: str
     role: str
@@ -38,7 +38,7 @@ class Stored:
 
     @property
     def has_expired(self) -> bool:
-        """Whether it is no longer valid. One with a damaged expiration is not."""
+        """Whether the token has expired. A damaged expiration counts as expired."""
         try:
             return timestamps.parse(self.expiration) <= SystemClock().now()
         except ValueError:
@@ -77,7 +77,7 @@ async def revoke(client: ObjectsClient, id: str) -> None:
 async def check(
     client: ObjectsClient, spec: ClusterSpec, text: str, *, is_control_plane: bool
 ) -> None:
-    """Return if a token admits a machine in this role. Raises ApiError."""
+    """Raise ApiError unless the token admits a machine in this role."""
     unknown = Unauthorized("the token is unknown: it was revoked, has expired, or is mistyped")
     try:
         token = token_text.parse(text)
@@ -110,7 +110,7 @@ def _stored(secret: Secret) -> Stored:
 
 
 def _fingerprints(spec: ClusterSpec) -> list[str]:
-    """Return those of the trusted CAs, the signing one first."""
+    """Return the fingerprints of the trusted CAs, the signing one first."""
     return list(token_text.by_fingerprint((spec.pki / "ca.crt").read_bytes()))
 
 

@@ -20,7 +20,7 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
         worker
     )  # first: the files that are read next may be newer, but never older
     is_ahead = _serial(files.get(plan.ROTATION, b"")) == state.serial + 1
-    if files.get(CA) and (state.files or is_ahead):  # one that joins cannot wait
+    if files.get(CA) and (state.files or is_ahead):  # a joining worker has no CA, and cannot wait
         return {}  # this machine is about to install the phase
     bundle = (worker.pki / CA).read_bytes()
     replaced = {} if files.get(CA) == bundle else {CA: bundle}

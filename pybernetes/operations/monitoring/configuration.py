@@ -20,9 +20,9 @@ ALERTS: Final = "rules/pybernetes.yml"
 PROVISIONING: Final = "grafana/provisioning"
 DASHBOARDS: Final = "grafana/dashboards"
 INTERVAL: Final = "15s"
-"""Of scrapes, rule evaluation and service discovery."""
+"""The interval of scrapes, rule evaluation and service discovery."""
 GRAFANA_HOME: Final = "/usr/share/grafana"
-"""Where Grafana's packages put it."""
+"""The installation directory of Grafana's packages."""
 HEADER: Final = (
     "# Written by `pybernetes monitoring`, which does not replace it once you edit it.\n"
 )

@@ -1,4 +1,4 @@
-"""Writes files into a user's directory, and replaces only what an earlier run wrote there."""
+"""Writes files into a user's directory, replacing only the unedited files of an earlier run."""
 
 import hashlib
 import os
@@ -12,7 +12,7 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.component.files import replace_file
 
 RECORD: Final = ".pybernetes-monitoring.json"
-"""The SHA-256 digests that each file may have if nobody has edited it."""
+"""The SHA-256 digests that each file may have if it is unedited."""
 SPECIAL: Final = "$*?[\\"
 
 
@@ -43,7 +43,7 @@ class Directory:
             raise ClusterError(f"{path / RECORD} is damaged ({error}); use a new DIR") from None
 
     def check(self, names: Iterable[str]) -> None:
-        """Raise ClusterError if a file of the user's is in the way of one of these."""
+        """Raise ClusterError if writing these files would overwrite one of the user's."""
         new = [name for name in names if name not in self._digests]
         # `replace_file` writes to NAME.partial first.
         wanted = (self._path / f"{name}{suffix}" for name in new for suffix in ("", ".partial"))

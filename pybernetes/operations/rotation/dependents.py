@@ -1,4 +1,4 @@
-"""Finds what still depends on the old keys, as far as the API shows it. Pure."""
+"""Finds the objects that still depend on the old keys, as far as the API shows them. Pure."""
 
 import base64
 import hashlib
@@ -36,7 +36,7 @@ def key_id(state: State) -> str:
 
 
 def has_old_token(secret: Secret, new_key_id: str) -> bool:
-    """Say whether a token Secret holds a token that another key has signed."""
+    """Return whether a token Secret holds a token that another key signed."""
     with suppress(ValueError, KeyError, TypeError):  # no token yet, or not a JWT
         header = base64.b64decode(secret.data["token"]).partition(b".")[0]
         return bool(orjson.loads(base64.urlsafe_b64decode(header + b"=="))["kid"] != new_key_id)
@@ -44,7 +44,7 @@ def has_old_token(secret: Secret, new_key_id: str) -> bool:
 
 
 def has_agent(node: Node) -> bool:
-    """Say whether one of our node agents has registered a Node, and runs real pods on it."""
+    """Return whether a Node belongs to a Pybernetes node agent, and is not simulated."""
     meta = node.metadata
     return node_labels.SIMULATED not in meta.labels and local_volumes.ROOT in meta.annotations
 
@@ -67,7 +67,10 @@ def find(
     secrets: Sequence[Secret],
     now: datetime,
 ) -> Iterator[str]:
-    """Yield a sentence for each kind of dependent. `own_nodes` get certificates from us."""
+    """Yield a sentence for each kind of dependent.
+
+    The rotation reissues `own_nodes`' certificates.
+    """
     assert state.phase == SIGN
     since = timestamps.parse(state.since)
     if CA in state.keys:

@@ -26,10 +26,10 @@ def begin(spec: ClusterSpec, state: State, keys: tuple[str, ...]) -> State:
 
 
 def install(spec: ClusterSpec, state: State | None = None) -> State:
-    """Install a phase unless this machine has a later one, and reissue what that outdates.
+    """Install a phase unless this machine has a later one, and reissue outdated certificates.
 
-    Without `state`, it only completes an interrupted installation. Returns the machine's state
-    with its files. Raises ClusterError, OSError.
+    Without `state`, it only completes an interrupted installation. Returns the machine's state with
+    its files. Raises ClusterError, OSError.
     """
     with certificates.locked(spec):
         if state is not None and state.serial > rotation_state.load(spec).serial:

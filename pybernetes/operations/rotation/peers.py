@@ -1,4 +1,4 @@
-"""The other machines of a cluster, as a rotation sees them. A single machine has none."""
+"""Synchronizes a rotation with the cluster's other machines. A single machine has none."""
 
 import asyncio
 from base64 import b64decode, b64encode
@@ -50,7 +50,7 @@ class Peers:
         return list(core.present(machines).values())
 
     async def _publish(self, state: State) -> State:
-        """Replace what is older, missing or forged. Raises Conflict if it has just changed."""
+        """Replace an older, missing or forged phase. Raises Conflict on a concurrent change."""
         metadata = {"name": NAME, "namespace": NAMESPACE}
         try:
             secret = await self._client.get(Secret, NAME, NAMESPACE)
