@@ -82,7 +82,7 @@ def _join(arguments: argparse.Namespace) -> int:
         from pybernetes.operations.machines import join
 
         host, port = arguments.server
-        invitation = join.Invitation(host, port, token, arguments.timeout)
+        invitation = join.JoinOptions(host, port, token, arguments.timeout)
         try:
             join.join(spec, invitation, frozenset(given if is_new else SPEC_FIELDS))
         except (ClusterError, OSError) as error:

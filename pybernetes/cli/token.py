@@ -56,9 +56,9 @@ def _as_admin(spec: ClusterSpec, work: Callable[["ObjectsClient"], Awaitable[T]]
 
 
 def _bootstrap(arguments: argparse.Namespace) -> int:
-    from pybernetes.operations.joining import invite
+    from pybernetes.operations.joining import create_bootstrap_kubeconfig
 
-    print(run_async(invite(control_plane(arguments))), end="")
+    print(run_async(create_bootstrap_kubeconfig(control_plane(arguments))), end="")
     return 0
 
 

@@ -56,7 +56,7 @@ PROXY_RENEWER: Final = "pybernetes:proxy-certificate-renewer"
 PROXY_ROLES: Final = ("system:node-proxier", "system:auth-delegator")
 
 
-async def invite(spec: ClusterSpec) -> str:
+async def create_bootstrap_kubeconfig(spec: ClusterSpec) -> str:
     """Create a bootstrap token and its RBAC bindings; return the kubeconfig for one new node.
 
     The kubeconfig also has the node's addresses. Raises ApiError, ClusterError.

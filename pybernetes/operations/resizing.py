@@ -44,14 +44,14 @@ def remove_nodes(spec: ClusterSpec, numbers: Sequence[int]) -> None:
 
     cleanup.clean_nodes(spec, numbers)
     try:
-        asyncio.run(_forget(spec, [spec.node_name(number) for number in numbers]))
+        asyncio.run(_delete_from_api(spec, [spec.node_name(number) for number in numbers]))
     except (ApiError, KubeconfigError) as error:
         raise ClusterError(
             f"cannot delete the Node objects of the removed nodes: {error}"
         ) from error
 
 
-async def _forget(spec: ClusterSpec, names: Sequence[str]) -> None:
+async def _delete_from_api(spec: ClusterSpec, names: Sequence[str]) -> None:
     from pybernetes.client.connect import connect
 
     async with connect(spec.kubeconfig) as client:

@@ -50,8 +50,8 @@ class Client:
         while True:
             try:
                 return await method(request, timeout=CALL_TIMEOUT_S + wait_s)
-            except grpc.aio.AioRpcError as broken:
-                error = api_error(broken)
+            except grpc.aio.AioRpcError as rpc_error:
+                error = api_error(rpc_error)
                 if not isinstance(error, Unavailable | Timeout):
                     raise error from None
                 fail_over(self._channel)

@@ -99,10 +99,10 @@ def register(machines: Machines, id: str, own: Machine) -> Changes:
     for other, each in present(machines).items():
         if other == id or each.epoch >= own.epoch:
             continue
-        is_here = each.report.address == own.report.address
-        is_server = each.is_control_plane and not is_here
+        is_same_address = each.report.address == own.report.address
+        is_server = each.is_control_plane and not is_same_address
         unfenced = f"{each.report.address}:{each.report.port}" if is_server else ""
-        if is_here or each.name == own.name:
+        if is_same_address or each.name == own.name:
             changes[other] = Machine(name=each.name, state=REMOVED, unfenced=unfenced)
         elif is_server:
             changes[other] = replace(each, state=MUST_REJOIN, unfenced=unfenced)
@@ -137,35 +137,40 @@ def check_report(report: Report, *, is_control_plane: bool) -> None:
 
 
 def admit(
-    machines: Machines, id: str, wanted: Machine, nodes: Mapping[str, int], *, is_node: bool = False
+    machines: Machines,
+    id: str,
+    requested: Machine,
+    nodes: Mapping[str, int],
+    *,
+    is_node: bool = False,
 ) -> Machine:
     """Return the record of a machine that joins, perhaps again. Raises ApiError.
 
     `nodes` has the subnet of every Node by its name; 0 if it has none in the pod network.
     `is_node`: the caller has the client certificate of the Node with its name.
     """
-    if problems := machine_name_problems(wanted.name):
-        raise BadRequest(f"--machine-name: Invalid value: {wanted.name!r}: {problems[0]}")
-    check_report(wanted.report, is_control_plane=wanted.is_control_plane)
+    if problems := machine_name_problems(requested.name):
+        raise BadRequest(f"--machine-name: Invalid value: {requested.name!r}: {problems[0]}")
+    check_report(requested.report, is_control_plane=requested.is_control_plane)
     others = [each for other, each in present(machines).items() if other != id]
-    _require_unique(wanted, others)
-    if (known := machines.get(id)) is not None:
-        return _readmit(known, wanted)
+    _require_unique(requested, others)
+    if (recorded := machines.get(id)) is not None:
+        return _readmit(recorded, requested)
     # A machine that joined after a restored backup was taken has registered its Node again.
-    is_own_node = is_node and nodes.get(wanted.name) == wanted.subnet
-    if wanted.name in nodes and not is_own_node:
+    is_own_node = is_node and nodes.get(requested.name) == requested.subnet
+    if requested.name in nodes and not is_own_node:
         raise Conflict(
-            f"the cluster already has a Node named {wanted.name}; delete it if this machine"
+            f"the cluster already has a Node named {requested.name}; delete it if this machine"
             " replaces it, or use another --machine-name"
         )
-    taken = [subnet for name, subnet in nodes.items() if name != wanted.name]
-    subnet = free_subnet(wanted.subnet, others, taken)
-    return replace(wanted, state=JOINING, subnet=subnet)
+    taken = [subnet for name, subnet in nodes.items() if name != requested.name]
+    subnet = free_subnet(requested.subnet, others, taken)
+    return replace(requested, state=JOINING, subnet=subnet)
 
 
-def _require_unique(wanted: Machine, others: Iterable[Machine]) -> None:
+def _require_unique(requested: Machine, others: Iterable[Machine]) -> None:
     for other in others:
-        if wanted.name in other.node_names or other.report.address == wanted.report.address:
+        if requested.name in other.node_names or other.report.address == requested.report.address:
             raise Conflict(
                 f"the cluster already has the machine {other.name} at {other.report.address}; if"
                 f" this one replaces it, first run `pybernetes remove {other.name}` on a"
@@ -173,22 +178,22 @@ def _require_unique(wanted: Machine, others: Iterable[Machine]) -> None:
             )
 
 
-def _readmit(known: Machine, wanted: Machine) -> Machine:
-    if known.state in (LEAVING, REMOVED):
-        raise Forbidden(f"{known.name} is leaving or was removed; run `pybernetes leave` first")
-    if (known.name, known.role) != (wanted.name, wanted.role):
+def _readmit(recorded: Machine, requested: Machine) -> Machine:
+    if recorded.state in (LEAVING, REMOVED):
+        raise Forbidden(f"{recorded.name} is leaving or was removed; run `pybernetes leave` first")
+    if (recorded.name, recorded.role) != (requested.name, requested.role):
         raise Conflict(
-            f"this machine has joined as the {known.role} machine {known.name}; to change its name"
+            f"this machine has joined as the {recorded.role} machine {recorded.name}; to change its name"
             " or role, run `pybernetes leave` first"
         )
-    if known.state == MUST_REJOIN:
-        return replace(known, state=JOINING, epoch=wanted.epoch, report=wanted.report)
-    if known.peer and known.peer != wanted.peer:
+    if recorded.state == MUST_REJOIN:
+        return replace(recorded, state=JOINING, epoch=requested.epoch, report=requested.report)
+    if recorded.peer and recorded.peer != requested.peer:
         raise Conflict(
-            f"this machine's store member is at {known.peer}; to change its address, run"
+            f"this machine's store member is at {recorded.peer}; to change its address, run"
             " `pybernetes leave` first"
         )
-    return replace(known, report=wanted.report)
+    return replace(recorded, report=requested.report)
 
 
 def reported(machines: Machines, id: str, report: Report) -> Changes:
@@ -207,8 +212,8 @@ def reported(machines: Machines, id: str, report: Report) -> Changes:
 
 def free_subnet(preferred: int, others: Iterable[Machine], taken: Iterable[int] = ()) -> int:
     """Return a subnet for a machine. Higher ones are for nodes with a bootstrap kubeconfig."""
-    theirs = (each.subnet + i for each in others for i in range(each.nodes))
-    free = set(range(1, NODES_MAX + 1)).difference(theirs, taken)
+    used = (each.subnet + i for each in others for i in range(each.nodes))
+    free = set(range(1, NODES_MAX + 1)).difference(used, taken)
     if not free:
         raise Forbidden(f"the cluster is full: it can have {NODES_MAX} machines")
     return preferred if preferred in free else min(free)
@@ -235,11 +240,11 @@ def forget(machines: Machines, id: str, now: str) -> Changes:
     removed = [other for other, each in machines.items() if each.state == REMOVED and other != id]
     removed.sort(key=lambda other: machines[other].removed_at, reverse=True)
     machine = machines[id]
-    note = Machine(
+    tombstone = Machine(
         name=machine.name,
         state=REMOVED,
         removed_at=now,
         epoch=machine.epoch,
         unfenced=machine.unfenced,
     )
-    return {**dict.fromkeys(removed[REMOVED_MAX - 1 :]), id: note}
+    return {**dict.fromkeys(removed[REMOVED_MAX - 1 :]), id: tombstone}

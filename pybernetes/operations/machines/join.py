@@ -38,7 +38,7 @@ class RefusedError(ClusterError):
 
 
 @dataclass(frozen=True, slots=True)
-class Invitation:
+class JoinOptions:
     """The server, token and timeout of a join."""
 
     host: str
@@ -53,25 +53,25 @@ class Invitation:
         return f"{self.host}:{self.port}"
 
 
-def join(spec: ClusterSpec, invitation: Invitation, given: frozenset[str]) -> None:
+def join(spec: ClusterSpec, options: JoinOptions, given: frozenset[str]) -> None:
     """Register, and save the files that `up` needs. The fields in `given` override the cluster's.
 
     Raises ClusterError, OSError.
     """
-    target = invitation.target
+    target = options.target
     with TemporaryDirectory(prefix="pybernetes-join-") as scratch:
         ca, cluster_id = spec.pki / calls.CA, ""
-        if invitation.token is not None:
-            pinned = _pinned_ca(invitation, invitation.token)
+        if options.token is not None:
+            pinned = _pinned_ca(options, options.token)
             if _is_new(spec):  # so that `leave` can undo an interrupted join
                 replace_file(ca, pinned, 0o644)
                 replace_file(local.servers_file(spec), f"{target}\n".encode())
-            elif invitation.token.fingerprint not in token_text.by_fingerprint(ca.read_bytes()):
+            elif options.token.fingerprint not in token_text.by_fingerprint(ca.read_bytes()):
                 cluster_id = spec.cluster_id  # another cluster, or its CA was rotated
             ca = Path(scratch, calls.CA)
             ca.write_bytes(pinned)
         try:
-            asyncio.run(_join(spec, invitation, given, _tls(spec, invitation, ca), cluster_id))
+            asyncio.run(_join(spec, options, given, _tls(spec, options, ca), cluster_id))
         except ApiError as error:
             raise ClusterError(f"{target}: {error.message}") from error
 
@@ -80,24 +80,24 @@ def _is_new(spec: ClusterSpec) -> bool:
     return (spec.data_dir / local.JOINING).exists()
 
 
-def _tls(spec: ClusterSpec, invitation: Invitation, ca: Path) -> TlsFiles | Path:
+def _tls(spec: ClusterSpec, options: JoinOptions, ca: Path) -> TlsFiles | Path:
     """Return the CA, with the certificate that proves a rejoining machine's role or its Node."""
     if _is_new(spec):
         return ca
-    if invitation.token is None:
+    if options.token is None:
         return ca if spec.worker else fencing.credentials(spec)
     node = spec.pki / "node-1.crt"
     is_valid = not renewal.has_expired(renewal.expiry(spec)) and issuer.is_issued_by(node, ca)
     return TlsFiles(ca, node, node.with_suffix(".key")) if is_valid else ca
 
 
-def _pinned_ca(invitation: Invitation, token: Token) -> bytes:
+def _pinned_ca(options: JoinOptions, token: Token) -> bytes:
     """Download the CA without trusting the server; the token's fingerprint verifies it."""
-    target = invitation.target
+    target = options.target
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     connection = http.client.HTTPSConnection(
-        invitation.host, invitation.port, timeout=CONNECT_TIMEOUT_S, context=context
+        options.host, options.port, timeout=CONNECT_TIMEOUT_S, context=context
     )
     hint = "`pybernetes token create` prints the address and port"
     try:
@@ -122,15 +122,15 @@ def _pinned_ca(invitation: Invitation, token: Token) -> bytes:
 
 async def _join(
     spec: ClusterSpec,
-    invitation: Invitation,
+    options: JoinOptions,
     given: frozenset[str],
     tls: TlsFiles | Path,
     cluster_id: str,
 ) -> None:
-    is_new, target = _is_new(spec), invitation.target
+    is_new, target = _is_new(spec), options.target
     request = pb.JoinRequest(
         secret=local.secret(spec),
-        token=str(invitation.token or ""),
+        token=str(options.token or ""),
         name=spec.machine,
         control_plane=not spec.worker,
         report=calls.report(spec),
@@ -139,7 +139,7 @@ async def _join(
     )
     async with calls.connect(target, tls) as client:
         try:
-            reply = await client.call(client.stub.Join, request, invitation.timeout_s)
+            reply = await client.call(client.stub.Join, request, options.timeout_s)
         except (Unavailable, Timeout):
             raise
         except ApiError as error:
@@ -160,7 +160,7 @@ async def _join(
                 certificates={calls.CA: b"", **keys, plan.ROTATION: b""},
                 epoch=spec.epoch,
             )
-            calls.save(spec, sync, await client.call(client.stub.Sync, sync, invitation.timeout_s))
+            calls.save(spec, sync, await client.call(client.stub.Sync, sync, options.timeout_s))
     save(spec)
     (spec.data_dir / local.JOINING).unlink(missing_ok=True)
 
@@ -175,10 +175,10 @@ def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
 
     replacing.stop_control_plane(spec)
     save(replace(load(spec.data_dir) or spec, fenced_by=target, fenced_epoch=epoch))
-    kept = replacing.new_directory(spec.data_dir)
-    shutil.copytree(spec.pki, kept / spec.pki.name)  # a copy: a repeated join needs them
-    replacing.set_aside(spec.data_dir, kept)
-    print(f"The store data and keys from before the restore are kept in {kept}")
+    replaced_dir = replacing.new_directory(spec.data_dir)
+    shutil.copytree(spec.pki, replaced_dir / spec.pki.name)  # a copy: a repeated join needs them
+    replacing.set_aside(spec.data_dir, replaced_dir)
+    print(f"The store data and keys from before the restore are kept in {replaced_dir}")
     return replace(spec, fenced_by="", fenced_epoch=0, store_peers="")
 
 

@@ -22,7 +22,7 @@ HEAD = ("MACHINE", "ROLE", "STATE", "ADDRESS", "VERSION", "CERTIFICATES EXPIRE",
 def observe(spec: ClusterSpec) -> Json:
     """Return `machines`, or `machines_error` if the control plane does not list them."""
 
-    async def ask() -> pb.ListMachinesReply:
+    async def list_machines() -> pb.ListMachinesReply:
         async with calls.connect(calls.all_servers(spec), spec.pki / calls.CA) as client:
             request = pb.ListMachinesRequest(secret=local.secret(spec))
             return await client.call(client.stub.List, request, RETRY_S)
@@ -30,7 +30,7 @@ def observe(spec: ClusterSpec) -> Json:
     if spec.fenced_by:
         return {"machines_error": local.fenced_text(spec), "fenced_by": spec.fenced_by}
     try:
-        reply = asyncio.run(ask())
+        reply = asyncio.run(list_machines())
     except (ApiError, OSError) as error:
         return {"machines_error": f"Cannot list the machines: {error}"}
     tree = MessageToDict(

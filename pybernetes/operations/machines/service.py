@@ -176,15 +176,15 @@ class Service(MachinesServicer):
             await self._store.promote(machines[id].peer)
         if core.reported(machines, id, report):
             machines = await roster.change(self._client, lambda it: core.reported(it, id, report))
-        changed, reply = self._changed, self._news(id, machines, request)
+        changed, reply = self._changed, self._sync_reply(id, machines, request)
         if reply == pb.SyncReply(servers=request.servers) and request.wait_seconds > 0:
             with suppress(TimeoutError):
                 await asyncio.wait_for(changed.wait(), min(request.wait_seconds, WAIT_MAX_S))
             if id in self._machines:
-                reply = self._news(id, self._machines, request)
+                reply = self._sync_reply(id, self._machines, request)
         return reply
 
-    def _news(self, id: str, machines: Machines, request: pb.SyncRequest) -> pb.SyncReply:
+    def _sync_reply(self, id: str, machines: Machines, request: pb.SyncRequest) -> pb.SyncReply:
         machine = machines[id]
         if machine.state == core.REMOVED:
             return pb.SyncReply(removed=True)

@@ -40,7 +40,7 @@ class StoreMembers:
                     )
             request = pb.MemberAddRequest(peerURLs=[SCHEME + peer], isLearner=True)
             await _call(self._cluster.MemberAdd, request)
-        return [f"{each.ID:x}={at}" for at, each in members.items() if at != peer]
+        return [f"{each.ID:x}={address}" for address, each in members.items() if address != peer]
 
     async def promote(self, peer: str) -> None:
         """Make a learner a voter; that is refused until it has caught up."""
@@ -67,14 +67,18 @@ class StoreMembers:
     async def advertise(self, peer: str) -> None:
         """Set the address of this machine's member, which was on loopback in a local cluster."""
         own = (await _call(self._maintenance.Status, pb.StatusRequest())).header.member_id
-        if own not in (each.ID for at, each in (await self._members()).items() if at == peer):
+        if own not in (
+            each.ID for address, each in (await self._members()).items() if address == peer
+        ):
             request = pb.MemberUpdateRequest(ID=own, peerURLs=[SCHEME + peer])
             await _call(self._cluster.MemberUpdate, request)
 
     async def leader(self) -> str:
         """Return the leader; empty if there is none."""
         leader = (await _call(self._maintenance.Status, pb.StatusRequest())).leader
-        return next((at for at, each in (await self._members()).items() if leader == each.ID), "")
+        return next(
+            (address for address, each in (await self._members()).items() if leader == each.ID), ""
+        )
 
     async def _members(self) -> dict[str, pb.Member]:
         reply = await _call(self._cluster.MemberList, pb.MemberListRequest(linearizable=True))

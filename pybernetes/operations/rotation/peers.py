@@ -59,9 +59,9 @@ class Peers:
         else:
             metadata["resourceVersion"] = secret.metadata.resource_version
             sealed = b64decode(secret.data.get(SEALED, ""))
-            theirs = sealing.unseal(sealed, (self._spec.pki / "ca.key").read_text())
-            if theirs is not None and theirs.serial >= state.serial:
-                return theirs
+            published = sealing.unseal(sealed, (self._spec.pki / "ca.key").read_text())
+            if published is not None and published.serial >= state.serial:
+                return published
         if not state.serial:  # there has never been a rotation
             return state
         content = {SERIAL: str(state.serial).encode(), SEALED: sealing.seal(state)}

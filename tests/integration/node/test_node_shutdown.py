@@ -13,7 +13,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.run import serve
 from pybernetes.machinery.resource import Json
-from pybernetes.operations.joining import invite
+from pybernetes.operations.joining import create_bootstrap_kubeconfig
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
@@ -63,7 +63,7 @@ async def test_pods_terminate_on_node_shutdown_but_survive_an_agent_stop(
 ) -> None:
     assert no_nodes.spec is not None
     bootstrap_kubeconfig, settings = tmp_path / "join.kubeconfig", tmp_path / "kubelet.yaml"
-    bootstrap_kubeconfig.write_text(await no_nodes.arun(invite(no_nodes.spec)))
+    bootstrap_kubeconfig.write_text(await no_nodes.arun(create_bootstrap_kubeconfig(no_nodes.spec)))
     settings.write_text(SETTINGS)
     name, web, dns = f"node-{mode}", f"web-{mode}", f"dns-{mode}"
     flags = Config(

@@ -20,7 +20,7 @@ from pybernetes.component.config import ConfigError
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.run import serve
 from pybernetes.machinery.errors import NotFound
-from pybernetes.operations.joining import invite
+from pybernetes.operations.joining import create_bootstrap_kubeconfig
 from pybernetes.pytest import Cluster, Clusters
 from pybernetes.services.nodeagent.app import start
 from pybernetes.services.nodeagent.config import Config
@@ -52,7 +52,9 @@ def no_nodes(pyb_factory: Clusters) -> Iterator[Cluster]:
 async def bootstrap_config(cluster: Cluster, directory: Path, name: str, **flags: object) -> Config:
     """Return the config of a new node with a fresh bootstrap token."""
     assert cluster.spec is not None
-    return settings(await cluster.arun(invite(cluster.spec)), directory, name, **flags)
+    return settings(
+        await cluster.arun(create_bootstrap_kubeconfig(cluster.spec)), directory, name, **flags
+    )
 
 
 def settings(kubeconfig: str, directory: Path, name: str, **flags: object) -> Config:
