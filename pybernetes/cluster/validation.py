@@ -14,7 +14,7 @@ SIMULATED_MAX = 8_000
 """Each simulated node owns one /24 of a separate network."""
 CERTIFICATE_LIFETIME_MIN_S = 10
 CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
-"""As long as the CA lives."""
+"""The lifetime of a CA."""
 MACHINE_NAME_MAX = 52
 """With `system:node:` it must fit a certificate's common name."""
 RUNTIMES = ("auto", "process", "docker", "cri", "fake")

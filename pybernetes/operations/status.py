@@ -19,7 +19,7 @@ PROBLEMS = {
     "outdated": "The package has changed since the services started. `pybernetes up` restarts them"
     " on the new code; pods keep running.",
 }
-"""By the state of the supervisor. The state without a problem is `running`."""
+"""Messages by the state of the supervisor. The healthy state is `running`."""
 
 
 def observe(spec: ClusterSpec) -> Status | None:
@@ -54,7 +54,7 @@ def _ask(spec: ClusterSpec) -> Status | None:
 
 
 def format_status(status: Status) -> str:
-    """Return the table of processes, followed by what is wrong."""
+    """Return the table of processes, followed by the supervisor's problem, if any."""
     lines = [f"{'PROCESS':<14}{'STATE':<14}{'PID':<9}{'RESTARTS':<10}LAST EXIT"]
     lines += [
         f"{each['name']:<14}{each['state']:<14}{each['pid'] or '-':<9}{each['restarts']:<10}"
@@ -68,13 +68,13 @@ def format_status(status: Status) -> str:
 
 
 def format_grpc(access: Mapping[str, str]) -> str:
-    """Return where gRPC clients connect, and with which credentials."""
+    """Return the gRPC address and the paths of the credentials, as text."""
     labels = {"address": "gRPC address", "ca": "CA", "cert": "Certificate", "key": "Key"}
     return "\n".join(f"{labels[name] + ':':<14}{access[name]}" for name in access)
 
 
 def urls(spec: ClusterSpec) -> dict[str, list[str]]:
-    """Return where the host reaches the Ingress controller and each Gateway, as the proxy saved."""
+    """Return the host's URLs of the Ingress controller and each Gateway, as saved by the proxy."""
     try:
         found: dict[str, list[str]] = json.loads((spec.data_dir / "proxy" / URLS_FILE).read_text())
     except (FileNotFoundError, ValueError):  # none is in use, or a power failure emptied the file

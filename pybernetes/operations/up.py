@@ -56,11 +56,11 @@ STOP_TIMEOUT_S = 60
 TAKEOVER_GRACE_S = 3.0
 """How long the services of a previous supervisor may drain."""
 FLAGS = {"tls_sans": "tls-san"}
-"""Those that are not named like their field of ClusterSpec."""
+"""The flags whose names differ from their ClusterSpec field."""
 STORE_METRICS_VARIABLE = "PYBERNETES_STORE_METRICS_LISTEN"
-"""If it is set, the store gets no metrics port from us: that flag would override it."""
+"""If it is set, the store gets no --metrics-listen flag, which would override it."""
 ATTEMPTS_MAX = 3
-"""`up` gives up when a process exits so often, even if it was ready in between."""
+"""`up` gives up when a process has exited this many times, even if it was ready in between."""
 
 
 def bring_up(
@@ -73,12 +73,11 @@ def bring_up(
     *,
     force: bool = False,
 ) -> ClusterSpec:
-    """Bring a cluster up, or find it up; return once all is ready, and say so on the way.
+    """Start a cluster unless it is running, and print progress until it is ready.
 
-    `given` are the fields of ClusterSpec that the user asked for; `owner` is the pid of a process
-    with which a cluster that is started now ends; `etcd_files` replace those in
-    `ClusterSpec.etcd_pki`; `force` restarts services even at the cost of the quorum.
-    Raises ClusterError.
+    `given` are the ClusterSpec fields that flags set. A newly started cluster stops when the
+    process `owner` exits. `etcd_files` replace those in `ClusterSpec.etcd_pki`. `force` restarts
+    services even if that loses quorum. Raises ClusterError.
     """
     started_s = time.monotonic()
     if owner is not None and not 0 < owner < 2**31:
@@ -123,7 +122,7 @@ def bring_up(
 
 
 def _network_mode(spec: ClusterSpec) -> tuple[bool, ...]:
-    """Return the settings whose traces on the host only `down` removes."""
+    """Return the settings that change the host's network in ways that only `down` undoes."""
     is_default, is_isolated = spec.api_address == LOOPBACK, spec.api_address.startswith("127.")
     return spec.has_rootless_network, is_default, is_isolated, bool(spec.machine)
 
@@ -160,7 +159,7 @@ def _start(
 
 
 def _refuse_too_late(spec: ClusterSpec, saved: ClusterSpec) -> None:
-    """Raise ClusterError for what a cluster that is up would not heed."""
+    """Raise ClusterError for a change that a running cluster cannot apply."""
     if spec.machine != saved.machine:
         raise ClusterError("--multi-machine: run `pybernetes down`, then `up` with this flag")
     for name in CHANGEABLE:
@@ -217,10 +216,10 @@ def prepare(
     given: Mapping[str, Any],
     owner: int | None = None,
 ) -> tuple[ClusterSpec, list[socket.socket]]:
-    """Make way for a cluster, and decide its addresses and ports: they are kept in cluster.json.
+    """Stop leftover services, choose addresses and ports, and save them in cluster.json.
 
-    Returns it with what reserves its networks and its port. The environment gets the settings of
-    a cluster that was not taken down. Raises ClusterError.
+    Returns the spec, and the sockets that reserve its CIDRs and API port. If the cluster was not
+    stopped with `down`, its settings are restored to the environment. Raises ClusterError.
     """
     progress.refuse_half_restored(spec.data_dir)
     local.require_member(spec)
@@ -265,7 +264,7 @@ def prepare(
 
 
 def _with_kept_variables(spec: ClusterSpec) -> ClusterSpec:
-    """Add the kept variables to the environment. An empty one is removed from cluster.json."""
+    """Add the saved variables to the environment. An empty one is removed from cluster.json."""
     settings = {**spec.environment, **launch.read(spec).settings, **launch.settings_of(os.environ)}
     os.environ.update(settings)
     for name, value in settings.items():
@@ -275,7 +274,7 @@ def _with_kept_variables(spec: ClusterSpec) -> ClusterSpec:
 
 
 def _with_transport(spec: ClusterSpec, given: Mapping[str, Any]) -> ClusterSpec:
-    """Choose by the flag, the environment or cluster.json, in this order; tell the environment."""
+    """Choose the transport by flag, environment or cluster.json, in this order, and export it."""
     if "transport" not in given and VARIABLE in os.environ:
         try:
             return replace(spec, transport=chosen_pair().value)
@@ -287,7 +286,7 @@ def _with_transport(spec: ClusterSpec, given: Mapping[str, Any]) -> ClusterSpec:
 
 
 def _take_over(spec: ClusterSpec) -> list[str]:
-    """End the services of a previous supervisor, not the pods; return the names of those left.
+    """Stop a previous supervisor's services, not the pods; return the remaining processes' names.
 
     The proxy forwards traffic until its successor has taken over.
     """
@@ -334,7 +333,7 @@ def supervise(
 ) -> int:
     """Run a cluster until SIGTERM; return the exit code.
 
-    `held` are its control socket and what `prepare` reserved.
+    `held` are its control socket and the reservations from `prepare`.
     """
     try:
         issuing = certificates.Issuing(spec)
@@ -343,7 +342,7 @@ def supervise(
         return 1
     from pybernetes.cluster.supervisor import Supervisor
 
-    wait_for_scope()  # systemd has worked during the import
+    wait_for_scope()  # systemd created the scope during the import
     set_process_title("pybernetes", f"{run_dir.SUPERVISE}{spec.data_dir}")
     try:
         Supervisor(spec, held, _load_backups).run(issuing, owner, systemd.notify_started)
@@ -362,10 +361,10 @@ def _load_backups() -> "Schedule":
 def _wait_ready(
     spec: ClusterSpec, timeout_s: float, started_s: float, started: int | None = None
 ) -> None:
-    """Wait until all is ready. Raises ClusterError.
+    """Wait until all processes and nodes are ready. Raises ClusterError.
 
-    `started` is the supervisor of a cluster that was down: a failure stops that cluster again.
-    Any other keeps running, with its pods.
+    `started` is the supervisor of a cluster that was down: a failure stops that cluster again. Any
+    other cluster keeps running, with its pods.
     """
     told: set[str] = set()
     restarts_before: dict[str, int] = {}
@@ -412,7 +411,7 @@ def _failure(spec: ClusterSpec, process: Mapping[str, Any], started: int | None)
 
 
 def stop(spec: ClusterSpec, supervisor: int | None) -> None:
-    """End a cluster's processes, then what they made on this machine. Raises ClusterError."""
+    """Stop a cluster's processes, and undo their changes to the host. Raises ClusterError."""
     if systemd.stop(spec.data_dir):
         supervisor = run_dir.locked_by(spec.run)
     was_killed = supervisor is None or run_dir.end([supervisor], STOP_TIMEOUT_S)
@@ -424,7 +423,7 @@ def stop(spec: ClusterSpec, supervisor: int | None) -> None:
 
 
 def purge(directory: Path) -> None:
-    """Remove a cluster's data; those with names, which live below the home directory, stay."""
+    """Delete a cluster's data directory, except for the named clusters below it."""
     from pybernetes.services.nodeagent.images.folders import remove
     from pybernetes.services.nodeagent.node import private_dirs
 

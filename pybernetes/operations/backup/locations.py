@@ -10,7 +10,7 @@ MISSING_EXTRA = "S3 needs an optional extra: pip install 'pybernetes[s3]'"
 
 
 def parse(text: str) -> str:
-    """Return an absolute path or an s3:// URL for what a user typed. Raises ClusterError."""
+    """Parse a user-supplied location into an absolute path or an s3:// URL. Raises ClusterError."""
     scheme, separator, rest = text.partition("://")
     if not separator or "/" in scheme:
         return text and str(data_dirs.resolve(text))

@@ -1,4 +1,4 @@
-"""Looks at a cluster's other control-plane machines before a restore, recovery or restart."""
+"""Probes a cluster's other control-plane machines before a restore, recovery or restart."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -25,12 +25,15 @@ def servers(spec: ClusterSpec, *rosters: Machines) -> dict[str, str]:
 
 
 def describe(found: Mapping[str, str]) -> str:
-    """Return some of `servers` as text."""
+    """Format a result of `servers` as text."""
     return ", ".join(f"{name} ({server.partition(':')[0]})" for server, name in found.items())
 
 
 def responding(found: Mapping[str, str]) -> dict[str, str]:
-    """Return those that accept a connection. No TLS: their CA may be newer than the backup's."""
+    """Return the servers that accept a connection.
+
+    No TLS: their CA may be newer than the backup's.
+    """
 
     async def responds(server: str) -> bool:
         host, _, port = server.partition(":")
@@ -46,14 +49,15 @@ def responding(found: Mapping[str, str]) -> dict[str, str]:
 
 
 def with_quorum(spec: ClusterSpec, found: Mapping[str, str]) -> dict[str, str]:
-    """Return those whose own store member serves a linearizable read, so has caught up."""
+    """Return the servers whose store member serves a linearizable read, and so has caught up."""
 
     async def has_quorum(server: str) -> bool:
         request = pb.ListMachinesRequest(secret=local.secret(spec))
         async with calls.connect(server, spec.pki / calls.CA) as client:
             try:
                 await client.call(client.stub.List, request, 0)
-            except ApiError as error:  # it takes a quorum to find that we were removed
+            # any other error, such as for a removed machine, needed a quorum
+            except ApiError as error:
                 return not isinstance(error, Unavailable | Timeout)
         return True
 

@@ -71,7 +71,7 @@ class Procedure:
         return self._state
 
     async def dependents(self) -> list[str]:
-        """Return what `finish` would break."""
+        """Return descriptions of the dependents that `finish` would break."""
         await self._until(self._synchronize)
         if self._state.phase == TRUST:
             raise ClusterError("the new keys do not sign yet: run `pybernetes rotate start` again")
@@ -150,7 +150,10 @@ class Procedure:
         return ""
 
     async def _reissue_projected_tokens(self) -> str:
-        """Ask every node agent, and wait for those that run; `dependents` names the others."""
+        """Request new tokens from every node agent, and wait for the running ones.
+
+        `dependents` reports the others.
+        """
         new = dependents.key_id(self._state)
         behind = dependents.with_old_tokens((await self._client.list(Node)).items, new)
         request = {"metadata": {"annotations": {node_agents.REFRESH_TOKENS: new}}}
@@ -183,7 +186,9 @@ class Procedure:
         return ""
 
     async def _until(self, step: Callable[[], Awaitable[str]]) -> None:
-        """Repeat a step while it returns what it waits for."""
+        """Repeat a step until it returns an empty string; any other result names what it
+        waits for.
+        """
         loop = asyncio.get_running_loop()
         started_s, reported = loop.time(), ""
         while True:

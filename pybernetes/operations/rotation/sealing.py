@@ -1,8 +1,8 @@
 """Encrypts and authenticates a phase for the other control-plane machines.
 
-The key is derived from the private key of the CA that signs in that phase. Every control-plane
-machine has had that key since the phase before, and nobody else has it, so reading or writing the
-Secret gives no keys. After a rotation, the old CA's key neither opens nor forges a phase.
+The key is derived from the private key of the CA that signs in that phase. Only control-plane
+machines have that key, since the previous phase, so access to the Secret reveals no keys. After a
+rotation, the old CA's key can neither decrypt nor forge a phase.
 """
 
 import os

@@ -26,10 +26,10 @@ UNLIMITED: Final = str(2**64 - 1)
 
 
 def enter(directory: Path) -> Callable[[], None]:
-    """Start to move this process; the result waits for that, and logs a failure.
+    """Start moving this process into a scope; return a function that waits and logs a failure.
 
-    A cluster whose pods still run gets the scope that they are in. Where there can be no scope,
-    nothing happens: the node agent reports why.
+    A cluster whose pods still run reuses their scope. If no scope is possible, nothing happens: the
+    node agent reports why.
     """
     if delegation.scope_restriction() or shutil.which("busctl") is None:
         return lambda: None
@@ -62,7 +62,7 @@ def _start_call(name: str, pid: str) -> list[str]:
 
 
 def _busctl(*arguments: str) -> Callable[[], str]:
-    """Start busctl; the result waits for it, and returns its output or its error."""
+    """Start busctl; return a function that waits for it and returns its output or error."""
     import subprocess
 
     options = (f"--address=unix:path={delegation.user_bus()}", f"--timeout={TIMEOUT_S}")
@@ -73,7 +73,7 @@ def _busctl(*arguments: str) -> Callable[[], str]:
 
 
 def _wait(response: str) -> None:
-    """Wait until we are moved, or the job that a response names has ended."""
+    """Wait until this process is in its scope, or the job in `response` has ended."""
     job = response.removeprefix("o ").strip('"')
     is_pending, until_s = response.startswith("o "), time.monotonic() + TIMEOUT_S
     while is_pending and not delegation.own_scope() and time.monotonic() < until_s:

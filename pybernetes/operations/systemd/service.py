@@ -1,7 +1,7 @@
 """Starts and stops the supervisor of an installed cluster through systemd.
 
-systemd restarts a killed supervisor whenever it likes. So whoever prepares a start (`up`, `join`,
-`recover`, the service itself) holds a lock on the data directory, and the others wait for it.
+systemd may restart a killed supervisor at any time. So each process that prepares a start (`up`,
+`join`, `recover`, the service itself) holds a lock on the data directory.
 """
 
 import fcntl
@@ -32,7 +32,7 @@ HOST_VARIABLES: Final = (
     *("HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "http_proxy", "https_proxy", "no_proxy"),
     *("SSL_CERT_FILE", "SSL_CERT_DIR"),
 )
-"""What services read from the environment besides their PYBERNETES_* settings."""
+"""The variables that services read besides their PYBERNETES_* settings."""
 
 _held: list[int] = []
 """The descriptor of the locked data directory, if this process holds the lock."""
@@ -148,7 +148,7 @@ def write_unit(directory: Path, file: Path) -> None:
 
 
 def host_variables(environ: Mapping[str, str]) -> dict[str, str]:
-    """Return those of HOST_VARIABLES that are set."""
+    """Return the HOST_VARIABLES that are set."""
     return {name: environ[name] for name in HOST_VARIABLES if name in environ}
 
 
@@ -184,7 +184,7 @@ def enter(directory: Path) -> None:
 
 
 def notify_started() -> None:
-    """In the service's process: tell systemd and `up` that the supervisor runs."""
+    """In the service's process: notify systemd and `up` that the supervisor is running."""
     unlock()
     while _notify_sockets:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifier:
