@@ -25,18 +25,18 @@ PROBLEMS = {
 def observe(spec: ClusterSpec) -> Status | None:
     """Return the supervisor's status with its own state and pid; None if the cluster is down."""
     pid = run_dir.locked_by(spec.run)
-    status = None if pid is None else _ask(spec)
+    status = None if pid is None else _query_supervisor(spec)
     if status is not None:
         state = "running" if launch.read(spec).code == launch.code_version() else "outdated"
         return {**status, "supervisor": {"state": state, "pid": pid}}
-    pid, living = run_dir.locked_by(spec.run), run_dir.running_pids(spec.run)
-    if pid is None and not living:
+    pid, running = run_dir.locked_by(spec.run), run_dir.running_pids(spec.run)
+    if pid is None and not running:
         return None
     rows = [
         {
             "name": each.name,
-            "state": "unsupervised" if each.name in living else "stopped",
-            "pid": living.get(each.name, 0),
+            "state": "unsupervised" if each.name in running else "stopped",
+            "pid": running.get(each.name, 0),
             "restarts": 0,
             "detail": "",
         }
@@ -46,7 +46,7 @@ def observe(spec: ClusterSpec) -> Status | None:
     return {"stopping": False, "processes": rows, "nodes_ready": [], "supervisor": supervisor}
 
 
-def _ask(spec: ClusterSpec) -> Status | None:
+def _query_supervisor(spec: ClusterSpec) -> Status | None:
     try:
         return next(control.statuses(spec, RESPONSE_TIMEOUT_S), None)
     except ClusterError:

@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 
-def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
+def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
     """Yield the lines of a table."""
-    every = [head, *rows]
-    widths = [max(len(row[at]) for row in every) + 3 for at in range(len(head))]
-    for row in every:
+    all_rows = [header, *rows]
+    widths = [max(len(row[column]) for row in all_rows) + 3 for column in range(len(header))]
+    for row in all_rows:
         yield "".join(text.ljust(width) for text, width in zip(row, widths, strict=True)).rstrip()

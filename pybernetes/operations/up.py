@@ -84,11 +84,11 @@ def bring_up(
         raise ClusterError(f"--owner: Invalid value: {owner}: there is no such process")
     systemd.before_up(directory, owner)
     saved = load(directory)
-    spec = _wanted(directory, name, given, saved)
+    spec = _desired_spec(directory, name, given, saved)
     etcd_content = external_etcd.check(spec, saved, etcd_files)
     supervisor = run_dir.locked_by(spec.run)
     if saved and _network_mode(saved) != _network_mode(spec) and launch.exists(spec):
-        _refuse_too_late(spec, saved)  # also without a supervisor: pods keep their networks
+        _refuse_live_changes(spec, saved)  # also without a supervisor: pods keep their networks
     is_restart = supervisor is None or launch.read(spec).code != launch.code_version()
     if saved and is_restart and not force:
         require_spare_member(saved)
@@ -98,7 +98,7 @@ def bring_up(
         _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
         return spec
     local.require_member(spec)
-    _refuse_too_late(spec, saved)
+    _refuse_live_changes(spec, saved)
     launch.refuse_other_settings(spec, os.environ)
     store_data.check(spec)
     if given.keys() & BACKUP_SCHEDULE:
@@ -108,7 +108,7 @@ def bring_up(
         os.kill(supervisor, signal.SIGUSR1)
     external_etcd.install(spec, etcd_content)
     if is_restart:
-        _end_outdated(saved, supervisor)
+        _kill_outdated(saved, supervisor)
         saved, supervisor = _start(saved, saved, {}, owner)
         spec = replace(spec, ports=saved.ports, transport=saved.transport)
     if spec.transport != Pair.H2:  # for the calls of resizing
@@ -135,12 +135,12 @@ def require_spare_member(spec: ClusterSpec) -> None:
         quorum.require_spare_member(spec)
 
 
-def _end_outdated(spec: ClusterSpec, supervisor: int) -> None:
+def _kill_outdated(spec: ClusterSpec, supervisor: int) -> None:
     """Kill a supervisor that runs old code, unless its successor could not start."""
     certificates.require_cas(spec, is_running=False)
-    kept = launch.hand_over(spec, supervisor)  # fails on a full disk
+    settings = launch.hand_over(spec, supervisor)  # fails on a full disk
     print("The package has changed: restarting the services. Pods keep running.")
-    print(f"Settings that are kept: {', '.join(sorted(kept)) or 'none'}", flush=True)
+    print(f"Settings that are kept: {', '.join(sorted(settings)) or 'none'}", flush=True)
     run_dir.end([supervisor], 0)  # on SIGTERM it would stop the pods
 
 
@@ -158,14 +158,14 @@ def _start(
     return spec, _fork(spec, held, owner)
 
 
-def _refuse_too_late(spec: ClusterSpec, saved: ClusterSpec) -> None:
+def _refuse_live_changes(spec: ClusterSpec, saved: ClusterSpec) -> None:
     """Raise ClusterError for a change that a running cluster cannot apply."""
     if spec.machine != saved.machine:
         raise ClusterError("--multi-machine: run `pybernetes down`, then `up` with this flag")
     for name in CHANGEABLE:
         old, new = getattr(saved, name), getattr(spec, name)
-        is_moot = name == "rootless_network" and spec.privileged
-        if name not in ("nodes", *BACKUP_SCHEDULE) and new != old and not is_moot:
+        is_ignored = name == "rootless_network" and spec.privileged
+        if name not in ("nodes", *BACKUP_SCHEDULE) and new != old and not is_ignored:
             raise ClusterError(
                 f"{flag_of(name)}: Invalid value: {new}: this cluster is running with"
                 f" {old or 'none'}; run `pybernetes down`, then `up` with this flag"
@@ -177,13 +177,13 @@ def flag_of(field: str) -> str:
     return "--" + FLAGS.get(field, field).replace("_", "-")
 
 
-def _wanted(
+def _desired_spec(
     directory: Path, name: str, given: Mapping[str, Any], saved: ClusterSpec | None
 ) -> ClusterSpec:
     has_networks = preflight.is_privileged() and given.get("runtime") != "fake"
     context = data_dirs.context_of(directory)
-    shape = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
-    spec = reconcile(saved, replace(shape, **given), frozenset(given))
+    defaults = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
+    spec = reconcile(saved, replace(defaults, **given), frozenset(given))
     if saved is None and spec.etcd_servers and "stores" not in given:
         spec = replace(spec, stores=0)
     if spec.machine and not (saved and saved.machine):  # its peer port moves off the loopback
@@ -223,7 +223,7 @@ def prepare(
     """
     progress.refuse_half_restored(spec.data_dir)
     local.require_member(spec)
-    spec = _with_transport(_with_kept_variables(spec), given)
+    spec = _with_transport(_with_saved_variables(spec), given)
     if spec.machine:  # the machines of a cluster must not drift apart because one was restarted
         settings = launch.settings_of(os.environ)
         spec = replace(spec, environment={it: settings[it] for it in settings if it != VARIABLE})
@@ -263,7 +263,7 @@ def prepare(
     return spec, held
 
 
-def _with_kept_variables(spec: ClusterSpec) -> ClusterSpec:
+def _with_saved_variables(spec: ClusterSpec) -> ClusterSpec:
     """Add the saved variables to the environment. An empty one is removed from cluster.json."""
     settings = {**spec.environment, **launch.read(spec).settings, **launch.settings_of(os.environ)}
     os.environ.update(settings)
@@ -290,13 +290,13 @@ def _take_over(spec: ClusterSpec) -> list[str]:
 
     The proxy forwards traffic until its successor has taken over.
     """
-    living = run_dir.running_pids(spec.run)
-    agents = [pid for name, pid in living.items() if name.startswith("node-")]
+    running = run_dir.running_pids(spec.run)
+    agents = [pid for name, pid in running.items() if name.startswith("node-")]
     run_dir.end(agents, 0)  # on SIGTERM they may be configured to stop their pods
-    kept = (*old_proxy.NAMES, NETWORK)
+    survivors = (*old_proxy.NAMES, NETWORK)
     # In order: leaders release their Leases, requests finish, the store's leadership moves.
     for prefixes in (*STOP_ORDER, ("",)):
-        left = (each for each in run_dir.running_pids(spec.run).items() if each[0] not in kept)
+        left = (each for each in run_dir.running_pids(spec.run).items() if each[0] not in survivors)
         run_dir.end([pid for name, pid in left if name.startswith(prefixes)], TAKEOVER_GRACE_S)
     return list(run_dir.running_pids(spec.run))
 
@@ -366,12 +366,12 @@ def _wait_ready(
     `started` is the supervisor of a cluster that was down: a failure stops that cluster again. Any
     other cluster keeps running, with its pods.
     """
-    told: set[str] = set()
+    reported: set[str] = set()
     restarts_before: dict[str, int] = {}
 
-    def tell(name: str, text: str) -> None:
-        if name not in told:
-            told.add(name)
+    def report(name: str, text: str) -> None:
+        if name not in reported:
+            reported.add(name)
             print(f"  {time.monotonic() - started_s:5.2f} s  {text}", flush=True)
 
     for status in control.statuses(spec, timeout_s):
@@ -381,13 +381,13 @@ def _wait_ready(
             name = process["name"]
             attempts = process["restarts"] - restarts_before.setdefault(name, process["restarts"])
             if process["state"] == "ready":
-                tell(name, f"{name} is ready")
+                report(name, f"{name} is ready")
             elif attempts >= ATTEMPTS_MAX:
                 local.require_member(spec)
                 raise _failure(spec, process, started)
         for node in status["nodes_ready"]:
             shown = spec.machine if spec.machine and node == "node-1" else node
-            tell(f"Node {node}", f"node {shown} is Ready")
+            report(f"Node {node}", f"node {shown} is Ready")
         if not control.unready(spec, status):
             return
     if started is not None and not run_dir.running_pids(spec.run):

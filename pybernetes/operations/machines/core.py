@@ -183,8 +183,8 @@ def _readmit(recorded: Machine, requested: Machine) -> Machine:
         raise Forbidden(f"{recorded.name} is leaving or was removed; run `pybernetes leave` first")
     if (recorded.name, recorded.role) != (requested.name, requested.role):
         raise Conflict(
-            f"this machine has joined as the {recorded.role} machine {recorded.name}; to change its name"
-            " or role, run `pybernetes leave` first"
+            f"this machine has joined as the {recorded.role} machine {recorded.name}; to change its"
+            " name or role, run `pybernetes leave` first"
         )
     if recorded.state == MUST_REJOIN:
         return replace(recorded, state=JOINING, epoch=requested.epoch, report=requested.report)

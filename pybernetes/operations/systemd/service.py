@@ -34,7 +34,7 @@ HOST_VARIABLES: Final = (
 )
 """The variables that services read besides their PYBERNETES_* settings."""
 
-_held: list[int] = []
+_lock_descriptors: list[int] = []
 """The descriptor of the locked data directory, if this process holds the lock."""
 _notify_sockets: list[str] = []
 
@@ -71,16 +71,16 @@ def require_root_only(directory: Path) -> None:
 
 def lock(directory: Path) -> None:
     """Keep the service from starting until `unlock`, or until this process exits."""
-    if not _held and directory.is_dir():
-        _held.append(os.open(directory, os.O_RDONLY | os.O_CLOEXEC))
-        fcntl.flock(_held[0], fcntl.LOCK_EX)
+    if not _lock_descriptors and directory.is_dir():
+        _lock_descriptors.append(os.open(directory, os.O_RDONLY | os.O_CLOEXEC))
+        fcntl.flock(_lock_descriptors[0], fcntl.LOCK_EX)
 
 
 def unlock() -> None:
     """Release the lock, also for the forks that share it."""
-    while _held:
-        fcntl.flock(_held[0], fcntl.LOCK_UN)
-        os.close(_held.pop())
+    while _lock_descriptors:
+        fcntl.flock(_lock_descriptors[0], fcntl.LOCK_UN)
+        os.close(_lock_descriptors.pop())
 
 
 def before_up(directory: Path, owner: int | None) -> None:
@@ -93,7 +93,7 @@ def before_up(directory: Path, owner: int | None) -> None:
     if owner is not None:
         raise ClusterError(f"--owner: {file.name} runs this cluster; see `pybernetes uninstall`")
     require_root_only(directory)
-    if not _held and run_dir.locked_by(directory / "run") is not None:
+    if not _lock_descriptors and run_dir.locked_by(directory / "run") is not None:
         systemctl("start", file.name)  # no effect if it is active
     lock(directory)
 
@@ -195,6 +195,6 @@ def systemctl(*arguments: str) -> None:
     """Run systemctl. Raises ClusterError with its message."""
     import subprocess
 
-    done = subprocess.run(["systemctl", *arguments], capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        raise ClusterError(f"systemctl {' '.join(arguments)}: {done.stderr.strip()}")
+    result = subprocess.run(["systemctl", *arguments], capture_output=True, text=True, check=False)
+    if result.returncode != 0:
+        raise ClusterError(f"systemctl {' '.join(arguments)}: {result.stderr.strip()}")
