@@ -1,14 +1,11 @@
 """Optional plugin methods that avoid one call for each of thousands of nodes."""
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from pybernetes.machinery.dataclass import dataclass
 
 from .framework import Change, NodeInfo, PodInfo, Rejection
-
-if TYPE_CHECKING:
-    from .columns.form import ArrayForm
 
 
 class Concerned(Protocol):
@@ -74,15 +71,4 @@ class Countable(Protocol):
 
         `lower` are the pods that may be evicted. Without them less must be left of everything.
         """
-        ...
-
-
-class Columnar(Protocol):
-    """Optional: evaluates all nodes of a large cluster at once, vectorised over columns.
-
-    A plugin that is neither this nor `ByKind` is called node by node, until enough nodes fit.
-    """
-
-    def columnar(self) -> "ArrayForm":
-        """Return the vectorised form of the plugin; this loads NumPy."""
         ...

@@ -17,7 +17,7 @@ from ..framework import Filter, NodeInfo, PodInfo, Profile, Rejection
 from ..nominations import Nominations
 from ..optional_methods import concerns
 from ..schedule import Assigned, SameForAll, Unschedulable
-from .kinds import Kinds
+from .form import form_of
 from .nominated import nominated
 from .resources import FitForm
 from .results import FilterResults, Rejections, Totals
@@ -222,12 +222,7 @@ class Columns:
         """Return the vectorised form of a plugin; None if it has none."""
         cached = self._forms.get(id(plugin))
         if cached is None:
-            form: object = None
-            if hasattr(plugin, "columnar"):
-                form = plugin.columnar()
-            elif hasattr(plugin, "pod_key"):
-                form = Kinds(plugin)
-            cached = self._forms[id(plugin)] = plugin, form
+            cached = self._forms[id(plugin)] = plugin, form_of(plugin)
         return cached[1]
 
 

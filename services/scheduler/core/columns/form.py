@@ -1,10 +1,28 @@
-"""The interfaces of vectorised filter and score plugins, which handle all nodes at once."""
+"""The vectorised forms of filter and score plugins, which handle all nodes at once."""
 
-from typing import Protocol, TypeAlias
+from collections.abc import Callable
+from typing import Any, Final, Protocol, TypeAlias
 
 from ..framework import PodInfo
+from ..plugins.balanced_allocation import BalancedAllocation
+from ..plugins.dynamic_resources import DynamicResources
+from ..plugins.image_locality import ImageLocality
+from ..plugins.inter_pod_affinity import InterPodAffinity
+from ..plugins.node_affinity import NodeAffinity
+from ..plugins.node_name import NodeName
+from ..plugins.node_resources import NodeResourcesFit
+from ..plugins.pod_topology_spread import PodTopologySpread
+from ..plugins.volume_binding import VolumeBinding
+from .affinity import InterPodAffinityForm
+from .devices import DynamicResourcesForm
+from .images import ImageLocalityForm
+from .kinds import Kinds
+from .nodes import NodeAffinityForm, NodeNameForm
+from .resources import BalancedForm, FitForm
 from .results import FilterResults
+from .spread import PodTopologySpreadForm
 from .table import Ints, Table
+from .volumes import VolumeBindingForm
 
 
 class ArrayFilter(Protocol):
@@ -25,3 +43,22 @@ class ArrayScore(Protocol):
 
 ArrayForm: TypeAlias = ArrayFilter | ArrayScore
 """A plugin that both filters and scores has one form for both."""
+
+_FORMS: Final[dict[type, Callable[[Any], ArrayForm]]] = {
+    BalancedAllocation: lambda plugin: BalancedForm(plugin.resources),
+    DynamicResources: DynamicResourcesForm,
+    ImageLocality: lambda plugin: ImageLocalityForm(plugin.images),
+    InterPodAffinity: InterPodAffinityForm,
+    NodeAffinity: lambda plugin: NodeAffinityForm(plugin.added),
+    NodeName: lambda _: NodeNameForm(),
+    NodeResourcesFit: lambda plugin: FitForm(plugin, plugin.strategy),
+    PodTopologySpread: PodTopologySpreadForm,
+    VolumeBinding: lambda plugin: VolumeBindingForm(plugin.volumes),
+}
+
+
+def form_of(plugin: Any) -> ArrayForm | None:
+    """Return the vectorised form of a plugin; None if it must be called node by node."""
+    if make := _FORMS.get(type(plugin)):
+        return make(plugin)
+    return Kinds(plugin) if hasattr(plugin, "pod_key") else None

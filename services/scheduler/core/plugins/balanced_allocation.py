@@ -5,15 +5,11 @@ Source: kube-scheduler plugins/noderesources/balanced_allocation.go.
 
 import math
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING
 
 from pybernetes.machinery.pod_resources import ALWAYS_SCORED
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo
 from ..settings.arguments import NodeResourcesBalancedAllocationArgs
-
-if TYPE_CHECKING:
-    from ..columns.resources import BalancedForm
 
 
 class BalancedAllocation:
@@ -23,18 +19,18 @@ class BalancedAllocation:
 
     def __init__(self, args: NodeResourcesBalancedAllocationArgs | None = None) -> None:
         args = args or NodeResourcesBalancedAllocationArgs()
-        self._resources = tuple(each.name for each in args.resources)
+        self.resources = tuple(each.name for each in args.resources)
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         """Return 100 for equal shares, down to 50 for a fully used and a free resource.
 
         A pod without requests changes no balance and is indifferent.
         """
-        if not any(pod.requests.get(name) for name in self._resources):
+        if not any(pod.requests.get(name) for name in self.resources):
             return 0
         shares = [
             min(1.0, (node.requested.get(name, 0) + pod.requests.get(name, 0)) / allocatable)
-            for name in self._resources
+            for name in self.resources
             if (allocatable := node.allocatable.get(name))
             and (pod.requests.get(name) or name in ALWAYS_SCORED)
         ]
@@ -42,11 +38,6 @@ class BalancedAllocation:
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores
-
-    def columnar(self) -> "BalancedForm":
-        from ..columns.resources import BalancedForm
-
-        return BalancedForm(self._resources)
 
 
 def _deviation(shares: Sequence[float]) -> float:

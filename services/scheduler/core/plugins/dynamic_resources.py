@@ -5,7 +5,6 @@ only the nodes with the affected devices, not all nodes.
 """
 
 from collections.abc import Collection, Iterable, Mapping
-from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Pod
 
@@ -13,9 +12,6 @@ from ..devices.inventory import Devices
 from ..devices.needs import Needs
 from ..devices.requests import PendingClaim
 from ..framework import Change, NodeInfo, PodInfo, Rejection, scaled
-
-if TYPE_CHECKING:
-    from ..columns.devices import DynamicResourcesForm
 
 ALTERNATIVES_MAX = 8
 """The most subrequests of one request: the first scores this much, the last scores 1."""
@@ -82,11 +78,6 @@ class DynamicResources:
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scaled(scores)
-
-    def columnar(self) -> "DynamicResourcesForm":
-        from ..columns.devices import DynamicResourcesForm
-
-        return DynamicResourcesForm(self)
 
     def device_nodes(self, pod: PodInfo) -> tuple[Collection[str], Collection[str]] | None:
         """Return the nodes that have devices, and the extended resources that can replace devices.

@@ -4,13 +4,9 @@ Source: kube-scheduler plugin of the same name.
 """
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo
 from ..images import Images
-
-if TYPE_CHECKING:
-    from ..columns.images import ImageLocalityForm
 
 SIZE_MIN = 23 << 20
 """Total image sizes below this score 0."""
@@ -25,23 +21,18 @@ class ImageLocality:
     name = "ImageLocality"
 
     def __init__(self, images: Images) -> None:
-        self._images = images
+        self.images = images
 
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         size = sum(
-            int(self._images.size_on(node.name, name) * share)
-            for name, share in shares(pod, self._images).items()
+            int(self.images.size_on(node.name, name) * share)
+            for name, share in shares(pod, self.images).items()
         )
         max_size = max_size_of(pod)
         return SCORE_MAX * (min(max(size, SIZE_MIN), max_size) - SIZE_MIN) // (max_size - SIZE_MIN)
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores
-
-    def columnar(self) -> "ImageLocalityForm":
-        from ..columns.images import ImageLocalityForm
-
-        return ImageLocalityForm(self._images)
 
 
 def shares(pod: PodInfo, images: Images) -> dict[str, float]:

@@ -5,7 +5,6 @@ Source: kube-scheduler plugin of the same name.
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
@@ -15,9 +14,6 @@ from ..optional_methods import Excess, nothing
 from ..pod_counts import CountQuery, PodCounts, PodMatcher, Tally
 from ..pod_terms import Term
 from ..settings.arguments import InterPodAffinityArgs
-
-if TYPE_CHECKING:
-    from ..columns.affinity import InterPodAffinityForm
 
 NAME = "InterPodAffinity"
 AFFINITY_MISMATCH = Rejection(NAME, ("node(s) didn't match pod affinity rules",), is_final=True)
@@ -130,11 +126,6 @@ class InterPodAffinity:
         if not spread:
             return dict.fromkeys(scores, 0)
         return {name: SCORE_MAX * (score - minimum) // spread for name, score in scores.items()}
-
-    def columnar(self) -> "InterPodAffinityForm":
-        from ..columns.affinity import InterPodAffinityForm
-
-        return InterPodAffinityForm(self)
 
     def counts_for(self, pod: PodInfo) -> AffinityCounts:
         """Return the pod's counts, which are the same for all nodes; cached."""

@@ -4,7 +4,6 @@ Source: kube-scheduler plugin of the same name, component-helpers/scheduling/cor
 """
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import NodeAffinity as NodeAffinitySpec
 from pybernetes.api.core_v1 import NodeSelectorTerm, Pod
@@ -12,9 +11,6 @@ from pybernetes.api.core_v1 import NodeSelectorTerm, Pod
 from ..framework import Change, NodeInfo, PodInfo, Rejection, scaled
 from ..selectors import matches
 from ..settings.arguments import NodeAffinityArgs
-
-if TYPE_CHECKING:
-    from ..columns.nodes import NodeAffinityForm
 
 NAME = "NodeAffinity"
 AFFINITY_MISMATCH = Rejection(
@@ -31,10 +27,10 @@ class NodeAffinity:
     wakes_on = frozenset({Change.NODE_ADDED, Change.NODE_LABELS})
 
     def __init__(self, args: NodeAffinityArgs | None = None) -> None:
-        self._added = args.added_affinity if args is not None else None
+        self.added = args.added_affinity if args is not None else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
-        if self._added is not None and not _matches_required(self._added, node):
+        if self.added is not None and not _matches_required(self.added, node):
             return ENFORCED_AFFINITY_MISMATCH
         if _matches_pod(pod.pod, node):
             return None
@@ -44,7 +40,7 @@ class NodeAffinity:
         """Return the summed weights of the preferred terms that the node matches."""
         return sum(
             preferred.weight
-            for affinity in (self._added, affinity_of(pod.pod))
+            for affinity in (self.added, affinity_of(pod.pod))
             if affinity is not None
             for preferred in affinity.preferred_during_scheduling_ignored_during_execution
             if preferred.weight and _matches_preference(preferred.preference, node)
@@ -52,11 +48,6 @@ class NodeAffinity:
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scaled(scores)
-
-    def columnar(self) -> "NodeAffinityForm":
-        from ..columns.nodes import NodeAffinityForm
-
-        return NodeAffinityForm(self._added)
 
 
 def _matches_pod(pod: Pod, node: NodeInfo) -> bool:

@@ -3,12 +3,7 @@
 Source: kube-scheduler plugin of the same name.
 """
 
-from typing import TYPE_CHECKING
-
 from ..framework import Change, NodeInfo, PodInfo, Rejection
-
-if TYPE_CHECKING:
-    from ..columns.nodes import NodeNameForm
 
 NAME = "NodeName"
 OTHER_NODE = Rejection(NAME, ("node(s) didn't match the requested node name",), is_final=True)
@@ -25,8 +20,3 @@ class NodeName:
         if node_name and node_name != node.name:
             return OTHER_NODE
         return None
-
-    def columnar(self) -> "NodeNameForm":
-        from ..columns.nodes import NodeNameForm
-
-        return NodeNameForm()

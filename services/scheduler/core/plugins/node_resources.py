@@ -7,16 +7,12 @@ Source: kube-scheduler plugins/noderesources.
 
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from functools import lru_cache
-from typing import TYPE_CHECKING
 
 from pybernetes.machinery.pod_resources import ALWAYS_SCORED, PODS
 
 from ..framework import SCORE_MAX, Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import Excess
 from ..settings.arguments import NodeResourcesFitArgs, Point
-
-if TYPE_CHECKING:
-    from ..columns.resources import FitForm
 
 NAME = "NodeResourcesFit"
 SCALE = SCORE_MAX // 10
@@ -45,8 +41,8 @@ class NodeResourcesFit:
         args = args or NodeResourcesFitArgs()
         self._ignored = ignored | {*args.ignored_resources}
         self._ignored_groups = frozenset(args.ignored_resource_groups)
-        self._strategy = args.scoring_strategy
-        ratio = self._strategy.requested_to_capacity_ratio
+        self.strategy = args.scoring_strategy
+        ratio = self.strategy.requested_to_capacity_ratio
         self._shape = None if ratio is None else ratio.shape
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
@@ -65,7 +61,7 @@ class NodeResourcesFit:
     def score(self, pod: PodInfo, node: NodeInfo) -> int:
         """Return the weighted average of the resources' scores, 0 to 100."""
         total = weights = 0
-        for each in self._strategy.resources:
+        for each in self.strategy.resources:
             allocatable, requested = node.allocatable.get(each.name), pod.counted.get(each.name, 0)
             if not allocatable or not (requested or each.name in ALWAYS_SCORED):
                 continue
@@ -82,7 +78,7 @@ class NodeResourcesFit:
         """Return the score for one resource's usage with the pod added."""
         if self._shape is not None:
             return interpolate(self._shape, used * SCORE_MAX // allocatable)
-        is_packing = self._strategy.type == "MostAllocated"
+        is_packing = self.strategy.type == "MostAllocated"
         return (used if is_packing else allocatable - used) * SCORE_MAX // allocatable
 
     def _shortages(self, pod: PodInfo, node: NodeInfo) -> Iterator[str]:
@@ -123,11 +119,6 @@ class NodeResourcesFit:
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         return scores
-
-    def columnar(self) -> "FitForm":
-        from ..columns.resources import FitForm
-
-        return FitForm(self, self._strategy)
 
 
 def _reason(resource: str) -> str:

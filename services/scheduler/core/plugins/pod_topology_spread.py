@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from pybernetes.api.core_v1 import Pod, TopologySpreadConstraint
 from pybernetes.machinery import labels
+from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.labels import Selector
 
@@ -24,7 +25,7 @@ from .node_affinity import NodeAffinity, restricts_nodes
 from .taint_toleration import TaintToleration
 
 if TYPE_CHECKING:
-    from ..columns.spread import PodTopologySpreadForm
+    from ..columns.domains import DomainCounter
 
 HOSTNAME, ZONE = "kubernetes.io/hostname", "topology.kubernetes.io/zone"
 
@@ -131,7 +132,6 @@ class PodTopologySpread:
             self.wakes_on = self.wakes_on | {Change.OWNERS}
         self._affinity, self._taints = NodeAffinity(), TaintToleration()
         self._last: tuple[PodInfo, int, tuple[_HardConstraint, ...]] | None = None
-        self._form: PodTopologySpreadForm | None = None
         self._soft_constraints: tuple[_SoftConstraint, ...] = ()
         self._unscored: frozenset[str] = frozenset()
 
@@ -203,12 +203,12 @@ class PodTopologySpread:
             for name, score in scores.items()
         }
 
-    def columnar(self) -> "PodTopologySpreadForm":
-        from ..columns.spread import PodTopologySpreadForm
+    @cached_property
+    def domain_counter(self) -> "DomainCounter":
+        """Counts pods in large clusters; this loads NumPy."""
+        from ..columns.domains import DomainCounter
 
-        if self._form is None:
-            self._form = PodTopologySpreadForm(self, self._taints)
-        return self._form
+        return DomainCounter(self._taints)
 
     def needs_labels(self, pod: PodInfo) -> bool:
         """Whether nodes must have the constraints' topology keys; not so for the system
@@ -249,11 +249,12 @@ class PodTopologySpread:
             empty = min(count - len(tally), 2)  # how many of the two lowest counts are zero
             fewest = (*[0] * empty, *nsmallest(2 - empty, tally.values()))
             return EligibleDomains(tally, count, fewest)
+        on_nodes = self.count(pod, constraint.selector, NODE)
         if self._cluster.is_large:
             from ..columns.table import Table  # loads NumPy
 
-            return self.columnar().domains(pod, constraint, keys, self._cluster.view(Table))
-        on_nodes = self.count(pod, constraint.selector, NODE)
+            table = self._cluster.view(Table)
+            return EligibleDomains(*self.domain_counter.eligible(pod, spec, keys, table, on_nodes))
         pods: dict[str, int] = {}
         for node in self._cluster.snapshot():
             if self._is_eligible(pod, constraint, keys, node):

@@ -3,13 +3,8 @@
 Source: kube-scheduler plugin of the same name.
 """
 
-from typing import TYPE_CHECKING
-
 from ..framework import Change, NodeInfo, PodInfo, Rejection
 from ..volumes import Volumes
-
-if TYPE_CHECKING:
-    from ..columns.volumes import VolumeBindingForm
 
 NAME = "VolumeBinding"
 
@@ -26,21 +21,16 @@ class VolumeBinding:
     )
 
     def __init__(self, volumes: Volumes) -> None:
-        self._volumes = volumes
+        self.volumes = volumes
 
     def prefilter(self, pod: PodInfo) -> Rejection | None:
         if not pod.claims:
             return None
-        error = self._volumes.claims_error(pod.pod)
+        error = self.volumes.claims_error(pod.pod)
         return Rejection(self.name, (error,)) if error else None
 
     def filter(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         if not pod.claims:
             return None
-        plan = self._volumes.plan(pod.pod, node)
+        plan = self.volumes.plan(pod.pod, node)
         return Rejection(self.name, (plan,), is_final=True) if isinstance(plan, str) else None
-
-    def columnar(self) -> "VolumeBindingForm":
-        from ..columns.volumes import VolumeBindingForm
-
-        return VolumeBindingForm(self._volumes)

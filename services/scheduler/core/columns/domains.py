@@ -1,0 +1,83 @@
+"""Vectorised pod counts in the topology domains that are eligible for a spread constraint."""
+
+import numpy as np
+
+from pybernetes.api.core_v1 import TopologySpreadConstraint
+from pybernetes.machinery.dataclass import dataclass
+
+from ..framework import PodInfo
+from ..plugins.node_affinity import restricts_nodes
+from ..plugins.taint_toleration import TaintToleration
+from ..pod_counts import NODE, Tally
+from .counts import at_nodes, by_domain
+from .kinds import Kinds
+from .nodes import selected_by
+from .results import FilterResults
+from .table import Codes, Flags, Ints, Table
+
+
+@dataclass(frozen=True, slots=True)
+class _DomainCounts:
+    """The number of matching pods by topology domain."""
+
+    codes: Codes
+    counts: Ints
+
+    def get(self, domain: str, default: int, /) -> int:
+        code = self.codes.lookup(domain)
+        return int(self.counts[code]) if 0 < code < len(self.counts) else default
+
+
+class DomainCounter:
+    """Applies a constraint's node inclusion policies to all nodes at once."""
+
+    def __init__(self, taints: TaintToleration) -> None:
+        self._taints = Kinds(taints)
+
+    def pods(
+        self,
+        pod: PodInfo,
+        spec: TopologySpreadConstraint,
+        keys: set[str],
+        table: Table,
+        tally: Tally,
+        *,
+        is_by_node: bool,
+    ) -> tuple[Ints, Flags]:
+        """Return the matching pods per domain, and which domains are eligible for the pod.
+
+        `tally` counts the pods by node or by domain. A node that lacks any label in `keys` is not
+        eligible.
+        """
+        domains, codes = table.domains(spec.topology_key)
+        counted: Flags = domains > 0
+        for key in keys - {spec.topology_key}:
+            counted = counted & (table.domains(key)[0] > 0)
+        if spec.node_affinity_policy != "Ignore" and restricts_nodes(pod):
+            counted = counted & selected_by(pod.pod, table)
+        if spec.node_taints_policy == "Honor":
+            filtered = FilterResults(len(table))
+            self._taints.reject(pod, table, filtered)
+            counted = counted & (filtered.codes == 0)
+        is_eligible = np.bincount(domains[counted], minlength=len(codes)) > 0
+        if not is_by_node:
+            return by_domain(tally, codes), is_eligible
+        per_node = at_nodes(tally, NODE, table)
+        pods = np.bincount(domains[counted], weights=per_node[counted], minlength=len(codes))
+        return pods.astype(np.int64), is_eligible
+
+    def eligible(
+        self,
+        pod: PodInfo,
+        spec: TopologySpreadConstraint,
+        keys: set[str],
+        table: Table,
+        on_nodes: Tally,
+    ) -> tuple[_DomainCounts, int, tuple[int, ...]]:
+        """Return the pods per domain, the number of eligible domains, and the two lowest counts."""
+        table.refresh()
+        pods, is_eligible = self.pods(pod, spec, keys, table, on_nodes, is_by_node=True)
+        counts = pods[is_eligible]
+        fewest = np.partition(counts, 1)[:2] if len(counts) > 1 else counts
+        codes = table.domains(spec.topology_key)[1]
+        return _DomainCounts(codes, pods), len(counts), (*fewest.tolist(),)
