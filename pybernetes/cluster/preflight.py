@@ -59,7 +59,7 @@ def check_flags(spec: ClusterSpec, given: Collection[str]) -> None:
     if spec.runtime == "docker" and "runtime" in given and not is_privileged():
         import asyncio
 
-        from pybernetes.services.nodeagent.runtime.choice import detect_runtime
+        from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
         if (found := asyncio.run(detect_runtime())).runtime != "docker":
             raise ClusterError(f"--runtime docker: {Restriction(found.reason, found.fix)}")

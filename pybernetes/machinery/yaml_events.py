@@ -14,7 +14,7 @@ from typing import Any, Final
 
 import yaml
 
-from .yaml_values import (
+from .yaml_limits import (
     ALIASED_CHARS_MAX,
     DEPTH_MAX,
     DIRECTIVES_MAX,

@@ -13,15 +13,15 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from .clusters import Cluster as Cluster
     from .clusters import Clusters as Clusters
     from .namespace import CommandError as CommandError
     from .pyb import AsyncPyb as AsyncPyb
+    from .pyb import Cluster as Cluster
     from .pyb import Pyb as Pyb
 
 _MODULES = {
     "AsyncPyb": "pyb",
-    "Cluster": "clusters",
+    "Cluster": "pyb",
     "Clusters": "clusters",
     "CommandError": "namespace",
     "Pyb": "pyb",

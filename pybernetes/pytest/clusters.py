@@ -3,12 +3,10 @@
 import asyncio
 import os
 import sys
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
-from contextlib import AbstractContextManager, AsyncExitStack, ExitStack, suppress
+from collections.abc import Sequence
+from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
-from types import TracebackType
-from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 import pytest
 
@@ -19,208 +17,17 @@ from pybernetes.cluster.spec import (
     HOST,
     IMAGES,
     NODES_MAX,
-    ClusterError,
     ClusterSpec,
     load,
 )
-from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.operations import faults
 
-from . import in_docker
-from .access import Access
 from .background import Background
-
-if TYPE_CHECKING:
-    from pybernetes.client.settle import Components
-
-    from .pyb import Pyb
-
-T = TypeVar("T")
+from .pyb import Cluster
 
 RUNTIMES = ("process", "fake")
 """The runtimes that need neither a container engine nor their own network."""
 UP_TIMEOUT_S = 60
-SETTLE_S = 60.0
-"""Longer than a pod may take to terminate."""
-EXPECTED = (ApiError, AssertionError, ClusterError, LookupError, ValueError)
-"""Errors that tests cause, shown without internal frames; others keep their full traceback."""
-
-
-class Cluster:
-    """A running cluster. As a context manager, it is stopped on exit."""
-
-    def __init__(
-        self,
-        kubeconfig: Path,
-        directory: Path,
-        background: Background,
-        *,
-        spec: ClusterSpec | None = None,
-        life: "asyncio.Task[None] | None" = None,
-        end: Callable[[], Awaitable[None]] | None = None,
-        container: str = "",
-    ) -> None:
-        """Wrap a running cluster; tests get one from `pyb_cluster` or `pyb_factory`.
-
-        `life` completes when the cluster has stopped for any reason; `end` stops the cluster.
-        """
-        self.kubeconfig = kubeconfig
-        """The administrator's kubeconfig."""
-        self.directory = directory
-        """A scratch directory for generated kubeconfigs and failure artifacts."""
-        self.spec = spec
-        """The cluster's ports, data and log directories; None if it does not run on this
-        machine.
-        """
-        self.container = container
-        """For a cluster in Docker, the name of its container."""
-        self._background = background
-        self._life = life
-        self._end = end
-        self._exit_stack = AsyncExitStack()
-        self._access: Access | None = None
-        self._components: Components | None = None
-        self.is_closed = False
-
-    def namespace(self, name: str = "test") -> "Pyb":
-        """Create a namespace whose name starts with `name`, and return a `Pyb` for it.
-
-        As a context manager, the result deletes the namespace on exit.
-        """
-        from .namespace import Namespace
-        from .pyb import Pyb
-
-        return Pyb(Namespace(self, self.run(self._new_namespace(name))))
-
-    async def _new_namespace(self, name: str) -> str:
-        """Create a namespace and its default ServiceAccount; return the namespace's name."""
-        from pybernetes.api.core_v1 import Namespace, ServiceAccount
-
-        client = (await self.access()).client
-        namespace = await client.create(Namespace, {"metadata": {"generateName": f"{name}-"}})
-        with suppress(AlreadyExists):  # the ServiceAccount controller was faster
-            await client.create(
-                ServiceAccount, {"metadata": {"name": "default"}}, namespace.metadata.name
-            )
-        return namespace.metadata.name
-
-    def settle(self, timeout_s: float = SETTLE_S) -> None:
-        """Wait until the cluster has no pending work, like `Pyb.settle`."""
-        __tracebackhide__ = True
-        self.run(self.settled(timeout_s))
-
-    async def settled(self, timeout_s: float) -> None:
-        """The coroutine behind `settle`; await it only through `run` or `arun`."""
-        from .settling import components_of, settle
-
-        if self.container:
-            return await asyncio.to_thread(in_docker.settle, self.container, timeout_s)
-        if self.spec is None:
-            raise ValueError("settle: requires a cluster that is running on this machine")
-        if self._components is None:
-            self._components = await components_of(self.spec, self._exit_stack)
-        await settle(self._components, timeout_s)
-
-    def kill(self, name: str) -> None:
-        """Kill a process, named as in `pybernetes status` or `"supervisor"`, with SIGKILL.
-
-        The supervisor restarts a service at once; `resume("supervisor")` replaces the supervisor.
-        """
-        __tracebackhide__ = True
-        spec = self._process_spec("kill")
-        faults.wait_running(spec, name)
-        faults.kill(spec, name)
-
-    def pause(self, name: str) -> AbstractContextManager[object]:
-        """Freeze a process until `resume` is called, or until the end of a `with` block."""
-        __tracebackhide__ = True
-        spec = self._process_spec("pause")
-        faults.wait_running(spec, name)
-        faults.pause(spec, name)
-        block = ExitStack()
-        block.callback(self.resume, name)
-        return block
-
-    def resume(self, name: str) -> None:
-        """Resume a paused process."""
-        __tracebackhide__ = True
-        faults.resume(self._process_spec("resume"), name)
-
-    def _process_spec(self, verb: str) -> ClusterSpec:
-        __tracebackhide__ = True
-        if self.spec is None or self._life is not None:
-            raise ValueError(
-                f"{verb}: needs a cluster of separate processes on this machine: the shared one,"
-                " or pyb_factory.in_processes()"
-            )
-        return self.spec
-
-    @property
-    def authority(self) -> Path | None:
-        """The directory of the CA that signs client certificates, if it is available."""
-        return None if self.spec is None else self.spec.pki
-
-    async def access(self) -> Access:
-        """Return the shared client connection; await it only through `run` or `arun`."""
-        if self._access is None:
-            self._access = await Access.open(self.kubeconfig, self._exit_stack)
-        return self._access
-
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
-        """Run a coroutine on the client's thread and return its result.
-
-        Raises ClusterError if the cluster stops meanwhile.
-        """
-        __tracebackhide__ = True
-        try:
-            return self._background.run(self._while_alive(work))
-        except EXPECTED as error:
-            raise error.with_traceback(None) from None  # hide internal frames from the test
-
-    async def arun(self, work: Coroutine[Any, Any, T]) -> T:
-        """Like `run`, without blocking the caller's event loop."""
-        __tracebackhide__ = True
-        try:
-            return await self._background.arun(self._while_alive(work))
-        except EXPECTED as error:
-            raise error.with_traceback(None) from None
-
-    async def _while_alive(self, work: Coroutine[Any, Any, T]) -> T:
-        if self._life is None:
-            return await work
-        task = asyncio.get_running_loop().create_task(work)
-        try:
-            await asyncio.wait((task, self._life), return_when=asyncio.FIRST_COMPLETED)
-            if task.done():
-                return task.result()
-        finally:
-            if not task.done():
-                task.cancel()
-                await asyncio.wait((task,))
-        self._life.result()
-        raise ClusterError("this cluster has been closed")
-
-    def close(self) -> None:
-        """Stop the cluster. Raises ClusterError if it had crashed."""
-        self._background.run(self._close())
-
-    async def _close(self) -> None:
-        self.is_closed = True
-        await self._exit_stack.aclose()
-        if self._end is not None:
-            end, self._end = self._end, None
-            await end()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self,
-        _type: type[BaseException] | None,
-        _error: BaseException | None,
-        _traceback: TracebackType | None,
-    ) -> None:
-        self.close()
 
 
 class Clusters:

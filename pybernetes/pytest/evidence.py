@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import yaml
 
@@ -36,7 +36,7 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
     return "\n".join(lines)
 
 
-async def _collect(namespace: "Namespace") -> dict[str, str]:
+async def _collect(namespace: "Namespace[Any]") -> dict[str, str]:
     """Return the content of each artifact, by file name."""
     client = (await namespace.cluster.access()).client
     found: list[Json] = []

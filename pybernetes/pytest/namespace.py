@@ -8,22 +8,25 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Generic, Protocol, TypeVar
 
 import msgspec
 import orjson
 import pytest
 
 from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component import rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
 from . import accounts, in_docker, waiting
-from .clusters import SETTLE_S, Cluster
+from .access import Access
 from .manifests import Manifest, objects
 
 WAIT_S = 30.0
+SETTLE_S = 60.0
+"""Longer than a pod may take to terminate."""
 KUBECTL_S = 120.0
 FIRST_UNPRIVILEGED_PORT = 1024
 CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
@@ -40,10 +43,27 @@ class CommandError(AssertionError):
         self.code, self.stdout, self.stderr = code, stdout, stderr
 
 
-class Namespace:
+class _Cluster(Protocol):
+    """The part of `Cluster` that a namespace uses."""
+
+    kubeconfig: Path
+    directory: Path
+    spec: ClusterSpec | None
+    container: str
+
+    @property
+    def authority(self) -> Path | None: ...
+    async def access(self) -> Access: ...
+    async def settled(self, timeout_s: float) -> None: ...
+
+
+C = TypeVar("C", bound=_Cluster)
+
+
+class Namespace(Generic[C]):
     """One namespace of a cluster."""
 
-    def __init__(self, cluster: Cluster, name: str) -> None:
+    def __init__(self, cluster: C, name: str) -> None:
         self.cluster = cluster
         self.name = name
         self._external_objects: list[tuple[Resource, str, str]] = []

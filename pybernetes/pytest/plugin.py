@@ -18,8 +18,8 @@ import pytest
 from . import require_unix
 
 if TYPE_CHECKING:
-    from .clusters import Cluster, Clusters
-    from .pyb import Pyb
+    from .clusters import Clusters
+    from .pyb import Cluster, Pyb
 
 MARKER = (
     'pybernetes(isolation="namespace", nodes=1, controllers="*", runtime="process",'

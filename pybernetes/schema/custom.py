@@ -7,12 +7,11 @@ from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json, Resource
 
-from .normalise import Problem
-from .shapes import Shape
-from .types import Type
+from .shapes import Shape, ShapedType
+from .types import Checker
 
 
-class Handling(Protocol):
+class Handling(Checker, Protocol):
     """The schema operations for one version of a custom resource; all are synchronous."""
 
     @property
@@ -20,23 +19,11 @@ class Handling(Protocol):
         """The structure that server-side apply uses for field ownership."""
         ...
 
-    def normalise(self, tree: Json) -> list[Problem]:
-        """Normalise a request's object to its stored form, in place; return the problems.
-
-        Unknown fields are pruned and reported, and defaults are applied. `apiVersion` and `kind`
-        have already been checked.
-        """
-        ...
-
     def restore(self, tree: Json) -> None:
         """Update an object stored under an older schema to the current one, in place.
 
         Fields that no longer match the schema are dropped.
         """
-        ...
-
-    def faults(self, config: Json) -> list[str]:
-        """Return the errors that prevent merging an apply configuration, with their paths."""
         ...
 
     def validate(self, obj: Json) -> Iterator[Cause]:
@@ -48,7 +35,7 @@ class Handling(Protocol):
         ...
 
 
-class CustomType(Type):
+class CustomType(ShapedType):
     """The type of one version of a custom resource; its schema is compiled lazily."""
 
     def __init__(self, resource: Resource, make: Callable[[], Handling]) -> None:
@@ -67,3 +54,6 @@ class CustomType(Type):
     def handling(self) -> Handling:  # type: ignore[override]
         """The compiled schema."""
         return self._make()
+
+    def shape(self) -> Shape:
+        return self.handling.shape

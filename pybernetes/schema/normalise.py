@@ -14,23 +14,11 @@ from collections.abc import Callable
 from functools import cache
 from typing import Any, Final, Literal
 
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from . import scalars
 from .spec_cache import SpecCache
-from .types import ABSENT, ZERO, Field, Scalar, Type
-
-
-@dataclass(frozen=True, slots=True)
-class Problem:
-    """One schema violation in a tree."""
-
-    path: str
-    """In JSON names, with list positions: `spec.containers[0].image`."""
-    code: Literal["unknown", "type", "format"]
-    """An unknown field (pruned), a value of the wrong type, or one that cannot be parsed."""
-    message: str
+from .types import ABSENT, ZERO, Field, Problem, Scalar, Type
 
 
 def normalise(type_: Type, tree: Json) -> list[Problem]:

@@ -47,9 +47,17 @@ ATOMIC: Final = Shape()
 """An atomic value, which is owned as a whole."""
 
 
+class ShapedType(Type):
+    """A type whose shape does not follow from protobuf fields."""
+
+    def shape(self) -> Shape:
+        """Return the shape of its objects."""
+        raise NotImplementedError
+
+
 def of_type(type_: Type) -> Shape:
     """Return the shape of an object of a type."""
-    return _of_message(type_) if type_.handling is None else type_.handling.shape
+    return type_.shape() if isinstance(type_, ShapedType) else _of_message(type_)
 
 
 @cache

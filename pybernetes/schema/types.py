@@ -7,15 +7,13 @@ are read on first use, because a process needs few of the 500 messages.
 import enum
 import json
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final, Literal, Protocol
 
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 
 from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.dataclass import dataclass
-
-if TYPE_CHECKING:
-    from .custom import Handling
+from pybernetes.machinery.resource import Json
 
 PACKAGE: Final = "kube."
 _MESSAGES_OF_FILE: Final = 4  # field numbers in descriptor.proto, as source locations use them
@@ -119,10 +117,37 @@ class KindRules:
     subresources: Mapping[str, Subresource]
 
 
+@dataclass(frozen=True, slots=True)
+class Problem:
+    """One schema violation in a tree."""
+
+    path: str
+    """In JSON names, with list positions: `spec.containers[0].image`."""
+    code: Literal["unknown", "type", "format"]
+    """An unknown field (pruned), a value of the wrong type, or one that cannot be parsed."""
+    message: str
+
+
+class Checker(Protocol):
+    """Checks objects against an OpenAPI schema."""
+
+    def normalise(self, tree: Json) -> list[Problem]:
+        """Normalise a request's object to its stored form, in place; return the problems.
+
+        Unknown fields are pruned and reported, and defaults are applied. `apiVersion` and `kind`
+        have already been checked.
+        """
+        ...
+
+    def faults(self, config: Json) -> list[str]:
+        """Return the errors that prevent merging an apply configuration, with their paths."""
+        ...
+
+
 class Type:
     """One message: its group and version, and its fields by JSON name."""
 
-    handling: "Handling | None" = None
+    handling: Checker | None = None
     """For custom resources: the schema operations, used instead of `fields`."""
 
     def __init__(self, types: "Types", file: Any, index: int) -> None:

@@ -31,8 +31,9 @@ from .admission.settings import Settings, read_configurations
 from .admission.validating import validating
 from .admission.webhook_settings import WebhookSettings
 from .admission.webhooks import MUTATING, VALIDATING
-from .aggregation.aggregator import Aggregator
+from .aggregation import aggregator
 from .aggregation.local_services import LocalServices
+from .aggregation.parts import Parts
 from .auth.authz import Authorizers
 from .auth.cluster_trust import ClusterTrust
 from .auth.identity import Identity, identity_of
@@ -64,7 +65,7 @@ from .reading.computed import Computed
 from .reading.reader import Reader
 from .reading.resource_metrics import ResourceMetrics
 from .reading.scrape_targets import scrape_targets
-from .reading.watching import Watches
+from .reading.watches import Watches
 from .served_resources import ServedResources
 from .service_addresses import ensure_addresses, ready_cidrs
 from .servicers import descriptors
@@ -156,7 +157,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         _supervise(tasks, "cluster-trust", trust.run)
     local = LocalServices(served, registry, transactor, caches, clock, ids)
     parts = (local, served, registry, caches, webhooks, clock, rng, tls, documents, metrics.outages)
-    _supervise(tasks, "aggregator", Aggregator(*parts).run)
+    _supervise(tasks, "aggregator", partial(aggregator.run, Parts(*parts)))
     _compact(config, etcd, reader, tasks)
     withdraw = _advertise(config, etcd, caches, bootstrap, tasks)
     return Service(partial(_drain, documents.health, withdraw, caches, http, rpc))

@@ -18,7 +18,7 @@ from .custom.definitions import Definitions
 from .flow_control import metrics as flow_control
 from .flow_control.admission import FlowControl
 from .http.recording import LABELS, Recorder
-from .reading.watching import Watches
+from .reading.watches import Watches
 from .storage import paths
 from .storage.cache import Caches
 from .storage.etcd_timings import Timings

@@ -26,7 +26,8 @@ from .core.writing import deletion, meta, scale
 from .reading.computed import Computed
 from .reading.reader import Listed, ListOptions, Reader
 from .reading.selecting import selection
-from .reading.watching import Watch, Watches, WatchOptions
+from .reading.watches import Watches
+from .reading.watching import Watch, WatchOptions
 from .request_notes import warn_on_error
 from .served_resources import ServedResources, check_verb
 from .storage.etcd import partly_done

@@ -13,7 +13,7 @@ from .core.flow_control.defaults import plain
 from .flow_control.admission import FlowControl
 from .flow_control.config_controller import ConfigController
 from .housekeeping import restarted_on_error
-from .reading.watching import Watches
+from .reading.watches import Watches
 from .served_resources import ServedResources
 from .storage import paths
 from .storage.cache import Caches

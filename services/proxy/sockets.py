@@ -2,16 +2,13 @@
 
 import socket
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import NamedTuple, Protocol, cast
 
 from .bound import Bound, Key
 from .client_addresses import ClientAddresses
 from .core.table import TCP, Backend, Front
 from .nftables import Nftables
 from .sides import Chooser
-
-if TYPE_CHECKING:
-    from .steering import Steering
 
 BACKLOG = 4096
 """The listen backlog; the kernel caps it at net.core.somaxconn."""
@@ -53,13 +50,20 @@ class _Excluded(frozenset[Backend]):
         return super().__contains__(backend) or not self.allows(cast("Backend", backend))
 
 
+class _Steering(Protocol):
+    """Listens for Service addresses without binding their ports; see `steering.Steering`."""
+
+    def covers(self, address: str) -> bool: ...
+    def listen(self, address: str, port: int, sock: socket.socket | None) -> socket.socket: ...
+
+
 class Network:
     """Creates the proxy's sockets. This base class uses the proxy's own network namespace."""
 
     def __init__(self, clients: ClientAddresses | None = None, bound: Bound | None = None) -> None:
         self.clients = clients
         """None where pods share the host's network."""
-        self.steering: Steering | None = None
+        self.steering: _Steering | None = None
         """Set where the proxy may load eBPF programs."""
         self.allows: Allows | None = None
         """Set while the cluster has NetworkPolicies."""

@@ -7,7 +7,8 @@ from collections.abc import Iterator
 
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.diagnosis.core.findings import printable
-from pybernetes.services.nodeagent.runtime.choice import detect_runtime, recorded_runtime
+from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
+from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
 from .checks import ERROR, OK, Check
 

@@ -3,19 +3,37 @@
 import asyncio
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from .reply import BODILESS, WRITE_CHUNK_BYTES, Disconnected, Fields, reason
 from .request import HttpError, Request
-
-if TYPE_CHECKING:
-    from .http1 import Http1Connection
 
 JOINED_BYTES_MAX: Final = 64 << 10
 """A body up to this size is concatenated with its headers and sent in one write."""
 
 _STATUS_LINES: dict[int, bytes] = {}
 LAST_CHUNK: Final = b"0\r\n\r\n"
+
+
+class _Server(Protocol):
+    @property
+    def date_line(self) -> bytes: ...
+
+
+class _Connection(Protocol):
+    """The part of `Http1Connection` that a response uses."""
+
+    transport: asyncio.Transport
+    is_lost: bool
+    is_writable: bool
+    is_draining: bool
+
+    @property
+    def owner(self) -> _Server: ...
+    async def writable(self) -> None: ...
+    def throttle(self) -> None: ...
+    def upgraded(self) -> "Http1Duplex": ...
+    def abort(self) -> None: ...
 
 
 class Http1Reply:
@@ -32,7 +50,7 @@ class Http1Reply:
         "keeps_alive",
     )
 
-    def __init__(self, connection: "Http1Connection", request: Request | None) -> None:
+    def __init__(self, connection: _Connection, request: Request | None) -> None:
         self._connection = connection
         self._request = request
         self.is_started = False
@@ -186,7 +204,7 @@ class Http1Reply:
 class Http1Duplex:
     """A bidirectional byte stream after an upgrade."""
 
-    def __init__(self, connection: "Http1Connection", data: bytes) -> None:
+    def __init__(self, connection: _Connection, data: bytes) -> None:
         self._connection = connection
         self._chunks = [data] if data else []
         self._is_ended = False

@@ -8,7 +8,7 @@ Source: Kubernetes staging/src/k8s.io/kube-aggregator/pkg/controllers/status/rem
 
 import asyncio
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import orjson
 
@@ -29,9 +29,7 @@ from ..webhooks.calls import JSON_TYPE, SERVICE_NAME_LABEL, SERVICES, SLICES
 from ..webhooks.identity import Identity
 from ..writing.registry import Options
 from .local_services import API_SERVICES
-
-if TYPE_CHECKING:
-    from .aggregator import Aggregator
+from .parts import Parts
 
 REQUEST_TIMEOUT_S: Final = 5.0
 CHECK_INTERVAL_S: Final = 30.0
@@ -65,7 +63,7 @@ class _State:
 class ExtensionServers:
     """Maintains the `Available` condition of APIServices, and updates discovery."""
 
-    def __init__(self, parts: "Aggregator") -> None:
+    def __init__(self, parts: Parts) -> None:
         self._registry = parts.registry
         self._caches = caches = parts.caches
         self._webhooks = parts.webhooks

@@ -22,7 +22,8 @@ from ..core.auth import trust
 from ..core.watching.selection import Selection
 from ..housekeeping import reconcile_on_wake
 from ..reading.reader import Reader
-from ..reading.watching import Watches, WatchOptions
+from ..reading.watches import Watches
+from ..reading.watching import WatchOptions
 from ..served_resources import ServedResources
 from ..writing.registry import Options, Registry
 from .options import AuthenticationOptions

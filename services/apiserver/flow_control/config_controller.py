@@ -22,7 +22,8 @@ from ..core.flow_control.defaults import LEVELS, MANDATORY, SCHEMAS, reconciled
 from ..core.watching.entry import Entry
 from ..core.watching.selection import Selection
 from ..housekeeping import RETRY_S, reconcile_on_wake
-from ..reading.watching import Watches, WatchOptions
+from ..reading.watches import Watches
+from ..reading.watching import WatchOptions
 from ..served_resources import ServedResources
 from ..storage.cache import Caches
 from ..writing.registry import Options, Registry

@@ -19,8 +19,8 @@ from pybernetes.machinery.errors import ApiError, BadRequest, UnsupportedMediaTy
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.machinery.yaml_values import YamlError
 from pybernetes.schema import scheme
-from pybernetes.schema.normalise import Problem, normalise
-from pybernetes.schema.types import Type
+from pybernetes.schema.normalise import normalise
+from pybernetes.schema.types import Problem, Type
 from pybernetes.schema.wire import WireError
 
 from . import json_bodies, protobuf

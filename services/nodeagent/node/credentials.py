@@ -89,7 +89,7 @@ async def credentials_of(config: Config, clock: Clock) -> Credentials:
         return Credentials(config.apiserver, provided, provided)
     from .joining import bootstrap_credentials
 
-    return await bootstrap_credentials(config, clock, kubeconfig_path)
+    return Credentials(*await bootstrap_credentials(config, clock, kubeconfig_path))
 
 
 async def renew_certs(
@@ -106,7 +106,7 @@ async def renew_certs(
     if credentials.directory is not None:
         from .joining import renew
 
-        await renew(credentials, config, client, channel, clock)
+        await renew(credentials.directory, credentials.renew_errors, config, client, channel, clock)
 
 
 def address_towards(target: str) -> str:

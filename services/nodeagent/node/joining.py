@@ -9,6 +9,7 @@ cmd/kubelet/app/server.go and pkg/kubelet/certificate/bootstrap.
 import asyncio
 import random
 from base64 import b64encode
+from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -32,7 +33,6 @@ from pybernetes.machinery.signers import PREVIOUS_CERTIFICATE
 from ..config import Config
 from ..core.node.certificates import CLIENT, SERVING, Purpose, request_tree, rotation_deadline
 from ..uninterrupted import in_thread
-from .credentials import Credentials
 from .csr_client import BootstrapTokenClient, CsrClient
 from .key_files import KeyFiles, write
 
@@ -44,8 +44,10 @@ CLOCK_CHECK_S: Final = 10.0
 log = get_logger("joining")
 
 
-async def bootstrap_credentials(config: Config, clock: Clock, kubeconfig_path: Path) -> Credentials:
-    """Return the node's credentials, bootstrapping them first if necessary.
+async def bootstrap_credentials(
+    config: Config, clock: Clock, kubeconfig_path: Path
+) -> tuple[str, TlsFiles, TlsFiles, Path]:
+    """Return the API server, the client and serving files, and their directory; join if necessary.
 
     `kubeconfig_path` is the node's generated kubeconfig. Raises ConfigError on failure.
     """
@@ -64,7 +66,7 @@ async def bootstrap_credentials(config: Config, clock: Clock, kubeconfig_path: P
     if serving.is_provisional:
         await in_thread(serving.self_sign, _hosts(config), clock.now())
     ca = access.tls.ca
-    return Credentials(
+    return (
         access.target,
         TlsFiles(ca, client.current, client.current),
         TlsFiles(ca, serving.current, serving.current),
@@ -85,22 +87,22 @@ async def _join(config: Config, clock: Clock, files: KeyFiles, kubeconfig_path: 
 
 
 async def renew(
-    credentials: Credentials,
+    directory: Path,
+    errors: Counter[str],
     config: Config,
     client: ObjectsClient,
     channel: grpc.aio.Channel,
     clock: Clock,
 ) -> None:
-    """Rotate both certificates until cancelled."""
-    assert credentials.directory is not None
+    """Rotate both certificates until cancelled, and count failed attempts in `errors`."""
     reloaders = {
         CLIENT: lambda: rpc_channel.renew(channel),
         SERVING: lambda: None,
     }  # servers reload
     async with asyncio.TaskGroup() as tasks:
         for purpose, on_rotated in reloaders.items():
-            files = KeyFiles(credentials.directory, purpose)
-            on_error = partial(credentials.renew_errors.update, [purpose.file_name])
+            files = KeyFiles(directory, purpose)
+            on_error = partial(errors.update, [purpose.file_name])
             work = _renew(purpose, config, clock, files, ByClient(client), on_rotated, on_error)
             tasks.create_task(work, name=f"renew-{purpose.file_name}")
 

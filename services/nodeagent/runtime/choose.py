@@ -15,14 +15,8 @@ from ..node.settings import read
 from ..privileges import is_root
 from ..uninterrupted import in_thread
 from ..volumes import files as volumes
-from .choice import (
-    DETECT_TIMEOUT_S,
-    START_TIMEOUT_S,
-    RuntimeChoice,
-    detect_runtime,
-    record_runtime,
-    recorded_runtime,
-)
+from .choice import RuntimeChoice, record_runtime, recorded_runtime
+from .detect import DETECT_TIMEOUT_S, START_TIMEOUT_S, detect_runtime
 from .process import runtime as process
 from .process.runtime import ProcessRuntime
 from .protocol import ContainerRuntime

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Any
 from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
-from pybernetes.schema.normalise import Problem, normalise
+from pybernetes.schema.normalise import normalise
 from pybernetes.schema.shapes import Shape
+from pybernetes.schema.types import Problem
 
 from ... import request_notes
 from . import coercion, faults, list_and_embedded_checks, ownership, values

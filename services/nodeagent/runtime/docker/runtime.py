@@ -26,8 +26,8 @@ from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
 from ...core.resources.storage import DiskUsage, Storage
 from ...node.disks import files_usage
 from ...uninterrupted import finish, in_thread
-from ..choice import START_TIMEOUT_S, detect_runtime
 from ..container_process import verified_pid
+from ..detect import START_TIMEOUT_S, detect_runtime
 from ..process import network
 from ..protocol import (
     ContainerConfig,

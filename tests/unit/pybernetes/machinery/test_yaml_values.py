@@ -9,7 +9,8 @@ import yaml
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from pybernetes.machinery.yaml_values import NODES_MAX, YamlError, duplicates, load
+from pybernetes.machinery.yaml_limits import NODES_MAX
+from pybernetes.machinery.yaml_values import YamlError, duplicates, load
 
 JSON: st.SearchStrategy[Any] = st.recursive(
     st.none()

@@ -10,11 +10,11 @@ from aiohttp import web
 from pybernetes.services.nodeagent.runtime.choice import (
     RECORD,
     RuntimeChoice,
-    detect_runtime,
     record_runtime,
     recorded_runtime,
 )
 from pybernetes.services.nodeagent.runtime.choose import CHOICE, auto_choice
+from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
 DOCKER = RuntimeChoice("docker", "Docker runs", engine_answered=True)
 PATIENT_S = 60

@@ -1,0 +1,87 @@
+"""Opens watches: finds the start revision and the kind of watch that a resource needs."""
+
+import random
+from collections.abc import Mapping
+
+from pybernetes.machinery.resource import Resource
+from pybernetes.schema.scheme import ResourceType
+
+from ..core.custom.kind import CustomResource
+from ..core.watching.list_rules import check_watch
+from ..core.watching.selection import Selection
+from ..core.writing import versions
+from ..storage.cache import Caches
+from .reader import parse_version
+from .watching import EventCounter, Watch, WatchOptions
+
+WATCH_MIN_S = 1800
+"""A watch without a timeout ends after a random time between this and twice this."""
+
+
+class Watches:
+    """Opens watches on any resource."""
+
+    def __init__(self, caches: Caches, rng: random.Random | None = None) -> None:
+        self._caches = caches
+        self._rng = rng or random.Random()
+        self._counters: dict[Resource, EventCounter] = {}
+
+    @property
+    def event_counts(self) -> Mapping[Resource, int]:
+        """The number of events sent to all watchers, by resource."""
+        return {resource: tally.count for resource, tally in self._counters.items()}
+
+    async def request_progress(self) -> int:
+        """Request a bookmark on every watch; return a revision that all of them will reach."""
+        return await self._caches.request_progress()
+
+    async def catch_up(self) -> None:
+        """Wait until the caches contain all earlier writes."""
+        await self._caches.fresh()
+
+    async def open(
+        self, served: ResourceType, selection: Selection, options: WatchOptions
+    ) -> Watch:
+        """Open a watch. Raises Gone if the start revision is too old."""
+        check_watch(
+            match=options.match,
+            continue_=options.continue_,
+            send_initial_events=options.send_initial_events,
+        )
+        after, wants_state = await self._start_point(options)
+        self._caches.check_watchable()
+        if wants_state:
+            stored = versions.stored_as(served)
+            self._caches.unreadable.check(stored, selection.namespace, selection.name)
+        length_s = options.timeout_s or WATCH_MIN_S * (1 + self._rng.random())
+        watch_class = Watch
+        if isinstance(served, CustomResource) and served.definition.uses_webhook:
+            from .converted_watching import ConvertedWatch
+
+            watch_class = ConvertedWatch
+        watch = watch_class(
+            self._caches,
+            served,
+            selection,
+            options,
+            after,
+            wants_state=wants_state,
+            length_s=length_s,
+            tally=self._counters.setdefault(served.resource, EventCounter()),
+        )
+        await watch.prepare(served)
+        return watch
+
+    async def _start_point(self, options: WatchOptions) -> tuple[int, bool]:
+        """Return the start revision, and whether to send initial events."""
+        version = options.resource_version
+        if version == "":
+            await self._caches.fresh()
+            return self._caches.revision, options.send_initial_events is not False
+        if version == "0":
+            return self._caches.revision, options.send_initial_events is not False
+        revision = parse_version(version)
+        if options.send_initial_events:
+            await self._caches.reached(revision)
+            return self._caches.revision, True
+        return revision, False
