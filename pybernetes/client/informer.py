@@ -9,7 +9,7 @@ stale.
 import asyncio
 import builtins
 import random
-from collections.abc import Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from contextlib import aclosing
 from typing import Any, Generic
 
@@ -19,7 +19,7 @@ from pybernetes.machinery.backoff import delay_s
 
 from .kinds import Key, Kind, T, key_of
 from .objects import Listed, ObjectsClient
-from .reflector import Change, List, Reflector
+from .reflector import Change, Cursor, List, Reflector
 from .sharing import CacheDecoder
 
 BACKOFF_INITIAL_S = 0.1
@@ -29,6 +29,29 @@ BACKOFF_MAX_S = 2.0
 Handler = Callable[[T | None, T | None], None]
 
 log = get_logger("informer")
+
+
+async def list_and_watch(
+    cursor: Cursor,
+    request: Callable[[], Awaitable[bool]],
+    report: Callable[[errors.ApiError], None],
+    rng: random.Random,
+) -> None:
+    """Make the cursor's next request until cancelled, with backoff.
+
+    `request` advances the cursor, and returns whether it received anything.
+    """
+    while True:
+        try:
+            if await request():
+                continue
+            cursor.failed(None)
+        except errors.ApiError as error:
+            cursor.failed(error)
+            report(error)
+        await asyncio.sleep(
+            delay_s(cursor.failures - 1, initial_s=BACKOFF_INITIAL_S, max_s=BACKOFF_MAX_S, rng=rng)
+        )
 
 
 class Informer(Generic[T]):
@@ -112,22 +135,7 @@ class Informer(Generic[T]):
 
     async def run(self) -> None:
         """List and watch until cancelled."""
-        while True:
-            try:
-                if await self._list_or_watch():
-                    continue
-                self._reflector.failed(None)
-            except errors.ApiError as error:
-                self._reflector.failed(error)
-                self._report(error)
-            await asyncio.sleep(
-                delay_s(
-                    self._reflector.failures - 1,
-                    initial_s=BACKOFF_INITIAL_S,
-                    max_s=BACKOFF_MAX_S,
-                    rng=self._rng,
-                )
-            )
+        await list_and_watch(self._reflector, self._list_or_watch, self._report, self._rng)
 
     async def _list_or_watch(self) -> bool:
         """Make the Reflector's next list or watch request; return whether it delivered anything."""

@@ -39,52 +39,25 @@ class Change(Generic[T]):
     new: T | None
 
 
-class Reflector(Generic[T]):
-    """The cached state of a collection, and the next request to make."""
+class Cursor:
+    """The position in a collection's history, and the next request to make."""
 
     def __init__(self) -> None:
-        self.items: dict[Key, T] = {}
         self.failures = 0
         """Requests since the last response that made progress; determines the backoff."""
         self.revision = 0
-        """The newest revision that `items` reflects; never decreases, even if the server's does."""
+        """The newest revision that was applied; never decreases, even if the server's does."""
         self._resume = ""
-
-    @property
-    def has_listed(self) -> bool:
-        """Whether a first list has been received."""
-        return self.revision > 0
 
     def next_request(self) -> List | Watch:
         """Return the next request to make."""
         return Watch(self._resume) if self._resume else List()
 
-    def listed(self, response: Listed[T]) -> list[Change[T]]:
-        """Process a full list; cached objects that it lacks have been deleted."""
+    def advance(self, resource_version: str) -> None:
+        """Record that a full list or an event has been applied."""
         self.failures = 0
-        found = {key_of(item): item for item in response.items}
-        deleted = [key for key in self.items if key not in found]
-        changes: list[Change[T]] = [Change(self.items.pop(key), None) for key in deleted]
-        for item in found.values():
-            changes.extend(self._put(item))
-        self._advance(response.resource_version)
-        return changes
-
-    def event(self, event: Event[T]) -> Sequence[Change[T]]:
-        """Process one watch event."""
-        self.failures = 0
-        match event.type:
-            case "ADDED" | "MODIFIED":
-                changes = self._put(event.object)
-            case "DELETED":
-                old = self.items.pop(key_of(event.object), None)
-                changes = [] if old is None else [Change(old, None)]
-            case "BOOKMARK":
-                changes = []
-            case unknown:
-                raise errors.Internal(f"unknown watch event type {unknown!r}")
-        self._advance(event.object.metadata.resource_version)
-        return changes
+        self._resume = resource_version
+        self.revision = max(self.revision, int(resource_version or 0))
 
     def failed(self, error: errors.ApiError | None) -> None:
         """Process a failed request; None means that the stream ended normally.
@@ -95,6 +68,39 @@ class Reflector(Generic[T]):
         self.failures += 1
         if not isinstance(error, errors.Unavailable | errors.Timeout | None):
             self._resume = ""
+
+
+class Reflector(Cursor, Generic[T]):
+    """A cursor with the cached state of the collection."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.items: dict[Key, T] = {}
+
+    def listed(self, response: Listed[T]) -> list[Change[T]]:
+        """Process a full list; cached objects that it lacks have been deleted."""
+        found = {key_of(item): item for item in response.items}
+        deleted = [key for key in self.items if key not in found]
+        changes: list[Change[T]] = [Change(self.items.pop(key), None) for key in deleted]
+        for item in found.values():
+            changes.extend(self._put(item))
+        self.advance(response.resource_version)
+        return changes
+
+    def event(self, event: Event[T]) -> Sequence[Change[T]]:
+        """Process one watch event."""
+        match event.type:
+            case "ADDED" | "MODIFIED":
+                changes = self._put(event.object)
+            case "DELETED":
+                old = self.items.pop(key_of(event.object), None)
+                changes = [] if old is None else [Change(old, None)]
+            case "BOOKMARK":
+                changes = []
+            case unknown:
+                raise errors.Internal(f"unknown watch event type {unknown!r}")
+        self.advance(event.object.metadata.resource_version)
+        return changes
 
     def _put(self, new: T) -> list[Change[T]]:
         key = key_of(new)
@@ -107,7 +113,3 @@ class Reflector(Generic[T]):
         if old.metadata.resource_version == new.metadata.resource_version:
             return []
         return [Change(old, new)]
-
-    def _advance(self, resource_version: str) -> None:
-        self._resume = resource_version
-        self.revision = max(self.revision, int(resource_version or 0))

@@ -1,20 +1,19 @@
 """Watches all scheduled pods, without caching them."""
 
-import asyncio
 import random
 from collections.abc import Iterable, Set
 from contextlib import aclosing
 from typing import Final, Protocol
 
 from pybernetes.api.core_v1 import Pod
+from pybernetes.client.informer import list_and_watch
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.client.reflector import Cursor, Watch
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.backoff import delay_s
-from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
+from pybernetes.machinery.errors import ApiError
 
 SCHEDULED: Final = "spec.nodeName!="
 PAGE: Final = 500
-BACKOFF_INITIAL_S, BACKOFF_MAX_S = 0.1, 2.0
 
 log = get_logger("feed")
 
@@ -45,32 +44,20 @@ class Feed:
     name = "pods of nodes"
 
     def __init__(self, client: ObjectsClient, handler: Handler, rng: random.Random) -> None:
-        self.revision = 0
-        """The latest resourceVersion delivered to the handler."""
         self._client = client
         self._handler = handler
         self._rng = rng
-        self._resume = ""
+        self._cursor = Cursor()
         client.progress.follow(self)
+
+    @property
+    def revision(self) -> int:
+        """The latest resourceVersion delivered to the handler."""
+        return self._cursor.revision
 
     async def run(self) -> None:
         """List and watch pods until cancelled."""
-        failures = 0
-        while True:
-            try:
-                if not self._resume:
-                    await self._list()
-                if await self._watch():
-                    failures = 0
-            except ApiError as error:
-                if not isinstance(error, Unavailable | Timeout):
-                    self._resume = ""
-                log.info("interrupted", reason=error.reason, message=error.message)
-            wait_s = delay_s(
-                failures, initial_s=BACKOFF_INITIAL_S, max_s=BACKOFF_MAX_S, rng=self._rng
-            )
-            failures += 1
-            await asyncio.sleep(wait_s)
+        await list_and_watch(self._cursor, self._list_or_watch, _report, self._rng)
 
     async def relist_node(self, node: str) -> None:
         """Relist the pods of one node. Raises ApiError."""
@@ -91,16 +78,19 @@ class Feed:
                 await self._handler.caught_up()
         return listed, version
 
-    async def _list(self) -> None:
+    async def _list_or_watch(self) -> bool:
+        if isinstance(request := self._cursor.next_request(), Watch):
+            return await self._watch(request.resource_version)
         listed, version = await self.list_all()
         for uid in [uid for uid in self._handler.uids() if uid not in listed]:
             self._handler.forget(uid)
         self._reached(version)
+        return True
 
-    async def _watch(self) -> bool:
+    async def _watch(self, version: str) -> bool:
         """Deliver events until the watch ends; return whether there were any."""
         has_events = False
-        events = self._client.watch(Pod, resource_version=self._resume, field_selector=SCHEDULED)
+        events = self._client.watch(Pod, resource_version=version, field_selector=SCHEDULED)
         async with aclosing(events):
             async for event in events:
                 has_events = True
@@ -112,6 +102,9 @@ class Feed:
         return has_events
 
     def _reached(self, version: str) -> None:
-        self._resume = version
-        self.revision = max(self.revision, int(version))
+        self._cursor.advance(version)
         self._client.progress.moved()
+
+
+def _report(error: ApiError) -> None:
+    log.info("interrupted", reason=error.reason, message=error.message)
