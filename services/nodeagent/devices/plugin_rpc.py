@@ -17,12 +17,12 @@ from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
 
 from ..core.devices.allocation import HEALTHY, registration_error
+from ..pods.connections import relay
 
 CONNECT_TIMEOUT_S: Final = 10.0
 CALL_TIMEOUT_S: Final = 30.0
 """Source: kubelet, for PreStartContainer."""
 INNER_SOCKET: Final = ".registration.sock"
-CHUNK_BYTES: Final = 16 << 10
 Response = TypeVar("Response")
 
 log = get_logger("device-plugins")
@@ -139,14 +139,14 @@ class Registration(pb_grpc.RegistrationServicer):
                 while True:
                     peer = first or (await asyncio.get_running_loop().sock_accept(listener))[0]
                     first = None
-                    tasks.create_task(_relay(peer, path), name="device-plugin-registration")
+                    tasks.create_task(_forward(peer, path), name="device-plugin-registration")
         finally:
             await server.drain(0)
             with suppress(FileNotFoundError):  # the server may have removed it
                 os.unlink(path)
 
 
-async def _relay(peer: socket.socket, path: str) -> None:
+async def _forward(peer: socket.socket, path: str) -> None:
     with closing(peer), closing(socket.socket(socket.AF_UNIX)) as inner:
         inner.setblocking(False)
         try:
@@ -154,15 +154,4 @@ async def _relay(peer: socket.socket, path: str) -> None:
         except OSError as error:
             log.warning("cannot serve a device plugin's registration", why=str(error))
             return
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(_copy(peer, inner))
-            tasks.create_task(_copy(inner, peer))
-
-
-async def _copy(source: socket.socket, target: socket.socket) -> None:
-    loop = asyncio.get_running_loop()
-    with suppress(ConnectionError):  # either side has disconnected, which ends the relay
-        while data := await loop.sock_recv(source, CHUNK_BYTES):
-            await loop.sock_sendall(target, data)
-    with suppress(OSError):
-        target.shutdown(socket.SHUT_RDWR)
+        await relay(peer, inner, socket.SHUT_RDWR)

@@ -39,24 +39,29 @@ async def reachable(socket_for: SocketFor, host: str, port: int) -> AsyncGenerat
     with await connected(sock, host, port) as pod, socket.create_server(("127.0.0.1", 0)) as front:
         front.setblocking(False)
         async with asyncio.TaskGroup() as tasks:
-            relay = tasks.create_task(_relay(front, pod))
+            serving = tasks.create_task(_serve_one(front, pod))
             yield f"127.0.0.1:{front.getsockname()[1]}"
-            relay.cancel()
+            serving.cancel()
 
 
-async def _relay(front: socket.socket, pod: socket.socket) -> None:
+async def _serve_one(front: socket.socket, pod: socket.socket) -> None:
     client, _ = await asyncio.get_running_loop().sock_accept(front)
     with client:
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(_copy(client, pod))
-            tasks.create_task(_copy(pod, client))
+        await relay(client, pod, socket.SHUT_WR)
 
 
-async def _copy(source: socket.socket, target: socket.socket) -> None:
+async def relay(one: socket.socket, other: socket.socket, shutdown: int) -> None:
+    """Copy in both directions. When one side ends, the other is shut down in mode `shutdown`."""
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(_copy(one, other, shutdown))
+        tasks.create_task(_copy(other, one, shutdown))
+
+
+async def _copy(source: socket.socket, target: socket.socket, shutdown: int) -> None:
     loop = asyncio.get_running_loop()
     with suppress(OSError):  # the client reports the end of its connection
         try:
             while data := await loop.sock_recv(source, CHUNK_BYTES):
                 await loop.sock_sendall(target, data)
         finally:
-            target.shutdown(socket.SHUT_WR)
+            target.shutdown(shutdown)
