@@ -38,8 +38,3 @@ def is_controlled_by(obj: Mapping[str, Any], uid: str) -> bool:
     """Return whether the object's controller has this UID."""
     found = controller_of(obj)
     return found is not None and found.get("uid") == uid
-
-
-def is_owned_by(obj: Mapping[str, Any], uid: str) -> bool:
-    """Return whether any owner reference names that uid."""
-    return any(found.get("uid") == uid for found in references(obj))
