@@ -57,7 +57,10 @@ def handle(client: socket.socket) -> int:
     for descriptor in (0, 1, 2):  # inherited from the server and its agent
         os.dup2(null, descriptor)
     os.close(null)
-    request, descriptors = read_request(client)
+    try:
+        request, descriptors = read_request(client)
+    except EOFError:  # the agent has exited or cancelled the request
+        return 1
     name_process(request["verb"], request["directory"])
     try:
         match request["verb"]:
@@ -82,12 +85,18 @@ def handle(client: socket.socket) -> int:
 
 
 def read_request(client: socket.socket) -> tuple[Spec, list[int]]:
-    """Read a request and the descriptors sent with it."""
+    """Read a request and the descriptors sent with it. Raises EOFError if it is truncated."""
     head, descriptors = receive(client, LENGTH.size, DESCRIPTORS_MAX)
-    (size,), text = LENGTH.unpack(head), b""
-    while len(text) < size:
-        text += client.recv(size - len(text))
-    return json.loads(text), descriptors
+    (size,) = LENGTH.unpack(_read_rest(client, head, LENGTH.size))
+    return json.loads(_read_rest(client, b"", size)), descriptors
+
+
+def _read_rest(client: socket.socket, data: bytes, size: int) -> bytes:
+    while len(data) < size:
+        if not (more := client.recv(size - len(data))):
+            raise EOFError
+        data += more
+    return data
 
 
 def name_process(verb: str, directory: str) -> None:
