@@ -1,7 +1,8 @@
 """The HTTP GET of a probe or a hook, as the kubelet sends it.
 
 Implemented on raw sockets because only the status matters; a client library would cost every node
-agent 100 ms and 10 MiB. Source: Kubernetes, pkg/probe/http/http.go and request.go.
+agent 100 ms and 10 MiB. llhttp would fail healthy containers for sloppy headers, such as a
+repeated Content-Length. Source: Kubernetes, pkg/probe/http/http.go and request.go.
 """
 
 import asyncio
