@@ -4,7 +4,6 @@ Source: Kubernetes' conformance suite, "FieldValidation", "CustomResourcePublish
 "CustomResourceDefinition resources".
 """
 
-import time
 from typing import Any
 
 import pytest
@@ -13,10 +12,10 @@ from tests.support.api_session import APPLY, JSON_PATCH, ApiSession
 from tests.support.custom_resources import (
     ANYTHING,
     DEFINITIONS,
-    WAIT_S,
     define,
     version,
 )
+from tests.support.waiting import until
 
 EMBEDDED = {
     "type": "object",
@@ -80,24 +79,19 @@ def test_openapi_schema_is_published_only_for_served_versions(api: ApiSession) -
         names = [name.rsplit(".", 2)[-2:] for name in definitions if name.endswith(".Shelve")]
         return sorted(version for version, _ in names)
 
-    def wait_for_versions(wanted: list[str]) -> None:
-        deadline = time.monotonic() + WAIT_S
-        while published() != wanted:
-            assert time.monotonic() < deadline, published()
-
-    wait_for_versions(["v1", "v2"])
+    until(published, ["v1", "v2"])
     found = api.get("/openapi/v2")["definitions"]["com.example.stable.v2.Shelve"]
     assert found["description"] == "What holds books."
     rename = [{"op": "replace", "path": "/spec/versions/1/name", "value": "v3"}]
     api.patch(path, rename, JSON_PATCH)
-    wait_for_versions(["v1", "v3"])
+    until(published, ["v1", "v3"])
     assert "/openapi/v3/apis/stable.example.com/v3" in str(api.get("/openapi/v3"))
     api.patch(
         path, [{"op": "replace", "path": "/spec/versions/1/served", "value": False}], JSON_PATCH
     )
-    wait_for_versions(["v1"])
+    until(published, ["v1"])
     api.delete(path)
-    wait_for_versions([])
+    until(published, [])
 
 
 def test_crd_status_accepts_arbitrary_conditions(api: ApiSession) -> None:

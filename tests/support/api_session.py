@@ -11,6 +11,7 @@ import orjson
 
 from pybernetes.machinery.dataclass import dataclass
 from tests.support.apiserver_process import ADMIN, ApiServerProcess, is_closed_by_server
+from tests.support.waiting import until
 
 JSON = "application/json"
 MERGE = "application/merge-patch+json"
@@ -91,11 +92,13 @@ class ApiSession:
     def get_settled(self, path: str) -> Any:
         """Return an object, waiting for the server's own condition if its kind has one."""
         wanted = SERVER_CONDITIONS.get(path.split("/")[-2])
-        while True:
+
+        def read() -> Any:
             found = self.get(path)
             conditions = found.get("status", {}).get("conditions", ()) if wanted else ()
-            if wanted is None or any(each["type"] == wanted for each in conditions):
-                return found
+            return (wanted is None or any(each["type"] == wanted for each in conditions)) and found
+
+        return until(read, what=f"the condition {wanted} of {path}")
 
     def put(self, path: str, body: Any) -> Any:
         """PUT and assert success."""

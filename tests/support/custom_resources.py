@@ -1,14 +1,13 @@
 """CRDs and custom resources for tests."""
 
-import time
 from typing import Any
 
 from pybernetes.machinery import conditions
 from tests.support.apiserver_process import ApiServerProcess
+from tests.support.waiting import until
 
 GROUP = "stable.example.com"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-WAIT_S = 10
 ANYTHING = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
 
 
@@ -44,15 +43,12 @@ def resource(
 
 def condition(server: ApiServerProcess, name: str, wanted: str) -> Any:
     """Wait until a CRD has the given condition, and return it."""
-    deadline = time.monotonic() + WAIT_S
-    found: Any = None
-    while time.monotonic() < deadline:
+
+    def read() -> Any:
         _, found = server.request("GET", f"{DEFINITIONS}/{name}")
-        status_condition = conditions.get(found.get("status", {}).get("conditions"), wanted)
-        if status_condition is not None:
-            return status_condition
-        time.sleep(0.005)  # the server sets it asynchronously, so poll
-    raise AssertionError(f"{name} says {found.get('status')}, and nothing of {wanted}")
+        return conditions.get(found.get("status", {}).get("conditions"), wanted)
+
+    return until(read, what=f"the condition {wanted} of {name}")
 
 
 def define(server: ApiServerProcess, plural: str, *versions: Any, **more: Any) -> str:

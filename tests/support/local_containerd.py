@@ -6,13 +6,13 @@ import platform
 import shutil
 import subprocess
 import tarfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
 
 from pybernetes.services.nodeagent.runtime.docker import pause
+from tests.support.waiting import until
 
 from .image_layers import Image, digest_of, image
 from .python_image import ENV, IMAGE, python_layer
@@ -20,8 +20,6 @@ from .python_image import ENV, IMAGE, python_layer
 PAUSE = "localhost/pause:1"
 NAMESPACE = "k8s.io"
 """The containerd namespace that the CRI plugin uses."""
-START_S = 30.0
-TRY_S = 0.05
 CONFIG = """
 version = 2
 root = "{root}/root"
@@ -71,10 +69,7 @@ class LocalContainerd:
         with (self._directory / "containerd.log").open("ab") as log:
             command = ("containerd", "--config", str(self._directory / "config.toml"))
             self._process = subprocess.Popen(command, stdout=log, stderr=log)
-        deadline = time.monotonic() + START_S
-        while _ctr(self._socket, "version").returncode != 0:
-            assert time.monotonic() < deadline, "containerd does not serve"
-            time.sleep(TRY_S)
+        until(lambda: _ctr(self._socket, "version").returncode, 0, what="containerd")
 
     def stop(self) -> None:
         """Stop containerd."""

@@ -3,7 +3,6 @@
 import asyncio
 import json
 import shutil
-import time
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -20,6 +19,7 @@ from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
 from tests.support.apiserver_process import ADMIN, BOB_TOKEN, ApiServerProcess
 from tests.support.identity_provider import IdentityProvider, identity_provider
+from tests.support.waiting import until
 
 POLICY = {
     "kind": "Policy",
@@ -180,10 +180,8 @@ def test_oidc_tokens_authenticate_across_key_rotation(
     assert authenticate(sub="jane", tenant="acme", exp=1) == (401, "Unauthorized")
     old = provider.token(sub="jane", tenant="acme")
     provider.rotate()
-    deadline = time.monotonic() + 30
-    while not isinstance(authenticate(sub="jane", roles="dev", tenant="acme"), dict):
-        assert time.monotonic() < deadline  # the JWKS is fetched at most once per second
-        time.sleep(0.05)
+    # The JWKS is fetched at most once per second.
+    until(lambda: isinstance(authenticate(sub="jane", roles="dev", tenant="acme"), dict))
     assert whoami(server, None, Authorization=f"Bearer {old}") == (401, "Unauthorized")
     kubectl = server.kubectl(
         "auth",
@@ -210,13 +208,12 @@ def test_token_webhook_response_is_cached(
 
 def audit_events(server: ApiServerProcess, key: str, value: str) -> list[dict[str, Any]]:
     """Wait for the matching audit events, which are written after the response is sent."""
-    deadline = time.monotonic() + 30
-    while True:
-        lines = (server.directory / "audit" / "audit.log").read_text().splitlines()
-        if found := [event for line in lines if (event := json.loads(line))[key] == value]:
-            return found
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
+    log = server.directory / "audit" / "audit.log"
+    return until(
+        lambda: [
+            each for each in map(json.loads, log.read_text().splitlines()) if each[key] == value
+        ]
+    )
 
 
 def test_audit_event_records_user_request_and_response(server: ApiServerProcess) -> None:
@@ -297,8 +294,6 @@ def test_rejected_and_impersonated_requests_are_audited(
     [event] = audit_events(server, "requestURI", "/api/v1/namespaces/default/pods/asked-as-robot")
     assert event["impersonatedUser"]["username"] == "system:serviceaccount:default:robot"
 
-    deadline = time.monotonic() + 30
-    while not any(e["auditID"] == "refused" for sent in provider.sent for e in sent["items"]):
-        assert time.monotonic() < deadline  # the audit webhook sends events in batches
-        time.sleep(0.02)
+    # The audit webhook sends events in batches.
+    until(lambda: any(e["auditID"] == "refused" for sent in provider.sent for e in sent["items"]))
     assert provider.sent[0]["kind"] == "EventList"

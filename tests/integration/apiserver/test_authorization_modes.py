@@ -1,6 +1,5 @@
 """Webhook authorization, configured by an AuthorizationConfiguration."""
 
-import time
 from collections.abc import Iterator
 
 import pytest
@@ -9,6 +8,7 @@ import yaml
 from pybernetes.cluster.pki import issuer
 from tests.support.apiserver_process import BOB, ApiServerProcess
 from tests.support.identity_provider import IdentityProvider, identity_provider
+from tests.support.waiting import until
 
 PODS = "/api/v1/namespaces/default/pods"
 REVIEWS = "/apis/authorization.k8s.io/v1"
@@ -121,10 +121,8 @@ def test_authorization_config_is_reloaded(server: ApiServerProcess) -> None:
     other = file.with_suffix(".new")
     other.write_text(yaml.safe_dump(config))
     other.replace(file)
-    deadline = time.monotonic() + 20
-    while not server.request("POST", path, review)[1]["status"]["allowed"]:
-        assert time.monotonic() < deadline, server.log("apiserver")
-        time.sleep(0.05)  # the server polls the file once per second
+    # The server polls the file once per second.
+    until(lambda: server.request("POST", path, review)[1]["status"]["allowed"])
 
 
 def test_rules_review_is_incomplete_with_a_webhook_authorizer(server: ApiServerProcess) -> None:

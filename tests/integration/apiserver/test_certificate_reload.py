@@ -17,6 +17,7 @@ from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_pair import Pair
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.component.tls import TlsFiles, client_ssl_context
+from tests.support.waiting import eventually
 
 WAIT_S = 30.0
 
@@ -66,9 +67,7 @@ async def test_both_sides_reload_certificates_and_streams_survive(
             for name in ("server", "client"):
                 certificate(tmp_path, name, "renewed")
             assert await server_certificate(port, client_files) == der(server_files) != first
-            async with asyncio.timeout(WAIT_S):
-                while await get_peer_certificate(b"") != der(client_files):  # noqa: ASYNC110
-                    await asyncio.sleep(0.05)
+            await eventually(lambda: get_peer_certificate(b""), der(client_files))
             server.set_serving(False)
             assert (await watch.read()).status == health_pb2.HealthCheckResponse.NOT_SERVING
     finally:
@@ -88,8 +87,7 @@ async def test_a_stream_ends_when_its_client_certificate_is_replaced_twice(tmp_p
             async with asyncio.timeout(WAIT_S):
                 for host in ("first", "second"):
                     certificate(tmp_path, "client", host)
-                    while await channel.unary_unary("/t/Who")(b"") != der(client_files):  # noqa: ASYNC110
-                        await asyncio.sleep(0.05)
+                    await eventually(lambda: channel.unary_unary("/t/Who")(b""), der(client_files))
                 with pytest.raises(grpc.aio.AioRpcError) as raised:
                     await watch.read()
             assert raised.value.code() == grpc.StatusCode.UNAVAILABLE

@@ -14,6 +14,7 @@ from pybernetes.cluster.pki import issuer
 from pybernetes.component.rpc_channel import dial
 from tests.support.apiserver_process import ApiServerProcess
 from tests.support.scrapes import Scrape
+from tests.support.waiting import until
 
 NODE, FLOODER = "system:node:node-1", "flooder"
 GROUP = "flowcontrol.apiserver.k8s.io"
@@ -76,15 +77,11 @@ def test_default_flow_schemas_are_created_and_restored(server: ApiServerProcess)
         lines = server.kubectl("get", "flowschemas", "--no-headers").splitlines()
         return {fields[0]: fields[1:] for fields in map(str.split, lines)}
 
-    deadline = time.monotonic() + 30
-    while len(schemas()) < 11 or any(each[-1] != "False" for each in schemas().values()):
-        assert time.monotonic() < deadline  # they are created after the server starts serving
-        time.sleep(0.05)
+    # They are created after the server starts serving.
+    until(lambda: len(schemas()) >= 11 and all(each[-1] == "False" for each in schemas().values()))
     assert schemas()["system-node-high"][:3] == ["node-high", "400", "ByUser"]
     server.kubectl("delete", "flowschema", "catch-all")
-    while "catch-all" not in schemas():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+    until(lambda: "catch-all" in schemas())
 
 
 def test_request_flood_does_not_block_node_heartbeats(server: ApiServerProcess) -> None:

@@ -3,7 +3,6 @@
 import base64
 import itertools
 import json
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -21,6 +20,7 @@ from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
 from tests.support import custom_resources
 from tests.support.api_session import JSON, MERGE, STRATEGIC, ApiSession
 from tests.support.apiserver_process import ADMIN, ApiServerProcess
+from tests.support.waiting import until
 from tests.support.webhook_server import WebhookServer
 
 pytestmark = pytest.mark.timeout(300)
@@ -129,16 +129,14 @@ class Harness:
 
     def audit(self, ids: set[str]) -> dict[str, list[Any]]:
         """Wait until the requests are complete in the log; return their events."""
-        deadline = time.monotonic() + 60
-        while True:
+
+        def logged() -> list[Any]:
             lines = (self.server.directory / "audit.log").read_text().split("\n")[:-1]
-            events = [each for line in lines if (each := json.loads(line))["auditID"] in ids]
-            if ids == {each["auditID"] for each in events if each["stage"] == "ResponseComplete"}:
-                break
-            assert time.monotonic() < deadline
-            time.sleep(0.05)
+            return [each for each in map(json.loads, lines) if each["auditID"] in ids]
+
+        until(lambda: {e["auditID"] for e in logged() if e["stage"] == "ResponseComplete"}, ids)
         found: dict[str, list[Any]] = {}
-        for event in events:
+        for event in logged():
             event["user"].pop("extra", None)
             keys = ("stage", "verb", "user", "impersonatedUser", "objectRef", "annotations")
             record = {key: event.get(key) for key in keys}

@@ -1,6 +1,5 @@
 """Several OIDC issuers with their own rules, configured by an AuthenticationConfiguration."""
 
-import asyncio
 import secrets
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack
@@ -18,6 +17,7 @@ from pybernetes.services.apiserver.auth.authn import Authenticators
 from pybernetes.services.apiserver.auth.external_authenticators import external_authenticators
 from pybernetes.services.apiserver.auth.options import AuthenticationOptions
 from tests.support.identity_provider import IdentityProvider, identity_provider
+from tests.support.waiting import eventually
 
 API_AUDIENCE = "https://kubernetes.default.svc"
 
@@ -133,12 +133,12 @@ async def test_authentication_config_is_reloaded(
     tree = yaml.safe_load(file.read_text())
     tree["jwt"][1]["claimMappings"]["username"]["prefix"] = "new:"
     file.write_text(yaml.safe_dump(tree))
-    async with asyncio.timeout(30):
-        while True:  # the file is polled once per second
-            token = second.token(aud="c", email="jo@acme.io", jti=secrets.token_hex())
-            if (await authenticators.identify(token, ())).user.name == "new:jo@acme.io":
-                break
-            await asyncio.sleep(0.05)
+
+    async def username() -> str:
+        token = second.token(aud="c", email="jo@acme.io", jti=secrets.token_hex())
+        return (await authenticators.identify(token, ())).user.name
+
+    await eventually(username, "new:jo@acme.io")  # the file is polled once per second
 
 
 @pytest.mark.parametrize("key_name", ["same", ""])

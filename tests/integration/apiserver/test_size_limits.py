@@ -1,7 +1,6 @@
 """The limits in docs/limits.md: any number of objects within them works, others are rejected."""
 
 import base64
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -19,6 +18,7 @@ from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
 from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
+from tests.support.waiting import until
 
 MIB = 1 << 20
 COUNT = 50
@@ -159,9 +159,6 @@ def test_writes_resume_after_the_history_exceeded_the_quota(tmp_path: Path, flag
         server.kill("apiserver")
         server.flags = (flag,)
         server.start_apiserver()
-        deadline = time.monotonic() + 60
-        while server.request("POST", PATH, secret("next", 1))[0] != 201:
-            assert time.monotonic() < deadline
-            time.sleep(0.1)
+        until(lambda: server.request("POST", PATH, secret("next", 1))[0], 201)
     finally:
         server.stop_all()

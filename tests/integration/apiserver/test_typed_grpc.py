@@ -1,7 +1,6 @@
 """The typed gRPC services match REST, for every built-in resource and for custom resources."""
 
 import json
-import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -28,6 +27,7 @@ from tests.support.kube_messages import message_of
 from tests.support.paths import ROOT
 from tests.support.sample_kinds import SampleKind, sample_kinds
 from tests.support.typed_client import TypedClient, details, refusal, secure_channel
+from tests.support.waiting import until
 
 from .test_flow_control import FLOODER, RESTRICTIVE_CONFIG
 
@@ -429,14 +429,13 @@ def test_unenforced_network_policy_gets_a_warning(harness: Harness) -> None:
 
 def audit_records(harness: Harness, ids: list[str]) -> list[Any]:
     """Wait for the requests' audit events; return the fields that both protocols must share."""
-    deadline = time.monotonic() + 60
-    while True:
+
+    def logged() -> dict[str, Any]:
         lines = (harness.server.directory / "log").read_text().split("\n")[:-1]
-        events = {each["auditID"]: each for each in map(json.loads, lines)}
-        if events.keys() >= set(ids):
-            break
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
+        return {each["auditID"]: each for each in map(json.loads, lines)}
+
+    until(lambda: set(ids) - logged().keys(), set())
+    events = logged()
     keys = ("stage", "verb", "user", "impersonatedUser", "objectRef", "annotations")
     keys += ("requestURI",)
     return [(events[each]["responseStatus"]["code"], *map(events[each].get, keys)) for each in ids]

@@ -15,6 +15,7 @@ from pybernetes.operations.machines import client as calls
 from pybernetes.operations.machines import local
 from pybernetes.rpc.machines import v1_pb2 as pb
 from tests.support.machines.clusters import RUNTIME, form_cluster, join, wait_until_ready
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -146,8 +147,8 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
     assert "only control-plane machine" in error_of(server, "leave")
     assert "still running" in error_of(server, "remove", "worker")
 
-    while (worker.spec.pki / "node-1.crt").read_bytes() == first:  # at half of its lifetime
-        time.sleep(0.1)
+    # The certificate is renewed at half of its lifetime.
+    until(lambda: (worker.spec.pki / "node-1.crt").read_bytes() != first)
     assert issuer.is_issued_by(worker.spec.pki / "node-1.crt", server.spec.pki / "ca.crt")
     worker.power_off()
     server.pybernetes("remove", "worker")

@@ -21,6 +21,7 @@ from pybernetes.services.proxy.core.table import Backend, Front, Route
 from pybernetes.services.proxy.engine import Engine
 from pybernetes.services.proxy.listeners import Listeners
 from pybernetes.services.proxy.sockets import listening_socket
+from tests.support.waiting import eventually
 
 SOCKET_TIMEOUT_S = 8.0
 CONNECT_TIMEOUT_S = 0.2
@@ -393,11 +394,7 @@ async def test_connection_burst_is_served_at_any_backlog_without_leaks(
             tasks.create_task(round_trip(number))
     server.close()
     await server.wait_closed()
-    for _ in range(1000):
-        if not proxy.engine.connections:
-            break
-        await asyncio.sleep(0.001)
-    assert proxy.engine.connections == 0
+    await eventually(lambda: proxy.engine.connections, 0)
 
 
 async def test_listeners_follow_the_table_and_retry_a_port_in_use(proxy: Proxy) -> None:
@@ -433,8 +430,7 @@ async def test_listeners_follow_the_table_and_retry_a_port_in_use(proxy: Proxy) 
     assert listeners.unbound == {taken}
     holder.close()
     listeners.apply({free: None})
-    while listeners.unbound:  # noqa: ASYNC110 (a timer retries)
-        await asyncio.sleep(0.01)
+    await eventually(lambda: listeners.unbound, set())  # a timer retries
     assert await reachable(taken)
     assert not await reachable(free)
     listeners.apply({taken: Route("shop/web", "http", taken, ())})

@@ -30,6 +30,7 @@ from tests.support.image_layers import (
     link,
 )
 from tests.support.image_registry import SIGNED, ImageRegistry
+from tests.support.waiting import eventually
 
 if sys.version_info >= (3, 14):
     from compression import zstd
@@ -363,8 +364,7 @@ async def test_image_removed_during_a_flush_is_not_restored(
     (file,) = (store.path / "images").iterdir()
     with store.exclusive():
         flush = asyncio.create_task(asyncio.to_thread(store.flush))
-        while not waits_for_a_lock():  # noqa: ASYNC110
-            await asyncio.sleep(0.001)
+        await eventually(waits_for_a_lock)
         file.unlink()
     await flush
     assert list(store.images()) == []

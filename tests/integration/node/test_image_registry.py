@@ -1,6 +1,7 @@
 """Pulling from Debian's docker-registry an image that Docker has pushed."""
 
 import asyncio
+import socket
 import subprocess
 import uuid
 from collections.abc import AsyncIterator
@@ -16,6 +17,7 @@ from pybernetes.services.nodeagent.images.pull import Puller
 from pybernetes.services.nodeagent.images.store import Store
 from pybernetes.testing.ports import free_port
 from tests.support.image_layers import Entry, folder, layer
+from tests.support.waiting import until
 
 SETTINGS = """
 version: 0.1
@@ -42,14 +44,7 @@ async def registry(directory: Path) -> AsyncIterator[str]:
     command = ("docker-registry", "serve", directory / "config.yml")
     process = await asyncio.create_subprocess_exec(*command)
     try:
-        while True:
-            try:
-                _, writer = await asyncio.open_connection("127.0.0.1", port)
-                writer.close()
-                break
-            except ConnectionRefusedError:
-                assert process.returncode is None
-                await asyncio.sleep(0.01)
+        until(lambda: socket.create_connection(("127.0.0.1", port)), ignoring=(OSError,)).close()
         yield f"127.0.0.1:{port}"
     finally:
         process.terminate()

@@ -20,8 +20,8 @@ from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.node.credentials import with_cluster_settings
 from pybernetes.services.nodeagent.runtime.choose import cleanup
 from pybernetes.testing.ports import free_port
+from tests.support.waiting import eventually
 
-WAIT_S = 30.0
 SETTINGS = """
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
@@ -47,14 +47,13 @@ def pod(name: str, node: str, **spec: Any) -> Json:
 
 async def wait_for_phase(client: ObjectsClient, phase: str, *names: str) -> dict[str, Pod]:
     """Wait until all named pods are in `phase`, and return the pods by name."""
-    async with asyncio.timeout(WAIT_S):
-        while True:
-            found = {
-                each.metadata.name: each for each in (await client.list(Pod, "kube-system")).items
-            }
-            if all(name in found and found[name].status.phase == phase for name in names):
-                return found
-            await asyncio.sleep(0.02)
+
+    async def pods() -> dict[str, Pod]:
+        found = {each.metadata.name: each for each in (await client.list(Pod, "kube-system")).items}
+        in_phase = {name for name, each in found.items() if each.status.phase == phase}
+        return found if in_phase.issuperset(names) else {}
+
+    return await eventually(pods)
 
 
 @pytest.mark.parametrize("mode", ["always", "auto"])

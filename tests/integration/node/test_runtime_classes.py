@@ -1,15 +1,13 @@
 """RuntimeClasses: the handlers that a node reports, and pods with an unknown handler."""
 
 from collections.abc import Iterator
-from time import monotonic, sleep
 
 import pytest
 
 from pybernetes.api.core_v1 import Event, Node, Pod
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
-
-WAIT_S = 20.0
+from tests.support.waiting import until
 
 
 @pytest.fixture(scope="module")
@@ -45,10 +43,7 @@ def test_pod_runs_only_if_the_node_has_its_runtime_handler(pyb: Pyb) -> None:
         pyb.apply(runtime_class(name, handler))
         pyb.apply(pod(name))
     pyb.wait(Pod, "known", "Ready")
-    deadline_s = monotonic() + WAIT_S
-    while not (errors := messages(pyb, "unknown")) and monotonic() < deadline_s:
-        sleep(0.02)
-    assert errors == {
+    assert until(lambda: messages(pyb, "unknown")) == {
         "Failed to create pod sandbox: failed to get sandbox runtime: no runtime for"
         ' "gvisor" is configured'
     }

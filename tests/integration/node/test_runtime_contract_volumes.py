@@ -16,7 +16,8 @@ from pybernetes.services.nodeagent.core.volumes.mounts import devices, mounts
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, ContainerConfig, StartError
 from pybernetes.services.nodeagent.volumes import files, layers, mounting
 from tests.support import builders
-from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench
+from tests.support.runtime_bench import IMAGE, Bench
+from tests.support.waiting import eventually
 
 
 @pytest.fixture
@@ -105,11 +106,7 @@ async def test_host_to_container_propagation_exposes_later_host_mounts(
 async def mount_while_running(directory: Path, container_run: Any) -> list[str]:
     """Mount a tmpfs inside `directory` once the container is up, and return its output."""
     task = asyncio.create_task(container_run)
-    async with asyncio.timeout(WITHIN_S):
-        while True:
-            if (directory / "up").exists():
-                break
-            await asyncio.sleep(0.02)
+    await eventually((directory / "up").exists)
     (directory / "up").unlink()
     mounting.mount("tmpfs", directory / "below", "tmpfs")
     (directory / "below" / "file").touch()
@@ -190,11 +187,7 @@ async def test_bidirectional_propagation_exposes_container_mounts_to_the_host(
                 f"exec python3 -c '{MOUNT}'", mounts=bound, security=Security(add=("SYS_ADMIN",))
             )
         )
-        async with asyncio.timeout(WITHIN_S):
-            while True:
-                if (root / "disk" / "up").exists():
-                    break
-                await asyncio.sleep(0.02)
+        await eventually((root / "disk" / "up").exists)
         assert (root / "disk" / "below" / "file").exists()
         (root / "disk" / "go").touch()
         assert await container_run == []

@@ -33,6 +33,7 @@ from pybernetes.services.nodeagent.node.credentials import (
 from pybernetes.testing.ports import free_port
 from tests.support import local_cluster
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
+from tests.support.waiting import eventually
 
 WAIT_S = 30.0
 STATIC_POD = """
@@ -82,12 +83,11 @@ async def running(config: Config) -> AsyncIterator[None]:
 
 
 async def until_running(client: ObjectsClient, name: str) -> None:
-    async with asyncio.timeout(WAIT_S):
-        while True:
-            pods = (await client.list(Pod, "default")).items
-            if any((pod.metadata.name, pod.status.phase) == (name, "Running") for pod in pods):
-                return
-            await asyncio.sleep(0.02)
+    async def phases() -> list[str]:
+        pods = (await client.list(Pod, "default")).items
+        return [pod.status.phase for pod in pods if pod.metadata.name == name]
+
+    await eventually(phases, ["Running"])
 
 
 async def until_ready(client: ObjectsClient, name: str) -> Node:
@@ -187,9 +187,7 @@ async def test_failed_renewals_are_counted(no_nodes: Cluster, tmp_path: Path) ->
         renewal = asyncio.ensure_future(
             renew_certs(credentials, config, client, channel, SkewedClock())
         )
-        async with asyncio.timeout(WAIT_S):
-            while len(credentials.renew_errors) < 2:  # noqa: ASYNC110
-                await asyncio.sleep(0.01)
+        await eventually(lambda: len(credentials.renew_errors) >= 2)
         renewal.cancel()
     assert credentials.renew_errors.keys() == {CLIENT.file_name, SERVING.file_name}
 

@@ -1,7 +1,6 @@
 """The controller's /metrics/state on a real cluster, scraped with a service account's token."""
 
 import ssl
-import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
@@ -12,8 +11,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from pybernetes.operations import faults
 from pybernetes.services.controller.core.state_metrics.catalogue import TABLES
 from tests.support.local_cluster import LocalCluster, run
+from tests.support.waiting import until
 
-RESTART_S = 60.0
 MANIFEST = """
 apiVersion: v1
 kind: Namespace
@@ -80,17 +79,13 @@ def get(cluster: LocalCluster, token: str, path: str = "/metrics/state") -> tupl
 
 def first_success(cluster: LocalCluster, token: str) -> str:
     """Poll a restarting controller until a scrape succeeds; there is no event to wait for."""
-    deadline_s = time.monotonic() + RESTART_S
-    while True:
-        try:
-            status, text = get(cluster, token)
-        except OSError as error:
-            status, text = 503, str(error)
-        if status == 200:
-            return text
-        assert status == 503, text
-        assert time.monotonic() < deadline_s, text
-        time.sleep(0.02)
+
+    def scrape() -> str:
+        status, text = get(cluster, token)
+        assert status in (200, 503), text
+        return text if status == 200 else ""
+
+    return until(scrape, ignoring=(OSError,))
 
 
 def values(text: str, name: str, **labels: str) -> list[float]:

@@ -1,7 +1,6 @@
 """etcdctl's administration commands print the same for our store as for Debian's etcd."""
 
 import json
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,10 +9,9 @@ import pytest
 from pybernetes.testing.ports import free_port
 from tests.support.etcdctl import Transcript
 from tests.support.side_by_side import Compare, side_by_side
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs("etcd", "etcdctl")
-
-SETTLE_S, POLL_S = 20.0, 0.5
 
 
 @pytest.fixture(scope="module")
@@ -33,12 +31,9 @@ def settle(ctl: Transcript) -> None:
 
     It also rejects adding a member that was removed within the same second.
     """
-    deadline = time.monotonic() + SETTLE_S
     url = f"http://127.0.0.1:{free_port()}"
     add = ("member", "add", "first", f"--peer-urls={url}", "--learner", "-w", "json")
-    while not (response := ctl.run_unrecorded(*add)):
-        assert time.monotonic() < deadline
-        time.sleep(POLL_S)
+    response = until(lambda: ctl.run_unrecorded(*add))
     ctl.run_json("member", "remove", f"{json.loads(response)['member']['ID']:x}")
 
 

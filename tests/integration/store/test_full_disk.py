@@ -1,9 +1,9 @@
 """A store on a full disk rejects writes, serves reads, loses no data and recovers automatically."""
 
 import subprocess
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from itertools import count
 from pathlib import Path
 
@@ -13,6 +13,7 @@ import pytest
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd.rpc_pb2_grpc import KVStub, MaintenanceStub
 from tests.support.local_store import Member, local_store
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.needs("root")
 
@@ -53,22 +54,17 @@ def put(member: Member, key: str) -> str:
 
 
 def put_eventually(member: Member, key: str) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while failure := put(member, key):
-        assert time.monotonic() < deadline, failure
-        time.sleep(0.05)
+    until(lambda: put(member, key) or None, None)
 
 
 def keys(member: Member) -> set[str]:
     request = pb.RangeRequest(key=b"k", range_end=b"l", keys_only=True)
-    deadline = time.monotonic() + WAIT_S
     with member.channel() as channel:
-        while True:
-            try:
-                return {kv.key.decode() for kv in KVStub(channel).Range(request, timeout=10).kvs}
-            except grpc.RpcError:  # an election, or the member is catching up
-                assert time.monotonic() < deadline, member.log()[-2000:]
-                time.sleep(0.05)
+        read = partial(KVStub(channel).Range, request, timeout=10)
+        response = until(
+            read, ignoring=(grpc.RpcError,)
+        )  # an election, or the member is catching up
+    return {kv.key.decode() for kv in response.kvs}
 
 
 @pytest.mark.parametrize("members", [1, 3])

@@ -1,6 +1,5 @@
 """The Raft log is truncated, and snapshots replace the truncated entries."""
 
-import time
 from pathlib import Path
 
 import grpc
@@ -9,6 +8,7 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.services.store.raft.journal import FIRST_INDEX
 from tests.support.local_store import LocalStore, Member, local_store
+from tests.support.waiting import until
 
 TIMEOUT_S = 10.0
 VALUE = b"v" * (64 << 10)
@@ -16,8 +16,6 @@ WRITES = 1_500
 """Enough entries and bytes to trigger log truncation."""
 
 LOG_BYTES_MAX = 110 << 20
-SNAPSHOT_TIMEOUT_S = 30.0
-"""Taking a snapshot is slow, because it yields most of the time to other work."""
 
 
 def fill(member: Member, first: int, count: int) -> int:
@@ -62,10 +60,7 @@ def snapshots(member: Member) -> list[Path]:
 
 def wait_snapshot(member: Member) -> Path:
     """Wait until a member has a snapshot and has truncated its log; return the snapshot."""
-    deadline = time.monotonic() + SNAPSHOT_TIMEOUT_S
-    while not snapshots(member) or log_bytes(member) >= LOG_BYTES_MAX:
-        assert time.monotonic() < deadline, member.log()[-2_000:]
-        time.sleep(0.05)
+    until(lambda: snapshots(member) and log_bytes(member) < LOG_BYTES_MAX)
     (path,) = snapshots(member)
     return path
 

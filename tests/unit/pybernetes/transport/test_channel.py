@@ -14,6 +14,7 @@ from pybernetes.transport import Channel, Limits, Server
 from pybernetes.transport.call import Call
 from pybernetes.transport.context import Context
 from pybernetes.transport.messages import prefix
+from tests.support.waiting import eventually
 
 Code = grpc.StatusCode
 OK = [(b":status", b"200"), (b"content-type", b"application/grpc")]
@@ -335,9 +336,7 @@ async def test_renew_lets_open_calls_finish_on_the_old_connection() -> None:
         assert await call.read() == b"2"
         await call.done_writing()
         assert await call.read() is grpc.aio.EOF
-        async with asyncio.timeout(5):
-            while len(server._connections) > 1:  # noqa: ASYNC110
-                await asyncio.sleep(0)
+        await eventually(lambda: len(server._connections) <= 1)
 
 
 async def test_closed_channel_cancels_its_calls_and_rejects_new_ones() -> None:
