@@ -63,7 +63,7 @@ async def start_s(pods: Pods) -> float:
     container = {"name": "main", "image": IMAGE, "command": ["sh", "-c", "sleep 86400"]}
     tree = {"metadata": {"generateName": "idle-"}, "spec": {"containers": [container]}}
     started_s = time.perf_counter()
-    await pods.until(await pods.create(tree), is_ready)
+    await pods.watch_until(await pods.create(tree), is_ready)
     return time.perf_counter() - started_s
 
 

@@ -107,7 +107,7 @@ class Page:
     ) -> Any:
         """Return the first value of a view that matches `predicate`, and close the view."""
         channel = await self.open(view, **params)
-        value = await channel.until(predicate)
+        value = await channel.next_value(predicate)
         await channel.close()
         return value
 
@@ -135,7 +135,7 @@ class Channel:
         self.values: list[Any] = []
         """The values read so far."""
 
-    async def until(self, predicate: Callable[[Any], object] = bool) -> Any:
+    async def next_value(self, predicate: Callable[[Any], object] = bool) -> Any:
         """Return the next value that matches `predicate`."""
         try:
             async with asyncio.timeout(WAIT_S):

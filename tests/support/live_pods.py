@@ -32,7 +32,7 @@ class Pods:
         for event in self._waiting:
             event.set()
 
-    async def until(self, name: str, wanted: Callable[[Pod | None], bool]) -> None:
+    async def watch_until(self, name: str, wanted: Callable[[Pod | None], bool]) -> None:
         """Wait until the predicate holds for a pod, which is None if it does not exist."""
         changed = asyncio.Event()
         self._waiting.add(changed)
@@ -47,13 +47,13 @@ class Pods:
     async def create(self, tree: Json) -> str:
         """Create a pod and return its name once the informer has it."""
         name = (await self.client.create(Pod, tree, NAMESPACE)).metadata.name
-        await self.until(name, lambda pod: pod is not None)
+        await self.watch_until(name, lambda pod: pod is not None)
         return name
 
     async def delete(self, name: str) -> None:
         """Delete a pod, and wait until it is gone."""
         await self.client.delete(Pod, name, NAMESPACE, grace_period_s=1)
-        await self.until(name, lambda pod: pod is None)
+        await self.watch_until(name, lambda pod: pod is None)
 
 
 @asynccontextmanager

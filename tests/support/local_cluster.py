@@ -169,7 +169,7 @@ class Lines:
         if self._process.stdout:
             self._process.stdout.close()
 
-    def until(self, wanted: Callable[[str], bool]) -> list[str]:
+    def read_until(self, wanted: Callable[[str], bool]) -> list[str]:
         """Return the lines up to and including the first that satisfies `wanted`."""
         lines: list[str] = []
         assert self._process.stdout is not None

@@ -57,7 +57,7 @@ class PodBench:
         options = {} if grace_s is None else {"gracePeriodSeconds": grace_s}
         self.api.store.delete(ObjectRef("", "pods", "default", name), options)
 
-    async def until(self, wanted: Callable[[], Any]) -> None:
+    async def watch_until(self, wanted: Callable[[], Any]) -> None:
         """Wait until a predicate on the API server's state holds."""
         changed = asyncio.Event()
         self.api.watchers.add(changed)
@@ -75,7 +75,7 @@ class PodBench:
 
     async def ended(self, name: str, container: str = "main") -> ContainerStateTerminated:
         """Wait until a pod has terminated; return the terminated state of its container."""
-        await self.until(lambda: self.pod(name).status.phase in ("Succeeded", "Failed"))
+        await self.watch_until(lambda: self.pod(name).status.phase in ("Succeeded", "Failed"))
         status = self.pod(name).status
         for each in (*status.init_container_statuses, *status.container_statuses):
             if each.name == container and each.state.terminated is not None:
@@ -92,7 +92,7 @@ class PodBench:
                 return True
             return False
 
-        await self.until(is_gone)
+        await self.watch_until(is_gone)
 
     def events(self, name: str) -> list[tuple[str, str]]:
         """Return the reason and message of each event of a pod."""
@@ -119,7 +119,7 @@ async def running(directory: Path, network: str, runtime: str) -> AsyncIterator[
         serving = asyncio.ensure_future(serve(start, config, stop))
         bench = PodBench(api, config)
         try:
-            await bench.until(lambda: api.list(Node) and api.list(Node)[0].status.conditions)
+            await bench.watch_until(lambda: api.list(Node) and api.list(Node)[0].status.conditions)
             yield bench
         finally:
             stop.set()

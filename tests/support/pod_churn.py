@@ -149,12 +149,12 @@ async def _start_steady_pods(pods: Pods) -> None:
     for name, program in (("steady", SERVER), ("caller", CLIENT)):
         manifest = _pod(["python3", "-c", program])
         manifest["metadata"] = {"name": name, "labels": {"app": name}}
-        await pods.until(await pods.create(manifest), is_ready)
+        await pods.watch_until(await pods.create(manifest), is_ready)
 
 
 def _wait_until_reached(cluster: LocalCluster) -> None:
     with cluster.watch("logs", "--follow", "caller") as lines:
-        lines.until(lambda line: line.startswith("reached"))
+        lines.read_until(lambda line: line.startswith("reached"))
 
 
 async def _create_and_delete(pods: Pods, after_s: float) -> None:

@@ -103,7 +103,7 @@ def port(small_cluster: LocalCluster) -> Iterator[int]:
     small_cluster.kubectl("apply", "-f", "-", stdin=json.dumps(tree))
     small_cluster.kubectl("wait", "pod/web", "--for=condition=Ready", "--timeout=60s")
     with small_cluster.watch("proxy", "--port=0") as proxy:
-        (banner,) = proxy.until(lambda line: "Starting to serve" in line)
+        (banner,) = proxy.read_until(lambda line: "Starting to serve" in line)
         yield int(banner.rpartition(":")[2])
     small_cluster.kubectl("delete", "pod", "web", "--grace-period=1")
 

@@ -111,8 +111,8 @@ def test_a_mirror_pod_shows_the_restarts_and_the_log_of_its_service(user: User) 
         user.kubectl(f"logs {pod} --as=bob")
     with Lines(["kubectl", "logs", "--follow", *pod.split()], user.env) as lines:
         killed = user.cluster.kill("scheduler")
-        lines.until(lambda line: f"pid={killed} " in line)
-        lines.until(lambda line: "event=starting" in line)
+        lines.read_until(lambda line: f"pid={killed} " in line)
+        lines.read_until(lambda line: "event=starting" in line)
     terminated = "{.status.containerStatuses[0].lastState.terminated.exitCode}=137"
     user.kubectl(f"wait {pod} --for=jsonpath={terminated} --timeout=60s")
     user.kubectl(f"delete {pod} --now")

@@ -22,7 +22,7 @@ from tests.support.small_disk import small_disk
 pytestmark = [pytest.mark.timeout(240), pytest.mark.needs("kubectl")]
 
 
-def until(cluster, name, **expected):
+def states_until(cluster, name, **expected):
     """Return the states that a process goes through until its status has these values."""
     states = []
     for status in control.statuses(cluster.spec, 90):
@@ -61,12 +61,12 @@ def test_a_frozen_service_is_restarted_and_a_paused_one_is_left_alone(shared):
     restarts = restarts_of(shared)["proxy"] + 1
     paused = faults.pause(shared.spec, "scheduler")
     faults.freeze(shared.spec, "proxy")
-    assert "unresponsive" in until(shared, "proxy", state="ready", restarts=restarts)
+    assert "unresponsive" in states_until(shared, "proxy", state="ready", restarts=restarts)
     found = shared.processes()
     assert found["proxy"]["detail"] == "hung: killed by the supervisor"
     assert (found["scheduler"]["state"], found["scheduler"]["pid"]) == ("paused", paused)
     faults.resume(shared.spec, "scheduler")
-    until(shared, "scheduler", state="ready", pid=paused)
+    states_until(shared, "scheduler", state="ready", pid=paused)
 
 
 def test_services_killed_together_are_all_restarted(shared):
@@ -78,7 +78,7 @@ def test_services_killed_together_are_all_restarted(shared):
             shared.kill(name)
         for name in names:
             restarts = before[name] + 1
-            until(shared, name, state="ready", restarts=restarts, detail="killed by SIGKILL")
+            states_until(shared, name, state="ready", restarts=restarts, detail="killed by SIGKILL")
 
 
 def test_polling_the_status_leaks_no_descriptors(shared):
@@ -189,7 +189,7 @@ def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
             assert "No space left on device" in failing("up", f"--data-dir={cluster.data_dir}")
         assert run_dir.locked_by(cluster.spec.run) == supervisor
         for name in cluster.processes():
-            until(cluster, name, state="ready")
+            states_until(cluster, name, state="ready")
         cluster.kubectl("create", "configmap", "again")
         cluster.kubectl("get", "configmap", "kept")
 

@@ -57,9 +57,17 @@ def rolled_out(cluster: LocalCluster, ref: dict[str, str]) -> dict:
 async def test_a_deployment_is_scaled_reports_usage_and_is_deleted(cluster, page) -> None:
     ref = workload(cluster, "Deployment", "scaled")
     view = await page.open("object", **ref)
-    assert (await view.until())["actions"] == ["scale", "restart", "rollback", "edit", "delete"]
+    assert (await view.next_value())["actions"] == [
+        "scale",
+        "restart",
+        "rollback",
+        "edit",
+        "delete",
+    ]
     await page.call("scale", **ref, replicas=2)
-    await view.until(lambda value: value["replicas"] == 2 and ["Ready", "2/2"] in value["facts"])
+    await view.next_value(
+        lambda value: value["replicas"] == 2 and ["Ready", "2/2"] in value["facts"]
+    )
     assert (await page.view("usage", lambda value: value["samples"], **ref))["samples"][0][2] > 0
     await page.call("delete", **ref)
     await page.view(
@@ -77,10 +85,10 @@ async def test_a_custom_resource_is_scaled_and_edited(cluster, page) -> None:
     apply(cluster, custom_resources.resource("Pool", "p", flag=1))
     ref = {"resource": f"pools.{custom_resources.GROUP}", "namespace": "default", "name": "p"}
     view = await page.open("object", **ref)
-    assert "scale" in (await view.until())["actions"]
+    assert "scale" in (await view.next_value())["actions"]
     original = (await page.call("source", **ref))["yaml"]
     await page.call("scale", **ref, replicas=4)
-    await view.until(lambda value: value["replicas"] == 4)
+    await view.next_value(lambda value: value["replicas"] == 4)
     edited = original.replace("flag: 1", "flag: true") + "status: {phase: Full}\n"
     await page.call("save", **ref, original=original, yaml=edited, dryRun=False)
     pool = cluster.kubectl_json("get", "pool", "p")
@@ -206,7 +214,7 @@ async def test_a_drain_respects_pdbs_and_lists_pods_that_need_force(cluster, pag
     cluster.kubectl("create", "pdb", "keep-db", "--selector=app=db", "--min-available=1")
     cluster.kubectl("wait", "pod/bare", "--for=condition=Ready")
     node = await page.open("object", **NODE)
-    assert (await node.until())["actions"] == ["cordon", "drain", "edit", "delete"]
+    assert (await node.next_value())["actions"] == ["cordon", "drain", "edit", "delete"]
 
     needs_force = r"force: default/bare \(no controller\), default/db-0 \(emptyDir\)$"
     with pytest.raises(errors.Conflict, match=needs_force):
@@ -214,12 +222,12 @@ async def test_a_drain_respects_pdbs_and_lists_pods_that_need_force(cluster, pag
     assert "unschedulable" not in cluster.kubectl_json("get", "node/node-1")["spec"]
 
     drain = await page.open("drain", **NODE, force=True)
-    (blocked,) = (await drain.until(lambda value: value["remaining"] == 1 and value["blocked"]))[
-        "blocked"
-    ]
+    (blocked,) = (
+        await drain.next_value(lambda value: value["remaining"] == 1 and value["blocked"])
+    )["blocked"]
     assert blocked.startswith("default/db-0: Cannot evict pod")
     assert "keep-db" in blocked
-    await node.until(lambda value: "uncordon" in value["actions"])
+    await node.next_value(lambda value: "uncordon" in value["actions"])
     cluster.kubectl("delete", "pdb/keep-db")
     last = (await drain.rest())[-1]
     assert (last["remaining"], last["blocked"]) == (0, [])
@@ -228,4 +236,4 @@ async def test_a_drain_respects_pdbs_and_lists_pods_that_need_force(cluster, pag
     ]
     assert [pod["metadata"]["labels"]["app"] for pod in remaining] == ["agent"]
     await page.call("cordon", **NODE, unschedulable=False)
-    await node.until(lambda value: "cordon" in value["actions"])
+    await node.next_value(lambda value: "cordon" in value["actions"])

@@ -97,13 +97,13 @@ def is_rolled_out(value: Json) -> bool:
 async def test_the_map_follows_a_rollout(console: Console, pyb: AsyncPyb) -> None:
     async with console.page() as page:
         view = await page.open("map", namespace=pyb.namespace, search="")
-        assert (await view.until())["workloads"] == []
+        assert (await view.next_value())["workloads"] == []
         await pyb.apply(web(), service())
-        value = await view.until(lambda data: is_rolled_out(data) and data["services"])
+        value = await view.next_value(lambda data: is_rolled_out(data) and data["services"])
         assert [(each["state"], each["to"]) for each in value["services"]] == [("ok", [0])]
 
         await pyb.apply(web("web:2", ready="1h"))
-        await view.until(
+        await view.next_value(
             lambda data: (
                 pods(data) == [("busy", False), ("ok", True), ("ok", True)]
                 and states(data["workloads"]) == [("Deployment", "busy")]
@@ -111,9 +111,9 @@ async def test_the_map_follows_a_rollout(console: Console, pyb: AsyncPyb) -> Non
         )
 
         await pyb.apply(web("web:3"))
-        await view.until(is_rolled_out)
+        await view.next_value(is_rolled_out)
         await pyb.delete("deployment", "web")
-        await view.until(lambda data: not data["workloads"])
+        await view.next_value(lambda data: not data["workloads"])
 
 
 async def test_a_failed_node_shows_on_the_map_and_in_the_counts(
@@ -122,17 +122,19 @@ async def test_a_failed_node_shows_on_the_map_and_in_the_counts(
     await pyb.apply(web())
     async with console.page() as page:
         view = await page.open("map", namespace=pyb.namespace, search="web")
-        node = (await view.until(is_rolled_out))["workloads"][0]["pods"][0]["node"]
+        node = (await view.next_value(is_rolled_out))["workloads"][0]["pods"][0]["node"]
         await pyb.kubectl("annotate", "node", node, f"{SIMULATED}/fails=NotReady")
         try:
-            await view.until(lambda data: [node, "error"] in [row[:2] for row in data["nodes"]])
+            await view.next_value(
+                lambda data: [node, "error"] in [row[:2] for row in data["nodes"]]
+            )
             health = await page.view("health", bool, namespace="")
             assert health["counts"]["nodes"] == {"total": NODES, "healthy": NODES - 1}
-            value = await view.until(lambda data: [node, "error", 0, 0, 0, 0] in data["nodes"])
+            value = await view.next_value(lambda data: [node, "error", 0, 0, 0, 0] in data["nodes"])
             assert node not in [each["node"] for each in value["workloads"][0]["pods"]]
         finally:
             await pyb.kubectl("annotate", "node", node, f"{SIMULATED}/fails-")
-        await view.until(lambda data: {row[1] for row in data["nodes"]} == {"ok"})
+        await view.next_value(lambda data: {row[1] for row in data["nodes"]} == {"ok"})
 
 
 async def test_a_crash_loop_is_reported_with_its_log_until_it_is_fixed(
@@ -143,12 +145,16 @@ async def test_a_crash_loop_is_reported_with_its_log_until_it_is_fixed(
     async with console.page() as page:
         view = await page.open("health", namespace=pyb.namespace)
         for each in (view, await page.open("relations", **ref)):
-            value = await each.until(lambda data: data["findings"] and data["findings"][0]["log"])
+            value = await each.next_value(
+                lambda data: data["findings"] and data["findings"][0]["log"]
+            )
             assert value["findings"][0]["log"] == ["no database"]
             assert value["findings"][0]["chain"][0] == ref | {"kind": "Deployment"}
         await pyb.apply(web())
         healthy = {"total": 2, "healthy": 2}
-        await view.until(lambda data: not data["findings"] and data["counts"]["pods"] == healthy)
+        await view.next_value(
+            lambda data: not data["findings"] and data["counts"]["pods"] == healthy
+        )
 
 
 async def test_the_log_of_a_terminated_container_is_read_once(
@@ -160,13 +166,15 @@ async def test_the_log_of_a_terminated_container_is_read_once(
     await pyb.apply(manifest("v1", "Pod") | template)
     async with console.page() as page:
         view = await page.open("relations", resource="pods", namespace=pyb.namespace, name="web")
-        await view.until(lambda data: [each["log"] for each in data["findings"]] == [["first"]])
+        await view.next_value(
+            lambda data: [each["log"] for each in data["findings"]] == [["first"]]
+        )
         await pyb.kubectl("annotate", "--overwrite", "pod", "web", f"{SIMULATED}/logs=second")
         assert (await pyb.logs("web")).strip() == "second"
         await pyb.apply(service())
-        await view.until(lambda data: "Service" in dict(states(data["related"])))
+        await view.next_value(lambda data: "Service" in dict(states(data["related"])))
         await pyb.delete("service", "web")
-        value = await view.until(lambda data: "Service" not in dict(states(data["related"])))
+        value = await view.next_value(lambda data: "Service" not in dict(states(data["related"])))
         assert value["findings"][0]["log"] == ["first"]
 
 
@@ -209,7 +217,7 @@ async def test_custom_resources_appear_once_their_crds_exist(
     ref = {"namespace": pyb.namespace, "name": "web"}
     async with console.page() as page:
         view = await page.open("map", namespace=pyb.namespace, search="")
-        value = await view.until(lambda data: data["routes"] and is_rolled_out(data))
+        value = await view.next_value(lambda data: data["routes"] and is_rolled_out(data))
         assert [(each["detail"], each["to"]) for each in value["routes"]] == [("shop.test", [0])]
         shop_relations = await page.view("relations", bool, resource="shops.example.com", **ref)
         assert states(shop_relations["related"]) == [("Deployment", "ok")]
@@ -220,7 +228,7 @@ async def test_custom_resources_appear_once_their_crds_exist(
 
         await pyb.delete("crd", f"httproutes.{gateway}")
         await page.view("health", bool, namespace="")  # a new view checks the CRDs again
-        await view.until(lambda data: not data["routes"] and not data["unreadable"])
+        await view.next_value(lambda data: not data["routes"] and not data["unreadable"])
 
 
 async def test_a_limited_user_sees_one_namespace_while_rbac_allows_it(pyb: AsyncPyb) -> None:
@@ -236,7 +244,7 @@ async def test_a_limited_user_sees_one_namespace_while_rbac_allows_it(pyb: Async
     with running_console("--kubeconfig", await pyb.kubeconfig_of("default")) as console:
         async with console.page() as page:
             view = await page.open("map", namespace="", search="")
-            value = await view.until(is_rolled_out)
+            value = await view.next_value(is_rolled_out)
             assert (states(value["services"]), value["nodes"]) == ([("Service", "ok")], [])
             health = await page.view("health", bool, namespace="")
             assert sorted(health["counts"]) == ["pods", "services", "workloads"]
@@ -253,13 +261,15 @@ async def test_a_limited_user_sees_one_namespace_while_rbac_allows_it(pyb: Async
             await pyb.apply(role(("deployments replicasets", "list watch")))
             await pyb.settle()
             await page.view("health", bool, namespace="")  # a new view checks RBAC again
-            value = await view.until(lambda data: {"pods", "services"} <= set(data["unreadable"]))
+            value = await view.next_value(
+                lambda data: {"pods", "services"} <= set(data["unreadable"])
+            )
             assert (pods(value), value["services"], len(value["workloads"])) == ([], [], 1)
 
             await pyb.apply(role(*read_rules))
             await pyb.settle()
             await page.view("health", bool, namespace="")
-            await view.until(is_rolled_out)
+            await view.next_value(is_rolled_out)
 
 
 async def test_open_views_continue_after_an_api_server_restart(
@@ -268,12 +278,12 @@ async def test_open_views_continue_after_an_api_server_restart(
     await pyb.apply(web())
     async with console.page() as page:
         view = await page.open("map", namespace=pyb.namespace, search="")
-        await view.until(is_rolled_out)
+        await view.next_value(is_rolled_out)
         count_before = len(view.values)
         pyb.cluster.kill("apiserver")
         await pyb.list(Deployment)  # reads wait for the restart
         await pyb.apply(service())
-        await view.until(lambda data: data["services"])
+        await view.next_value(lambda data: data["services"])
         assert all(
             is_rolled_out(each) and not each["unreadable"] for each in view.values[count_before:]
         )

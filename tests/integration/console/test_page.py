@@ -106,7 +106,7 @@ def test_a_page_from_kubectl_proxy_cannot_use_the_session(
 ) -> None:
     assert profile.cookies() == []
     with simulated.watch("proxy", "--port=0") as proxy, profile.new_page() as other:
-        address = proxy.until(lambda line: "serve on" in line)[-1].split()[-1]
+        address = proxy.read_until(lambda line: "serve on" in line)[-1].split()[-1]
         other.goto(f"http://{address}/healthz")
         assert other.evaluate("localStorage.length") == 0
         can_connect_script = """url => new Promise(resolve => Object.assign(new WebSocket(url), {

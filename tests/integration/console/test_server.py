@@ -170,7 +170,7 @@ async def test_a_list_is_reloaded_after_410_gone(api, console) -> None:
     ]
     async with console.page() as page:
         view = await page.open("list", resource="configmaps", namespace="default", search="old")
-        await view.until(lambda value: value["matched"] == 1)
+        await view.next_value(lambda value: value["matched"] == 1)
         console.process.send_signal(signal.SIGSTOP)
         try:
             api.kill("apiserver")
@@ -186,7 +186,7 @@ async def test_a_list_is_reloaded_after_410_gone(api, console) -> None:
                 assert next(events)[1]["code"] == 410
         finally:
             console.process.send_signal(signal.SIGCONT)
-        await view.until(lambda value: value["matched"] == 0)
+        await view.next_value(lambda value: value["matched"] == 0)
 
 
 async def test_an_action_fails_during_an_outage_and_is_not_deferred(
@@ -246,7 +246,7 @@ def test_on_a_terminal_a_browser_opens_and_enter_prints_a_new_link(kubeconfig, t
 
         async def interrupt() -> None:
             async with Console(process, first).page(), Console(process, second).page() as page:
-                await (await page.open("namespaces")).until()
+                await (await page.open("namespaces")).next_value()
                 process.send_signal(signal.SIGINT)
                 assert (process.wait(), process.stdout.read()) == (0, "")
 
@@ -280,11 +280,11 @@ async def test_the_console_reloads_the_admin_certificate_or_reports_its_expiry(
         copied = stack.enter_context(running_console("--kubeconfig", cluster.kubeconfig))
         async with reloading.page() as page, copied.page() as expiring:
             view = await page.open("namespaces")
-            await view.until()
+            await view.next_value()
             assert "restart the console" in await expiring.until_connected(False)
             await page.call("cordon", resource="nodes", name="node-1", unschedulable=True)
             cluster.kill("apiserver")
             cluster.up()
             cluster.kubectl("create", "namespace", "later")
-            await view.until(lambda value: "later" in value["names"])
+            await view.next_value(lambda value: "later" in value["names"])
             assert (await page.view("health", namespace=""))["counts"]["nodes"]["total"] == 1

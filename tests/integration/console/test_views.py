@@ -93,7 +93,7 @@ async def test_every_kind_can_be_listed(page: Page) -> None:
 async def test_a_chunked_list_is_searched_sorted_paged_and_watched(cluster, page):
     namespaces = await page.open("namespaces")
     cluster.kubectl("create", "namespace", "many")
-    assert (await namespaces.until(lambda value: "many" in value["names"]))["all"]
+    assert (await namespaces.next_value(lambda value: "many" in value["names"]))["all"]
     maps = [
         core("ConfigMap", f"m-{n}", "many", data=dict.fromkeys(map(str, range(n % 12)), ""))
         for n in range(520)
@@ -116,10 +116,10 @@ async def test_a_chunked_list_is_searched_sorted_paged_and_watched(cluster, page
         await listed(sort="Colour")
 
     view = await page.open("list", resource="configmaps", namespace="many", search="m-519")
-    await view.until(lambda value: names(value) == ["m-519"])
+    await view.next_value(lambda value: names(value) == ["m-519"])
     cluster.kubectl("annotate", "-n", "many", "configmap/m-519", "not=shown")
     cluster.kubectl("delete", "-n", "many", "configmap/m-519")
-    await view.until(lambda value: value["total"] == 520)
+    await view.next_value(lambda value: value["total"] == 520)
     assert [each["matched"] for each in view.values] == [1, 0]
 
 
@@ -139,7 +139,7 @@ async def test_custom_resources_have_their_columns_and_any_status(cluster, page)
     )
     resource = f"disks.{custom_resources.GROUP}"
     view = await page.open("list", resource=resource, sort="Size")
-    assert names(await view.until()) == ["b", "a", "c"]
+    assert names(await view.next_value()) == ["b", "a", "c"]
     details = await page.view("object", **ref(resource, "a"))
     assert details["facts"] == [["Size", "2Gi"]]
     assert [(value["type"], value["status"]) for value in details["conditions"]] == [
@@ -154,17 +154,17 @@ async def test_a_view_opened_before_its_pod_exists_gets_details_events_and_usage
     cluster, page
 ) -> None:
     view = await page.open("object", **ref("pods", "busy"))
-    assert not (await view.until())["exists"]
+    assert not (await view.next_value())["exists"]
     limits = {"limits": {"cpu": "500m", "memory": "256Mi"}}
     apply(cluster, python_pod("busy", "time.sleep(900)", resources=limits))
-    details = await view.until(lambda value: ["Status", "Running"] in value["facts"])
+    details = await view.next_value(lambda value: ["Status", "Running"] in value["facts"])
     assert dict(details["facts"])["Node"] == "node-1"
     await page.view("list", lambda value: "busy" in names(value), resource="pods", search="node-1")
     assert (details["containers"], details["actions"]) == (["main"], ["edit", "delete"])
     assert (details["hasUsage"], details["replicas"]) == (True, None)
     assert "managedFields" not in yaml.safe_load(details["yaml"])["metadata"]
     events = await page.open("events", **ref("pods", "busy"))
-    await events.until(
+    await events.next_value(
         lambda value: {"Scheduled", "Started"} <= {e["reason"] for e in value["events"]}
     )
 
@@ -174,7 +174,7 @@ async def test_a_view_opened_before_its_pod_exists_gets_details_events_and_usage
     node = await page.view("usage", lambda value: value["samples"], **ref("nodes", "node-1", ""))
     assert 0 < node["samples"][0][2] < node["memoryLimit"]
     await page.call("delete", **ref("pods", "busy"))
-    await view.until(lambda value: not value["exists"])
+    await view.next_value(lambda value: not value["exists"])
 
 
 async def test_a_secret_is_revealed_only_on_request(cluster, page) -> None:
@@ -200,17 +200,23 @@ os.write(1, b"%d\\ncaf\\xe9\\r\\n%b\\nrun %d\\n" % (os.getpid(), b"x" * 40000, t
 time.sleep(900)
 """
     view = await page.open("logs", namespace="default", name="talker")
-    assert await view.until() == {"lines": [], "reset": True, "message": "The pod does not exist."}
+    assert await view.next_value() == {
+        "lines": [],
+        "reset": True,
+        "message": "The pod does not exist.",
+    }
     apply(cluster, python_pod("talker", program))
-    await view.until(lambda value: "run " in str(value["lines"]))
+    await view.next_value(lambda value: "run " in str(value["lines"]))
     pid, invalid, long, first = visible_lines(view.values)
     assert (invalid, long) == ("caf\ufffd", "x" * LINE_BYTES_MAX + TRUNCATION_MARK)
     previous = await page.open("logs", namespace="default", name="talker", previous=True)
-    assert "previous terminated container" in (await previous.until())["message"]
+    assert "previous terminated container" in (await previous.next_value())["message"]
     send_sigusr1(cluster, "talker", pid)
-    await view.until(lambda value: "run " in str(value["lines"]) and first not in value["lines"])
+    await view.next_value(
+        lambda value: "run " in str(value["lines"]) and first not in value["lines"]
+    )
     assert len(visible_lines(view.values)) == 4
-    await previous.until(lambda value: first in value["lines"])
+    await previous.next_value(lambda value: first in value["lines"])
     with pytest.raises(errors.BadRequest, match='no container "other"'):
         await page.view("logs", namespace="default", name="talker", container="other")
 
@@ -226,8 +232,12 @@ sys.exit(2)
 """
     apply(cluster, python_pod("flood", program, "Never"))
     view = await page.open("logs", namespace="default", name="flood")
-    send_sigusr1(cluster, "flood", (await view.until(lambda value: value["lines"]))["lines"][0])
-    await view.until(lambda value: value["message"] == "The container exited with code 2 (Error).")
+    send_sigusr1(
+        cluster, "flood", (await view.next_value(lambda value: value["lines"]))["lines"][0]
+    )
+    await view.next_value(
+        lambda value: value["message"] == "The container exited with code 2 (Error)."
+    )
     assert visible_lines(view.values)[-2:] == ["49998", "49999"]
     assert max(len(each["lines"]) for each in view.values) <= 2000
 
@@ -249,9 +259,9 @@ async def test_a_limited_user_sees_and_does_only_what_rbac_allows(cluster, tmp_p
                 "edit"
             ]
             view = await page.open("object", **ref("configmaps", "mine", "team"))
-            assert (await view.until())["actions"] == []
+            assert (await view.next_value())["actions"] == []
             cluster.kubectl("label", "-n", "team", "configmap/mine", "seen=yes")
-            await view.until(lambda value: value["labels"] == {"seen": "yes"})
+            await view.next_value(lambda value: value["labels"] == {"seen": "yes"})
             for channel, params in [
                 ("list", {"resource": "pods"}),
                 ("events", ref("configmaps", "mine", "team")),
@@ -275,8 +285,8 @@ async def test_views_survive_an_api_server_restart(cluster, page) -> None:
     table = await page.open("list", resource="configmaps", namespace="default")
     details = await page.open("object", **ref("configmaps", "before"))
     logs = await page.open("logs", namespace="default", name="clock")
-    await table.until(lambda value: "before" in names(value))
-    await logs.until(lambda value: value["lines"])
+    await table.next_value(lambda value: "before" in names(value))
+    await logs.next_value(lambda value: value["lines"])
 
     pid = cluster.kill("apiserver", signal.SIGSTOP)
     try:
@@ -287,9 +297,9 @@ async def test_views_survive_an_api_server_restart(cluster, page) -> None:
     await page.until_connected(True)
     apply(cluster, core("ConfigMap", "after"))
     cluster.kubectl("delete", "configmap/before")
-    await table.until(lambda value: "after" in names(value) and "before" not in names(value))
-    await details.until(lambda value: not value["exists"])
-    assert names(await opened_during_outage.until()) == ["node-1"]
+    await table.next_value(lambda value: "after" in names(value) and "before" not in names(value))
+    await details.next_value(lambda value: not value["exists"])
+    assert names(await opened_during_outage.next_value()) == ["node-1"]
     now_s = time.time()
-    await logs.until(lambda value: value["lines"] and float(value["lines"][-1]) > now_s)
+    await logs.next_value(lambda value: value["lines"] and float(value["lines"][-1]) > now_s)
     assert sorted(set(visible_lines(logs.values)), key=float) == visible_lines(logs.values)

@@ -398,7 +398,7 @@ def test_logs_support_tail_since_limit_bytes_and_stream(cluster: LocalCluster) -
     cluster.kubectl("run", "talker", *flags)
     cluster.kubectl("wait", "pod/talker", "--for=condition=Ready", "--timeout=60s")
     with cluster.watch("logs", "-f", "talker") as lines:
-        lines.until(lambda line: line == "four")
+        lines.read_until(lambda line: line == "four")
     log = cluster.kubectl("logs", "talker", "--timestamps").splitlines()
     times, texts = zip(*(line.split(" ", 1) for line in log), strict=True)
     assert texts == ("one", "two", "three", "four")

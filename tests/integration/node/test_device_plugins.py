@@ -116,33 +116,33 @@ def health(pod: Pod) -> dict[str, str]:
 async def test_pods_get_the_devices_of_a_plugin(tmp_path: Path) -> None:
     async with pod_bench.running(tmp_path, free_network(), "process") as node:
         async with registered(node.config.data_dir) as plugin:
-            await node.until(lambda: counts(node) == ("3", "3"))
+            await node.watch_until(lambda: counts(node) == ("3", "3"))
             node.run("first", containers=[gpu_container(2)])
-            await node.until(lambda: node.pod("first").status.phase == "Running")
+            await node.watch_until(lambda: node.pod("first").status.phase == "Running")
             assert health(node.pod("first")) == {"b": "Healthy", "c": "Healthy"}
 
             node.run("greedy", containers=[gpu_container(2)])
-            await node.until(lambda: node.pod("greedy").status.phase == "Failed")
+            await node.watch_until(lambda: node.pod("greedy").status.phase == "Failed")
             assert node.pod("greedy").status.reason == "UnexpectedAdmissionError"
             assert f"{GPU}. Requested: 2, Available: 1" in node.pod("greedy").status.message
 
             # This pod never gets a sandbox. Its device must be released for the pod "next".
             stuck = {"runtimeClassName": "unknown", "activeDeadlineSeconds": 1}
             node.run("stuck", containers=[gpu_container(1)], **stuck)
-            await node.until(lambda: node.pod("stuck").status.reason == "DeadlineExceeded")
+            await node.watch_until(lambda: node.pod("stuck").status.reason == "DeadlineExceeded")
 
             plugin.lists.put_nowait({"a": "Healthy", "b": "Healthy", "c": "Unhealthy"})
-            await node.until(lambda: counts(node) == ("3", "2"))
-            await node.until(lambda: health(node.pod("first"))["c"] == "Unhealthy")
-        await node.until(lambda: counts(node) == ("3", "0"))
+            await node.watch_until(lambda: counts(node) == ("3", "2"))
+            await node.watch_until(lambda: health(node.pod("first"))["c"] == "Unhealthy")
+        await node.watch_until(lambda: counts(node) == ("3", "0"))
 
         script = f"test -c /dev/gpu && test -s /driver && printf $GPUS > {MESSAGE}"
         node.run(
             "next", containers=[gpu_container(3, script=script, terminationMessagePath=MESSAGE)]
         )
-        await node.until(lambda: "is not registered" in json.dumps(node.events("next")))
+        await node.watch_until(lambda: "is not registered" in json.dumps(node.events("next")))
         node.delete("first", grace_s=0)
-        await node.until(lambda: "Killing" in dict(node.events("first")))
+        await node.watch_until(lambda: "Killing" in dict(node.events("first")))
         async with registered(node.config.data_dir) as plugin:
             assert (await node.ended("next")).message == "c,b,a"
             assert plugin.started == [["c", "b", "a"]]

@@ -85,7 +85,7 @@ async def test_restarts_are_counted(
         restartPolicy=policy,
         volumes=[shared_volume(tmp_path)],
     )
-    await node.until(lambda: node.pod(name).status.phase == phase)
+    await node.watch_until(lambda: node.pod(name).status.phase == phase)
     [status] = node.pod(name).status.container_statuses
     assert status.restart_count == restarts
 
@@ -97,7 +97,7 @@ async def test_a_container_that_cannot_start_follows_its_restart_policy(node: Po
     ended = await node.ended("once")
     assert node.pod("once").status.phase == "Failed"
     assert (ended.reason, ended.exit_code) == ("StartError", 128)
-    await node.until(lambda: waiting_reason(node.pod("again")) == "CrashLoopBackOff")
+    await node.watch_until(lambda: waiting_reason(node.pod("again")) == "CrashLoopBackOff")
     [status] = node.pod("again").status.container_statuses
     assert (status.restart_count, status.last_state.terminated.reason) == (1, "StartError")
     node.delete("again")
@@ -117,14 +117,16 @@ async def test_a_container_that_exits_at_once_is_never_ready(node: PodBench) -> 
         return waiting_reason(pod) == "CrashLoopBackOff"
 
     node.run("exits", "python3 -S -c pass; exit 3", restartPolicy="Always")
-    await node.until(is_backing_off)
+    await node.watch_until(is_backing_off)
     assert set(was_ready) == {False}
     node.delete("exits")
 
 
 async def test_a_container_that_never_blocks_becomes_ready(node: PodBench) -> None:
     node.run("busy", "trap exit TERM; while :; do :; done")
-    await node.until(lambda: any(each.ready for each in node.pod("busy").status.container_statuses))
+    await node.watch_until(
+        lambda: any(each.ready for each in node.pod("busy").status.container_statuses)
+    )
     node.delete("busy")
     await node.gone("busy")
 
@@ -177,7 +179,7 @@ async def test_sidecars_run_prestop_hooks_at_once_but_terminate_last(
     sidecars = [logging_container(name, restartPolicy="Always") for name in ("a", "b")]
     mains = [logging_container("main")]
     node.run("order", containers=mains, initContainers=sidecars, volumes=[shared_volume(tmp_path)])
-    await node.until(lambda: node.pod("order").status.phase == "Running")
+    await node.watch_until(lambda: node.pod("order").status.phase == "Running")
     node.delete("order")
     await node.gone("order")
     lines = (tmp_path / "log").read_text().splitlines()
@@ -198,7 +200,9 @@ async def test_post_start_hook_runs_and_its_failure_kills_the_container(
     node.run("bad", containers=hooked(SLEEP, "false"), volumes=volumes)
     assert (await node.ended("good")).exit_code == 0
     assert (await node.ended("bad")).exit_code != 0
-    await node.until(lambda: ("FailedPostStartHook", "PostStartHook failed") in node.events("bad"))
+    await node.watch_until(
+        lambda: ("FailedPostStartHook", "PostStartHook failed") in node.events("bad")
+    )
 
 
 async def test_restart_all_containers_rule_reruns_init_containers(
@@ -222,7 +226,7 @@ async def test_containers_report_pod_initializing_during_init_containers(node: P
         statuses = node.pod("waits").status.init_container_statuses
         return any(each.state.running for each in statuses)
 
-    await node.until(first_runs)
+    await node.watch_until(first_runs)
     status = node.pod("waits").status
     waiting = [status.init_container_statuses[1], status.container_statuses[0]]
     reasons = [each.state.waiting and each.state.waiting.reason for each in waiting]
@@ -231,7 +235,7 @@ async def test_containers_report_pod_initializing_during_init_containers(node: P
 
 async def test_pod_fails_after_active_deadline_seconds(node: PodBench) -> None:
     node.run("late", SLEEP, activeDeadlineSeconds=1)
-    await node.until(lambda: node.pod("late").status.phase == "Failed")
+    await node.watch_until(lambda: node.pod("late").status.phase == "Failed")
     assert node.pod("late").status.reason == "DeadlineExceeded"
 
 
@@ -248,9 +252,9 @@ async def test_failed_liveness_probe_restarts_the_container(node: PodBench) -> N
     def is_restarted() -> bool:
         return any(each.restart_count for each in node.pod("ill").status.container_statuses)
 
-    await node.until(is_restarted)
+    await node.watch_until(is_restarted)
     message = "Container main failed liveness probe, will be restarted"
-    await node.until(lambda: ("Killing", message) in node.events("ill"))
+    await node.watch_until(lambda: ("Killing", message) in node.events("ill"))
 
 
 async def test_static_pod_follows_its_manifest_file(node: PodBench) -> None:
@@ -269,13 +273,13 @@ async def test_static_pod_follows_its_manifest_file(node: PodBench) -> None:
         return [each.container_id for each in statuses if each.ready]
 
     write(SLEEP)
-    await node.until(started)
+    await node.watch_until(started)
     first = started()
     node.delete(name, 0)  # deletes only the mirror pod, which is recreated
-    await node.until(started)
+    await node.watch_until(started)
     assert started() == first
     write(f"true; {SLEEP}")
-    await node.until(lambda: started() not in ([], first))
+    await node.watch_until(lambda: started() not in ([], first))
     file.unlink()
     await node.gone(name)
 
@@ -290,10 +294,10 @@ async def test_changing_the_image_restarts_the_container(node: PodBench) -> None
             each.image for each in statuses if each.ready and each.restart_count == count
         )
 
-    await node.until(lambda: image_of(0))
+    await node.watch_until(lambda: image_of(0))
     other = f"docker.io/library/{IMAGE}"
     node.change("changed", {"spec": {"containers": [{"name": "main", "image": other}]}})
-    await node.until(lambda: image_of(1) == other)
+    await node.watch_until(lambda: image_of(1) == other)
 
 
 async def test_file_key_ref_reads_variables_written_by_an_init_container(node: PodBench) -> None:

@@ -71,20 +71,22 @@ async def test_http_probes_control_readiness_and_restarts(node: PodBench, tmp_pa
     }
     settings = {"restartPolicy": "Always", "terminationGracePeriodSeconds": 0}
     node.run("server", **settings, **server_spec(tmp_path, **probes))
-    await node.until(lambda: is_ready(node.pod("server")))
+    await node.watch_until(lambda: is_ready(node.pod("server")))
     assert restarts(node.pod("server")) == 0
     (tmp_path / "ill").touch()
-    await node.until(lambda: conditions(node.pod("server"))["Ready"][1] == "ContainersNotReady")
-    await node.until(lambda: restarts(node.pod("server")) == 1)
+    await node.watch_until(
+        lambda: conditions(node.pod("server"))["Ready"][1] == "ContainersNotReady"
+    )
+    await node.watch_until(lambda: restarts(node.pod("server")) == 1)
     (tmp_path / "ill").unlink()
-    await node.until(lambda: is_ready(node.pod("server")))
+    await node.watch_until(lambda: is_ready(node.pod("server")))
     message = "Liveness probe failed: HTTP probe failed with statuscode: 500"
     assert ("Unhealthy", message) in node.events("server")
 
 
 async def test_http_hooks_succeed_on_any_status_code(node: PodBench, tmp_path: Path) -> None:
     node.run("asked", **server_spec(tmp_path))
-    await node.until(lambda: is_ready(node.pod("asked")))
+    await node.watch_until(lambda: is_ready(node.pod("asked")))
     address = {"host": node.pod("asked").status.pod_ip, "port": 8080}
     ready = {"exec": {"command": ["python3", "-c", CONNECT.format(**address)]}}
     (tmp_path / "ill").touch()
@@ -95,7 +97,7 @@ async def test_http_hooks_succeed_on_any_status_code(node: PodBench, tmp_path: P
     first = container("first", "true")
     first["command"] = ready["exec"]["command"]
     node.run("asks", initContainers=[first], containers=[container("main", SLEEP, lifecycle=hooks)])
-    await node.until(lambda: is_ready(node.pod("asks")))
+    await node.watch_until(lambda: is_ready(node.pod("asks")))
     assert {"started", "stopped"} & {each.name for each in tmp_path.iterdir()} == {"started"}
     node.delete("asks")
     await node.gone("asks")
@@ -116,12 +118,14 @@ while True:
 
 async def test_pod_is_ready_once_its_readiness_gates_are_true(node: PodBench) -> None:
     node.run("gated", SLEEP, readinessGates=[{"conditionType": "example.com/open"}])
-    await node.until(lambda: conditions(node.pod("gated")).get("ContainersReady") == ("True", ""))
+    await node.watch_until(
+        lambda: conditions(node.pod("gated")).get("ContainersReady") == ("True", "")
+    )
     assert conditions(node.pod("gated"))["Ready"] == ("False", "ReadinessGatesNotReady")
     node.change(
         "gated", {"status": {"conditions": [{"type": "example.com/open", "status": "True"}]}}
     )
-    await node.until(lambda: is_ready(node.pod("gated")))
+    await node.watch_until(lambda: is_ready(node.pod("gated")))
 
 
 async def test_container_is_unready_during_initial_delay_or_failing_probes(node: PodBench) -> None:
@@ -133,7 +137,7 @@ async def test_container_is_unready_during_initial_delay_or_failing_probes(node:
     bad = {"exec": {"command": ["sh", "-c", "false"]}, "periodSeconds": 1}
     for name, probe in (("later", good), ("never", bad)):
         node.run(name, containers=[container("main", SLEEP, readinessProbe=probe)])
-    await node.until(lambda: is_ready(node.pod("later")))
+    await node.watch_until(lambda: is_ready(node.pod("later")))
     [running] = [each.state.running for each in node.pod("later").status.container_statuses]
     [ready] = [each for each in node.pod("later").status.conditions if each.type == "Ready"]
     assert running is not None
@@ -146,7 +150,7 @@ async def test_container_is_unready_during_initial_delay_or_failing_probes(node:
 
 async def test_ephemeral_containers_are_added_to_a_running_pod(node: PodBench) -> None:
     node.run("debugged", SLEEP)
-    await node.until(lambda: is_ready(node.pod("debugged")))
+    await node.watch_until(lambda: is_ready(node.pod("debugged")))
     added: list[Any] = []
     for name in ("first", "second"):
         added.append(container(name, SLEEP))
@@ -156,17 +160,17 @@ async def test_ephemeral_containers_are_added_to_a_running_pod(node: PodBench) -
             statuses = node.pod("debugged").status.ephemeral_container_statuses
             return any(each.name == name and each.state.running for each in statuses)
 
-        await node.until(runs)
+        await node.watch_until(runs)
     assert is_ready(node.pod("debugged"))
 
 
 async def test_observed_generation_tracks_the_pod_generation(node: PodBench) -> None:
     node.run("followed", SLEEP)
-    await node.until(lambda: is_ready(node.pod("followed")))
+    await node.watch_until(lambda: is_ready(node.pod("followed")))
     for seconds in range(1000, 1100):
         node.change("followed", {"spec": {"activeDeadlineSeconds": seconds}})
     generation = node.pod("followed").metadata.generation
-    await node.until(lambda: node.pod("followed").status.observed_generation == generation)
+    await node.watch_until(lambda: node.pod("followed").status.observed_generation == generation)
     observed = {each.observed_generation for each in node.pod("followed").status.conditions}
     assert observed == {generation}
 
@@ -175,14 +179,14 @@ async def test_failed_init_container_blocks_later_containers(node: PodBench) -> 
     inits = [container("first", "exit 1"), container("second", "true")]
     for policy in ("Never", "Always"):
         node.run(f"init-{policy.lower()}", "true", initContainers=inits, restartPolicy=policy)
-    await node.until(lambda: node.pod("init-never").status.phase == "Failed")
+    await node.watch_until(lambda: node.pod("init-never").status.phase == "Failed")
 
     def is_backing_off() -> bool:
         [first, _] = node.pod("init-always").status.init_container_statuses or (None, None)
         waiting = first.state.waiting if first else None
         return waiting is not None and waiting.reason == "CrashLoopBackOff"
 
-    await node.until(is_backing_off)
+    await node.watch_until(is_backing_off)
     status = node.pod("init-always").status
     assert (status.phase, conditions(node.pod("init-always"))["Initialized"]) == (
         "Pending",
@@ -201,13 +205,13 @@ async def test_status_is_updated_while_slow_hooks_run(node: PodBench, tmp_path: 
     more: Any = {"volumeMounts": [mount], "lifecycle": {"postStart": hook, "preStop": hook}}
     mains = [container("main", SLEEP, readinessProbe=probe, **more)]
     node.run("slow", containers=mains, volumes=volumes, terminationGracePeriodSeconds=60)
-    await node.until(lambda: node.pod("slow").status.container_statuses)
+    await node.watch_until(lambda: node.pod("slow").status.container_statuses)
     assert node.pod("slow").status.phase == "Pending"  # until the postStart hook finishes
     (tmp_path / "go").touch()
-    await node.until(lambda: is_ready(node.pod("slow")))
+    await node.watch_until(lambda: is_ready(node.pod("slow")))
     (tmp_path / "go").unlink()
     node.delete("slow")
     (tmp_path / "ill").touch()
-    await node.until(lambda: not is_ready(node.pod("slow")))
+    await node.watch_until(lambda: not is_ready(node.pod("slow")))
     (tmp_path / "go").touch()
     await node.gone("slow")

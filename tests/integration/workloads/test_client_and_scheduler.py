@@ -154,7 +154,7 @@ async def run_with_informers(
         pass
 
 
-async def until(changed: asyncio.Event, predicate: Callable[[], bool]) -> None:
+async def watch_until(changed: asyncio.Event, predicate: Callable[[], bool]) -> None:
     while not predicate():
         changed.clear()
         await changed.wait()
@@ -205,7 +205,7 @@ async def test_informers_survive_an_api_server_kill(
         await plane.start("apiserver")
         await client.create(Pod, pod_tree("after"), "default")
         await client.delete(Pod, "before", "default", grace_period_s=0)
-        await until(changed, lambda: [p.metadata.name for p in pods.list()] == ["after"])
+        await watch_until(changed, lambda: [p.metadata.name for p in pods.list()] == ["after"])
 
     await run_with_informers(client, scenario)
 
@@ -227,11 +227,11 @@ async def test_scheduler_binds_and_reports_unschedulable_across_kills(
 
         for i in range(20):
             await client.create(Pod, pod_tree(f"web-{i}", requests={"cpu": "1"}), "default")
-        await until(changed, lambda: bound(20))
+        await watch_until(changed, lambda: bound(20))
         await plane.kill("scheduler")
         await plane.start("scheduler")
         await client.create(Pod, pod_tree("late"), "default")
-        await until(changed, lambda: bound(21))
+        await watch_until(changed, lambda: bound(21))
         await plane.kill("apiserver")
         await plane.start("apiserver")
         await client.create(Pod, pod_tree("huge", requests={"cpu": "50"}), "default")
@@ -243,13 +243,13 @@ async def test_scheduler_binds_and_reports_unschedulable_across_kills(
                 for condition in huge.status.conditions
             )
 
-        await until(changed, is_unschedulable)
+        await watch_until(changed, is_unschedulable)
         message = (
             "0/2 nodes are available: 2 Insufficient cpu. "
             "no new claims to deallocate, preemption: "
             "0/2 nodes are available: 2 Preemption is not helpful for scheduling."
         )
-        await until(changed, lambda: message in {event.message for event in events.list()})
+        await watch_until(changed, lambda: message in {event.message for event in events.list()})
 
     await run_with_informers(client, scenario)
     node_names = [pod.spec.node_name for pod in (await client.list(Pod, "default")).items]

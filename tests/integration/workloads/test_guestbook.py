@@ -192,7 +192,7 @@ def test_broken_rollout_stalls_without_downtime_and_is_rolled_back(guestbook: Lo
     with Traffic(service_url(guestbook)) as traffic:
         set_version(guestbook, "3", "BROKEN=yes")
         with guestbook.watch("get", "pods", "-l", "app=guestbook", "-w", "--no-headers") as lines:
-            lines.until(lambda line: line.split()[0] not in good and "Running" in line)
+            lines.read_until(lambda line: line.split()[0] not in good and "Running" in line)
         traffic.wait_for(200)
         assert good <= names(guestbook)
         guestbook.kubectl("rollout", "undo", "deployment/guestbook")

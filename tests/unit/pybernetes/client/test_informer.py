@@ -26,7 +26,7 @@ class Log:
         self.changes.append((action, obj.metadata.name))
         self._changed.set()
 
-    async def until(self, condition: Callable[[list[tuple[str, str]]], bool]) -> None:
+    async def watch_until(self, condition: Callable[[list[tuple[str, str]]], bool]) -> None:
         async with asyncio.timeout(10):
             while not condition(self.changes):
                 self._changed.clear()
@@ -67,11 +67,11 @@ async def test_the_cache_and_its_indexes_follow_the_server(
         assert log.changes == [("added", "a")]
         fake.put(Pod, pod("a", "node-1"))
         fake.put(Pod, pod("b", "node-1"), "other")
-        await log.until(lambda changes: len(changes) == 3)
+        await log.watch_until(lambda changes: len(changes) == 3)
         assert {p.metadata.name for p in pods.by_index("node", "node-1")} == {"a", "b"}
         assert [p.metadata.name for p in pods.list("other")] == ["b"]
         fake.remove(Pod, "b", "other")
-        await log.until(lambda changes: len(changes) == 4)
+        await log.watch_until(lambda changes: len(changes) == 4)
         assert log.changes[-1] == ("deleted", "b")
         assert pods.get("other", "b") is None
         assert len(pods.by_index("node", "node-1")) == 1
@@ -94,7 +94,7 @@ async def test_broken_watch_resumes_without_a_relist(
     async with running_informer(client) as (_, log):
         fake.break_watches()
         fake.put(Pod, pod("b"))
-        await log.until(lambda changes: ("added", "b") in changes)
+        await log.watch_until(lambda changes: ("added", "b") in changes)
         assert [call[0] for call in fake.calls].count("List") == 1
 
 
@@ -110,7 +110,7 @@ async def test_relist_after_compaction_reports_deletions(
         fake.store.compact()
         fake.fail("List", errors.Unavailable("still starting"))
         await fake.start()
-        await log.until(lambda changes: ("added", "c") in changes)
+        await log.watch_until(lambda changes: ("added", "c") in changes)
         assert ("deleted", "a") in log.changes
         assert sorted(p.metadata.name for p in pods.list()) == ["b", "c"]
 
@@ -124,10 +124,10 @@ async def test_writes_are_settled_once_the_cache_has_seen_them(
         writes.wrote("key", pods, created)
         assert writes.settled("other")
         assert writes.settled("key") == (pods.get("default", "a") is not None)
-        await log.until(lambda changes: bool(changes))
+        await log.watch_until(lambda changes: bool(changes))
         assert writes.settled("key")
         writes.deleted("key", pods, created)
         assert not writes.settled("key")
         await client.delete(Pod, "a", "default")
-        await log.until(lambda changes: ("deleted", "a") in changes)
+        await log.watch_until(lambda changes: ("deleted", "a") in changes)
         assert writes.settled("key")

@@ -26,7 +26,7 @@ class FeedHarness:
     def names(self) -> list[str]:
         return sorted(each.metadata.name for each in self.model.snapshot.list(Pod))
 
-    async def until(self, condition: Callable[[], object]) -> None:
+    async def watch_until(self, condition: Callable[[], object]) -> None:
         async with asyncio.timeout(WAIT_S):
             while not (self.feed.is_settled and condition()):
                 await self.changes.after(self.changes.version)
@@ -55,31 +55,31 @@ async def test_a_forbidden_list_is_retried_only_on_a_recheck() -> None:
     async with running_feed() as harness:
         harness.fake.fail("List", FORBIDDEN)
         harness.feed.want({"other"})
-        await harness.until(lambda: harness.names() == ["b"])
+        await harness.watch_until(lambda: harness.names() == ["b"])
         assert (harness.model.unreadable(""), harness.model.unreadable("other")) == (["pods"], [])
         harness.feed.want({"default"})
-        await harness.until(lambda: harness.names() == ["a"])
+        await harness.watch_until(lambda: harness.names() == ["a"])
         assert [each[0] for each in harness.fake.calls].count("List") == 3
 
         harness.feed.recheck()
-        await harness.until(lambda: not harness.model.unreadable(""))
+        await harness.watch_until(lambda: not harness.model.unreadable(""))
         assert (harness.names(), harness.model.pod_states("")) == (["a", "b"], {"ok": 2})
 
 
 async def test_revoked_access_drops_the_objects() -> None:
     async with running_feed() as harness:
-        await harness.until(harness.names)
+        await harness.watch_until(harness.names)
         harness.fake.fail("Watch", FORBIDDEN)
         harness.fake.fail("List", FORBIDDEN)
         harness.fake.break_watches()
-        await harness.until(lambda: harness.model.unreadable(""))
+        await harness.watch_until(lambda: harness.model.unreadable(""))
         assert (harness.names(), harness.model.workloads.roots("")) == ([], [])
 
 
 async def test_a_user_who_may_not_watch_gets_a_list_at_each_recheck() -> None:
     async with running_feed() as harness:
         harness.fake.fail("Watch", *[FORBIDDEN] * 1000)
-        await harness.until(harness.names)
+        await harness.watch_until(harness.names)
         for name in "cd":
             harness.fake.put(Pod, pod(name))
             await harness.recheck_until(lambda name=name: name in harness.names())
@@ -91,5 +91,5 @@ async def test_a_long_list_is_read_completely_after_410_gone() -> None:
         harness.fake.fail("List", Gone("compacted"))
         for number in range(2 * DECODED_AT_ONCE):
             harness.fake.put(Pod, pod(f"pod-{number}"))
-        await harness.until(harness.names)
+        await harness.watch_until(harness.names)
         assert len(harness.names()) == 2 * DECODED_AT_ONCE + 2

@@ -109,7 +109,7 @@ class Client:
     def flush(self) -> None:
         self.writer.write(self.engine.data_to_send())
 
-    async def until(self, kind: type, stream_id: int | None = None) -> Any:
+    async def next_event(self, kind: type, stream_id: int | None = None) -> Any:
         """Wait for the first event of a type."""
         while True:
             for event in self.events:
@@ -129,7 +129,7 @@ class Client:
         stream_id = self.request(body, **headers)
         response: dict[bytes, bytes] = {b"body": b""}
         while True:
-            event = await self.until(ngh2.Event, stream_id)
+            event = await self.next_event(ngh2.Event, stream_id)
             if isinstance(event, ngh2.ResponseReceived | ngh2.TrailersReceived):
                 response |= dict(event.headers)
             elif isinstance(event, ngh2.DataReceived):
@@ -222,10 +222,10 @@ async def test_fragmented_message_is_reassembled() -> None:
         client.flush()
         size = 0
         while size < len(wire):
-            data = (await client.until(ngh2.DataReceived)).data
+            data = (await client.next_event(ngh2.DataReceived)).data
             client.engine.acknowledge_received_data(len(data), stream_id)
             size += len(data)
-        assert (await client.until(ngh2.TrailersReceived)).headers == ((b"grpc-status", b"0"),)
+        assert (await client.next_event(ngh2.TrailersReceived)).headers == ((b"grpc-status", b"0"),)
 
 
 @pytest.mark.parametrize("method", [b"/t.T/Wait", b"/t.T/WaitLight"])
@@ -261,13 +261,13 @@ async def test_suspended_light_handler_responds_when_resumed() -> None:
         stream_id = client.request(framed(b"late"), path=b"/t.T/WaitLight")
         await client.call(framed(b"hello"))
         service.released.set()
-        assert (await client.until(ngh2.DataReceived, stream_id)).data == framed(b"late")
+        assert (await client.next_event(ngh2.DataReceived, stream_id)).data == framed(b"late")
 
 
 async def test_write_blocks_while_the_client_is_not_reading() -> None:
     async with serving() as (_, service, client):
         client.request(framed(b"x"), path=b"/t.T/Flood")
-        await client.until(ngh2.DataReceived)
+        await client.next_event(ngh2.DataReceived)
         for _ in range(5):
             await client.call(framed(b"hello"))
             assert service.written <= 4  # 65 KB of window, and the queue's high-water mark
@@ -278,13 +278,13 @@ async def test_write_now_returns_false_above_the_high_water_mark() -> None:
         stream_id = client.request(framed(b"x"), path=b"/t.T/WriteNow")
         size = 0
         while size < 300_000 + len(framed(b"waited")):
-            data = (await client.until(ngh2.DataReceived, stream_id)).data
+            data = (await client.next_event(ngh2.DataReceived, stream_id)).data
             client.engine.acknowledge_received_data(len(data), stream_id)
             size += len(data)
         assert service.written == 3
     async with serving(send_max=100) as (_, service, client):
         client.request(framed(b"x"), path=b"/t.T/WriteNow")
-        assert (b"grpc-status", b"8") in (await client.until(ngh2.ResponseReceived)).headers
+        assert (b"grpc-status", b"8") in (await client.next_event(ngh2.ResponseReceived)).headers
 
 
 async def test_unread_requests_apply_backpressure() -> None:
@@ -295,14 +295,14 @@ async def test_unread_requests_apply_backpressure() -> None:
             await client.call(framed(b"hello"))
         assert client.engine.queued_body_size(stream_id) >= 900_000
         service.released.set()
-        assert (await client.until(ngh2.DataReceived, stream_id)).data == framed(b"1000")
+        assert (await client.next_event(ngh2.DataReceived, stream_id)).data == framed(b"1000")
 
 
 async def test_incomplete_messages_are_limited_per_connection() -> None:
     limits = Limits(unfinished_bytes_max=1 << 20)
     async with serving(limits=limits) as (_, _, client):
         streams = [client.request(prefix(0, 4 << 20) + bytes(300_000), end=False) for _ in "1234"]
-        closed = await client.until(ngh2.ResponseReceived)
+        closed = await client.next_event(ngh2.ResponseReceived)
         assert (b"grpc-status", b"8") in closed.headers
         assert closed.stream_id in streams
         for stream_id in streams:
@@ -316,9 +316,9 @@ async def test_graceful_stop_sends_goaway_and_lets_calls_finish() -> None:
         await client.call(framed(b"hello"))
         stop = asyncio.ensure_future(server.stop(10))
         while not any(isinstance(event, ngh2.GoAwayReceived) for event in client.events):
-            await client.until(ngh2.PingReceived)
+            await client.next_event(ngh2.PingReceived)
         service.released.set()
-        assert (await client.until(ngh2.DataReceived, stream_id)).data == framed(b"last")
+        assert (await client.next_event(ngh2.DataReceived, stream_id)).data == framed(b"last")
         await stop
 
 
@@ -327,7 +327,7 @@ async def test_stop_without_grace_cancels_calls_with_unavailable() -> None:
         stream_id = client.request(framed(b"x"), path=b"/t.T/Wait")
         await client.call(framed(b"hello"))
         stop = asyncio.ensure_future(server.stop(None))
-        response = dict((await client.until(ngh2.ResponseReceived, stream_id)).headers)
+        response = dict((await client.next_event(ngh2.ResponseReceived, stream_id)).headers)
         assert response[b"grpc-status"] == b"14"
         assert service.cancelled.is_set()
         client.writer.close()

@@ -55,7 +55,7 @@ async def scrape(session: aiohttp.ClientSession, method: str = "GET") -> tuple[i
         return response.status, await response.text()
 
 
-async def until(session: aiohttp.ClientSession, wanted: str) -> int:
+async def scrape_until(session: aiohttp.ClientSession, wanted: str) -> int:
     """Scrape until the response contains a text, and return its status."""
     async with asyncio.timeout(WAIT_S):
         while wanted not in (response := await scrape(session))[1]:  # noqa: ASYNC110
@@ -65,16 +65,16 @@ async def until(session: aiohttp.ClientSession, wanted: str) -> int:
 
 async def test_only_the_leader_reports_objects_also_after_a_failover(fake: FakeObjects) -> None:
     async with controller(fake) as first:
-        assert await until(first, NODE) == 200
+        assert await scrape_until(first, NODE) == 200
         async with controller(fake, identity="second") as second:
-            assert await until(second, "standby") == 200
+            assert await scrape_until(second, "standby") == 200
             assert await scrape(second) == (200, state_metrics.STANDBY.decode())
 
             spec = {"holderIdentity": "second", "leaseDurationSeconds": 3600}
             fake.put(Lease, {"metadata": {"name": LEASE}, "spec": spec}, "kube-system")
 
-            assert await until(second, NODE) == 200
-            assert await until(first, "standby") == 200
+            assert await scrape_until(second, NODE) == 200
+            assert await scrape_until(first, "standby") == 200
             assert await scrape(first) == (200, state_metrics.STANDBY.decode())
 
 
@@ -89,12 +89,12 @@ async def test_unsynced_caches_fail_the_scrape(fake: FakeObjects) -> None:
     async with controller(fake, leader_elect=False) as session:
         assert await scrape(session) == (503, "the cache of namespaces has not synced yet\n")
         await fake.start()
-        assert await until(session, NODE) == 200
+        assert await scrape_until(session, NODE) == 200
 
 
 async def test_a_kind_without_a_cache_is_named_in_a_comment(fake: FakeObjects) -> None:
     async with controller(fake, leader_elect=False) as session:
-        await until(session, NODE)
+        await scrape_until(session, NODE)
         _, text = await scrape(session)
         assert "# No jobs: --controllers disables their controller.\n" in text
         assert "kube_job_" not in text
@@ -115,7 +115,7 @@ async def test_clients_that_do_not_read_are_limited_and_block_no_health_check(
 ) -> None:
     add_large_nodes(fake)
     async with controller(fake, leader_elect=False) as session:
-        await until(session, NODE)
+        await scrape_until(session, NODE)
         stalled = [await session.get("/metrics/state") for _ in range(state_metrics.SCRAPES_MAX)]
         assert [each.status for each in stalled] == [200] * state_metrics.SCRAPES_MAX
         assert await scrape(session) == (429, "4 scrapes of /metrics/state are in progress\n")
@@ -126,14 +126,14 @@ async def test_clients_that_do_not_read_are_limited_and_block_no_health_check(
         assert NODE in await stalled[0].text()  # a scrape shows the moment at which it began
         for each in stalled:
             each.close()
-        assert await until(session, "kube_node_info") == 200
+        assert await scrape_until(session, "kube_node_info") == 200
 
 
 async def test_a_scrape_past_its_deadline_is_broken_off_and_not_ended(
     fake: FakeObjects, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with controller(fake, leader_elect=False) as session:
-        await until(session, NODE)
+        await scrape_until(session, NODE)
         monkeypatch.setattr(state_metrics, "SCRAPE_S", 0)
         with pytest.raises(aiohttp.ClientError):
             await scrape(session)

@@ -79,7 +79,7 @@ async def scheduling(
             stop.set()
 
 
-async def until(fake: FakeObjects, condition: Callable[[], bool]) -> None:
+async def watch_until(fake: FakeObjects, condition: Callable[[], bool]) -> None:
     written = asyncio.Event()
     fake.store.on_commit.append(written.set)
     while not condition():
@@ -118,7 +118,7 @@ async def test_an_extender_filters_and_scores(fake: FakeObjects, tmp_path: Path)
     )
     async with scheduling(fake, tmp_path, extender, nodeCacheCapable=True):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: node_of(fake, "web") == "node-2")
+        await watch_until(fake, lambda: node_of(fake, "web") == "node-2")
     (_, filtered), (_, scored) = extender.requests
     assert filtered["Pod"]["metadata"]["name"] == "web"
     assert sorted(filtered["NodeNames"]) == ["node-0", "node-1", "node-2"]
@@ -135,7 +135,7 @@ async def test_extender_receives_full_nodes_and_its_rejections_are_reported(
     fake.put(Node, node_tree("node-2", unschedulable=True))
     async with scheduling(fake, tmp_path, Extender(filter=reject_all)):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: bool(failure_messages(fake)))
+        await watch_until(fake, lambda: bool(failure_messages(fake)))
     message = "0/3 nodes are available: 1 node(s) were unschedulable, 2 not today."
     assert failure_messages(fake)[0].startswith(message)
 
@@ -151,9 +151,9 @@ async def test_extender_result_is_rechecked_against_the_current_cluster(
         fake.put(Pod, pod_tree("web", requests={"cpu": "2", "example.com/gpu": "1"}))
         await extender.received.wait()
         fake.put(Pod, pod_tree("other", requests={"cpu": "2"}))
-        await until(fake, lambda: bool(node_of(fake, "other")))
+        await watch_until(fake, lambda: bool(node_of(fake, "other")))
         extender.may_respond.set()
-        await until(fake, lambda: bool(node_of(fake, "web")))
+        await watch_until(fake, lambda: bool(node_of(fake, "web")))
     assert node_of(fake, "web") != node_of(fake, "other")
     assert [args["Pod"]["metadata"]["name"] for _, args in extender.requests] == ["web"]
 
@@ -165,7 +165,7 @@ async def test_failing_extender_blocks_its_pods_unless_ignorable(
     extender = Extender(filter=lambda _: None)
     async with scheduling(fake, tmp_path, extender, ignorable=ignorable):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: bool(node_of(fake, "web") or failure_messages(fake)))
+        await watch_until(fake, lambda: bool(node_of(fake, "web") or failure_messages(fake)))
     assert bool(node_of(fake, "web")) is ignorable
     assert ignorable or failure_messages(fake)[0].startswith(
         f'extender "{extender.url}/filter": 500'
@@ -184,7 +184,7 @@ async def test_extender_connection_uses_mutual_tls(fake: FakeObjects, tmp_path: 
     settings = {"tlsConfig": {"serverName": "licences.test", **data}}
     async with scheduling(fake, tmp_path, extender, **settings):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: bool(node_of(fake, "web")))
+        await watch_until(fake, lambda: bool(node_of(fake, "web")))
     assert (node_of(fake, "web"), len(extender.requests)) == ("node-1", 1)
 
 
@@ -196,7 +196,7 @@ async def test_an_extender_binds(fake: FakeObjects, tmp_path: Path) -> None:
 
     async with scheduling(fake, tmp_path, Extender(bind=bind)):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: bool(node_of(fake, "web")))
+        await watch_until(fake, lambda: bool(node_of(fake, "web")))
     assert fake.get(Pod, "web", "default").metadata.labels == {"by": "extender"}
 
 
@@ -214,7 +214,7 @@ async def test_extender_can_select_the_preemption_victims(
 
     async with scheduling(fake, tmp_path, Extender(preempt=preempt)):
         fake.put(Pod, pod_tree("new", requests={"cpu": "2"}, priority=5))
-        await until(fake, lambda: bool(terminating(fake)))
+        await watch_until(fake, lambda: bool(terminating(fake)))
     assert terminating(fake) == ["old-1"]
 
 
@@ -237,8 +237,8 @@ async def test_no_pod_is_preempted_for_a_pod_that_was_scheduled_meanwhile(
         fake.put(Pod, pod_tree("new", requests={"cpu": "2"}, priority=5))
         await extender.received.wait()
         fake.remove(Pod, "old-2", "default")
-        await until(fake, lambda: node_of(fake, "new") == "node-2")
+        await watch_until(fake, lambda: node_of(fake, "new") == "node-2")
         extender.may_respond.set()
         fake.put(Pod, pod_tree("next", requests={"cpu": "2"}, priority=5))
-        await until(fake, lambda: bool(terminating(fake)))
+        await watch_until(fake, lambda: bool(terminating(fake)))
     assert terminating(fake) == ["old-1"]

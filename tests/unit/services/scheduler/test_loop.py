@@ -90,7 +90,9 @@ async def scheduling(fake: FakeObjects, *profiles: Json, **out_of_tree: Any) -> 
             pass
 
 
-async def until(fake: FakeObjects, condition: Callable[[], bool], timeout_s: float = 10.0) -> None:
+async def watch_until(
+    fake: FakeObjects, condition: Callable[[], bool], timeout_s: float = 10.0
+) -> None:
     """Wait until `condition` is true, checking after each write."""
     written = asyncio.Event()
     fake.store.on_commit.append(written.set)
@@ -114,10 +116,10 @@ async def test_twenty_pods_are_spread_over_two_nodes(fake: FakeObjects) -> None:
     async with scheduling(fake):
         for i in range(20):
             fake.put(Pod, pod_tree(f"web-{i}"))
-        await until(fake, lambda: all(pod.spec.node_name for pod in fake.list(Pod)))
+        await watch_until(fake, lambda: all(pod.spec.node_name for pod in fake.list(Pod)))
         counts = Counter(pod.spec.node_name for pod in fake.list(Pod))
         assert counts == {"node-0": 10, "node-1": 10}
-        await until(fake, lambda: len(messages(fake, "Scheduled")) == 20)
+        await watch_until(fake, lambda: len(messages(fake, "Scheduled")) == 20)
     assert "Successfully assigned default/web-3 to node-" in str(messages(fake, "Scheduled"))
 
 
@@ -128,14 +130,14 @@ async def test_unschedulable_pod_reports_why_and_is_bound_once_it_fits(
     fake.put(Pod, pod_tree("first", requests={"cpu": "1"}, node="node-0"))
     async with scheduling(fake):
         fake.put(Pod, pod_tree("second", requests={"cpu": "1"}))
-        await until(fake, lambda: bool(messages(fake, "FailedScheduling")))
+        await watch_until(fake, lambda: bool(messages(fake, "FailedScheduling")))
         message = (
             "0/1 nodes are available: 1 Insufficient cpu. "
             "no new claims to deallocate, preemption: "
             "0/1 nodes are available: 1 No preemption victims found for incoming pod."
         )
         assert messages(fake, "FailedScheduling") == [message]
-        await until(fake, lambda: bool(fake.get(Pod, "second", "default").status.conditions))
+        await watch_until(fake, lambda: bool(fake.get(Pod, "second", "default").status.conditions))
         (condition,) = fake.get(Pod, "second", "default").status.conditions
         assert (condition.type, condition.status) == ("PodScheduled", "False")
         assert (condition.reason, condition.message) == ("Unschedulable", message)
@@ -143,15 +145,15 @@ async def test_unschedulable_pod_reports_why_and_is_bound_once_it_fits(
             condition.observed_generation == fake.get(Pod, "second", "default").metadata.generation
         )
         fake.remove(Pod, "first", "default")
-        await until(fake, lambda: node_of(fake, "second") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "second") == "node-0")
 
 
 async def test_pending_pod_is_bound_when_a_node_is_added(fake: FakeObjects) -> None:
     async with scheduling(fake):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: bool(messages(fake, "FailedScheduling")))
+        await watch_until(fake, lambda: bool(messages(fake, "FailedScheduling")))
         fake.put(Node, node_tree("node-0"))
-        await until(fake, lambda: node_of(fake, "web") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "web") == "node-0")
 
 
 async def test_foreign_gated_and_terminating_pods_are_ignored(fake: FakeObjects) -> None:
@@ -163,10 +165,10 @@ async def test_foreign_gated_and_terminating_pods_are_ignored(fake: FakeObjects)
     fake.put(Pod, terminating)
     async with scheduling(fake):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: node_of(fake, "web") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "web") == "node-0")
         assert [node_of(fake, name) for name in ("foreign", "gated", "leaving")] == ["", "", ""]
         fake.put(Pod, pod_tree("gated"))
-        await until(fake, lambda: node_of(fake, "gated") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "gated") == "node-0")
 
 
 async def test_scheduler_name_selects_the_profile(fake: FakeObjects) -> None:
@@ -179,7 +181,7 @@ async def test_scheduler_name_selects_the_profile(fake: FakeObjects) -> None:
     async with scheduling(fake, {"schedulerName": "even"}, packing):
         fake.put(Pod, pod_tree("web-0", requests={"cpu": "1"}, schedulerName="even"))
         fake.put(Pod, pod_tree("web-1", requests={"cpu": "1"}, schedulerName="packing"))
-        await until(fake, lambda: len(messages(fake, "Scheduled")) == 2)
+        await watch_until(fake, lambda: len(messages(fake, "Scheduled")) == 2)
     assert [node_of(fake, name) for name in ("web-0", "web-1")] == ["node-0", "node-1"]
     components = {each.involved_object.name: each.source.component for each in fake.list(Event)}
     assert components == {"web-0": "even", "web-1": "packing"}
@@ -198,13 +200,13 @@ async def test_plugin_error_is_reported_on_its_pod_and_blocks_no_other(
     async with scheduling(fake, profile, Picky=Picky()):
         fake.put(Pod, pod_tree("bad", labels={"team": "two"}))
         fake.put(Pod, pod_tree("good", labels={"team": "one"}))
-        await until(fake, lambda: node_of(fake, "good") == "node-0")
-        await until(fake, lambda: bool(fake.get(Pod, "bad", "default").status.conditions))
+        await watch_until(fake, lambda: node_of(fake, "good") == "node-0")
+        await watch_until(fake, lambda: bool(fake.get(Pod, "bad", "default").status.conditions))
         (condition,) = fake.get(Pod, "bad", "default").status.conditions
         message = 'running "Picky" filter plugin: LookupError: no such team'
         assert (condition.reason, condition.message) == ("SchedulerError", message)
         fake.put(Node, node_tree("node-0", labels={"one": "", "two": ""}))
-        await until(fake, lambda: node_of(fake, "bad") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "bad") == "node-0")
 
 
 async def test_service_change_wakes_pods_with_default_spread_constraints(
@@ -219,9 +221,9 @@ async def test_service_change_wakes_pods_with_default_spread_constraints(
     fake.put(Pod, pod_tree("web-0", labels={"app": "web"}, node="node-0"))
     async with scheduling(fake, {"pluginConfig": [{"name": "PodTopologySpread", "args": args}]}):
         fake.put(Pod, pod_tree("web-1", labels={"app": "web"}))
-        await until(fake, lambda: bool(messages(fake, "FailedScheduling")))
+        await watch_until(fake, lambda: bool(messages(fake, "FailedScheduling")))
         fake.put(Service, {**service, "spec": {"selector": {"app": "other"}}})
-        await until(fake, lambda: node_of(fake, "web-1") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "web-1") == "node-0")
 
 
 async def test_binding_is_retried_after_unavailable_and_timeout_errors(fake: FakeObjects) -> None:
@@ -229,7 +231,7 @@ async def test_binding_is_retried_after_unavailable_and_timeout_errors(fake: Fak
     fake.fail("Create", errors.Unavailable("restarting"), errors.Timeout("too slow"))
     async with scheduling(fake):
         fake.put(Pod, pod_tree("web"))
-        await until(fake, lambda: node_of(fake, "web") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "web") == "node-0")
 
 
 async def test_rejected_binding_forgets_the_assumed_pod_and_retries(
@@ -239,8 +241,8 @@ async def test_rejected_binding_forgets_the_assumed_pod_and_retries(
     fake.fail("Create", errors.Forbidden("not now"))
     async with scheduling(fake):
         fake.put(Pod, pod_tree("web", requests={"cpu": "1"}))
-        await until(fake, lambda: node_of(fake, "web") == "node-0")
-        await until(fake, lambda: bool(messages(fake, "Scheduled")))
+        await watch_until(fake, lambda: node_of(fake, "web") == "node-0")
+        await watch_until(fake, lambda: bool(messages(fake, "Scheduled")))
     assert messages(fake, "FailedScheduling") == ["binding rejected: not now"]
 
 
@@ -249,8 +251,8 @@ async def test_assumed_pods_prevent_overcommitting_a_node(fake: FakeObjects) -> 
     async with scheduling(fake):
         for i in range(8):
             fake.put(Pod, pod_tree(f"web-{i}", requests={"cpu": "1"}))
-        await until(fake, lambda: len(messages(fake, "FailedScheduling")) > 0)
-        await until(fake, lambda: len(messages(fake, "Scheduled")) == 3)
+        await watch_until(fake, lambda: len(messages(fake, "FailedScheduling")) > 0)
+        await watch_until(fake, lambda: len(messages(fake, "Scheduled")) == 3)
     assert sum(bool(pod.spec.node_name) for pod in fake.list(Pod)) == 3
 
 
@@ -267,7 +269,7 @@ async def test_restarted_scheduler_continues_after_a_kill_at_any_point(
             return sum(bool(pod.spec.node_name) for pod in fake.list(Pod)) >= target
 
         async with scheduling(fake):
-            await until(fake, bound)
+            await watch_until(fake, bound)
     assert Counter(pod.spec.node_name for pod in fake.list(Pod)) == {"node-0": 10, "node-1": 10}
 
 
@@ -275,11 +277,11 @@ async def test_scheduling_resumes_after_an_api_server_restart(fake: FakeObjects)
     fake.put(Node, node_tree("node-0"))
     async with scheduling(fake):
         fake.put(Pod, pod_tree("first"))
-        await until(fake, lambda: node_of(fake, "first") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "first") == "node-0")
         await fake.stop()
         fake.put(Pod, pod_tree("second"))
         await fake.start()
-        await until(fake, lambda: node_of(fake, "second") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "second") == "node-0")
 
 
 async def test_high_priority_pod_preempts_a_pod_gracefully(
@@ -289,7 +291,7 @@ async def test_high_priority_pod_preempts_a_pod_gracefully(
     fake.put(Pod, pod_tree("old", requests={"cpu": "1"}, node="node-0"))
     async with scheduling(fake):
         fake.put(Pod, pod_tree("new", requests={"cpu": "1"}, priority=5))
-        await until(fake, lambda: bool(messages(fake, "Preempted")))
+        await watch_until(fake, lambda: bool(messages(fake, "Preempted")))
         uid = fake.get(Pod, "new", "default").metadata.uid
         assert messages(fake, "Preempted") == [f"Preempted by pod {uid} on node node-0"]
         old = fake.get(Pod, "old", "default")
@@ -298,9 +300,9 @@ async def test_high_priority_pod_preempts_a_pod_gracefully(
         assert (condition.type, condition.reason) == ("DisruptionTarget", "PreemptionByScheduler")
         assert fake.get(Pod, "new", "default").status.nominated_node_name == "node-0"
         fake.put(Pod, pod_tree("late", requests={"cpu": "1"}))
-        await until(fake, lambda: len(messages(fake, "FailedScheduling")) == 2)
+        await watch_until(fake, lambda: len(messages(fake, "FailedScheduling")) == 2)
         fake.remove(Pod, "old", "default")
-        await until(fake, lambda: node_of(fake, "new") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "new") == "node-0")
         assert node_of(fake, "late") == ""
 
 
@@ -314,12 +316,12 @@ async def test_cleared_nomination_frees_the_reserved_resources(
     fake.put(Pod, first)
     async with scheduling(fake):
         fake.put(Pod, pod_tree("late", requests={"cpu": "1"}))
-        await until(fake, lambda: bool(messages(fake, "FailedScheduling")))
+        await watch_until(fake, lambda: bool(messages(fake, "FailedScheduling")))
         if is_deleted:
             fake.remove(Pod, "first", "default")
         else:
             fake.put(Pod, first | {"status": {"phase": "Pending"}})
-        await until(fake, lambda: node_of(fake, "late") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "late") == "node-0")
 
 
 async def test_restarted_scheduler_preempts_no_more_while_victims_terminate(
@@ -335,15 +337,17 @@ async def test_restarted_scheduler_preempts_no_more_while_victims_terminate(
 
     async with scheduling(fake):
         fake.put(Pod, pod_tree("new", requests={"cpu": "1"}, priority=5))
-        await until(fake, lambda: bool(messages(fake, "Preempted")))
+        await watch_until(fake, lambda: bool(messages(fake, "Preempted")))
     (victim,) = terminating()
     nominated = victim.removeprefix("on-")
     async with scheduling(fake):
         message = "not eligible due to a terminating pod on the nominated node."
-        await until(fake, lambda: message in str(fake.get(Pod, "new", "default").status.conditions))
+        await watch_until(
+            fake, lambda: message in str(fake.get(Pod, "new", "default").status.conditions)
+        )
         assert terminating() == [victim]
         fake.remove(Pod, victim, "default")
-        await until(fake, lambda: node_of(fake, "new") == nominated)
+        await watch_until(fake, lambda: node_of(fake, "new") == nominated)
     assert terminating() == []
 
 
@@ -373,12 +377,12 @@ async def test_binding_conditions_delay_binding_and_a_failure_reallocates(
     async with scheduling(fake):
         entry = {"name": "gpu", "resourceClaimName": "c"}
         fake.put(Pod, pod_tree("web", resourceClaims=[entry]))
-        await until(fake, lambda: bool(claim().status.reserved_for))
+        await watch_until(fake, lambda: bool(claim().status.reserved_for))
         report_condition("Broken")
-        await until(fake, lambda: bool(messages(fake, "FailedScheduling")))
+        await watch_until(fake, lambda: bool(messages(fake, "FailedScheduling")))
         message = 'device binding failed: claim=c, reason=Checked, message="it is so"'
         assert messages(fake, "FailedScheduling") == [message]
-        await until(fake, lambda: bool(claim().status.reserved_for))
+        await watch_until(fake, lambda: bool(claim().status.reserved_for))
         assert node_of(fake, "web") == ""
         report_condition("Attached")
-        await until(fake, lambda: node_of(fake, "web") == "node-0")
+        await watch_until(fake, lambda: node_of(fake, "web") == "node-0")

@@ -92,7 +92,7 @@ class Http2Peer:
         while data := self.engine.data_to_send():
             self.writer.write(data)
 
-    async def until(self, done: Callable[[], bool]) -> None:
+    async def receive_until(self, done: Callable[[], bool]) -> None:
         """Process received frames until `done` returns true."""
         async with asyncio.timeout(WAIT_S):
             while not done():
@@ -118,7 +118,7 @@ class Http2Peer:
 
     async def response(self, stream: int) -> tuple[int, bytes]:
         """Return the status and the body of one stream."""
-        await self.until(lambda: stream in self.ended)
+        await self.receive_until(lambda: stream in self.ended)
         assert self.ended[stream] == 0
         return int(self.heads[stream][b":status"]), bytes(self.bodies[stream])
 

@@ -86,7 +86,7 @@ async def test_http2_connection_with_pings_but_no_requests_is_closed(serve: Any)
     async with serve(handle) as served:
         peer = served.peer(*await asyncio.open_connection("127.0.0.1", port), is_http2=True)
         peer.flush()
-        await peer.until(lambda: peer.is_going_away)
+        await peer.receive_until(lambda: peer.is_going_away)
     await server.stop(0)
 
 

@@ -74,7 +74,7 @@ async def test_grpc_requests_are_routed_to_the_grpc_server(serve: Any, echo: Any
         peer = await served.connect_http2()
         for content_type in (b"application/grpc", b"application/grpc+proto"):
             stream = peer.request("/a.B/C", "POST", b"", (b"content-type", content_type))
-            await peer.until(lambda stream=stream: stream in peer.heads)
+            await peer.receive_until(lambda stream=stream: stream in peer.heads)
             assert peer.heads[stream][b"grpc-status"] == b"0"
         stream = peer.request("/a.B/C", "POST", b"x", (b"content-type", b"application/json"))
         assert await peer.response(stream) == (200, b"POST /a.B/C x")
@@ -109,7 +109,7 @@ async def test_drain_finishes_requests_in_flight(serve: Any) -> None:
         stream = http2_peer.request("/slow")
         busy.send(GET % b"slow")
         await handler.started.wait()
-        await http2_peer.until(lambda: not http2_peer.engine.want_write)
+        await http2_peer.receive_until(lambda: not http2_peer.engine.want_write)
         drained = asyncio.ensure_future(served.front.drain(5.0))
         assert await idle.read_to_eof() == b""
         with pytest.raises(ConnectionRefusedError):

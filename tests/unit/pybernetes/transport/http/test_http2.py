@@ -81,7 +81,7 @@ async def test_handler_error_is_a_response_or_resets_a_started_one(serve: Any) -
         assert await peer.response(peer.request("/loud")) == (500, b"internal error\n")
         assert await peer.response(peer.request("/silent")) == (500, b"internal error\n")
         half = peer.request("/half")
-        await peer.until(lambda: half in peer.ended)
+        await peer.receive_until(lambda: half in peer.ended)
         assert peer.ended[half] == INTERNAL_ERROR
 
 
@@ -187,6 +187,6 @@ async def test_stalled_reader_is_reset_after_the_stall_timeout(serve: Any) -> No
         peer = await served.connect_http2()
         peer.auto_acknowledges = False
         stream = peer.request("/")
-        await peer.until(lambda: stream in peer.ended)
+        await peer.receive_until(lambda: stream in peer.ended)
         assert peer.ended[stream] == CANCEL
         await ended.wait()

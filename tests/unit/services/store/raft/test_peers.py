@@ -38,7 +38,7 @@ class Listener:
     def on_message(self, peer: str, message: Message) -> None:
         raise AssertionError(f"{peer} says {message}")
 
-    async def until(self, condition: Callable[[], bool]) -> None:
+    async def watch_until(self, condition: Callable[[], bool]) -> None:
         async with asyncio.timeout(TIMEOUT_S):
             while not condition():
                 self.changed.clear()
@@ -86,8 +86,8 @@ async def running_peers(
 async def test_members_with_the_same_membership_connect() -> None:
     one, two = member(1), member(2)
     async with running_peers(one, two) as first, running_peers(two, one) as second:
-        await first.until(lambda: first.connected == {"2"})
-        await second.until(lambda: second.connected == {"1"})
+        await first.watch_until(lambda: first.connected == {"2"})
+        await second.watch_until(lambda: second.connected == {"1"})
 
 
 async def test_member_is_reached_at_its_discovered_address() -> None:
@@ -96,21 +96,21 @@ async def test_member_is_reached_at_its_discovered_address() -> None:
         running_peers(after, two),
         running_peers(two, before, discovered=(after,)) as learner,
     ):
-        await learner.until(lambda: learner.connected == {"1"})
+        await learner.watch_until(lambda: learner.connected == {"1"})
 
 
 async def test_member_discovers_peers_from_an_unknown_inbound_peer() -> None:
     """The peers that it knows are down and never replicated the change."""
     one, down, three = member(1), member(2), member(3)
     async with running_peers(one, down) as stale, running_peers(three, one) as caller:
-        await stale.until(lambda: stale.connected == {"3"})
-        await caller.until(lambda: caller.connected == {"1"})
+        await stale.watch_until(lambda: stale.connected == {"3"})
+        await caller.watch_until(lambda: caller.connected == {"1"})
 
 
 async def test_member_learns_of_its_removal_from_an_inbound_peer() -> None:
     one, down, three, four = member(1), member(2), member(3), member(4)
     async with running_peers(one, down) as stale, running_peers(three, one, four, removed=(1,)):
-        await stale.until(lambda: stale.is_removed)
+        await stale.watch_until(lambda: stale.is_removed)
 
 
 async def test_peer_of_another_cluster_is_ignored() -> None:
@@ -120,7 +120,7 @@ async def test_peer_of_another_cluster_is_ignored() -> None:
         running_peers(three, one, cluster=CLUSTER + 1, removed=(1,)) as caller,
         running_peers(four, one),
     ):
-        await stale.until(lambda: stale.connected == {"4"})
+        await stale.watch_until(lambda: stale.connected == {"4"})
         assert not stale.is_removed
         assert not caller.connected
 
