@@ -1,6 +1,7 @@
 """Custom resources through the Python clients commonly used for operators."""
 
 import asyncio
+from pathlib import Path
 
 import kr8s
 import pytest
@@ -25,7 +26,7 @@ def gadgets(kube: ApiServerProcess) -> None:
     define(kube, "gadgets", STATUS)
 
 
-def test_official_client_manages_custom_resources(kube: ApiServerProcess) -> None:
+def test_official_client_manages_custom_resources(kube: ApiServerProcess, tmp_path: Path) -> None:
     with config.new_client_from_config(config_file=kube.environment()["KUBECONFIG"]) as api:
         custom_objects = client.CustomObjectsApi(api)
         gadget_resource = (GROUP, "v1", "default", "gadgets")
@@ -35,7 +36,10 @@ def test_official_client_manages_custom_resources(kube: ApiServerProcess) -> Non
         custom_objects.patch_namespaced_custom_object_status(
             *gadget_resource, "official", {"status": {"ok": True}}
         )
-        found = dynamic.DynamicClient(api).resources.get(api_version=f"{GROUP}/v1", kind="Gadget")
+        resources = dynamic.DynamicClient(
+            api, cache_file=str(tmp_path / "discovery.json")
+        ).resources
+        found = resources.get(api_version=f"{GROUP}/v1", kind="Gadget")
         one = found.get(name="official", namespace="default")
         assert (one.spec.size, one.status.ok) == (1, True)
         found.delete(name="official", namespace="default")

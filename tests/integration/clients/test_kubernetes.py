@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import Iterator
+from pathlib import Path
 from queue import Queue
 from typing import Any
 
@@ -171,9 +172,9 @@ def test_a_watch_resumes_where_another_one_stopped(api: client.ApiClient, namesp
 
 
 def test_dynamic_client_discovers_and_manages_resources(
-    api: client.ApiClient, namespace: str
+    api: client.ApiClient, namespace: str, tmp_path: Path
 ) -> None:
-    found = dynamic.DynamicClient(api, cache_file=None)
+    found = dynamic.DynamicClient(api, cache_file=str(tmp_path / "discovery.json"))
     maps = found.resources.get(api_version="v1", kind="ConfigMap")
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "one"}}
     created = maps.create(body={**body, "data": {"a": "1"}}, namespace=namespace)

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -96,8 +97,10 @@ async def test_a_watch_sees_writes_as_they_happen(api: client.ApiClient, namespa
     assert received == [("ADDED", "one"), ("DELETED", "one")]
 
 
-async def test_the_dynamic_client_discovers_kinds(api: client.ApiClient, namespace: str) -> None:
-    found = await dynamic.DynamicClient(api)
+async def test_the_dynamic_client_discovers_kinds(
+    api: client.ApiClient, namespace: str, tmp_path: Path
+) -> None:
+    found = await dynamic.DynamicClient(api, cache_file=str(tmp_path / "discovery.json"))
     jobs = await found.resources.get(api_version="batch/v1", kind="Job")
     container = {"name": "main", "image": "busybox:1"}
     body = {

@@ -190,7 +190,7 @@ def test_pod_is_scheduled_by_the_node_affinity_of_its_pv(pyb: Pyb, tmp_path: Pat
     assert pyb.get(PersistentVolumeClaim, "data").spec.volume_name == name
 
 
-def test_pvc_waits_for_an_external_provisioner(pyb: Pyb) -> None:
+def test_pvc_waits_for_an_external_provisioner(pyb: Pyb, tmp_path: Path) -> None:
     name = f"disk-{pyb.namespace}"
     storage_class = {
         "apiVersion": "storage.k8s.io/v1",
@@ -208,7 +208,7 @@ def test_pvc_waits_for_an_external_provisioner(pyb: Pyb) -> None:
     ref = {"kind": "PersistentVolumeClaim", "namespace": pyb.namespace, "name": "data"}
     ref["uid"] = data.metadata.uid
     # as the external provisioner would
-    pyb.apply(volume(name, storageClassName=name, claimRef=ref))
+    pyb.apply(volume(name, storageClassName=name, claimRef=ref, hostPath={"path": str(tmp_path)}))
     assert pyb.wait(Pod, "web", "Ready").spec.node_name == node
 
 
