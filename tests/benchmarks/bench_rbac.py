@@ -41,7 +41,8 @@ def fill(server: ApiServerProcess) -> None:
     for number in range(BINDINGS):
         subjects = [{"kind": "User", "name": f"user-{number}"}]
         if number % 100 == 0:
-            subjects.append({"kind": "Group", "name": ("dev", "system:authenticated")[number % 2]})
+            group = ("dev", "system:authenticated")[number // 100 % 2]
+            subjects.append({"kind": "Group", "name": group})
         role_ref = {"kind": "Role", "name": f"role-{number % ROLES}"}
         binding = {
             "metadata": {"name": f"binding-{number}"},
