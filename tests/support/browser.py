@@ -8,7 +8,7 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, Locator, Page, expect, sync_playwright
 
 from .console_client import Console
 from .requirements import AXE
@@ -55,6 +55,11 @@ def checked_tab(profile: BrowserContext, origin: str) -> Iterator[Page]:
         yield page
     assert [each for each in problems if not each.startswith("WebSocket connection to")] == []
     assert [each for each in urls if not each.startswith(f"{origin}/")] == []
+
+
+def press(within: Page | Locator, name: str) -> None:
+    """Click the button with this name."""
+    within.get_by_role("button", name=name, exact=True).click()
 
 
 def accessibility_violations(page: Page) -> list[str]:

@@ -1,36 +1,16 @@
 """The console's actions, through its WebSocket; kubectl checks their effects."""
 
 import json
-from collections.abc import AsyncIterator, Iterator
 
 import pytest
 import yaml
 
 from pybernetes.machinery import errors
 from tests.support import custom_resources
-from tests.support.console_client import Console, Page, running_console
-from tests.support.local_cluster import LocalCluster, running
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = pytest.mark.needs("kubectl")
 NODE = {"resource": "nodes", "namespace": "", "name": "node-1"}
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, kubectl: None) -> Iterator[LocalCluster]:
-    with running(LocalCluster(tmp_path_factory.mktemp("console") / "c")) as up:
-        yield up
-
-
-@pytest.fixture(scope="module")
-def console(cluster: LocalCluster) -> Iterator[Console]:
-    with running_console("--data-dir", cluster.data_dir) as started:
-        yield started
-
-
-@pytest.fixture
-async def page(console: Console) -> AsyncIterator[Page]:
-    async with console.page() as opened:
-        yield opened
 
 
 def apply(cluster: LocalCluster, obj: dict) -> None:

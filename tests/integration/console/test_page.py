@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Locator, Page, expect
 
-from tests.support.browser import accessibility_violations, checked_tab, chromium, signed_in
+from tests.support.browser import accessibility_violations, checked_tab, chromium, press, signed_in
 from tests.support.console_client import Console, running_console
 from tests.support.local_cluster import LocalCluster, run, running
 from tests.support.own_network import own_network
@@ -44,7 +44,7 @@ pytestmark = pytest.mark.needs("root", "ip", "kubectl", "chromium")
 
 
 @pytest.fixture(scope="module")
-def simulated(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster]:
     with own_network():
         run("ip", "link", "set", "lo", "up")
         directory = tmp_path_factory.mktemp("page")
@@ -56,15 +56,9 @@ def simulated(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalCluster
 
 
 @pytest.fixture(scope="module")
-def browser(simulated: LocalCluster) -> Iterator[Browser]:
+def browser(cluster: LocalCluster) -> Iterator[Browser]:
     with chromium() as browser:
         yield browser
-
-
-@pytest.fixture(scope="module")
-def console(simulated: LocalCluster) -> Iterator[Console]:
-    with running_console(f"--data-dir={simulated.data_dir}") as console:
-        yield console
 
 
 @pytest.fixture(scope="module")
@@ -77,10 +71,6 @@ def profile(browser: Browser, console: Console) -> Iterator[BrowserContext]:
 def page(profile: BrowserContext, console: Console) -> Iterator[Page]:
     with checked_tab(profile, console.origin) as page:
         yield page
-
-
-def press(within: Page | Locator, name: str) -> None:
-    within.get_by_role("button", name=name, exact=True).click()
 
 
 def screenshot(page: Page, name: str) -> None:
@@ -102,10 +92,10 @@ def test_a_used_login_link_does_not_sign_in_another_browser(
 
 
 def test_a_page_from_kubectl_proxy_cannot_use_the_session(
-    simulated: LocalCluster, console: Console, profile: BrowserContext
+    cluster: LocalCluster, console: Console, profile: BrowserContext
 ) -> None:
     assert profile.cookies() == []
-    with simulated.watch("proxy", "--port=0") as proxy, profile.new_page() as other:
+    with cluster.watch("proxy", "--port=0") as proxy, profile.new_page() as other:
         address = proxy.read_until(lambda line: "serve on" in line)[-1].split()[-1]
         other.goto(f"http://{address}/healthz")
         assert other.evaluate("localStorage.length") == 0
@@ -120,7 +110,7 @@ def test_a_page_from_kubectl_proxy_cannot_use_the_session(
 
 
 def test_the_keyboard_alone_finds_and_scales_a_deployment(
-    page: Page, simulated: LocalCluster
+    page: Page, cluster: LocalCluster
 ) -> None:
     def tab_to(target: Locator) -> None:
         expect(target).to_be_visible()
@@ -140,7 +130,7 @@ def test_the_keyboard_alone_finds_and_scales_a_deployment(
     page.keyboard.type("4\n")
     expect(page.get_by_text("Scaled Deployment web to 4 replicas.")).to_be_visible()
     expect(page.get_by_role("button", name="Scale")).to_be_focused()
-    assert simulated.kubectl_json("get", "deployment", "web")["spec"]["replicas"] == 4
+    assert cluster.kubectl_json("get", "deployment", "web")["spec"]["replicas"] == 4
 
 
 def test_a_url_restores_the_search_and_the_order(page: Page, profile: BrowserContext) -> None:
@@ -160,11 +150,11 @@ def test_a_url_restores_the_search_and_the_order(page: Page, profile: BrowserCon
 
 
 def test_markup_in_custom_resources_annotations_and_logs_is_escaped(
-    page: Page, simulated: LocalCluster
+    page: Page, cluster: LocalCluster
 ) -> None:
     widget = {"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}}
-    simulated.kubectl("create", "-f", "-", stdin=json.dumps(widget | {"color": MARKUP}))
-    simulated.kubectl("create", "clusterrole", "<b>?#a", "--verb=get", "--resource=pods")
+    cluster.kubectl("create", "-f", "-", stdin=json.dumps(widget | {"color": MARKUP}))
+    cluster.kubectl("create", "clusterrole", "<b>?#a", "--verb=get", "--resource=pods")
     page.goto("#/list")
     page.get_by_label("Kind", exact=True).select_option(label="Widget")
     expect(page.get_by_role("cell", name=MARKUP)).to_be_visible()
@@ -179,23 +169,23 @@ def test_markup_in_custom_resources_annotations_and_logs_is_escaped(
     expect(page.locator("main img, main b")).to_have_count(0)
 
 
-def test_the_map_follows_a_rollout(page: Page, simulated: LocalCluster) -> None:
-    simulated.kubectl("create", "deployment", "api", "--image=api:1", "--replicas=4")
+def test_the_map_follows_a_rollout(page: Page, cluster: LocalCluster) -> None:
+    cluster.kubectl("create", "deployment", "api", "--image=api:1", "--replicas=4")
     page.goto("#/map?search=api")
     expect(page.locator(".lanes .pod.ok")).to_have_count(4)
     slow = {"metadata": {"annotations": {"simulated.pybernetes.io/starts": "1h"}}}
-    simulated.kubectl("patch", "deployment", "api", "-p", json.dumps({"spec": {"template": slow}}))
+    cluster.kubectl("patch", "deployment", "api", "-p", json.dumps({"spec": {"template": slow}}))
     expect(page.locator(".lanes .pod.outdated")).to_have_count(3)
     expect(page.locator(".lanes .pod:not(.outdated)")).to_have_count(2)
     screenshot(page, "rollout")
-    simulated.kubectl("delete", "deployment", "api")
+    cluster.kubectl("delete", "deployment", "api")
     expect(page.get_by_text("No workloads or Services found.")).to_be_visible()
 
 
 def test_a_node_from_the_heat_map_is_drained_and_uncordoned(
-    page: Page, simulated: LocalCluster
+    page: Page, cluster: LocalCluster
 ) -> None:
-    node = simulated.kubectl_json("get", "pods", "-l", "app=web")["items"][0]["spec"]["nodeName"]
+    node = cluster.kubectl_json("get", "pods", "-l", "app=web")["items"][0]["spec"]["nodeName"]
     page.goto("#/map")
     page.get_by_role("application", name="Heat map").focus()
     for _ in range(int(node.rpartition("-")[2])):
@@ -207,7 +197,7 @@ def test_a_node_from_the_heat_map_is_drained_and_uncordoned(
     press(page.get_by_role("dialog"), "Drain")
     expect(page.get_by_text(f"Drained Node {node}.")).to_be_visible()
     on_node = ("get", "pods", f"--field-selector=spec.nodeName={node}")
-    assert simulated.kubectl_json(*on_node)["items"] == []
+    assert cluster.kubectl_json(*on_node)["items"] == []
     page.go_back()
     expect(page.get_by_text("Cordoned (1)")).to_be_visible()
     page.go_forward()
@@ -240,7 +230,7 @@ def test_the_heat_map_and_the_dialogs_are_accessible(page: Page) -> None:
 
 
 def test_a_refused_edit_keeps_the_text_and_changes_nothing(
-    page: Page, simulated: LocalCluster
+    page: Page, cluster: LocalCluster
 ) -> None:
     page.goto("#/object/deployments.apps/default/web")
     press(page, "Edit YAML")
@@ -254,29 +244,29 @@ def test_a_refused_edit_keeps_the_text_and_changes_nothing(
     expect(editor).to_be_visible()
     expect(editor).to_have_value(edited)
     press(page, "Cancel")
-    assert simulated.kubectl_json("get", "deployment", "web")["spec"]["replicas"] > 0
+    assert cluster.kubectl_json("get", "deployment", "web")["spec"]["replicas"] > 0
 
 
 def test_the_page_reports_a_frozen_api_server_and_recovers(
-    page: Page, simulated: LocalCluster
+    page: Page, cluster: LocalCluster
 ) -> None:
     page.goto("#/list/configmaps?namespace=default")
     expect(page.get_by_role("link", name="kube-root-ca.crt")).to_be_visible()
-    pid = simulated.kill("apiserver", signal.SIGSTOP)
+    pid = cluster.kill("apiserver", signal.SIGSTOP)
     try:
         expect(page.get_by_role("banner")).to_contain_text("The API server does not respond")
         screenshot(page, "disconnected")
     finally:
         os.kill(pid, signal.SIGKILL)
     expect(page.get_by_role("banner")).not_to_contain_text("Reconnecting")
-    simulated.kubectl("create", "configmap", "afterwards")
+    cluster.kubectl("create", "configmap", "afterwards")
     expect(page.get_by_role("link", name="afterwards")).to_be_visible()
 
 
 def test_a_tab_of_a_restarted_console_recovers_when_another_signs_in(
-    browser: Browser, simulated: LocalCluster
+    browser: Browser, cluster: LocalCluster
 ) -> None:
-    data_dir_flag = f"--data-dir={simulated.data_dir}"
+    data_dir_flag = f"--data-dir={cluster.data_dir}"
     with browser.new_context() as profile:
         page = profile.new_page()
         with running_console(data_dir_flag) as first:
@@ -294,12 +284,12 @@ def test_a_tab_of_a_restarted_console_recovers_when_another_signs_in(
 
 
 def test_a_namespace_viewer_sees_only_that_namespace_and_no_actions(
-    browser: Browser, simulated: LocalCluster, tmp_path: Path
+    browser: Browser, cluster: LocalCluster, tmp_path: Path
 ) -> None:
     account = "--serviceaccount=default:default"
-    simulated.kubectl("create", "rolebinding", "reader", "--clusterrole=view", account)
-    kubeconfig = simulated.kubectl_json("config", "view", "--raw", "--flatten")
-    kubeconfig["users"][0]["user"] = {"token": simulated.kubectl("create", "token", "default")}
+    cluster.kubectl("create", "rolebinding", "reader", "--clusterrole=view", account)
+    kubeconfig = cluster.kubectl_json("config", "view", "--raw", "--flatten")
+    kubeconfig["users"][0]["user"] = {"token": cluster.kubectl("create", "token", "default")}
     (tmp_path / "kubeconfig").write_text(json.dumps(kubeconfig))
     with (
         running_console(f"--kubeconfig={tmp_path}/kubeconfig") as console,

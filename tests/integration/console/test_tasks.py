@@ -12,7 +12,7 @@ import pytest
 from playwright.sync_api import BrowserContext, Locator, Page, expect
 
 from tests.support import shop
-from tests.support.browser import accessibility_violations, checked_tab, chromium, signed_in
+from tests.support.browser import accessibility_violations, checked_tab, chromium, press, signed_in
 from tests.support.console_client import Console, running_console
 from tests.support.local_cluster import LocalCluster, run, running
 from tests.support.own_network import own_network
@@ -87,10 +87,6 @@ def finding(page: Page, fault: str) -> Locator:
 
 def link(within: Page | Locator, name: str) -> Locator:
     return within.get_by_role("link", name=name, exact=True)
-
-
-def press(within: Page | Locator, name: str) -> None:
-    within.get_by_role("button", name=name, exact=True).click()
 
 
 def edit(page: Page, old: str, new: str) -> None:

@@ -7,7 +7,6 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import AsyncIterator, Iterator
 
 import pytest
 import yaml
@@ -15,28 +14,10 @@ import yaml
 from pybernetes.console.core.log_lines import LINE_BYTES_MAX, TRUNCATION_MARK
 from pybernetes.machinery import errors
 from tests.support import custom_resources
-from tests.support.console_client import Console, Page, running_console, token_kubeconfig
-from tests.support.local_cluster import LocalCluster, running
+from tests.support.console_client import Page, running_console, token_kubeconfig
+from tests.support.local_cluster import LocalCluster
 
 pytestmark = pytest.mark.needs("kubectl")
-
-
-@pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, kubectl: None) -> Iterator[LocalCluster]:
-    with running(LocalCluster(tmp_path_factory.mktemp("console") / "c")) as up:
-        yield up
-
-
-@pytest.fixture(scope="module")
-def console(cluster: LocalCluster) -> Iterator[Console]:
-    with running_console("--data-dir", cluster.data_dir) as started:
-        yield started
-
-
-@pytest.fixture
-async def page(console: Console) -> AsyncIterator[Page]:
-    async with console.page() as opened:
-        yield opened
 
 
 def apply(cluster: LocalCluster, *objects: dict, verb: str = "apply") -> None:
