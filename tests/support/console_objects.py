@@ -1,33 +1,14 @@
 """Generated objects for tests and benchmarks of the console's model."""
 
 from collections.abc import Iterator
-from typing import Any, Final
-
-import msgspec
+from typing import Any
 
 from pybernetes.console.core.model import Model
-from pybernetes.diagnosis.core.snapshot import BY_KIND, KINDS
+from pybernetes.diagnosis.core.snapshot import KINDS
 from pybernetes.machinery.resource import Json
 
 from . import builders
-
-CREATED: Final = "2026-01-01T00:00:00Z"
-_API_VERSIONS: Final = {kind: api_version for api_version, kind in BY_KIND}
-
-
-def tree(kind: str, name: str, owner: Json | None = None, **fields: Any) -> Json:
-    """Return an object in the namespace `default`; `metadata` adds to the generated one."""
-    metadata: Json = {"name": name, "uid": f"{kind}-{name}", "creationTimestamp": CREATED}
-    api_version = _API_VERSIONS.get(kind, "example.com/v1")
-    typed_kind = BY_KIND.get((api_version, kind))
-    if typed_kind is None or typed_kind.resource.namespaced:
-        metadata["namespace"] = "default"
-    if owner is not None:
-        identity = {key: owner["metadata"][key] for key in ("name", "uid")}
-        typed = {key: owner[key] for key in ("apiVersion", "kind")}
-        metadata["ownerReferences"] = [identity | typed | {"controller": True}]
-    metadata |= fields.pop("metadata", {})
-    return {"apiVersion": api_version, "kind": kind, "metadata": metadata} | fields
+from .scenes import CREATED, tree, typed
 
 
 def node(name: str, ready: str = "True", **spec: Any) -> Json:
@@ -105,11 +86,6 @@ def application(name: str, replicas: int = 1, nodes: range = range(1, 2)) -> Ite
         yield pod(
             f"{name}-1-{number}", owner, labels=labels, node=f"node-{nodes[number % len(nodes)]}"
         )
-
-
-def typed(obj: Json) -> Any:
-    """Return the typed view of an object."""
-    return msgspec.convert(obj, BY_KIND[obj["apiVersion"], obj["kind"]])
 
 
 def put(model: Model, *objects: Json) -> None:

@@ -1,4 +1,4 @@
-"""Builds snapshots for tests of the diagnosis. All times are seconds before NOW."""
+"""Builds objects and snapshots for tests of the diagnosis. All times are seconds before NOW."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
@@ -7,13 +7,36 @@ import msgspec
 
 from pybernetes.diagnosis.core import diagnose
 from pybernetes.diagnosis.core.findings import Finding, Ref
-from pybernetes.diagnosis.core.snapshot import KINDS, Snapshot
+from pybernetes.diagnosis.core.snapshot import BY_KIND, KINDS, Snapshot
 from pybernetes.machinery import owners, timestamps
 from pybernetes.machinery.resource import Json
 
 NOW: Final = datetime(2026, 1, 2, tzinfo=UTC)
 OLD_S: Final = 3_600
-_KINDS: Final = {each.resource.kind: each for each in KINDS}
+CREATED: Final = "2026-01-01T00:00:00Z"
+_API_VERSIONS: Final = {kind: api_version for api_version, kind in BY_KIND}
+
+
+def tree(
+    kind: str, name: str, owner: Json | None = None, namespace: str = "default", **fields: Any
+) -> Json:
+    """Return an object; `metadata` adds to the generated one."""
+    metadata: Json = {"name": name, "uid": f"{kind}-{name}", "creationTimestamp": CREATED}
+    api_version = _API_VERSIONS.get(kind, "example.com/v1")
+    typed_kind = BY_KIND.get((api_version, kind))
+    if typed_kind is None or typed_kind.resource.namespaced:
+        metadata["namespace"] = namespace
+    if owner is not None:
+        identity = {key: owner["metadata"][key] for key in ("name", "uid")}
+        typed = {key: owner[key] for key in ("apiVersion", "kind")}
+        metadata["ownerReferences"] = [identity | typed | {"controller": True}]
+    metadata |= fields.pop("metadata", {})
+    return {"apiVersion": api_version, "kind": kind, "metadata": metadata} | fields
+
+
+def typed(obj: Json) -> Any:
+    """Return the typed view of an object."""
+    return msgspec.convert(obj, BY_KIND[obj["apiVersion"], obj["kind"]])
 
 
 def ago(seconds: float) -> str:
@@ -64,8 +87,9 @@ class Scene:
 
     def __init__(self, *unreadable: str) -> None:
         self.snapshot = Snapshot()
-        for name, kind in _KINDS.items():
-            (self.snapshot.mark_unreadable if name in unreadable else self.snapshot.mark_read)(kind)
+        for kind in KINDS:
+            is_unreadable = kind.resource.kind in unreadable
+            (self.snapshot.mark_unreadable if is_unreadable else self.snapshot.mark_read)(kind)
 
     def everything(self, namespace: str = "", later: float = 0) -> list[Finding]:
         """Diagnose the cluster."""
@@ -86,16 +110,13 @@ class Scene:
         **fields: Any,
     ) -> Any:
         """Add or replace an object, and return it."""
-        view = _KINDS[kind]
-        metadata: Json = {"name": name, "uid": f"{kind}-{name}", "creationTimestamp": ago(age)}
-        if view.resource.namespaced:
-            metadata["namespace"] = "shop"
+        metadata: Json = {"creationTimestamp": ago(age)}
         if owner is not None:
             owner_meta = owner.metadata
             metadata["ownerReferences"] = [
                 owners.reference(owner.resource, owner_meta.name, owner_meta.uid)
             ]
-        obj = msgspec.convert({"metadata": metadata | (meta or {}), **fields}, view)
+        obj = typed(tree(kind, name, namespace="shop", metadata=metadata | (meta or {}), **fields))
         self.snapshot.put(obj)
         return obj
 

@@ -21,10 +21,9 @@ from tests.support.console_objects import (
     put,
     replica_set,
     service,
-    tree,
-    typed,
     workload,
 )
+from tests.support.scenes import tree, typed
 
 
 class HttpRoute(GatewayRoute, frozen=True):

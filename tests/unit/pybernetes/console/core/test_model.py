@@ -14,7 +14,6 @@ from pybernetes.diagnosis.core.findings import Finding, Ref
 from pybernetes.machinery.resource import Json
 from pybernetes.services.apiserver.core.resources import pod_columns
 from tests.support.console_objects import (
-    CREATED,
     application,
     ingress,
     model_of,
@@ -23,10 +22,9 @@ from tests.support.console_objects import (
     put,
     replica_set,
     service,
-    tree,
-    typed,
     workload,
 )
+from tests.support.scenes import CREATED, tree, typed
 
 LATER = "2026-01-01T00:01:00Z"
 RUNNING = {"running": {"startedAt": CREATED}}

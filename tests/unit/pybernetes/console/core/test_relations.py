@@ -18,9 +18,9 @@ from tests.support.console_objects import (
     put,
     replica_set,
     service,
-    tree,
     workload,
 )
+from tests.support.scenes import tree
 
 SHOP = tree("Shop", "shop")
 SPEC = {
