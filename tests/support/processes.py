@@ -32,7 +32,7 @@ class Process:
     def __init__(self, loop: "ProcessLoop", host: str, *, started_s: float = 0.0) -> None:
         self.host = host
         self.is_frozen = False
-        self.is_over = False
+        self.has_exited = False
         self._loop = loop
         self._rate = 1.0
         self._since_s, self._then_s = loop.now_s(), started_s
@@ -64,7 +64,7 @@ class Process:
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Start a task in this process."""
-        assert not self.is_over
+        assert not self.has_exited
         return self._loop.create_task(work, context=self.context.copy())
 
     def own(self, task: asyncio.Task[Any]) -> None:
@@ -74,7 +74,7 @@ class Process:
 
     def call_soon(self, callback: Callable[..., object], *args: object) -> None:
         """Schedule a callback in this process, unless it has exited."""
-        if not self.is_over:
+        if not self.has_exited:
             self._loop.call_soon(callback, *args, context=self.context)
 
     def freeze(self) -> None:
@@ -96,7 +96,7 @@ class Process:
                 task.cancel()
             await asyncio.wait(tasks)
             await asyncio.sleep(0)  # let `_forget` run
-        self.is_over = True
+        self.has_exited = True
 
     def _forget(self, task: asyncio.Task[Any]) -> None:
         self._tasks.pop(task, None)
@@ -105,9 +105,9 @@ class Process:
 
     def hold(self, handle: asyncio.Handle) -> bool:
         """Return whether a callback must not run now, deferring it if the process is frozen."""
-        if self.is_frozen and not self.is_over:
+        if self.is_frozen and not self.has_exited:
             self._held.append(handle)
-        return self.is_frozen or self.is_over
+        return self.is_frozen or self.has_exited
 
 
 def current_process() -> Process | None:

@@ -111,7 +111,7 @@ class Bench:
             )
         )
 
-    async def begin(self, program: str, attempt: int = 0) -> None:
+    async def start_program(self, program: str, attempt: int = 0) -> None:
         """Start one of PROGRAMS."""
         await self.runtime.start_container(
             self.uid,

@@ -57,7 +57,7 @@ def running(age: int = OLD_S) -> Json:
     return {"running": {"startedAt": ago(age)}}
 
 
-def held(reason: str, message: str = "") -> Json:
+def waiting(reason: str, message: str = "") -> Json:
     """Return the state of a waiting container."""
     return {"waiting": {"reason": reason, "message": message}}
 
@@ -71,7 +71,7 @@ def exited(code: int, reason: str = "Error", *, age: int = 1, lasted: int = 1) -
 def crashing(code: int = 1, reason: str = "Error", lasted: int = 1) -> Json:
     """Return the status of a container in CrashLoopBackOff."""
     last = exited(code, reason, lasted=lasted)
-    return {"state": held("CrashLoopBackOff", "back-off"), "lastState": last, "restartCount": 3}
+    return {"state": waiting("CrashLoopBackOff", "back-off"), "lastState": last, "restartCount": 3}
 
 
 def brief(findings: list[Finding]) -> list[str]:

@@ -180,7 +180,7 @@ class Listener:
 
     def close(self) -> None:
         """Stop accepting connections."""
-        if not self.process.is_over:
+        if not self.process.has_exited:
             self._tcp.close(self._address)
 
 

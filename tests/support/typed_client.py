@@ -67,7 +67,7 @@ def details(error: Any) -> dict[str, Any]:
     return found
 
 
-def refusal(call: Any, *arguments: Any, **keywords: Any) -> tuple[str, str | None]:
+def rpc_error(call: Any, *arguments: Any, **keywords: Any) -> tuple[str, str | None]:
     """Return the code and the message of a call that must fail."""
     try:
         result = call(*arguments, **keywords)

@@ -26,7 +26,7 @@ from tests.support.identity_provider import IdentityProvider, identity_provider
 from tests.support.kube_messages import message_of
 from tests.support.paths import ROOT
 from tests.support.sample_kinds import SampleKind, sample_kinds
-from tests.support.typed_client import TypedClient, details, refusal, secure_channel
+from tests.support.typed_client import TypedClient, details, rpc_error, secure_channel
 from tests.support.waiting import until
 
 from .test_flow_control import FLOODER, RESTRICTIVE_CONFIG
@@ -162,7 +162,7 @@ def test_update_status_scale_and_conflicts(harness: Harness) -> None:
     first.status.replicas, first.spec.replicas = 2, 9
     second = call("UpdateStatus", first)
     assert (second.status.replicas, second.spec.replicas) == (2, 3)
-    assert refusal(call, "Update", first)[0] == "ABORTED"
+    assert rpc_error(call, "Update", first)[0] == "ABORTED"
     second.spec.paused = True
     assert call("Update", second).spec.paused
     scale = call("GetScale", ref)
@@ -170,7 +170,7 @@ def test_update_status_scale_and_conflicts(harness: Harness) -> None:
     assert call("UpdateScale", scale).spec.replicas == call("Get", ref).spec.replicas == 0
     assert call("PatchScale", {**ref, "patch": '{"spec": {"replicas": 4}}'}).spec.replicas == 4
     other = deployment("web", replicas=5)
-    code, message = refusal(call, "Apply", other, field_manager="two")
+    code, message = rpc_error(call, "Apply", other, field_manager="two")
     assert (code, ".spec.replicas" in message) == ("ABORTED", True)
     assert call("Apply", other, field_manager="two", force="true").spec.replicas == 5
     assert call("Delete", ref, dry_run="All").status.status == "Success"
@@ -186,7 +186,7 @@ def test_subresources_with_their_own_kinds(harness: Harness) -> None:
     assert harness.admin("core.v1.Pods/CreateBinding", binding).code == 201
     assert harness.admin("core.v1.Pods/Get", ref).spec.nodeName == "node-1"
     assert harness.admin("core.v1.Pods/CreateEviction", {"metadata": ref}).status == "Success"
-    assert refusal(harness.admin, "core.v1.Pods/Get", ref)[0] == "NOT_FOUND"
+    assert rpc_error(harness.admin, "core.v1.Pods/Get", ref)[0] == "NOT_FOUND"
 
 
 def test_pages_and_watches_continue_after_a_restart(harness: Harness) -> None:
@@ -237,9 +237,9 @@ def test_custom_resources_are_json_with_exact_integers(harness: Harness) -> None
     assert applied["x"] == 1
     assert call("DeleteCollection", target, dry_run="All")["status"] == "Success"
     wrong = {**ref, "options": {"preconditions": {"uid": "other"}}}
-    assert refusal(call, "Delete", wrong)[0] == "ABORTED"
+    assert rpc_error(call, "Delete", wrong)[0] == "ABORTED"
     assert call("Delete", ref)["status"] == "Success"
-    assert refusal(call, "Get", ref) == ("NOT_FOUND", 'widgets.stable.example.com "a" not found')
+    assert rpc_error(call, "Get", ref) == ("NOT_FOUND", 'widgets.stable.example.com "a" not found')
 
 
 @pytest.mark.parametrize(
@@ -265,7 +265,7 @@ def test_custom_resources_are_json_with_exact_integers(harness: Harness) -> None
 def test_bad_requests_name_their_cause(
     harness: Harness, method: str, sent: Any, metadata: dict[str, str], message: str
 ) -> None:
-    code, text = refusal(harness.admin, method, sent, **metadata)
+    code, text = rpc_error(harness.admin, method, sent, **metadata)
     assert (code, message in text) == ("INVALID_ARGUMENT", True), text
 
 
@@ -278,11 +278,11 @@ def test_too_many_values_are_rejected_before_allocating_memory(harness: Harness)
     pod = b"\x0a" + delimited(metadata) + b"\x12" + delimited(b"\x12\0" * 1_400_000)
     harness.admin("core.v1.Pods/List", SCOPE)
     before_mib = peak_mib()
-    code, _ = refusal(
+    code, _ = rpc_error(
         harness.plain, "core.v1.Pods/Create", pod, authorization=f"Bearer {BOB_TOKEN}"
     )
     assert code == "PERMISSION_DENIED"
-    assert "more than 200000 values" in refusal(harness.admin, "core.v1.Pods/Create", pod)[1]
+    assert "more than 200000 values" in rpc_error(harness.admin, "core.v1.Pods/Create", pod)[1]
     assert peak_mib() - before_mib < 60
 
 
@@ -301,7 +301,7 @@ def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(harness: Har
         harness.admin(f"core.v1.{plural}/Create", body, **{"dry-run": "All"})
         assert ("warning", f"{path}: {text}") in harness.admin.headers
     dual = {"ports": [{"port": 80}], "ipFamilyPolicy": "RequireDualStack"}
-    code, message = refusal(
+    code, message = rpc_error(
         harness.admin, "core.v1.Services/Create", {"metadata": metadata, "spec": dual}
     )
     assert code == "INVALID_ARGUMENT"
@@ -315,8 +315,8 @@ def test_size_limits(harness: Harness) -> None:
     with_token = {"authorization": f"Bearer {token_of(harness, 'kube-system', 'cluster-admin')}"}
     created = harness.plain(f"{MAPS}/Create", sized((1 << 20) - 1), **with_token)
     assert len(created.data["a"]) == (1 << 20) - 1
-    assert refusal(harness.admin, f"{MAPS}/Create", sized(2 << 20))[0] == "INVALID_ARGUMENT"
-    assert refusal(harness.admin, f"{MAPS}/Create", sized(3 << 20))[0] == "RESOURCE_EXHAUSTED"
+    assert rpc_error(harness.admin, f"{MAPS}/Create", sized(2 << 20))[0] == "INVALID_ARGUMENT"
+    assert rpc_error(harness.admin, f"{MAPS}/Create", sized(3 << 20))[0] == "RESOURCE_EXHAUSTED"
     unknown = json.dumps({f"{number}": 1 for number in range(1_000)})
     harness.admin(f"{MAPS}/Patch", {**SCOPE, "name": created.metadata.name, "patch": unknown})
     assert 20 < len(harness.admin.headers) < 100  # all warnings would not fit into headers
@@ -333,7 +333,7 @@ def test_size_limits(harness: Harness) -> None:
 def test_nothing_is_served_without_credentials(harness: Harness) -> None:
     for path in ("grpc.health.v1.Health/Check", "pybernetes.objects.v1.Objects/Discover"):
         call = harness.plain.channel.unary_unary(f"/{path}")
-        assert refusal(call, b"", 60)[0] == "UNAUTHENTICATED"
+        assert rpc_error(call, b"", 60)[0] == "UNAUTHENTICATED"
         assert isinstance(call(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")]), bytes)
 
 
@@ -344,7 +344,7 @@ def test_token_lookup_without_the_store_does_not_stop_the_server(tmp_path: Path)
         with secure_channel(*target, with_certificate=False) as channel:
             check = channel.unary_unary("/grpc.health.v1.Health/Check")
             bootstrap = [("authorization", "Bearer abcdef.0123456789abcdef")]
-            assert refusal(check, b"", 60, bootstrap)[0] == "UNAVAILABLE"
+            assert rpc_error(check, b"", 60, bootstrap)[0] == "UNAVAILABLE"
             assert check(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")])
 
 
@@ -485,6 +485,6 @@ def test_rest_and_grpc_agree(harness: Harness) -> None:
             warnings += rest[1]
     assert [each.split()[1] for each in warnings] == ["field", "Endpoints"]
     assert (
-        refusal(harness.admin, f"{MAPS}/Get", {"namespace": "parity", "name": "b"})[0]
+        rpc_error(harness.admin, f"{MAPS}/Get", {"namespace": "parity", "name": "b"})[0]
         == "NOT_FOUND"
     )

@@ -10,7 +10,7 @@ import pytest
 from pybernetes.cluster import plan
 from pybernetes.component.tls import TlsFiles
 from tests.support.local_cluster import LocalCluster
-from tests.support.typed_client import TypedClient, refusal, secure_channel
+from tests.support.typed_client import TypedClient, rpc_error, secure_channel
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -105,7 +105,7 @@ def test_bad_requests_name_their_cause(admin: TypedClient) -> None:
         ("PortForward", [{"start": POD}], "INVALID_ARGUMENT", "between 1 and 65535"),
         ("PortForward", [{"start": {**POD, "port": 9}}], "UNAVAILABLE", "9"),
     ):
-        found = refusal(admin, f"core.v1.Pods/{method}", request)
+        found = rpc_error(admin, f"core.v1.Pods/{method}", request)
         assert (found[0], message in found[1]) == (code, True), found
 
 
@@ -135,7 +135,7 @@ def test_each_stream_needs_its_own_permission(
             ("Attach", [{"start": POD}]),
             ("PortForward", [{"start": {**POD, "port": PORT}}]),
         ):
-            assert refusal(reader, f"core.v1.Pods/{method}", request)[0] == "PERMISSION_DENIED"
+            assert rpc_error(reader, f"core.v1.Pods/{method}", request)[0] == "PERMISSION_DENIED"
         for metadata in ({}, {"authorization": "Bearer wrong"}):
             unauthenticated = TypedClient(channel, admin.pool, **metadata)
-            assert refusal(unauthenticated, "core.v1.Pods/Logs", POD)[0] == "UNAUTHENTICATED"
+            assert rpc_error(unauthenticated, "core.v1.Pods/Logs", POD)[0] == "UNAUTHENTICATED"

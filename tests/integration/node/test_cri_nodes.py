@@ -61,7 +61,7 @@ async def test_containers_survive_a_containerd_restart_and_events_resume(
     bench: Bench, engine: LocalContainerd
 ) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     before = await bench.runtime.inspect(bench.uid)
     follower = asyncio.create_task(bench.runtime.run_events())
     try:

@@ -72,7 +72,7 @@ async def test_closing_an_exec_session_kills_its_process_tree(
     bench: Bench,
 ) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     command = ["sh", "-c", "sleep 777 & echo on; wait"]
     session = await bench.runtime.exec(bench.uid, "main", command, tty=False, stdin=False)
     async for _, data in session.output():
@@ -89,7 +89,7 @@ async def test_closing_an_exec_session_kills_its_process_tree(
 
 async def test_tty_input_reaches_the_process_unbuffered(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     read = ["python3", "-c", "import os,tty; tty.setraw(0); print('on'); print(os.read(0, 1))"]
     session = await bench.runtime.exec(bench.uid, "main", read, tty=True, stdin=True)
     output = b""
@@ -206,7 +206,7 @@ async def test_run_as_group_works_without_run_as_user(bench: Bench) -> None:
 
 async def test_exec_of_a_missing_command_reports_not_found(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     session = await bench.runtime.exec(bench.uid, "main", ["nothing"], tty=False, stdin=False)
     try:
         output = b"".join([data async for _, data in session.output()])

@@ -22,7 +22,7 @@ COMMAND = ["python3", "-c", "print('hi')"]
 
 async def test_a_container_runs_in_its_sandbox(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     state = await bench.runtime.inspect(bench.uid)
     assert state.sandbox is not None
     assert state.sandbox.ip == bench.address
@@ -32,7 +32,7 @@ async def test_a_container_runs_in_its_sandbox(bench: Bench) -> None:
 
 async def test_container_logs_and_exit_code_are_retained(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("says")
+    await bench.start_program("says")
     run = (await bench.until_ended()).newest("main")
     assert run is not None
     assert (run.exit_code, run.reason) == (3, "Error")
@@ -42,7 +42,7 @@ async def test_container_logs_and_exit_code_are_retained(bench: Bench) -> None:
 
 async def test_log_tail_is_exact_while_the_container_keeps_writing(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("counts")
+    await bench.start_program("counts")
     if bench.runtime.name == "fake":
         pytest.skip("what only pretends does not count")
     async with aclosing(bench.runtime.logs(bench.uid, "main", 0, follow=True, tail=0)) as lines:
@@ -95,7 +95,7 @@ async def test_container_and_exec_run_as_the_configured_user(
 
 async def test_releasing_the_network_keeps_status_and_logs(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("says")
+    await bench.start_program("says")
     before = await bench.until_ended()
     await bench.runtime.release_network(bench.uid)
     await bench.runtime.release_network(bench.uid)
@@ -106,13 +106,13 @@ async def test_releasing_the_network_keeps_status_and_logs(bench: Bench) -> None
 
 async def test_container_exit_emits_an_event(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.wait_for_exit_event(lambda: bench.begin("says"))
+    await bench.wait_for_exit_event(lambda: bench.start_program("says"))
     assert (await bench.until_ended()).running() == []
 
 
 async def test_restarted_agent_finds_running_containers_unchanged(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     before = await bench.runtime.inspect(bench.uid)
     await bench.restart_agent()
     assert await bench.runtime.inspect(bench.uid) == before
@@ -120,7 +120,7 @@ async def test_restarted_agent_finds_running_containers_unchanged(bench: Bench) 
 
 async def test_create_sandbox_is_idempotent(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     before = await bench.runtime.inspect(bench.uid)
     await bench.sandbox()
     assert await bench.runtime.inspect(bench.uid) == before
@@ -133,7 +133,7 @@ async def test_create_sandbox_is_idempotent(bench: Bench) -> None:
 
 async def test_container_ignoring_sigterm_is_killed_after_the_grace_period(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     async with aclosing(bench.runtime.logs(bench.uid, "main", 0, follow=True)) as lines:
         assert (await anext(lines)).text == b"hello\n"
     await bench.runtime.stop_container(bench.uid, "main", 0.2)
@@ -145,7 +145,7 @@ async def test_container_ignoring_sigterm_is_killed_after_the_grace_period(bench
 async def test_only_the_last_two_container_attempts_are_retained(bench: Bench) -> None:
     await bench.sandbox()
     for attempt in range(3):
-        await bench.begin("says", attempt)
+        await bench.start_program("says", attempt)
         await bench.until_ended()
     runs = (await bench.runtime.inspect(bench.uid)).runs["main"]
     assert [run.attempt for run in runs] == [1, 2]
@@ -154,7 +154,7 @@ async def test_only_the_last_two_container_attempts_are_retained(bench: Bench) -
 async def test_missing_executable_is_a_start_error(bench: Bench) -> None:
     await bench.sandbox()
     with pytest.raises(StartError, match=r"(?i)no such"):
-        await bench.begin("missing")
+        await bench.start_program("missing")
     await bench.runtime.stop_container(bench.uid, "main", 0)
     [run] = (await bench.runtime.inspect(bench.uid)).runs["main"]
     assert (run.phase, run.reason, run.exit_code) == (Phase.EXITED, "StartError", 128)
@@ -163,7 +163,7 @@ async def test_missing_executable_is_a_start_error(bench: Bench) -> None:
 
 async def test_remove_sandbox_removes_everything_and_is_idempotent(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     await bench.runtime.remove_sandbox(bench.uid)
     await bench.runtime.remove_sandbox(bench.uid)
     assert await bench.runtime.inspect(bench.uid) == Observed()
@@ -172,7 +172,7 @@ async def test_remove_sandbox_removes_everything_and_is_idempotent(bench: Bench)
 
 async def test_exec_runs_a_command_in_the_container(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     session = await bench.runtime.exec(bench.uid, "main", COMMAND, tty=False, stdin=False)
     try:
         output = [data async for _, data in session.output()]
@@ -184,7 +184,7 @@ async def test_exec_runs_a_command_in_the_container(bench: Bench) -> None:
 
 async def test_exec_forwards_stdin(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     session = await bench.runtime.exec(
         bench.uid, "main", ["sh", "-c", "cat"], tty=False, stdin=True
     )
@@ -225,7 +225,7 @@ async def write_until_echoed(session: Any) -> bytes:
 
 async def test_attach_streams_stdio_and_detaching_keeps_the_container(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("answers")
+    await bench.start_program("answers")
     for _ in range(2):
         session = await bench.runtime.attach(bench.uid, "main", stdin=True)
         try:
@@ -239,7 +239,7 @@ async def test_stdin_eof_detaches_without_closing_the_container_stdin(bench: Ben
     await bench.sandbox()
     if bench.runtime.name == "fake":
         pytest.skip("nothing is attached to what only pretends")
-    await bench.begin("answers")
+    await bench.start_program("answers")
     session = await bench.runtime.attach(bench.uid, "main", stdin=True)
     try:
         echoed = await write_until_echoed(session)
@@ -253,7 +253,7 @@ async def test_stdin_eof_detaches_without_closing_the_container_stdin(bench: Ben
 
 async def test_attach_to_an_exited_container_fails(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("says")
+    await bench.start_program("says")
     await bench.until_ended()
     with pytest.raises(StartError, match="not running"):
         await bench.runtime.attach(bench.uid, "main", stdin=False)
@@ -263,7 +263,7 @@ async def test_attach_session_ends_when_the_container_stops(bench: Bench) -> Non
     await bench.sandbox()
     if bench.runtime.name == "fake":
         pytest.skip("nothing is attached to what only pretends")
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     async with aclosing(bench.runtime.logs(bench.uid, "main", 0, follow=True)) as lines:
         # otherwise the session could receive this line
         assert (await anext(lines)).text == b"hello\n"
@@ -279,7 +279,7 @@ async def test_attach_session_ends_when_the_container_stops(bench: Bench) -> Non
 
 async def test_dial_reaches_a_port_on_the_pod_loopback(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("listens")
+    await bench.start_program("listens")
     if bench.runtime.name == "fake":
         pytest.skip("nobody listens in what only pretends")
     async for line in bench.runtime.logs(bench.uid, "main", 0, follow=True):
@@ -293,7 +293,7 @@ async def test_dial_reaches_a_port_on_the_pod_loopback(bench: Bench) -> None:
 
 async def test_resize_changes_limits_or_reports_that_it_is_unsupported(bench: Bench) -> None:
     await bench.sandbox()
-    await bench.begin("for-ever")
+    await bench.start_program("for-ever")
     limits = Limits(cpu_milli=200, memory_bytes=64 << 20)
     run = (await bench.runtime.inspect(bench.uid)).newest("main")
     assert run is not None

@@ -44,7 +44,7 @@ class Bench:
         self.uid = self.pod.metadata.uid
         self.changed = asyncio.Event()
 
-    async def begin(self, program: str, limits: Limits) -> ContainerRun:
+    async def start_program(self, program: str, limits: Limits) -> ContainerRun:
         group = self.groups.make(self.pod)
         await self.runtime.create_sandbox(
             SandboxConfig(
@@ -103,14 +103,14 @@ async def bench(request: Any, tmp_path: Path) -> AsyncIterator[Bench]:
 async def test_container_over_its_memory_limit_is_oom_killed(
     bench: Bench,
 ) -> None:
-    await bench.begin(MEMORY_HOG, Limits(memory_bytes=64 * MIB))
+    await bench.start_program(MEMORY_HOG, Limits(memory_bytes=64 * MIB))
     run = await bench.until_ended()
     assert (run.reason, run.exit_code) == ("OOMKilled", 137)
 
 
 async def test_limits_are_enforced_reported_and_resized_in_place(bench: Bench) -> None:
     first = Limits(cpu_milli=64_000, memory_bytes=64 * MIB, cpu_request_milli=100)
-    run = await bench.begin(BUSY, first)
+    run = await bench.start_program(BUSY, first)
     assert run.limits == first  # the CPU limit may exceed the host's CPU count
     usage = bench.groups.usage(run)
     assert usage is not None
@@ -135,7 +135,7 @@ async def test_usage_of_containers_outside_the_pod_cgroup_is_summed(bench, tmp_p
     """The systemd cgroup driver places containers outside the pod cgroup."""
     bench.runtime.uses_pod_cgroups = bench.runtime._sandboxes.accepts_cgroup_parent = False
     bench.groups.memory_bytes -= MIB  # simulate reserved memory
-    await bench.begin(IDLE, Limits())
+    await bench.start_program(IDLE, Limits())
     get_observed = {bench.uid: await bench.runtime.inspect(bench.uid)}.get
     node = Config(data_dir=tmp_path)
     statistics = Statistics(

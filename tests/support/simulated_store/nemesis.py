@@ -21,10 +21,10 @@ class Nemesis:
     def __init__(self, world: World, rng: random.Random) -> None:
         self._world = world
         self._rng = rng
-        self.is_over = False
+        self.is_stopped = False
 
     async def run(self) -> None:
-        """Inject faults until `is_over` is set."""
+        """Inject faults until `is_stopped` is set."""
         actions: dict[Action, float] = {
             self._kill: 2,
             self._crash: 2,
@@ -51,7 +51,7 @@ class Nemesis:
             self._world.start(name, self._rng.uniform(0, 1e5))
         weights = [weight * self._rng.choice((0.1, 1, 3)) for weight in actions.values()]
         pause_s = self._rng.choice(PAUSES_S)
-        while not self.is_over:
+        while not self.is_stopped:
             await asyncio.sleep(self._rng.expovariate(1 / pause_s))
             (action,) = self._rng.choices(list(actions), weights)
             result = action()

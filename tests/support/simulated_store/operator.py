@@ -28,11 +28,11 @@ class Operator:
         self._world = world
         self._rng = rng
         self._added = 0
-        self.is_over = False
+        self.is_stopped = False
         self.changes = 0
 
     async def run(self) -> None:
-        """Make changes until `is_over` is set."""
+        """Make changes until `is_stopped` is set."""
         actions: dict[Callable[[], Awaitable[None]], float] = {
             self._add: 3,
             self._add_learner: 2,
@@ -40,7 +40,7 @@ class Operator:
             self._remove: 3,
             self._move_leader: 3,
         }
-        while not self.is_over:
+        while not self.is_stopped:
             await asyncio.sleep(self._rng.expovariate(1 / PAUSE_S))
             (action,) = self._rng.choices(list(actions), list(actions.values()))
             try:

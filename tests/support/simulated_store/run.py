@@ -91,7 +91,7 @@ async def _run(seed: int, faults_s: float, has_operator: bool, trace: list[str])
             if has_operator:
                 fault_tasks.append(tasks.create_task(operator.run()))
             await asyncio.sleep(faults_s)
-            nemesis.is_over = operator.is_over = True
+            nemesis.is_stopped = operator.is_stopped = True
             await asyncio.wait(fault_tasks)
             await world.repair()
             await _check_liveness(world, traffic)

@@ -4,7 +4,7 @@ import pytest
 
 from pybernetes.diagnosis.core.findings import LogRequest
 from pybernetes.machinery.host_restrictions import APPARMOR, Restriction, format_waiting
-from tests.support.scenes import Scene, ago, brief, condition, crashing, exited, held, running
+from tests.support.scenes import Scene, ago, brief, condition, crashing, exited, running, waiting
 
 PROBE = {"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 2, "failureThreshold": 3}
 NO_CPU = "0/3 nodes are available: 1 node(s) had untolerated taint(s), 2 Insufficient cpu."
@@ -62,15 +62,20 @@ def test_restarts_that_are_not_a_crash_loop_are_not_reported(status, has_backed_
         ),
         (crashing(137, "OOMKilled"), {}, "OOMKilled", "was OOM-killed; it has no memory limit."),
         (crashing(128, "StartError"), {}, "RunContainerError", "cannot start."),
-        ({"state": held("RunContainerError", "no file")}, {}, "RunContainerError", "cannot start."),
         (
-            {"state": held("ErrImagePull", "404")},
+            {"state": waiting("RunContainerError", "no file")},
+            {},
+            "RunContainerError",
+            "cannot start.",
+        ),
+        (
+            {"state": waiting("ErrImagePull", "404")},
             {},
             "ImagePullBackOff",
             'cannot pull image "web:1".',
         ),
         (
-            {"state": held("ImagePullBackOff", "404")},
+            {"state": waiting("ImagePullBackOff", "404")},
             {},
             "ImagePullBackOff",
             'cannot pull image "web:1".',
@@ -87,7 +92,9 @@ def test_the_summary_explains_why_a_container_is_not_running(status, container, 
 
 def test_a_restriction_of_the_host_is_reported_with_its_fix():
     scene = Scene()
-    scene.pod("web", {"state": held("CreateContainerError", format_waiting("volumes", APPARMOR))})
+    scene.pod(
+        "web", {"state": waiting("CreateContainerError", format_waiting("volumes", APPARMOR))}
+    )
     [found] = scene.everything()
     assert found.summary == f'Container "main" cannot start on its node: {APPARMOR.cause}.'
     assert found.next == f"On the node's host: {APPARMOR.fix}"
@@ -102,7 +109,7 @@ def test_a_restriction_of_the_host_is_reported_with_its_fix():
 )
 def test_text_from_a_pod_is_not_mistaken_for_a_host_restriction(message):
     scene = Scene()
-    scene.pod("web", {"state": held("CreateContainerError", message)})
+    scene.pod("web", {"state": waiting("CreateContainerError", message)})
     [found] = scene.everything()
     assert "sudo" not in found.next
 
@@ -129,7 +136,7 @@ def test_missing_configuration_is_the_root_cause_after_a_grace_period(message, e
     source = {"configMap": {"name": "files", "items": [{"key": "k"}]}}
     volumes = [{"name": "v", "projected": {"sources": [source]}}]
     scene.pod(
-        "web", {"state": held("ContainerCreating", message)}, spec={"volumes": volumes}, age=1
+        "web", {"state": waiting("ContainerCreating", message)}, spec={"volumes": volumes}, age=1
     )
     assert scene.everything() == []
     assert brief(scene.everything(later=5)) == [f"error {expected}"]
@@ -137,14 +144,14 @@ def test_missing_configuration_is_the_root_cause_after_a_grace_period(message, e
 
 def test_a_name_that_looks_like_an_option_is_not_put_into_a_command():
     scene = Scene()
-    scene.pod("web", {"state": held("ContainerCreating", 'secret "--server=x" not found')})
+    scene.pod("web", {"state": waiting("ContainerCreating", 'secret "--server=x" not found')})
     assert scene.everything()[0].next == "Correct the reference, which is not a valid name."
 
 
 def with_init(scene, status, age=3600):
     return scene.pod(
         "web",
-        {"state": held("PodInitializing")},
+        {"state": waiting("PodInitializing")},
         spec={"initContainers": [{"name": "migrate"}]},
         pod_status={"phase": "Pending", "initContainerStatuses": [{"name": "migrate", **status}]},
         age=age,
@@ -280,7 +287,7 @@ def test_a_gated_pod_or_one_with_an_absent_scheduler_is_reported(spec, expected)
 
 def test_a_sandbox_failure_is_taken_from_events():
     scene = Scene()
-    pod = scene.pod("web", {"state": held("ContainerCreating")}, pod_status={"phase": "Pending"})
+    pod = scene.pod("web", {"state": waiting("ContainerCreating")}, pod_status={"phase": "Pending"})
     scene.event(pod, "FailedCreatePodSandBox", "(combined from similar events): no addresses")
     assert [(item.reason, item.evidence) for item in scene.everything()] == [
         ("FailedCreatePodSandBox", ("no addresses",))

@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 
 from pybernetes.diagnosis.core.snapshot import SyncError
-from tests.support.scenes import NOW, Scene, ago, brief, condition, crashing, exited, held
+from tests.support.scenes import NOW, Scene, ago, brief, condition, crashing, exited, waiting
 
 QUOTA = 'pods "web-1-x" is forbidden: exceeded quota: budget, requested: pods=1, used: pods=2'
 UNREACHABLE = 'Internal error occurred: failed calling webhook "a.io": connection refused'
@@ -112,7 +112,7 @@ def test_a_normal_start_is_not_reported_but_explain_shows_its_progress():
         'ReplicaSet "web-1" is waiting for its pods.'
     ]
     for name in ("web-a", "web-b"):
-        scene.pod(name, {"state": held("ContainerCreating")}, owner=owner, age=30)
+        scene.pod(name, {"state": waiting("ContainerCreating")}, owner=owner, age=30)
     assert scene.everything() == []
     assert [(item.reason, item.summary, item.count) for item in scene.explain(deployment)] == [
         ("Waiting", 'Container "main" is being created.', 2)
