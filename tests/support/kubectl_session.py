@@ -57,7 +57,7 @@ class Session:
             actual = self.run(command)
             if not _matches(expected, actual):
                 lines = difflib.unified_diff(
-                    expected.splitlines(), actual.splitlines(), "written", "said", lineterm=""
+                    expected.splitlines(), actual.splitlines(), "expected", "actual", lineterm=""
                 )
                 diffs.append("\n".join([f"$ {command}", *lines]))
         assert not diffs, "\n\n".join(diffs)

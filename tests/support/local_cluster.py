@@ -177,7 +177,7 @@ class Lines:
             lines.append(line.rstrip("\n"))
             if wanted(lines[-1]):
                 return lines
-        raise AssertionError(f"the command ended before the wanted line; it said {lines}")
+        raise AssertionError(f"the command ended before the wanted line; output: {lines}")
 
 
 def run(

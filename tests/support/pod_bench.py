@@ -69,7 +69,7 @@ class PodBench:
         except TimeoutError:
             statuses = {each.metadata.name: each.status for each in self.api.list(Pod)}
             events = [(each.reason, each.message) for each in self.api.list(Event)]
-            raise AssertionError(f"it did not come true: {statuses}, {events}") from None
+            raise AssertionError(f"timed out: {statuses}, {events}") from None
         finally:
             self.api.watchers.discard(changed)
 

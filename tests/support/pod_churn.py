@@ -55,15 +55,15 @@ reached = 0
 while True:
     try:
         with socket.create_connection(where, 5) as connection:
-            said = connection.recv(9)
+            reply = connection.recv(9)
     except OSError as error:
-        said = error
-    if said == b"here":
+        reply = error
+    if reply == b"here":
         reached += 1
         if reached % 100 == 1:
             print("reached", reached, flush=True)
     elif reached:  # until then, the server and the proxy are still starting
-        print("lost", repr(said), flush=True)
+        print("lost", repr(reply), flush=True)
     time.sleep(0.01)
 """
 

@@ -66,12 +66,12 @@ class Answer(http.server.BaseHTTPRequestHandler):
         name = request["object"]["metadata"].get("name", "")
         if name == "slow":
             time.sleep(5)
-        review["response"] = said = {"uid": request["uid"], "allowed": name != "bad"}
+        review["response"] = response = {"uid": request["uid"], "allowed": name != "bad"}
         if request["resource"]["resource"] == "pods":
             patch = [{"op": "add", "path": "/metadata/annotations", "value": {"seen": "yes"}}]
             patch.append({"op": "add", "path": "/spec/containers/-", "value": SIDECAR})
-            said["patch"] = base64.b64encode(json.dumps(patch).encode()).decode()
-            said["patchType"] = "JSONPatch"
+            response["patch"] = base64.b64encode(json.dumps(patch).encode()).decode()
+            response["patchType"] = "JSONPatch"
         body = json.dumps(review).encode()
         self.send_response(200)
         self.send_header("Content-Type", "application/json")

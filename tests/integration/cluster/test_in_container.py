@@ -51,7 +51,7 @@ OVER = layer(
     *(Entry(".wh.c"), folder("c"), Entry("c/new")),
 )
 
-async def story(registry):
+async def main(registry):
     async with running("process", pathlib.Path(sys.argv[1]), images="auto") as bench:
         await bench.sandbox(hosts="10.0.0.1 web", resolv_conf="nameserver 10.0.0.2")
         print(*await bench.run("cat /etc/hostname /etc/hosts; echo; cat /etc/resolv.conf"))
@@ -59,7 +59,7 @@ async def story(registry):
         print(*await bench.run("", image=registry.add("app:1", made), command=[]))
 
 with ImageRegistry() as registry:
-    asyncio.run(story(registry))
+    asyncio.run(main(registry))
 """
 
 

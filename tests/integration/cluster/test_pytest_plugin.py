@@ -63,7 +63,7 @@ def check(pyb):
     name = pod.metadata.name
     urllib.request.urlopen(f"http://{pyb.address('web', 'http')}/").close()
     assert "GET / HTTP" in pyb.logs(name)
-    assert pyb.exec(name, "cat", stdin="said") == "said"
+    assert pyb.exec(name, "cat", stdin="hello") == "hello"
     with pytest.raises(CommandError) as failed:
         pyb.exec(name, "sh", "-c", "echo oh >&2; exit 3")
     assert (failed.value.code, failed.value.stderr) == (3, "oh\\n")
@@ -227,7 +227,7 @@ def test_the_shared_cluster(pyb: Pyb):
     with urlopen(f"http://{address}/") as response:
         assert b"Directory listing" in response.read()
     name = pyb.list("pods")[0]["metadata"]["name"]
-    assert pyb.exec(name, "cat", stdin="said") == "said"
+    assert pyb.exec(name, "cat", stdin="hello") == "hello"
     assert "Serving HTTP" in pyb.logs(name)
     assert pyb.kubeconfig_of("reader").exists()
 

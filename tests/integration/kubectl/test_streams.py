@@ -141,7 +141,7 @@ def read_until(pty_fd: int, expected: bytes) -> bytes:
     output, deadline = b"", time.monotonic() + TIMEOUT_S
     while expected not in output:
         ready, _, _ = select.select([pty_fd], [], [], max(0.0, deadline - time.monotonic()))
-        assert ready, f"{expected!r} did not come; it said {output!r}"
+        assert ready, f"{expected!r} did not arrive; output: {output!r}"
         output += os.read(pty_fd, 4096)
     return output
 

@@ -146,7 +146,7 @@ def get(address: str) -> str:
 def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
     for check in (("unshare", "--map-root-user", "--net", "true"), ("test", "-r", __file__)):
         if subprocess.run([*as_non_root(), *check], check=False).returncode != 0:
-            pytest.skip("this user has no namespaces, or cannot read the tests")
+            pytest.skip("the non-root user cannot create namespaces or read the tests")
     with tempfile.TemporaryDirectory(dir="/tmp") as home:
         if os.getuid() == 0:
             os.chown(home, NOBODY, NOBODY)

@@ -37,7 +37,7 @@ def hierarchy(request: pytest.FixtureRequest) -> Iterator[tuple[Hierarchy, str]]
         found = find(MOUNTS.read_text()) if request.param == "usual" else cgroup_v2()
         found.make(root, Values())
     except (Unavailable, OSError) as error:
-        pytest.skip(f"no control groups to be had: {error}")
+        pytest.skip(f"cgroups are not available: {error}")
     yield found, root
     found.remove(root)
     assert found.children(root) == set()
@@ -71,7 +71,7 @@ def test_cgroups_of_a_dead_agent_are_removed_unless_they_have_processes() -> Non
         agents = {name: f"/pybernetes-{name}-0123456789" for name in ("lives", "died", "runs")}
         lock_fds = {name: leftovers.hold(groups, root) for name, root in agents.items()}
     except (Unavailable, OSError) as error:
-        pytest.skip(f"no control groups to be had: {error}")
+        pytest.skip(f"cgroups are not available: {error}")
     join = "; ".join(f"echo $$ > {procs_file}" for procs_file in groups.procs_files(agents["runs"]))
     with subprocess.Popen(
         ["sh", "-c", f"{join}; echo joined; read end"], stdin=-1, stdout=-1
@@ -94,7 +94,7 @@ def test_concurrent_cleanup_spares_cgroups_that_are_being_created() -> None:
         groups = find(MOUNTS.read_text())
         os.close(leftovers.hold(groups, root))
     except (Unavailable, OSError) as error:
-        pytest.skip(f"no control groups to be had: {error}")
+        pytest.skip(f"cgroups are not available: {error}")
 
     class Interrupted:
         directory = groups.directory

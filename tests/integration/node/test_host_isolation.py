@@ -72,7 +72,7 @@ async def observe(kind: str, top: Path, *, has_volume: bool) -> dict[str, Any]:
         secrets["neighbour"] = Path(f"/proc/{neighbour}/environ")
         commands = (f"grep -qs secret {path} && echo {name}" for name, path in secrets.items())
         readable = await bench.command("; ".join(commands))
-    return {"said": output, "read": readable}
+    return {"output": output, "read": readable}
 
 
 def run_observer(
@@ -82,7 +82,7 @@ def run_observer(
     user = as_non_root() if rootless else ()
     for check in (("unshare", "--user", "--mount", "true"), ("test", "-r", __file__)):
         if subprocess.run([*user, *check], check=False).returncode != 0:
-            pytest.skip("this user has no namespaces, or cannot read the tests")
+            pytest.skip("this user cannot create namespaces or read the tests")
     program = f"from {__name__} import main; main({kind!r}, {has_volume})"
     root = Path(__file__).parents[__name__.count(".")]
     environment = {**os.environ, "TMPDIR": "/tmp", "PYTHONPATH": str(root)}
@@ -90,7 +90,7 @@ def run_observer(
     result = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
     assert result.returncode == 0, result.stderr
     found = json.loads(result.stdout)
-    assert found["said"] == [f"hello {found['top']}/venv"]
+    assert found["output"] == [f"hello {found['top']}/venv"]
     return found["read"]
 
 

@@ -97,7 +97,7 @@ def test_pod_gets_a_token_the_ca_certificate_and_its_namespace(cluster: LocalClu
 def run_with_libraries(cluster: LocalCluster, name: str, program: str) -> str:
     """Run a Python program that needs third-party libraries."""
     if cluster.runtime != "process":
-        pytest.skip("the image has no such libraries")
+        pytest.skip("the image lacks the client libraries")
     environment = [{"name": "PYTHONPATH", "value": os.pathsep.join(filter(None, sys.path))}]
     cluster.kubectl("create", "serviceaccount", name)
     container = {

@@ -77,7 +77,7 @@ async def test_container_gets_env_host_aliases_and_fqdn_from_the_pod_spec(node: 
 async def test_restarts_are_counted(
     node: PodBench, tmp_path: Path, policy: str, phase: str, restarts: int
 ) -> None:
-    script = "echo x >> /seen/runs; test $(wc -l < /seen/runs) -gt 1"
+    script = "echo x >> /shared/runs; test $(wc -l < /shared/runs) -gt 1"
     name = f"counts-{policy.lower()}"
     node.run(
         name,
@@ -158,18 +158,20 @@ async def docker_root() -> Path:
 
 
 def shared_volume(path: Path) -> Any:
-    return {"name": "seen", "hostPath": {"path": str(path)}}
+    return {"name": "shared", "hostPath": {"path": str(path)}}
 
 
 def container_with_volume(script: str, name: str = "main", **more: Any) -> Any:
-    return container(name, script, volumeMounts=[{"name": "seen", "mountPath": "/seen"}], **more)
+    return container(
+        name, script, volumeMounts=[{"name": "shared", "mountPath": "/shared"}], **more
+    )
 
 
 def logging_container(name: str, **more: Any) -> Any:
     """Return a container that logs when its preStop hook runs and when it gets SIGTERM."""
-    wait = "until test $(grep -c hooked /seen/log) = 3; do sleep 0.05; done"
-    script = f"trap '{wait}; echo {name} ends >> /seen/log; exit' TERM; sleep 1000 & wait"
-    hook = {"exec": {"command": ["sh", "-c", f"echo {name} hooked >> /seen/log"]}}
+    wait = "until test $(grep -c hooked /shared/log) = 3; do sleep 0.05; done"
+    script = f"trap '{wait}; echo {name} ends >> /shared/log; exit' TERM; sleep 1000 & wait"
+    hook = {"exec": {"command": ["sh", "-c", f"echo {name} hooked >> /shared/log"]}}
     return container_with_volume(script, name, lifecycle={"preStop": hook}, **more)
 
 
@@ -194,9 +196,9 @@ async def test_post_start_hook_runs_and_its_failure_kills_the_container(
         hook = {"postStart": {"exec": {"command": ["sh", "-c", command]}}}
         return [container_with_volume(script, lifecycle=hook)]
 
-    wait = "until test -f /seen/hooked; do sleep 0.05; done"
+    wait = "until test -f /shared/hooked; do sleep 0.05; done"
     volumes = [shared_volume(tmp_path)]
-    node.run("good", containers=hooked(wait, "touch /seen/hooked"), volumes=volumes)
+    node.run("good", containers=hooked(wait, "touch /shared/hooked"), volumes=volumes)
     node.run("bad", containers=hooked(SLEEP, "false"), volumes=volumes)
     assert (await node.ended("good")).exit_code == 0
     assert (await node.ended("bad")).exit_code != 0
@@ -210,9 +212,9 @@ async def test_restart_all_containers_rule_reruns_init_containers(
 ) -> None:
     codes = {"operator": "In", "values": [42]}
     rules = [{"action": "RestartAllContainers", "exitCodes": codes}]
-    script = "test -f /seen/once || { touch /seen/once; exit 42; }"
+    script = "test -f /shared/once || { touch /shared/once; exit 42; }"
     main = container_with_volume(script, restartPolicy="Never", restartPolicyRules=rules)
-    inits = [container_with_volume("echo x >> /seen/inits", "first")]
+    inits = [container_with_volume("echo x >> /shared/inits", "first")]
     node.run("anew", containers=[main], initContainers=inits, volumes=[shared_volume(tmp_path)])
     assert (await node.ended("anew")).exit_code == 0
     assert (tmp_path / "inits").read_text() == "x\nx\n"

@@ -35,8 +35,8 @@ import os
 for name in sorted(os.listdir("/keys")):
     if not name.startswith(".."):
         file = open(f"/keys/{name}")
-        seen = os.fstat(file.fileno())
-        print(name, oct(seen.st_mode & 0o777), seen.st_uid, seen.st_gid, file.read())
+        info = os.fstat(file.fileno())
+        print(name, oct(info.st_mode & 0o777), info.st_uid, info.st_gid, file.read())
 try:
     open("/keys/new", "w")
 except OSError as error:

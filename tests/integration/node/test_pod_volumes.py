@@ -31,8 +31,8 @@ for top in sorted(os.listdir("/v")):
                 text = open(path, "rb").read().decode("latin-1")
             except PermissionError:
                 text = None
-            seen = os.stat(path)
-            found[path[3:]] = [oct(seen.st_mode & 0o777), seen.st_gid, text]
+            info = os.stat(path)
+            found[path[3:]] = [oct(info.st_mode & 0o777), info.st_gid, text]
 print(json.dumps(found))
 """
 WATCH = """
@@ -191,10 +191,14 @@ def test_containers_share_empty_dirs_and_mount_sub_paths(cluster: LocalCluster) 
         "shares", "", {"work": {"emptyDir": {}}, "memory": {"emptyDir": {"medium": "Memory"}}}
     )
     [reader] = manifest["spec"]["containers"]
-    reader["command"] = ["sh", "-c", "cat /part/said /v/work/shares/said; stat -f -c %T /v/memory"]
+    reader["command"] = [
+        "sh",
+        "-c",
+        "cat /part/greeting /v/work/shares/greeting; stat -f -c %T /v/memory",
+    ]
     reader["env"] = [{"name": "POD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}]
     reader["volumeMounts"] += [{"name": "work", "mountPath": "/part", "subPathExpr": "$(POD)"}]
-    writes = ["sh", "-c", "umask 0; echo hello > /v/work/said; stat -c %a /v/work/said"]
+    writes = ["sh", "-c", "umask 0; echo hello > /v/work/greeting; stat -c %a /v/work/greeting"]
     inner = [{"name": "work", "mountPath": "/v/work", "subPath": "shares"}]
     writer = reader | {"name": "writer", "command": writes, "volumeMounts": inner}
     writer["securityContext"] = {"runAsUser": 1001}

@@ -24,8 +24,8 @@ import http.server, os
 class Answer(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         if self.path != "/healthz":
-            open(f"/seen{self.path}", "w").close()
-        self.send_response(500 if os.path.exists("/seen/ill") else 200)
+            open(f"/shared{self.path}", "w").close()
+        self.send_response(500 if os.path.exists("/shared/ill") else 200)
         self.end_headers()
     def log_message(self, *_):
         pass
@@ -42,11 +42,11 @@ async def node(request: Any, tmp_path_factory: pytest.TempPathFactory) -> AsyncI
 
 def server_spec(path: Path, **more: Any) -> Any:
     """Return the pod spec of an HTTP server that records requests and can be made unhealthy."""
-    mount = {"name": "seen", "mountPath": "/seen"}
+    mount = {"name": "shared", "mountPath": "/shared"}
     ports = [{"name": "http", "containerPort": 8080}]
     main = container("main", "", volumeMounts=[mount], ports=ports, **more)
     main["command"] = ["python3", "-c", SERVER]
-    volumes = [{"name": "seen", "hostPath": {"path": str(path)}}]
+    volumes = [{"name": "shared", "hostPath": {"path": str(path)}}]
     return {"containers": [main], "volumes": volumes}
 
 
@@ -197,11 +197,11 @@ async def test_failed_init_container_blocks_later_containers(node: PodBench) -> 
 
 
 async def test_status_is_updated_while_slow_hooks_run(node: PodBench, tmp_path: Path) -> None:
-    hook = {"exec": {"command": ["sh", "-c", "until test -f /seen/go; do sleep 0.1; done"]}}
-    check = {"exec": {"command": ["sh", "-c", "! test -f /seen/ill"]}, "timeoutSeconds": 10}
+    hook = {"exec": {"command": ["sh", "-c", "until test -f /shared/go; do sleep 0.1; done"]}}
+    check = {"exec": {"command": ["sh", "-c", "! test -f /shared/ill"]}, "timeoutSeconds": 10}
     probe = check | {"periodSeconds": 1, "failureThreshold": 1}
-    mount = {"name": "seen", "mountPath": "/seen"}
-    volumes = [{"name": "seen", "hostPath": {"path": str(tmp_path)}}]
+    mount = {"name": "shared", "mountPath": "/shared"}
+    volumes = [{"name": "shared", "hostPath": {"path": str(tmp_path)}}]
     more: Any = {"volumeMounts": [mount], "lifecycle": {"postStart": hook, "preStop": hook}}
     mains = [container("main", SLEEP, readinessProbe=probe, **more)]
     node.run("slow", containers=mains, volumes=volumes, terminationGracePeriodSeconds=60)

@@ -21,10 +21,10 @@ from tests.support.image_registry import ImageRegistry
 
 BASE = layer(folder("closed", 0o500), Entry("closed/old", owner=7), folder("full"), Entry("full/a"))
 OVER = layer(Entry("closed/.wh.old"), Entry("closed/new", owner=8), Entry("full/.wh..wh..opq"))
-TELL = "id -u; ls /closed; ls /full; echo x > /made; cat /made"
+COMMAND = "id -u; ls /closed; ls /full; echo x > /made; cat /made"
 
-async def story(directory, registry):
-    made = image(busybox(), BASE, OVER, Env=["PATH=/bin"], Cmd=["sh", "-c", TELL], User="1000")
+async def main(directory, registry):
+    made = image(busybox(), BASE, OVER, Env=["PATH=/bin"], Cmd=["sh", "-c", COMMAND], User="1000")
     settings = replace(one_node.config(directory, "127.202", "process"), images="always")
     runtime = ProcessRuntime(settings, SystemClock())
     ended = asyncio.Event()
@@ -34,15 +34,15 @@ async def story(directory, registry):
     config = ContainerConfig(name="main", attempt=0, image=registry.add("app:1", made))
     await runtime.start_container("uid", config)
     await ended.wait()
-    said = [each.text.decode() async for each in runtime.logs("uid", "main", 0, follow=True)]
+    output = [each.text.decode() async for each in runtime.logs("uid", "main", 0, follow=True)]
     await runtime.remove_sandbox("uid")
     for each in await runtime.images():
         await runtime.remove_image(each.id)
-    print(json.dumps([said, len(list(settings.data_dir.glob("images/layers/*")))]))
+    print(json.dumps([output, len(list(settings.data_dir.glob("images/layers/*")))]))
     await runtime.close()
 
 with tempfile.TemporaryDirectory() as name, ImageRegistry() as registry:
-    asyncio.run(story(pathlib.Path(name), registry))
+    asyncio.run(main(pathlib.Path(name), registry))
 """
 
 
@@ -51,7 +51,7 @@ def test_image_is_pulled_and_run_rootless() -> None:
     if subprocess.run([*as_non_root(), "unshare", "--user", "true"], check=False).returncode != 0:
         pytest.skip("unprivileged user namespaces are not available")
     if subprocess.run([*as_non_root(), "test", "-r", __file__], check=False).returncode != 0:
-        pytest.skip("who is not root cannot read these files")
+        pytest.skip("a non-root user cannot read the tests")
     run = subprocess.run(
         [*as_non_root(), sys.executable, "-c", SCRIPT],
         capture_output=True,

@@ -14,40 +14,40 @@ from pybernetes.services.nodeagent.core.pods.security import RUNTIME_DEFAULT, Se
 from pybernetes.services.nodeagent.runtime.protocol import BoundMount, StartError
 from tests.support.runtime_bench import running
 
-TELL = "id -u; id -g; cat /etc/ssl/own/word; (echo x > /etc/ssl/own/new) 2>&1; ls -d /proc/1"
+COMMAND = "id -u; id -g; cat /etc/ssl/own/word; (echo x > /etc/ssl/own/new) 2>&1; ls -d /proc/1"
 
-async def story(directory):
+async def main(directory):
     volume = directory / "volume"
     volume.mkdir()
     (volume / "word").write_text("hello\\n")
     async with running("plain", directory) as bench:
         await bench.sandbox()
-        plain = await bench.run("echo x > /tmp/nobody-hides-this; id -u")
-        there = pathlib.Path("/tmp/nobody-hides-this")
-        seen = there.exists() and plain
-        there.unlink()
+        plain = await bench.run("echo x > /tmp/written-by-a-pod; id -u")
+        host_file = pathlib.Path("/tmp/written-by-a-pod")
+        unconfined = host_file.exists() and plain
+        host_file.unlink()
         read_only = [BoundMount(str(volume), "/etc/ssl/own", read_only=True)]
-        careful = Security(seccomp=RUNTIME_DEFAULT, read_only_root=True)
-        as_root = await bench.run(TELL, mounts=[BoundMount(str(volume), "/etc/ssl/own")])
+        restricted = Security(seccomp=RUNTIME_DEFAULT, read_only_root=True)
+        as_root = await bench.run(COMMAND, mounts=[BoundMount(str(volume), "/etc/ssl/own")])
         await bench.start_until_output(
-            "echo ready; exec sleep 100", mounts=read_only, user=1000, group=7, security=careful
+            "echo ready; exec sleep 100", mounts=read_only, user=1000, group=7, security=restricted
         )
-        command = await bench.command(TELL)
+        command = await bench.command(COMMAND)
         try:
             await bench.run("true", security=Security(privileged=True))
         except StartError as error:
             refused = str(error)
-        print(json.dumps([seen, as_root, command, refused]))
+        print(json.dumps([unconfined, as_root, command, refused]))
 
 with tempfile.TemporaryDirectory() as name:
-    asyncio.run(story(pathlib.Path(name)))
+    asyncio.run(main(pathlib.Path(name)))
 """
 SWITCH_USER_SCRIPT = """
 import asyncio, json, pathlib, shutil, sys, tempfile
 from pybernetes.component.pids import gone
 from pybernetes.services.nodeagent.runtime.process.shims import ShimServer
 
-async def story(directory):
+async def main(directory):
     layer, run = directory / "layers" / "only", directory / "run"
     for each in (layer / "bin", layer / "etc", run / "scratch"):
         each.mkdir(parents=True)
@@ -70,7 +70,7 @@ async def story(directory):
     print((run / "log").read_text())
 
 with tempfile.TemporaryDirectory() as name:
-    asyncio.run(story(pathlib.Path(name)))
+    asyncio.run(main(pathlib.Path(name)))
 """
 NOBODY = 65534
 
@@ -91,7 +91,7 @@ def test_rootless_containers_support_volumes_and_run_as_user() -> None:
     if returncode != 0:
         pytest.skip("unprivileged user namespaces are not available")
     if subprocess.run([*as_non_root(), "test", "-r", __file__], check=False).returncode != 0:
-        pytest.skip("who is not root cannot read these files")
+        pytest.skip("a non-root user cannot read the tests")
     environment = {**os.environ, "HOME": "/", "TMPDIR": "/tmp"}
     run = subprocess.run(
         [*as_non_root(), sys.executable, "-c", SCRIPT],
@@ -134,7 +134,7 @@ def test_image_processes_can_switch_to_subordinate_uids(tmp_path: Path) -> None:
 @pytest.mark.needs("root", "setpriv")
 def test_memory_of_a_process_that_cannot_be_traced_is_measured() -> None:
     if subprocess.run([*as_non_root(), "test", "-r", __file__], check=False).returncode != 0:
-        pytest.skip("who is not root cannot read these files")
+        pytest.skip("a non-root user cannot read the tests")
     meter = "from pybernetes.services.nodeagent.node import meter"
     program = f"{meter}; print(meter._memory_bytes({os.getpid()}))"
     assert int(subprocess.check_output([*as_non_root(), sys.executable, "-c", program])) > 1 << 20

@@ -44,7 +44,7 @@ async def test_log_tail_is_exact_while_the_container_keeps_writing(bench: Bench)
     await bench.sandbox()
     await bench.start_program("counts")
     if bench.runtime.name == "fake":
-        pytest.skip("what only pretends does not count")
+        pytest.skip("the fake runtime has no continuous output")
     async with aclosing(bench.runtime.logs(bench.uid, "main", 0, follow=True, tail=0)) as lines:
         first, _, _ = [int((await anext(lines)).text) for _ in range(3)]
     for tail in (1, 2, 1, 0, 1):
@@ -60,7 +60,7 @@ async def test_container_and_exec_run_as_the_configured_user(
     bench: Bench,
 ) -> None:
     if bench.runtime.name == "fake" or bench.address.startswith("127."):
-        pytest.skip("who runs here is nobody else")
+        pytest.skip("this runtime cannot change the user")
     await bench.sandbox()
     print_ids = "import os; print(os.getuid(), os.getgid(), sorted({*os.getgroups()} - {7}))"
     config = ContainerConfig(
@@ -238,7 +238,7 @@ async def test_attach_streams_stdio_and_detaching_keeps_the_container(bench: Ben
 async def test_stdin_eof_detaches_without_closing_the_container_stdin(bench: Bench) -> None:
     await bench.sandbox()
     if bench.runtime.name == "fake":
-        pytest.skip("nothing is attached to what only pretends")
+        pytest.skip("the fake runtime does not support attach")
     await bench.start_program("answers")
     session = await bench.runtime.attach(bench.uid, "main", stdin=True)
     try:
@@ -262,7 +262,7 @@ async def test_attach_to_an_exited_container_fails(bench: Bench) -> None:
 async def test_attach_session_ends_when_the_container_stops(bench: Bench) -> None:
     await bench.sandbox()
     if bench.runtime.name == "fake":
-        pytest.skip("nothing is attached to what only pretends")
+        pytest.skip("the fake runtime does not support attach")
     await bench.start_program("for-ever")
     async with aclosing(bench.runtime.logs(bench.uid, "main", 0, follow=True)) as lines:
         # otherwise the session could receive this line
@@ -281,7 +281,7 @@ async def test_dial_reaches_a_port_on_the_pod_loopback(bench: Bench) -> None:
     await bench.sandbox()
     await bench.start_program("listens")
     if bench.runtime.name == "fake":
-        pytest.skip("nobody listens in what only pretends")
+        pytest.skip("containers of the fake runtime do not listen on ports")
     async for line in bench.runtime.logs(bench.uid, "main", 0, follow=True):
         assert line.text == b"listening\n"
         break

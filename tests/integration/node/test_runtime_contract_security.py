@@ -24,7 +24,7 @@ WAIT = "echo ready; exec sleep 1000"
 def confined(bench: Bench) -> Bench:
     """The bench of a runtime that runs real programs and can confine them."""
     if bench.kind in ("fake", "plain"):
-        pytest.skip("nobody is confined here")
+        pytest.skip("this runtime does not isolate containers")
     require("libseccomp")
     return bench
 
@@ -50,7 +50,7 @@ async def test_capabilities_are_the_defaults_plus_add_minus_drop(
 
 async def test_privileged_container_gets_host_capabilities_and_devices(confined: Bench) -> None:
     if confined.kind != "process" and not has_every_capability():
-        pytest.skip("engines give all capabilities or none, and this machine has not all")
+        pytest.skip("a privileged container needs all capabilities, and this host lacks some")
     await confined.sandbox(privileged=True)
     script = "grep CapBnd /proc/self/status; ls /dev/kmsg"
     host_capabilities = Path("/proc/self/status").read_text().partition("CapBnd:\t")[2].split()[0]
@@ -256,7 +256,7 @@ async def test_container_and_exec_get_the_oom_score_adj(confined: Bench) -> None
 
 async def test_a_container_sees_only_one_version_of_cgroups(confined: Bench) -> None:
     if confined.kind != "process":
-        pytest.skip("runc decides")
+        pytest.skip("runc sets up the cgroup mounts")
     await confined.sandbox()
     kinds = {line.split()[2] for line in await confined.run("cat /proc/mounts")}
     assert len(kinds & {"cgroup", "cgroup2"}) == 1

@@ -80,7 +80,7 @@ async def delete_without_grace(delete: Function, self: Any, request: Any, call: 
 
 
 @bug("I7", "services.controller.core.garbage.garbage:reconcile")
-def collect_nothing(_reconcile: Function, _seen: Any) -> Any:
+def collect_nothing(_reconcile: Function, _observed: Any) -> Any:
     """The garbage collector does nothing."""
     return iter(())
 

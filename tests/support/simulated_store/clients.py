@@ -168,7 +168,7 @@ class Client:
             found, _ = await self._read(Range(key, revision=old_revision))
         except Compacted:
             if old_revision >= self._truth.state.mvcc.compact_revision:
-                self._truth.fail(f"revision {old_revision} is said to be compacted")
+                self._truth.fail(f"revision {old_revision} is reported as compacted")
             return
         self._check_read(found, old_revision, 0, key)
 
@@ -250,7 +250,7 @@ class Client:
 
     def _observe_revision(self, revision: int, before: int) -> None:
         if revision < before:
-            self._truth.fail(f"I1: {self._name} is told revision {revision} after {before}")
+            self._truth.fail(f"I1: {self._name} received revision {revision} after {before}")
         self._traffic.revision = max(self._traffic.revision, revision)
 
     def _check_read(

@@ -153,7 +153,7 @@ class Truth:
         name = self.name_of(id)
         self.trace(f"{name} installed a snapshot of entry {index}")
         if index > self.index:
-            self.fail(f"{name} has a snapshot of entry {index}, which nobody applied")
+            self.fail(f"{name} has a snapshot of entry {index}, which no member applied")
         if index == self.index:
             self.check_state(id, state)
 

@@ -112,7 +112,7 @@ class WatchingClient:
         ]
         if [_wire(event.kv) for event in response.events] != [record.wire for record in wanted]:
             self._truth.fail(
-                f"I2: a watch of {self._key!r} from {self._next} to {last} was told"
+                f"I2: a watch of {self._key!r} from {self._next} to {last} received"
                 f" {[event.kv.mod_revision for event in response.events]}, not"
                 f" {[record.mod_revision for record in wanted]}"
             )
