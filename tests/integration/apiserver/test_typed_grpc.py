@@ -449,6 +449,8 @@ def test_rest_and_grpc_agree(harness: Harness) -> None:
     for each in RESTRICTIVE_CONFIG:
         plural = each["kind"].lower() + "s"
         harness.rest.post(f"/apis/{each['apiVersion']}/{plural}", each)
+    schema = "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas/tight"
+    until(lambda: harness.rest.get(schema).get("status", {}).get("conditions"))  # it is in use
     for service in (MAPS, "core.v1.EndpointsService"):
         harness.admin(f"{service}/Create", {"metadata": {"namespace": "parity", "name": "a"}})
     ada, flooder = (harness.provider.token(sub=name, exp=2**32) for name in ("ada", FLOODER))
