@@ -32,6 +32,8 @@ async def of_service_account(
     It has a client certificate if the cluster's CA directory (`ca_dir`) is available, since that
     works for both REST and gRPC. Otherwise it has a token.
     """
+    if (path := directory / f"{namespace}.{name}.kubeconfig").exists():
+        return path
     if ca_dir is not None:
         user = _certificate_user(ca_dir, directory, name, namespace)
     else:
@@ -40,9 +42,7 @@ async def of_service_account(
             _ACCOUNTS, request, namespace, subresource="token", name=name
         )
         user = {"token": response["status"]["token"]}
-    return _derive_kubeconfig(
-        kubeconfig, directory / f"{namespace}.{name}.kubeconfig", namespace, user
-    )
+    return _derive_kubeconfig(kubeconfig, path, namespace, user)
 
 
 def _certificate_user(ca_dir: Path, directory: Path, name: str, namespace: str) -> Json:

@@ -1,7 +1,9 @@
 """The cluster's PKI: one certificate authority (CA), and one certificate for each identity."""
 
 import ipaddress
+import warnings
 from collections.abc import Sequence
+from contextlib import nullcontext
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -313,10 +315,12 @@ def _builder(
 
 
 def _name(common: str, organizations: Sequence[str]) -> x509.Name:
-    return x509.Name(
-        [x509.NameAttribute(NameOID.ORGANIZATION_NAME, each) for each in organizations]
-        + [x509.NameAttribute(NameOID.COMMON_NAME, common)]
-    )
+    # RFC 5280 allows 64 characters. Kubernetes ignores that, and its user names can be longer.
+    is_long = len(common) > 64
+    with warnings.catch_warnings(action="ignore") if is_long else nullcontext():
+        user = x509.NameAttribute(NameOID.COMMON_NAME, common, _validate=not is_long)
+    groups = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, each) for each in organizations]
+    return x509.Name([*groups, user])
 
 
 def _general_name(san: str) -> x509.GeneralName:

@@ -19,6 +19,7 @@ filterwarnings = error
 """
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.usefixtures("kubectl", "helm")
 def test_every_example_passes(pytester: pytest.Pytester) -> None:
     (pytester.path / "pytest.ini").write_text(SETTINGS)

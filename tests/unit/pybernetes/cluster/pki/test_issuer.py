@@ -105,3 +105,10 @@ def test_an_elliptic_curve_key_becomes_rsa_unless_it_is_in_use(tmp_path: Path) -
     new = key(is_rsa=True)
     assert new.startswith("-----BEGIN RSA PRIVATE KEY-----")
     assert key(is_rsa=True) == new
+
+
+def test_user_name_may_exceed_64_characters(tmp_path: Path) -> None:
+    user = f"system:serviceaccount:{'n' * 63}:reader"
+    files = issue(make_ca(tmp_path), user, (), (), tmp_path, file_name="reader")
+    certificate = x509.load_pem_x509_certificate(files.cert.read_bytes())
+    assert user.encode() in certificate.tbs_certificate_bytes
