@@ -192,19 +192,19 @@ async def test_rapid_pod_churn_leaks_no_resources(agent: Agent) -> None:
             agent.api.store.delete(ref, {"gracePeriodSeconds": wave % 2})
         if is_killed:
             await agent.restart()
-    await eventually(lambda: len(agent.api.list(Pod)) == 1, 60)
-    await eventually(lambda: leaked_resources(agent.config) == steady, 60)
+    await eventually(lambda: len(agent.api.list(Pod)) == 1)
+    await eventually(lambda: leaked_resources(agent.config) == steady)
     names = [f"last-{number}" for number in range(ADDRESSES - 1)]
     for name in names:
         agent.run(name, SLEEP)
-    await eventually(lambda: all(map(agent.ready, names)), 60)
+    await eventually(lambda: all(map(agent.ready, names)))
 
 
 async def test_completed_pods_release_their_ips(agent: Agent) -> None:
     names = [f"done-{number}" for number in range(ADDRESSES)]
     for name in names:
         agent.run(name, ["sh", "-c", "echo done"], restart_policy="Never")
-    await eventually(lambda: {agent.pod(name).status.phase for name in names} == {"Succeeded"}, 60)
+    await eventually(lambda: {agent.pod(name).status.phase for name in names} == {"Succeeded"})
     assert all(agent.pod(name).status.pod_ip for name in names)
     agent.run("next", SLEEP)
     await eventually(lambda: agent.ready("next"))
