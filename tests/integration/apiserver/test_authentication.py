@@ -21,6 +21,8 @@ from tests.support.apiserver_process import ADMIN, BOB_TOKEN, ApiServerProcess
 from tests.support.identity_provider import IdentityProvider, identity_provider
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.quick
+
 POLICY = {
     "kind": "Policy",
     "apiVersion": "audit.k8s.io/v1",

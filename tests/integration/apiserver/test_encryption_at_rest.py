@@ -11,6 +11,8 @@ import yaml
 from pybernetes.services.apiserver.storage.etcd import Etcd
 from tests.support.apiserver_process import ApiServerProcess
 
+pytestmark = pytest.mark.quick
+
 PATH = "/api/v1/namespaces/default/secrets"
 
 

@@ -9,6 +9,8 @@ import pytest
 from pybernetes.cluster.pki import issuer
 from tests.support.apiserver_process import ApiServerProcess, running_apiserver
 
+pytestmark = pytest.mark.quick
+
 CONFIG_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 PATH = f"{CONFIG_MAPS}/extension-apiserver-authentication"
 TIMEOUT_S = 10

@@ -72,6 +72,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProces
         found.stop_all()
 
 
+@pytest.mark.quick
 def test_default_flow_schemas_are_created_and_restored(server: ApiServerProcess) -> None:
     def schemas() -> dict[str, list[str]]:
         lines = server.kubectl("get", "flowschemas", "--no-headers").splitlines()

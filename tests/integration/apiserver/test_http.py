@@ -12,6 +12,8 @@ from tests.support.apiserver_process import (
     running_apiserver,
 )
 
+pytestmark = pytest.mark.quick
+
 MAPS = "/api/v1/namespaces/default/configmaps"
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json"
 

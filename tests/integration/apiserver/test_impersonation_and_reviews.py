@@ -23,6 +23,7 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProces
         yield found
 
 
+@pytest.mark.quick
 def test_kubectl_auth_whoami_with_and_without_impersonation(server: ApiServerProcess) -> None:
     output = server.kubectl("auth", "whoami", user=BOB)
     assert "bob" in output

@@ -20,6 +20,8 @@ from tests.support.apiserver_process import (
     running_apiserver,
 )
 
+pytestmark = pytest.mark.quick
+
 POD = {"metadata": {"generateName": "pod-"}, "spec": {"containers": [{"name": "a", "image": "b"}]}}
 
 

@@ -19,6 +19,8 @@ from pybernetes.services.apiserver.auth.options import AuthenticationOptions
 from tests.support.identity_provider import IdentityProvider, identity_provider
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.quick
+
 API_AUDIENCE = "https://kubernetes.default.svc"
 
 

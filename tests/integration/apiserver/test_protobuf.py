@@ -75,6 +75,7 @@ def deployment(name: str) -> Json:
     }
 
 
+@pytest.mark.quick
 def test_every_verb_supports_protobuf(api: ApiServerProcess) -> None:
     created = protobuf_request(api, "POST", DEPLOYMENTS, deployment("web"))
     assert (created["code"], created["spec"]["replicas"]) == (201, 0)

@@ -17,6 +17,8 @@ from tests.support.apiserver_process import (
     engines,
 )
 
+pytestmark = pytest.mark.quick
+
 MAPS = "/api/v1/namespaces/default/configmaps"
 
 

@@ -87,6 +87,7 @@ def deployment(name: str, **spec: Any) -> dict[str, Any]:
     return {"metadata": {**SCOPE, "name": name}, "spec": merged}
 
 
+@pytest.mark.quick
 def test_reflection_describes_every_service_in_both_versions(harness: Harness) -> None:
     built_in = scheme.load()
     expected = {service_name(served): served for served in built_in.resources()}
@@ -150,6 +151,7 @@ def test_zero_replicas_differ_from_unset(harness: Harness) -> None:
             assert (created.spec.HasField("replicas"), created.spec.replicas) == (True, expected)
 
 
+@pytest.mark.quick
 def test_update_status_scale_and_conflicts(harness: Harness) -> None:
     def call(method: str, request: Any, **metadata: str) -> Any:
         return harness.admin(f"{DEPLOYMENTS}/{method}", request, **metadata)

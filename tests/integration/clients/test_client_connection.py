@@ -19,6 +19,8 @@ from pybernetes.machinery import errors
 from pybernetes.testing.ports import free_port
 from tests.support.apiserver_process import BOB_TOKEN, ApiServerProcess, running_apiserver
 
+pytestmark = pytest.mark.quick
+
 CONFIG_MAPS = path_of(ConfigMap.resource, "default")
 
 

@@ -97,6 +97,7 @@ def web(session: Session) -> Session:
     return session
 
 
+@pytest.mark.quick
 def test_install_upgrade_rollback_and_uninstall(web: Session) -> None:
     web.play("""
 $ helm install web ./web

@@ -16,6 +16,8 @@ from lightkube.types import CascadeType, PatchType
 
 from tests.support.apiserver_process import ApiServerProcess
 
+pytestmark = pytest.mark.quick
+
 WAIT_S = 10
 
 

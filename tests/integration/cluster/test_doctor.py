@@ -75,6 +75,7 @@ def as_user(lab, home):
     assert as_user("pybernetes down --purge").returncode == 0
 
 
+@pytest.mark.quick
 @pytest.mark.needs("setpriv")
 def test_without_a_cluster_each_restriction_has_a_fix(home):
     limits = 'ulimit -n 256; echo 1 >/proc/sys/user/max_inotify_instances; exec "$@"'

@@ -18,10 +18,12 @@ ACTION = yaml.safe_load((ROOT / "action.yml").read_text())
 STEPS = ACTION["runs"]["steps"]
 
 
+@pytest.mark.quick
 def test_no_input_is_interpolated_into_a_script() -> None:
     assert [step["name"] for step in STEPS if "${{" in step["run"]] == []
 
 
+@pytest.mark.quick
 @pytest.mark.needs("actionlint")
 def test_actionlint_accepts_the_action_and_our_workflows(tmp_path: Path) -> None:
     """actionlint reads only workflows, so one uses the action and repeats its steps."""

@@ -52,6 +52,7 @@ items:
 """
 
 
+@pytest.mark.quick
 def test_without_linux_and_docker_each_command_names_the_fix(tmp_path):
     def error(*arguments):
         environment = {"PATH": "", "PYBERNETES_DATA_DIR": str(tmp_path)}

@@ -80,6 +80,7 @@ def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
     assert not (user.home / ".pybernetes").exists()
 
 
+@pytest.mark.quick
 def test_clusters_nodes_and_contexts_are_named_as_in_kind(user: User) -> None:
     assert user.kind("get clusters") == (0, "v1.x\n", "")
     assert user.kind("get nodes --name=v1.x") == (0, f"{NODE}\nv1.x-worker\n", "")

@@ -165,6 +165,7 @@ def test_a_killed_run_leaves_no_process(pytester: pytest.Pytester) -> None:
     assert run_dir.running_pids(directory) == {}
 
 
+@pytest.mark.quick
 def test_an_unknown_marker_argument_prints_the_usage(pytester: pytest.Pytester) -> None:
     (pytester.path / "test_it.py").write_text(
         "import pytest\n@pytest.mark.pybernetes(node=1)\ndef test_it(pyb): ...\n"
@@ -174,6 +175,7 @@ def test_an_unknown_marker_argument_prints_the_usage(pytester: pytest.Pytester) 
     run.stdout.fnmatch_lines(["*pytest.mark.pybernetes does not take node; usage: pybernetes(*"])
 
 
+@pytest.mark.quick
 def test_importing_the_plugin_loads_no_other_pybernetes_module() -> None:
     script = "import sys, pybernetes.pytest.plugin; print(*sorted(sys.modules))"
     result = subprocess.run(

@@ -69,6 +69,7 @@ def test_a_frozen_service_is_restarted_and_a_paused_one_is_left_alone(shared):
     states_until(shared, "scheduler", state="ready", pid=paused)
 
 
+@pytest.mark.quick
 def test_services_killed_together_are_all_restarted(shared):
     """One service is restarted after another has closed its pipe but before it is reaped."""
     names = ("apiserver", "controller", "scheduler", "proxy")

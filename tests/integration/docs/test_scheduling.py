@@ -11,6 +11,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Clusters
 from tests.support.paths import ROOT
 
+pytestmark = pytest.mark.quick
+
 DOCUMENT = ROOT / "docs" / "scheduling.md"
 FILES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```\n", DOCUMENT.read_text(), re.DOTALL))
 

@@ -52,6 +52,7 @@ def test_new_cluster_has_system_namespaces_and_kubernetes_service(api: ApiServer
     assert f"127.0.0.1:{api.port}" in api.kubectl("get", "endpoints", "kubernetes")
 
 
+@pytest.mark.quick
 def test_apply_reports_created_configured_and_unchanged(api: ApiServerProcess) -> None:
     assert "created" in api.kubectl("apply", "-f", "-", stdin=deployment("web"))
     assert "configured" in api.kubectl("apply", "-f", "-", stdin=deployment("web", "nginx:2"))

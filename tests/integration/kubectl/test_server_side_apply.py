@@ -51,6 +51,7 @@ def managers(obj: dict[str, Any]) -> dict[tuple[str, str, str], Any]:
     }
 
 
+@pytest.mark.quick
 def test_applied_fields_are_owned_and_removed_when_omitted(
     kube: ApiServerProcess,
 ) -> None:

@@ -88,6 +88,7 @@ def env(request: pytest.FixtureRequest) -> dict[str, str]:
     return found
 
 
+@pytest.mark.quick
 def test_exec_returns_stdout_stderr_and_the_exit_code(
     cluster: LocalCluster, env: dict[str, str]
 ) -> None:

@@ -110,6 +110,7 @@ def last_request(server: WebhookServer, path: str) -> dict[str, Any]:
     return found
 
 
+@pytest.mark.quick
 def test_webhooks_deny_mutate_and_warn(
     session: Session, server: WebhookServer, configure: Configure
 ) -> None:

@@ -147,6 +147,7 @@ def test_a_joined_machine_renews_its_certificates(machines: tuple[Machine, Machi
         assert one.kubectl("exec", pod, "--", "echo", "hello") == "hello\n"
 
 
+@pytest.mark.quick
 def test_without_an_api_address_nothing_is_reachable_from_a_neighbor(
     machines: tuple[Machine, Machine],
 ) -> None:

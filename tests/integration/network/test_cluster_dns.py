@@ -75,6 +75,7 @@ def apply(cluster: LocalCluster, *objects: dict[str, Any]) -> None:
     cluster.kubectl("apply", "-f", "-", stdin=manifest)
 
 
+@pytest.mark.quick
 def test_configmap_sets_stub_domains_and_invalid_content_is_ignored(
     dns_cluster: LocalCluster,
 ) -> None:

@@ -124,6 +124,7 @@ def test_proxy_imports_the_ingress_controller_lazily() -> None:
     assert [name for name in loaded if any(each in name for each in heavy)] == []
 
 
+@pytest.mark.quick
 def test_ingress_is_served_and_its_address_is_reported(shop: Pyb) -> None:
     api = ingress_path("/api/(.*)", type_="ImplementationSpecific")
     shop.apply(

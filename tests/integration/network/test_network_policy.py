@@ -144,6 +144,7 @@ def world(tmp_path_factory):
         assert "pybernetes" not in run("nft", "list", "tables")
 
 
+@pytest.mark.quick
 def test_only_allowed_clients_reach_a_pod_on_any_of_its_addresses(world):
     node = world.spec.node_ip(1)
     balancer = world.kubectl("get", "svc/vault", "-o=jsonpath={.status.loadBalancer.ingress[0].ip}")

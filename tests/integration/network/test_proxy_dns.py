@@ -15,6 +15,8 @@ from pybernetes.services.proxy.core.zone import Zone
 from pybernetes.services.proxy.dns import DnsServer
 from pybernetes.services.proxy.forwarder import Forwarder, Resolvers
 
+pytestmark = pytest.mark.quick
+
 WEB = "web.shop.svc.cluster.local"
 TIMEOUT_S = 5.0
 

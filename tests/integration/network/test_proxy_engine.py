@@ -108,6 +108,7 @@ def reset(sock: socket.socket) -> None:
     sock.close()
 
 
+@pytest.mark.quick
 async def test_half_closed_client_still_receives_the_response(proxy: Proxy) -> None:
     sent = os.urandom(3_000_000)
 

@@ -4,9 +4,13 @@ import asyncio
 import socket
 from contextlib import ExitStack
 
+import pytest
+
 from pybernetes.component.files import socket_address
 from pybernetes.services.proxy import handover
 from pybernetes.services.proxy.sockets import Network, Place
+
+pytestmark = pytest.mark.quick
 
 
 async def noop():

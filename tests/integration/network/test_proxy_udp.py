@@ -14,6 +14,8 @@ from pybernetes.services.proxy.core.table import UDP, Backend, Front, Route
 from pybernetes.services.proxy.datagrams import Datagrams
 from pybernetes.services.proxy.sockets import datagram_socket
 
+pytestmark = pytest.mark.quick
+
 TIMEOUT_S = 5.0
 
 

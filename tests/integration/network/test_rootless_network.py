@@ -163,6 +163,7 @@ def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
             found.run("down")
 
 
+@pytest.mark.quick
 def test_pods_reach_the_api_server_services_and_each_other(rootless: Rootless) -> None:
     rootless.assert_pods_are_connected()
 

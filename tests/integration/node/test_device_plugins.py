@@ -21,6 +21,8 @@ from pybernetes.testing.ports import free_network
 from tests.support import builders, pod_bench
 from tests.support.pod_bench import SLEEP, PodBench, container
 
+pytestmark = pytest.mark.quick
+
 GPU = "example.com/gpu"
 MESSAGE = "/dev/termination-log"
 

@@ -127,6 +127,7 @@ def events(pyb: Pyb, reason: str) -> list[str]:
     return [each.message for each in pyb.list(Event) if each.reason == reason]
 
 
+@pytest.mark.quick
 def test_claim_from_a_template_gates_its_pod_and_is_deleted_with_it(pyb: Pyb) -> None:
     pyb.apply(pod("job", "sh", "-c", "echo $CLAIM", resourceClaimTemplateName="one-gpu"))
     pyb.settle()

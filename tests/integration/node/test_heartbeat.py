@@ -29,6 +29,8 @@ from pybernetes.services.nodeagent.node.statistics import Statistics
 from pybernetes.services.nodeagent.runtime.fake import FakeRuntime
 from tests.support.objects import FakeObjects
 
+pytestmark = pytest.mark.quick
+
 
 class Bench:
     """A node whose heartbeats are triggered by the test."""

@@ -85,6 +85,7 @@ def test_a_loaded_image_survives_a_reboot(cluster: ClusterSpec, tmp_path: Path) 
     assert rebooted.find("docker.io/library/app:1") is not None
 
 
+@pytest.mark.quick
 def test_archives_of_every_kind_are_loaded(
     cluster: ClusterSpec, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

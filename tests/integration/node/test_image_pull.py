@@ -81,6 +81,7 @@ def leftovers(store: Store) -> list[str]:
     return [str(each) for name in ("layers", "making") for each in (store.path / name).iterdir()]
 
 
+@pytest.mark.quick
 async def test_a_pulled_image_has_its_layers_ready_to_be_mounted(
     store: Store, registry_: ImageRegistry
 ) -> None:

@@ -83,6 +83,7 @@ def run_pod(cluster: LocalCluster, name: str, command: list[str], **spec: Any) -
     return cluster.kubectl("logs", name)
 
 
+@pytest.mark.quick
 def test_pod_gets_a_token_the_ca_certificate_and_its_namespace(cluster: LocalCluster) -> None:
     output = run_pod(cluster, "plain", ["python3", "-c", PLAIN]).splitlines()
     user = "system:serviceaccount:default:default"

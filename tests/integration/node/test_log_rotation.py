@@ -3,11 +3,15 @@
 from contextlib import aclosing
 from pathlib import Path
 
+import pytest
+
 from pybernetes.component.clock import SystemClock
 from pybernetes.services.nodeagent.core.node.settings import Bytes, Settings
 from pybernetes.services.nodeagent.runtime.process.runtime import ProcessRuntime
 from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, SandboxConfig
 from tests.support import one_node
+
+pytestmark = pytest.mark.quick
 
 FILE_BYTES, FILES = 4096, 3
 LINES = 150

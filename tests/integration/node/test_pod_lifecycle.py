@@ -33,6 +33,7 @@ async def node(request: Any, tmp_path_factory: pytest.TempPathFactory) -> AsyncI
         yield bench
 
 
+@pytest.mark.quick
 async def test_termination_message_comes_from_the_file_or_the_log(node: PodBench) -> None:
     custom_path, fall_back = "/dev/own-log", {"terminationMessagePolicy": "FallbackToLogsOnError"}
     as_nobody = {"securityContext": {"runAsUser": 65534}, "terminationMessagePath": custom_path}

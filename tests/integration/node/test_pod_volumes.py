@@ -186,6 +186,7 @@ def test_volumes_are_updated_when_their_sources_change(cluster: LocalCluster) ->
     wait_for_logs(cluster, "follows")
 
 
+@pytest.mark.quick
 def test_containers_share_empty_dirs_and_mount_sub_paths(cluster: LocalCluster) -> None:
     manifest = pod(
         "shares", "", {"work": {"emptyDir": {}}, "memory": {"emptyDir": {"medium": "Memory"}}}

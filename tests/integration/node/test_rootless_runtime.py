@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.quick
+
 SCRIPT = """
 import asyncio, json, pathlib, sys, tempfile
 from pybernetes.services.nodeagent.core.pods.security import RUNTIME_DEFAULT, Security

@@ -9,6 +9,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture(scope="module")
 def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:

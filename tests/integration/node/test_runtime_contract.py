@@ -20,6 +20,7 @@ from tests.support.runtime_bench import IMAGE, WITHIN_S, Bench
 COMMAND = ["python3", "-c", "print('hi')"]
 
 
+@pytest.mark.quick
 async def test_a_container_runs_in_its_sandbox(bench: Bench) -> None:
     await bench.sandbox()
     await bench.start_program("for-ever")

@@ -20,6 +20,8 @@ from pybernetes.services.nodeagent.runtime.protocol import ContainerConfig, Sand
 from pybernetes.services.nodeagent.servicers.node import NodeAgent
 from tests.support.builders import pod_tree
 
+pytestmark = pytest.mark.quick
+
 CALL_S = 10.0
 OUTPUT = b"one\ntwo\nthree"
 

@@ -58,6 +58,7 @@ def stopped_afterwards(cluster):
         cluster.down()
 
 
+@pytest.mark.quick
 def test_a_restore_in_another_directory_has_objects_keys_and_settings(tmp_path, monkeypatch):
     (config := tmp_path / "encryption.yaml").write_text(CONFIG)
     file, damaged = tmp_path / "b.tar.gz", tmp_path / "damaged.tar.gz"

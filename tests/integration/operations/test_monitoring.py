@@ -80,6 +80,7 @@ def test_the_printed_commands_work_in_a_directory_with_odd_characters(
     assert f"--web.listen-address={source['url'].removeprefix('http://')}\n" in output
 
 
+@pytest.mark.quick
 def test_the_token_reads_metrics_and_nothing_else(
     small_cluster: LocalCluster, tmp_path: Path
 ) -> None:

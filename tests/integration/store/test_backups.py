@@ -54,6 +54,7 @@ def restore(store: LocalStore, backup: Path, *flags: str) -> None:
         assert output.startswith(f"restored {member.name} of cluster ")
 
 
+@pytest.mark.quick
 def test_etcdctl_and_snapshot_save_produce_equal_backups(
     store: LocalStore, backup: Path, tmp_path: Path
 ) -> None:

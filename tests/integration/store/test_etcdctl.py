@@ -54,6 +54,7 @@ def put(kv: pb_grpc.KVStub, key: bytes, value: bytes = b"v", **options: int) -> 
 # etcdctl
 
 
+@pytest.mark.quick
 @pytest.mark.needs("etcdctl")
 def test_etcdctl_writes_reads_and_deletes(store: LocalStore) -> None:
     assert store.etcdctl("put", "ctl/a", "1") == "OK\n"

@@ -14,6 +14,8 @@ from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_store import LocalStore, local_store
 from tests.support.waiting import until
 
+pytestmark = pytest.mark.quick
+
 TIMEOUT_S = 10.0
 
 

@@ -129,6 +129,7 @@ def test_removing_the_leader_of_two_leaves_a_working_member(tmp_path: Path) -> N
             pb_grpc.KVStub(channel).Put(pb.PutRequest(key=b"a"), timeout=TIMEOUT_S)
 
 
+@pytest.mark.quick
 def test_learner_counts_for_quorum_only_after_promotion(tmp_path: Path) -> None:
     with local_store(tmp_path) as store:
         (first,) = store.members

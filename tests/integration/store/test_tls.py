@@ -10,6 +10,8 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_store import issuer, local_store
 
+pytestmark = pytest.mark.quick
+
 TIMEOUT_S = 5.0
 
 

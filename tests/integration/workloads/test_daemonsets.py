@@ -53,6 +53,7 @@ def names(found: dict[str, Pod]) -> set[str]:
     return {pod.metadata.name for pod in found.values()}
 
 
+@pytest.mark.quick
 def test_every_node_gets_a_pod_and_lost_pods_are_replaced(pyb: Pyb) -> None:
     pyb.apply(agent())
     first = pods(pyb)

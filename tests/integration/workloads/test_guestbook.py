@@ -105,6 +105,7 @@ def wait_for_rollout(cluster: LocalCluster) -> None:
     cluster.kubectl("rollout", "status", "deployment/guestbook", "--timeout=90s")
 
 
+@pytest.mark.quick
 def test_all_pods_are_reachable_through_cluster_ip_and_node_port(guestbook: LocalCluster) -> None:
     expected = names(guestbook)
     assert len(expected) == 3
@@ -115,6 +116,7 @@ def test_all_pods_are_reachable_through_cluster_ip_and_node_port(guestbook: Loca
     assert response["secret"] == len("correct horse battery staple")
 
 
+@pytest.mark.quick
 @pytest.mark.needs("root")
 def test_pods_resolve_services_through_cluster_dns(guestbook: LocalCluster) -> None:
     entries = node_url(guestbook, "entries")
@@ -134,6 +136,7 @@ def test_pods_spread_over_both_nodes(guestbook: LocalCluster) -> None:
     assert {pod["spec"]["nodeName"] for pod in pods(guestbook)} == {"node-1", "node-2"}
 
 
+@pytest.mark.quick
 def test_a_killed_process_is_restarted_and_only_requests_in_flight_fail(
     guestbook: LocalCluster,
 ) -> None:

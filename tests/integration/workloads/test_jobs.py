@@ -41,6 +41,7 @@ def conditions(found: Job) -> list[tuple[str, str, str]]:
     return [(each.type, each.reason, each.message) for each in found.status.conditions]
 
 
+@pytest.mark.quick
 def test_a_job_completes(pyb: Pyb) -> None:
     pyb.apply(job("sums", "echo $((6 * 7))", completions=3, parallelism=2))
     done = pyb.wait(Job, "sums", "Complete")

@@ -65,6 +65,7 @@ def evict(pyb: Pyb, name: str, body_name: str = "") -> None:
     pyb.cluster.run(post_eviction())
 
 
+@pytest.mark.quick
 def test_min_available_blocks_eviction_until_a_second_pod_is_ready(ns: Pyb) -> None:
     assert deploy(ns, 1, {"minAvailable": 1}).status.disruptions_allowed == 0
     [only] = ns.list(Pod)

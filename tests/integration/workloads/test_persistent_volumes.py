@@ -71,6 +71,7 @@ def test_released_pv_is_not_rebound_until_its_claim_ref_is_cleared(pyb: Pyb) -> 
     pyb.kubectl("delete", "pvc/second", f"pv/{name}")
 
 
+@pytest.mark.quick
 def test_pvc_gets_the_default_class_and_waits_for_first_consumer(pyb: Pyb) -> None:
     pyb.apply(claim("data"))
     found = pyb.get(PersistentVolumeClaim, "data")

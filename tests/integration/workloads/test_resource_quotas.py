@@ -11,6 +11,8 @@ from pybernetes.api.core_v1 import ConfigMap, Pod, ResourceQuota
 from pybernetes.machinery.errors import Forbidden
 from pybernetes.pytest import Cluster, Clusters, Pyb
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture(scope="module")
 def one_node(pyb_factory: Clusters) -> Iterator[Cluster]:

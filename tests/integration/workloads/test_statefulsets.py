@@ -82,6 +82,7 @@ def test_kubectl_rollout_undo_orphan_adoption_and_scale(fake_pyb: Pyb) -> None:
     assert fake_pyb.get(StatefulSet, "db").status.replicas == 0
 
 
+@pytest.mark.quick
 def test_pod_rejected_by_its_node_is_recreated_until_it_runs(fake_pyb: Pyb) -> None:
     """As in the conformance suite: two pods need the same hostPort on the node in their
     nodeName.

@@ -9,6 +9,8 @@ from pybernetes.services.proxy.core.gateway.model import HeaderChanges, Redirect
 from tests.support.gateway_lab import GET, OK, Lab, Wire, gateway_lab, rule, target
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.quick
+
 POST = b"POST / HTTP/1.1\r\nHost: shop\r\n"
 CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n"
 UPGRADE = b"GET /ws HTTP/1.1\r\nHost: shop\r\nConnection: Upgrade\r\nUpgrade: %b\r\n\r\n"

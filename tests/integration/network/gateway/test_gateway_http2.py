@@ -24,6 +24,8 @@ from tests.support.gateway_lab import (
     target,
 )
 
+pytestmark = pytest.mark.quick
+
 FRAME = bytes(16_384)
 
 

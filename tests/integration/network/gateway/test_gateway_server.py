@@ -27,6 +27,8 @@ from tests.support.gateway_lab import (
 )
 from tests.support.waiting import eventually
 
+pytestmark = pytest.mark.quick
+
 POST = b"POST / HTTP/1.1\r\nHost: shop\r\nContent-Length: 2\r\n\r\nhi"
 
 
