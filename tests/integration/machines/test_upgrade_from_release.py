@@ -1,4 +1,4 @@
-"""A local cluster that a released version created becomes one of three machines.
+"""A cluster that a released version created is upgraded in place, and grows to three machines.
 
 The releases are installed from this repository's history, with dependencies from the index.
 """
@@ -24,7 +24,8 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.needs("busybox"), pytest.mark.timeout(900)]
 
 FIRST, SECOND = RELEASES = ("8e5c40a", "a2a864b")
-"""The first has no images, PVCs or CRDs."""
+"""The first has no images, PVCs or CRDs. Neither has multi-machine clusters."""
+LATEST = "2d5bf10"
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """
 apiVersion: v1
@@ -201,6 +202,7 @@ def test_the_suggested_commands_convert_a_three_member_local_cluster(lab, releas
     assert contents(second, "services,secrets") == before
 
 
+@pytest.mark.parametrize("release", [*RELEASES, LATEST], indirect=True)
 def test_up_replaces_the_services_of_a_running_release(lab, release):
     machine = lab.add("one")
     machine.pybernetes("up", f"--data-dir={machine.data_dir}", RUNTIME, bin=release[1])
