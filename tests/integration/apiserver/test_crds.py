@@ -12,7 +12,6 @@ from tests.support.apiserver_process import ApiServerProcess
 from tests.support.custom_resources import (
     DEFINITIONS,
     GROUP,
-    WAIT_S,
     condition,
     define,
     definition,
@@ -20,6 +19,8 @@ from tests.support.custom_resources import (
     version,
 )
 from tests.support.kubectl_session import Session
+
+WAIT_S = 30
 
 TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io"
 PROTOBUF = "application/vnd.kubernetes.protobuf"
