@@ -54,4 +54,4 @@ def test_custom_plugin_runs_alongside_the_builtin_plugins(
         pyb.wait(Pod, "silent", "Ready")
         pyb.settle()
         (message,) = [each.message for each in pyb.get(Pod, "loud").status.conditions]
-        assert message.startswith("0/1 nodes are available: 1 node(s) want no noise.")
+        assert message.startswith("0/1 nodes are available: 1 node(s) are reserved for quiet pods.")
