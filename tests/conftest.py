@@ -1,6 +1,6 @@
-"""Requirements of tests, the order in which test files run, and crashes of services.
+"""Shared test set-up: requirements, the quick and long suites, test order, and service crashes.
 
-Programs that `make clients` fetches come before the PATH's.
+Programs that `make clients` fetches take precedence over those on the PATH.
 """
 
 import gc
@@ -22,17 +22,17 @@ TESTS = Path(__file__).parent
 FETCHED = TESTS.parent / ".clients" / "bin"
 
 os.environ["PATH"] = f"{FETCHED}{os.pathsep}{os.environ['PATH']}"
-# kubectl ends before its garbage matters: a quarter of its time went into collecting it.
+# kubectl is short-lived, and would spend a quarter of its time on garbage collection.
 os.environ.setdefault("GOGC", "400")
 
 # The same examples in every run; `--hypothesis-profile=default` looks for others.
 hypothesis.settings.load_profile("ci")
 
 DURATIONS = TESTS / "durations.json"
-"""How many seconds files take: the longest begin first, so that no lane works alone at the end."""
-WORTH_NOTING_S = 1.0
-UNKNOWN_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
-"""What a file may take that is not in there, by its folder."""
+"""Seconds per group. The slowest groups start first, so that no worker runs alone at the end."""
+RECORDED_MIN_S = 1.0
+DEFAULT_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
+"""The assumed duration of an unrecorded file, by directory."""
 LONG_BY_DEFAULT = ("integration", "robustness")
 SHARED = frozenset({"pyb_cluster", "transport_clusters"})
 """Session fixtures that keep a cluster running."""
@@ -46,13 +46,12 @@ _missing: list[list[str]] = []
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    """Declare how the order is learnt."""
     text = f"write how long each file took into {DURATIONS.relative_to(TESTS.parent)}"
     parser.addoption("--note-durations", action="store_true", help=text)
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Collect the crash reports of all processes that this lane starts."""
+    """Collect the crash reports of all processes that this worker starts."""
     text = "crashes(pattern): services may exit with a traceback that matches"
     config.addinivalue_line("markers", text)
     # After gc.freeze(), Hypothesis does not see on Python 3.14 what refers to its own generator.
@@ -77,7 +76,7 @@ def pytest_fail_after_crashes(item: pytest.Item) -> Generator[None, None, None]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """Keep what is collected out of the garbage collector's sight: it stays until the end."""
+    """Exempt collected tests from garbage collection: they live until the end."""
     gc.disable()
     try:
         return (yield)
@@ -98,11 +97,11 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Let files run side by side, but all that shares a large cluster in one line."""
+    """Assign each test to an xdist group, and run the slowest groups first."""
     known = json.loads(DURATIONS.read_text())
     groups = {item: _group(item) for item in items}
     duration_s = {
-        group: known.get(group, UNKNOWN_S.get(group.partition("/")[0], 0.0))
+        group: known.get(group, DEFAULT_S.get(group.partition("/")[0], 0.0))
         for group in groups.values()
     }
     items.sort(key=lambda item: -duration_s[groups[item]])
@@ -112,16 +111,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _group(item: pytest.Item) -> str:
-    """Return what runs in one lane with a test: its file, or all that has the same large cluster.
-
-    Those have the fixture `cluster`, which comes once for each runtime, or `transport_cluster`.
-    """
-    call = getattr(item, "callspec", None)
-    if call is not None and "cluster" in call.params:
-        return f"cluster {call.params['cluster']}"  # xdist overlooks groups that end in a bracket
-    if call is not None and "transport_cluster" in call.params:
-        return f"cluster on {call.params['transport_cluster']}"
-    return str(item.path.relative_to(TESTS))
+    """Return the tests that run on one worker with this one: those of its cluster, or its file."""
+    params = getattr(getattr(item, "callspec", None), "params", {})
+    suffix = " quick" if item.get_closest_marker("quick") else ""
+    if "cluster" in params:
+        return f"cluster {params['cluster']}{suffix}"  # xdist ignores groups that end in a bracket
+    if "transport_cluster" in params:
+        return f"cluster on {params['transport_cluster']}{suffix}"
+    return f"{item.path.relative_to(TESTS)}{suffix}"
 
 
 @pytest.hookimpl(trylast=True)
@@ -144,10 +141,10 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    """Note it, if that is asked for; lanes leave it to the process that started them."""
+    """Write the durations, in the xdist controller, if --note-durations is given."""
     if session.config.getoption("--note-durations") and not hasattr(session.config, "workerinput"):
         noted = {**json.loads(DURATIONS.read_text()), **_seconds}
-        long = {group: round(s, 1) for group, s in noted.items() if s >= WORTH_NOTING_S}
+        long = {group: round(s, 1) for group, s in noted.items() if s >= RECORDED_MIN_S}
         ordered = dict(sorted(long.items(), key=lambda each: -each[1]))
         DURATIONS.write_text(json.dumps(ordered, indent=1) + "\n")
 

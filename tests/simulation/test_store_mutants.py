@@ -176,6 +176,7 @@ def fails(seed: int) -> bool:
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.__name__)
+@pytest.mark.long
 def test_simulation_detects_mutant(mutant: Mutant, monkeypatch: Patch) -> None:
     mutant(monkeypatch)
     first = FOUND_BY.get(mutant.__name__, 0)

@@ -31,12 +31,14 @@ def test_cluster_survives_seeded_faults(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", seeds())
+@pytest.mark.long
 def test_cluster_survives_seeded_faults_during_membership_changes(seed: int) -> None:
     outcome = run(seed, has_operator=True)
     assert outcome.written > 100
     assert outcome.read > 100
 
 
+@pytest.mark.long
 def test_simulation_is_deterministic_across_hash_seeds() -> None:
     program = "from tests.support.simulated_store.run import run\nprint(run(7, faults_s=10))"
     outputs = [
@@ -54,5 +56,6 @@ def test_simulation_is_deterministic_across_hash_seeds() -> None:
     assert "traffic=" in outputs[0]
 
 
+@pytest.mark.long
 def test_different_seeds_produce_different_runs() -> None:
     assert run(7, faults_s=5) != run(8, faults_s=5)

@@ -111,6 +111,7 @@ def test_an_undeclared_program_is_found(source: str, expected: list[str]) -> Non
         ("true", 1, r"\d+ errors in .*"),
     ],
 )
+@pytest.mark.long
 def test_a_missing_program_skips_except_in_ci(ci: str, code: int, last_line: str) -> None:
     file = TESTS / "integration" / "store" / "test_transcripts.py"
     xdist_flags = [] if ci else ["--numprocesses=1"]

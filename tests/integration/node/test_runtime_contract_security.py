@@ -35,7 +35,6 @@ def status(lines: list[str]) -> tuple[int, int, int]:
     return int(capabilities, 16), int(no_new), int(seccomp)
 
 
-@pytest.mark.quick
 async def test_capabilities_are_the_defaults_plus_add_minus_drop(
     confined: Bench,
 ) -> None:

@@ -144,7 +144,6 @@ def test_single_member_killed_repeatedly_loses_no_writes(tmp_path: Path) -> None
         check(store, writers)
 
 
-@pytest.mark.quick
 def test_leader_killed_under_load_is_replaced_without_data_loss(tmp_path: Path) -> None:
     with local_store(tmp_path, members=3) as store:
         with load(store) as writers:
