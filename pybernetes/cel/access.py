@@ -13,7 +13,7 @@ from .types import CelType
 from .values import NONE, Optional
 
 Frame = list[Any]
-"""The remaining cost budget, followed by the variables."""
+"""An evaluation frame: the remaining cost budget, followed by the variables."""
 Run = Callable[[Frame], Any]
 
 

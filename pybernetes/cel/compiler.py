@@ -47,7 +47,7 @@ class Code(NamedTuple):
     """The minimum cost of one evaluation."""
     constant: bool = False
     path: bool = False
-    """Whether it is a variable or an attribute path, which costs one less as a branch or index."""
+    """Whether this is a variable or attribute path, which costs one less as a branch or index."""
 
 
 class Compiled(NamedTuple):
@@ -376,7 +376,7 @@ def _optional_field(run: Run, key: str, of: CelType, kind: CelType) -> Run:
 
 
 def _fallback(first: Run, other: Code, *, bare: bool) -> Run:
-    """Return `a.or(b)`, or `a.orValue(b)` if `bare`: b is computed only if it is needed."""
+    """Compile `a.or(b)`, or `a.orValue(b)` if `bare`; b is evaluated lazily."""
     run, cost = other.run, other.cost
 
     def either(frame: Frame) -> Any:

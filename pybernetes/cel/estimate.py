@@ -46,9 +46,9 @@ class NodeEstimate:
 
     type: CelType
     cost: int = 0
-    """The worst-case cost of evaluating it."""
+    """The worst-case evaluation cost."""
     known: Size | None = None
-    """Its size, if the expression itself determines it."""
+    """The result size, if the expression itself determines it."""
     path: CelType | None = None
     """The schema type that the subexpression refers to."""
     inner: ElementSizes | None = None
@@ -56,12 +56,12 @@ class NodeEstimate:
 
     @property
     def size(self) -> Size:
-        """Return its size, or the unbounded range if it is unknown."""
+        """Return the size, or the unbounded range if it is unknown."""
         return self.measured or UNKNOWN
 
     @property
     def measured(self) -> Size | None:
-        """Return its size, or None if it is unknown."""
+        """Return the size, or None if it is unknown."""
         if self.known is not None:
             return self.known
         if self.path is not None and (most := _max_size(self.path)) is not None:

@@ -102,14 +102,17 @@ class Overload:
 
     name: str
     parameters: tuple[CelType, ...]
-    """The receiver first, if it is a member: `"a".trim()`."""
+    """The parameter types; for a member function such as `"a".trim()`, the receiver is first."""
     result: CelType
     function: Callable[..., Any]
     member: bool = False
     cost: int | Callable[..., int] = 1
     """The actual cost: a number, or a function of the result and the arguments."""
     estimate: Callable[..., Estimate] | None = None
-    """The worst case: a function of an `Argument` for each parameter. Without it: `cost`, or 1."""
+    """The worst-case cost estimator, called with one `Argument` per parameter.
+
+    Defaults to `cost`, or 1.
+    """
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -53,7 +53,7 @@ class Scope:
         self.variables = variables
 
     def named(self, name: str) -> CelType | None:
-        """Return the type of a variable or constant. That of `int` is `type(int)`."""
+        """Return the type of a variable or constant; the name `int` has type `type(int)`."""
         if (variable := self.variables.get(name)) is not None:
             return variable
         if (constant := self.functions.constants.get(name)) is not None:

@@ -50,7 +50,7 @@ class Call(Node):
 
     function: str
     arguments: list[Node]
-    """The receiver first, if there is one."""
+    """The call arguments, starting with the receiver if there is one."""
     member: bool = False
     overloads: tuple[Overload, ...] = ()
     """The candidate overloads; if there are several, one is selected at run time."""

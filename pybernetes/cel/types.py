@@ -65,11 +65,11 @@ UINT: Final = _simple("uint")
 DOUBLE: Final = _simple("double")
 STRING: Final = _simple("string")
 BYTES: Final = _simple("bytes")
-"""In a JSON tree: base64."""
+"""Encoded as base64 in JSON."""
 TIMESTAMP: Final = _simple("timestamp")
-"""In a JSON tree: an RFC 3339 date or date-time."""
+"""Encoded as an RFC 3339 date or date-time in JSON."""
 DURATION: Final = _simple("duration")
-"""In a JSON tree: `1h30m`."""
+"""Encoded as a string such as `1h30m` in JSON."""
 TYPE: Final = _simple("type")
 ERROR: Final = _simple("!error!", "error")
 

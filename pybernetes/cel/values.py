@@ -31,7 +31,7 @@ class Timestamp:
 
     nanoseconds: int
     offset_minutes: int = field(default=0, compare=False)
-    """The time zone that it was written in, which only `string()` shows."""
+    """The original time zone offset, which only affects `string()`."""
 
 
 YEAR_ONE: Final = -62_135_596_800_000_000_000

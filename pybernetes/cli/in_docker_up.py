@@ -43,7 +43,7 @@ HANDLED = (
     *("command", "name", "data_dir", "in_docker", "base_image", "full", "timeout", "archive"),
     "copy",
 )
-"""Any other argument is refused, so that none is ignored."""
+"""All other arguments are rejected rather than silently ignored."""
 FLAG_NAMES = {"machine": "--machine-name", **external_etcd.FLAGS}
 """Flag names that `flag_of` cannot derive from the field."""
 
@@ -73,7 +73,8 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     """Create, upgrade or start a cluster. Raises ClusterError, Failed."""
     started_s, directory = time.monotonic(), container.directory
     given, saved = given_fields(arguments), data_dirs.mirrored(directory)
-    validate(replace(saved or ClusterSpec(directory), **given))  # before the slow build
+    # validate before the slow image build
+    validate(replace(saved or ClusterSpec(directory), **given))
     engine.require()
     if saved is not None and not engine.has("volume", container.name):
         raise ClusterError(
@@ -86,7 +87,7 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     container.save()
     container.replace(image_name)
     if saved is None:
-        container.stop()  # if an earlier attempt was interrupted
+        container.stop()  # an interrupted attempt may have left it running
         given.setdefault("context", data_dirs.context_of(directory))
     ingress = given.get("ingress", container.ingress)
     was_down = not container.is_running()
@@ -176,7 +177,7 @@ def _port_in_use(flag: str, port: int) -> ClusterError:
 
 @contextmanager
 def _starting(container: Container, *, was_down: bool) -> Iterator[None]:
-    """Start the container; if the block fails, leave it as it was, and its logs on the host."""
+    """Start the container; on failure, restore its previous state and save its logs on the host."""
     container.start()
     try:
         yield
@@ -245,7 +246,7 @@ def _start_forwarder(container: Container) -> None:
 
 
 def stop_forwarder(directory: Path) -> None:
-    """End the forwarder, and wait until it has released its ports."""
+    """Stop the port forwarder and wait until it has released its ports."""
     if pid := run_dir.locked_by(directory / "run"):
         with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)

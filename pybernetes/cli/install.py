@@ -51,7 +51,7 @@ def _install(arguments: argparse.Namespace) -> int:
         raise ClusterError(f"this cluster stops with process {record.owner} (`up --owner`)")
     local.require_member(spec)
     file = service.find(directory) or _new_unit(spec)
-    unit.format_unit(sys.executable, directory)  # refuses before anything is written
+    unit.format_unit(sys.executable, directory)  # validate before writing any files
     if not arguments.force:
         require_spare_member(spec)
     if unsafe := service.writable_by_others(Path(sys.executable).parent):

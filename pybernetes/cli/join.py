@@ -171,4 +171,4 @@ def _apply_changes(before: ClusterSpec) -> None:
     if after.node_cidr(1) != before.node_cidr(1):
         stop(before, supervisor)
     elif supervisor is not None:
-        run_dir.end([supervisor], 0)  # its successor adopts the pods
+        run_dir.end([supervisor], 0)  # the next supervisor adopts the pods

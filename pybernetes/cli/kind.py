@@ -184,7 +184,8 @@ def _create(arguments: Arguments) -> None:
     for variable in filter(os.environ.get, IGNORED_VARIABLES):
         _log(arguments, f"WARNING: {variable} is ignored: nodes are not containers")
     given = create.spec_fields(name, cluster, lambda text: _log(arguments, text))
-    directory.mkdir(mode=0o700, parents=True)  # of two concurrent commands, only one may clean up
+    # acts as a lock: only one of two concurrent commands may clean up
+    directory.mkdir(mode=0o700, parents=True)
     try:
         spec = create.start(directory, given, cluster, timeout_s)
         kubeconfigs.add(target, kubeconfig.admin_tree(spec))

@@ -20,7 +20,10 @@ COMMANDS = (
     *("doctor", "console", "chaos", "monitoring", "list", "kubeconfig", "token", "join", "leave"),
     *("remove", "env", "protos", "install", "uninstall", "supervise"),
 )
-"""In the order of `--help`. Each is a module of this package with a function `add_command`."""
+"""The commands in `--help` order.
+
+Each is a module of this package with an `add_command` function.
+"""
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -49,7 +52,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     except BlockingIOError:
         print(f"pybernetes: {forks.TOO_MANY}", file=sys.stderr)
         return 1
-    except OSError as error:  # a full disk, another user's directory
+    except OSError as error:  # e.g. a full disk or another user's directory
         where = error.filename or (data_dir(arguments) if "data_dir" in arguments else "")
         print(f"pybernetes: {where}: {error.strerror or error}", file=sys.stderr)
         return 1

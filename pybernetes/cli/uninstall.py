@@ -30,7 +30,7 @@ def _uninstall(arguments: argparse.Namespace) -> int:
     if is_up and not arguments.force:
         require_spare_member(existing(arguments))
     if supervisor is not None:
-        run_dir.end([supervisor], 0)  # on SIGTERM it would stop the pods
+        run_dir.end([supervisor], 0)  # SIGTERM would make the supervisor stop the pods
     service.remove(directory)
     service.unlock()
     print(f"Removed {file}.", flush=True)

@@ -31,7 +31,7 @@ REMEMBERED_MAX: Final = 4_096
 
 AUTHENTICATED: Final = "system:authenticated"
 ADMINISTRATORS: Final = "system:masters"
-"""Always authorized, as the API server would decide anyway."""
+"""This group is always authorized, as it is by the API server."""
 
 K = TypeVar("K", bound=Hashable)
 V = TypeVar("V")

@@ -51,8 +51,10 @@ LIST_PAGE = 5_000
 """The page size of lists. The server ends a page early if it gets too large for a message."""
 
 LISTS_MAX = 8
-"""Pages requested at the same time. More would delay other calls, and a server closes a connection
-on which too much is queued."""
+"""Maximum concurrent page requests.
+
+More would delay other calls, and the server closes a connection with too much queued data.
+"""
 
 _UNCOUNTED = frozenset({"leases", "subjectaccessreviews", "tokenreviews"})
 """Heartbeats and reviews, whose writes do not count as progress."""

@@ -34,12 +34,12 @@ KNOWN_MAX = 4_096
 """Sent events remembered for counting. Source: client-go maxLruCacheEntries."""
 
 ATTEMPTS_MAX = 12
-"""Source: client-go maxTriesPerEvent."""
+"""Maximum send attempts per event. Source: client-go maxTriesPerEvent."""
 
 RETRY_INITIAL_S = 0.2
 RETRY_MAX_S = 10.0
 MESSAGE_CHARACTERS_MAX = 1_024
-"""Source: Kubernetes' validation of events."""
+"""Maximum message length. Source: Kubernetes' event validation."""
 
 COMBINED = "(combined from similar events): "
 
@@ -210,7 +210,7 @@ class EventRecorder:
             }
             try:
                 await self._client.patch(Event, sent.name, patch, _namespace(subject))
-            except errors.NotFound:  # expired meanwhile
+            except errors.NotFound:  # the Event has expired
                 del self._sent[subject]
             else:
                 sent.count += occurrences.count

@@ -15,17 +15,17 @@ class Meta(Protocol):
 
     @property
     def name(self) -> str:
-        """Unique within the namespace and the resource."""
+        """The object's name, unique within its namespace and resource."""
         ...
 
     @property
     def namespace(self) -> str:
-        """Empty for cluster-scoped objects."""
+        """The object's namespace; empty for cluster-scoped objects."""
         ...
 
     @property
     def uid(self) -> str:
-        """Unique across all objects and all time."""
+        """The object's UID, which is globally unique and never reused."""
         ...
 
     @property
@@ -35,7 +35,7 @@ class Meta(Protocol):
 
     @property
     def deletion_timestamp(self) -> datetime | None:
-        """When its deletion was requested; None if it was not."""
+        """The time at which deletion was requested, or None."""
         ...
 
     @property

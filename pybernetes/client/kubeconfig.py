@@ -22,7 +22,7 @@ from .tokens import Token
 
 VARIABLE = "KUBECONFIG"
 DEFAULT_PATH = ".kube/config"
-"""Relative to the home directory."""
+"""The default kubeconfig path, relative to the home directory."""
 
 
 PROXY = "proxy"
@@ -52,10 +52,10 @@ class Access:
     target: str
     """`host:port`."""
     tls: TlsFiles | Path | None
-    """The CA alone for a user with a token. None: no TLS."""
+    """The TLS files: only the CA for token authentication, or None for no TLS."""
     namespace: str
     server_name: str = ""
-    """The name that the server's certificate must have; empty: the host."""
+    """The name expected in the server certificate; defaults to the host."""
     token: Token | None = None
 
     @property
@@ -98,7 +98,7 @@ def load(
     has_certificate = any(user.get(key) for key in _CERTIFICATE)
     if strict or (is_secure and not has_certificate):
         _reject_unsupported(path, context_entry, {"cluster": cluster, "user": user})
-        if server.path.strip("/"):  # it may choose one of several clusters behind a gateway
+        if server.path.strip("/"):  # the path may select one of several clusters behind a gateway
             field = f"clusters[{context_entry.get('cluster')}].cluster.server"
             raise KubeconfigError(f"{path}: {field}: a path is not supported")
     if strict and not is_secure and (has_certificate or user.get("token") or user.get("tokenFile")):

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 LEASE_S = 15.0
 RENEW_S = 10.0
 RETRY_S = 2.0
-"""Source: Kubernetes' LeaderElectionConfiguration."""
+"""The retry period. Source: Kubernetes' LeaderElectionConfiguration."""
 
 RELEASE_S = 1.0
 """How long a stopping leader tries to release the Lease."""

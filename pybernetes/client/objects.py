@@ -30,7 +30,7 @@ from .raw import PatchType as PatchType
 from .raw import RawObjects, selection_of
 
 DECODED_AT_ONCE = 500
-"""A list lets other tasks run after decoding this many objects."""
+"""A list call yields to the event loop after decoding this many objects."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -57,7 +57,7 @@ def validate(rule: Format, text: str) -> Optional:
 
 
 def _prefix(rule: Callable[[str], names.Messages]) -> Callable[[str], names.Messages]:
-    """A prefix may end in a dash, since more will follow."""
+    """Validate a name prefix, which may end in a dash because a suffix is appended."""
     return lambda text: rule(text[:-2] + "a" if len(text) > 1 and text[-1] == "-" else text)
 
 

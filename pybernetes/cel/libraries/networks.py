@@ -99,7 +99,7 @@ def is_canonical(text: str) -> bool:
 
 
 def is_link_local_multicast(found: addresses.Address) -> bool:
-    """Return whether an address is one of 224.0.0.0/24 or ff02::/16."""
+    """Return whether an address is in 224.0.0.0/24 or ff02::/16."""
     if isinstance(found, IPv4Address):
         return found.packed[:3] == b"\xe0\0\0"
     return found.packed[0] == 0xFF and found.packed[1] & 0x0F == 0x02
@@ -123,7 +123,7 @@ def contains_ip(network: Cidr, other: Ip | str) -> bool:
 
 
 def contains_cidr(network: Cidr, other: Cidr | str) -> bool:
-    """Return whether a network has all addresses of another."""
+    """Return whether a CIDR fully contains another."""
     found = cidr(other) if isinstance(other, str) else other
     return network.bits <= found.bits and _contains(network, found.address)
 

@@ -54,7 +54,7 @@ def is_quantity(text: str) -> bool:
 
 
 def is_integer(quantity: Quantity) -> bool:
-    """Return whether `asInteger` has a result."""
+    """Return whether `asInteger` would succeed."""
     return quantity.is_whole and _INT_MIN <= quantity.amount <= _INT_MAX
 
 

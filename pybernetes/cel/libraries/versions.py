@@ -24,7 +24,7 @@ Precedence = tuple[int, int, int, bool, tuple[tuple[bool, int, str], ...]]
 
 @dataclass(frozen=True, slots=True)
 class Semver:
-    """A version. Two that differ in build metadata only are equal."""
+    """A semantic version; equality ignores build metadata."""
 
     cel_type: ClassVar[CelType] = SEMVER
 

@@ -88,7 +88,9 @@ async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
 
 
 async def _unreachable(connection: Connection, error: errors.ApiError) -> str:
-    """Return why calls fail. gRPC waits for a connection, so it reports only its deadline."""
+    """Return the cause of a connection failure; gRPC waits for a connection and reports only a
+    timeout.
+    """
     try:
         await connection.rest.request("GET", "/livez", timeout_s=evidence.TIMEOUT_S)
     except _UNREACHABLE as cause:
@@ -151,7 +153,9 @@ class _Reporter:
         return await self._output(found, str(ref))
 
     async def pod(self) -> str:
-        """Return the scheduler's explanation, also without the API server, and the findings."""
+        """Return the findings and the scheduler's explanation, which works without the API
+        server.
+        """
         ref = Ref.to(Pod.resource, self._namespace, self._name)
         reply, gaps = None, []
         try:
