@@ -101,7 +101,7 @@ class Strategy:
     """Returns the validation errors of a name."""
     columns: ClassVar[tuple[Column, ...]] = (cols.NAME, cols.CREATED_AT)
     sort_column: ClassVar[int | None] = None
-    """The index of the column that orders the rows of a table, if not the name."""
+    """The authenticated user; None for the API server's own writes."""
     field_paths: ClassVar[Mapping[str, str]] = MappingProxyType(
         {"metadata.name": "metadata.name", "metadata.namespace": "metadata.namespace"}
     )

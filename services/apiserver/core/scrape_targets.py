@@ -1,7 +1,7 @@
-"""The document /metrics/targets: what to scrape, for Prometheus' HTTP service discovery. Pure.
+"""Builds /metrics/targets, the scrape targets for Prometheus HTTP service discovery. Pure.
 
-Differs: Kubernetes has no such path. Some builds of Prometheus lack Kubernetes discovery, and the
-control plane's loopback ports are in no object that another machine could use.
+Differs: Kubernetes has no such path. Some builds of Prometheus lack Kubernetes discovery, and no
+API object exposes the control plane's loopback ports to other machines.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -30,7 +30,7 @@ def agent_address(node: Json) -> str:
 
 
 def groups(local: Sequence[Target], nodes: Iterable[Json]) -> Iterator[Json]:
-    """Yield this machine's components, the kubelets, and what they relay for other machines."""
+    """Yield target groups for local components, kubelets, and components that kubelets proxy."""
     yield from map(_group, local)
     direct = {(each.job, each.instance) for each in local}
     for node in nodes:

@@ -33,7 +33,7 @@ def kubernetes_endpoints(servers: Iterable[Endpoint]) -> Json:
 
 
 def kubernetes_slices(servers: Iterable[Endpoint]) -> list[Json]:
-    """Return its EndpointSlices: one, unless the servers differ in port or IP family."""
+    """Return the `kubernetes` Service's EndpointSlices: one per API server port and IP family."""
     groups = _grouped(servers, lambda each: (ipaddress.ip_address(each[0]).version, each[1]))
     return [
         {

@@ -28,7 +28,9 @@ class Rule:
     tree: Json
 
     def has_subject(self, user: Requester) -> bool:
-        """Return whether the rule applies to a user."""
+        """Username prefixes of wildcard subjects: all users, or all service accounts of a
+        namespace.
+        """
         return (
             user.name in self.users
             or user.name.startswith(self.user_prefixes)

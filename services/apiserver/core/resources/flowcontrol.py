@@ -1,4 +1,4 @@
-"""flowcontrol.apiserver.k8s.io/v1 FlowSchema and PriorityLevelConfiguration: stored as given.
+"""flowcontrol.apiserver.k8s.io/v1 FlowSchema and PriorityLevelConfiguration, stored unchanged.
 
 Source: Kubernetes pkg/registry/flowcontrol, pkg/apis/flowcontrol/validation.
 """

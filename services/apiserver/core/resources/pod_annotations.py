@@ -18,9 +18,9 @@ MIRROR = "kubernetes.io/config.mirror"
 """Marks the mirror pod of a static pod."""
 SECCOMP_OF_POD = "seccomp.security.alpha.kubernetes.io/pod"
 SECCOMP = "container.seccomp.security.alpha.kubernetes.io/"
-"""Prefix, followed by a container name."""
+"""The seccomp annotation prefix, followed by a container name."""
 APP_ARMOR = "container.apparmor.security.beta.kubernetes.io/"
-"""Prefix, followed by a container name."""
+"""The AppArmor annotation prefix, followed by a container name."""
 
 _COST = "controller.kubernetes.io/pod-deletion-cost"
 _COST_FORM = re.compile(r"0|-\d+|[1-9]\d*")

@@ -159,7 +159,7 @@ def _validate_weight(term: Json, field: str) -> Causes:
 
 
 def _validate_node_term(term: Json, field: str, *, is_strict: bool) -> Causes:
-    """`is_strict`: values must be valid label values."""
+    """Validate a NodeSelectorTerm. If `is_strict`, values must be valid label values."""
     for path, expression in trees.indexed(term, "matchExpressions", f"{field}."):
         values = trees.items(expression, "values")
         if expression.get("operator") in ("Gt", "Lt"):

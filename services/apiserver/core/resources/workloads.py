@@ -1,6 +1,7 @@
-"""Shared by Deployments, ReplicaSets, StatefulSets, DaemonSets and ReplicationControllers.
+"""Validation shared by the workload kinds.
 
-Source: Kubernetes pkg/apis/apps/validation/validation.go.
+These are Deployments, ReplicaSets, StatefulSets, DaemonSets and ReplicationControllers. Source:
+Kubernetes pkg/apis/apps/validation/validation.go.
 """
 
 from collections.abc import Mapping

@@ -6,7 +6,7 @@ from pybernetes.machinery.resource import Json
 
 CONTEXT_LINES = 3
 CHANGED_LINES_MAX = 50
-"""Per side; further lines are omitted."""
+"""Maximum number of removed lines, and of added lines, in a diff; further lines are omitted."""
 
 
 def unified(old: Json, new: Json) -> str:

@@ -15,7 +15,7 @@ from . import checks
 from .checks import Causes
 
 REVIEW_VERSIONS: Final = ("v1", "v1beta1")
-"""A webhook must support at least one of these."""
+"""The review versions, of which a webhook must support at least one."""
 
 _FORM: Final = "; desired format: https://host[/path]"
 

@@ -67,7 +67,10 @@ class _Plain:
 
 
 class _Compressed:
-    """`window` is zlib's `wbits`; None detects the `deflate` variant from the first byte."""
+    """A rewriter for compressed bodies.
+
+    `window` is zlib's `wbits`; None detects the `deflate` variant from the first byte.
+    """
 
     def __init__(self, links: Links, window: int | None) -> None:
         self._links = links

@@ -140,7 +140,7 @@ def selector_text(selector: Any) -> str:
 
 
 def first_few(found: Iterable[str], default: str) -> str:
-    """Return the first three, comma-joined, and how many more there are."""
+    """Return the first three items, comma-separated, and the count of the remaining ones."""
     items = list(found)
     if not items:
         return default

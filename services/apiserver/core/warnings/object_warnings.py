@@ -277,4 +277,4 @@ _NAME_USAGES: Final[Mapping[tuple[str, str], str]] = {
     ("batch", "cronjobs"): _OF_PODS,
     ("batch", "jobs"): _OF_PODS,
 }
-"""Where the names of these kinds are used as DNS labels."""
+"""The kinds whose names are used as DNS labels, and where they are used."""

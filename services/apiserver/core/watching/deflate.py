@@ -14,7 +14,7 @@ from isal import isal_zlib
 from pybernetes.machinery.dataclass import dataclass
 
 LEVEL: Final = 1
-"""Higher levels take several times as long to save a few percent."""
+"""The compression level. Higher levels take several times as long to save a few percent."""
 
 _RAW: Final = -15
 _HEAD: Final = b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"
