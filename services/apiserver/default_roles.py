@@ -28,7 +28,7 @@ from .writing.transact import Transactor
 BATCH_SIZE = 60
 """Objects created per transaction; etcd allows at most 128 operations."""
 TRIES = 5
-"""Attempts, because another API server may create the same objects concurrently."""
+"""Maximum attempts, because another API server may create the same objects concurrently."""
 
 log = get_logger("roles")
 

@@ -39,7 +39,7 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 class LeaseReconciler:
-    """Keeps this server's record, and the endpoints that follow from all records."""
+    """Renews this API server's lease record and reconciles endpoints from all records."""
 
     def __init__(
         self, etcd: Etcd, bootstrap: Bootstrap, server: Endpoint, components: Mapping[str, Endpoint]

@@ -144,7 +144,8 @@ class Definitions:
         if status == tree.get("status"):
             return
         reserved = Names.of(status["acceptedNames"])
-        self._names.change(definition.group, reserved, 1)  # reserve them during the write
+        # reserve the CRD's names during the write
+        self._names.change(definition.group, reserved, 1)
         try:
             await self._write({**tree, "status": status})
         finally:
@@ -172,7 +173,8 @@ class Definitions:
         for entry in list(objects.select(paths.prefix(stored.resource), Selection())):
             if entry.key not in unreadable and "deletionTimestamp" not in entry.tree()["metadata"]:
                 await self._registry.delete_if_exists(stored, entry.namespace, entry.name, {})
-        self._caches.unreadable.check(stored.resource, "")  # retried until they are repaired
+        # retried until the unreadable objects are repaired
+        self._caches.unreadable.check(stored.resource, "")
 
     async def _set_condition(
         self, definition: Definition, condition: crd_finalizer.ConditionText

@@ -1,1 +1,1 @@
-"""API Priority and Fairness (APF): queues or rejects requests so that they cannot starve others."""
+"""API Priority and Fairness (APF): queues or rejects requests to prevent starvation."""

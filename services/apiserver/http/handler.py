@@ -170,7 +170,8 @@ class Handler:
     ) -> Answer:
         if path is None:
             return await self._document(request, user, route.access)
-        is_proxied = path.subresource == "proxy" and request.method == "OPTIONS"  # has no verb
+        # a proxied request with this method has no API verb
+        is_proxied = path.subresource == "proxy" and request.method == "OPTIONS"
         if not verb and not is_proxied:
             raise MethodNotAllowed(NOT_ALLOWED_TEXT)
         if verb != "watch" and path.subresource not in STREAMED:

@@ -99,7 +99,8 @@ async def _chunks(nodes: Nodes, node: str, request: pb.LogsRequest) -> AsyncGene
         call = agent.Logs(request, timeout=STREAM_S)
         try:
             if request.follow:
-                # A log may stay silent for long; send the response headers without waiting.
+                # A log may have no output for a long time; send the response headers without
+                # waiting.
                 await call.wait_for_connection()
                 yield b""
             async for chunk in call:

@@ -33,7 +33,7 @@ _VERBS: Final = {
     "OPTIONS": "OPTIONS",
 }
 _CALL_VERBS: Final = {"create": "POST", "update": "PUT"}
-"""The label of any other verb of a gRPC call is the verb in upper case."""
+"""Verb labels of gRPC calls; any other verb is labelled with its name in upper case."""
 _CALL_READS: Final = frozenset(("get", "list", "watch"))
 _OTHER: Final = "other"
 _CONNECTS: Final = frozenset(("attach", "exec", "portforward", "proxy"))
@@ -46,7 +46,7 @@ PATHS_MAX: Final = 4_000
 """Size of the cache of series by GET path."""
 
 Key = tuple[str, str, str, str, str, str, str]
-"""The values of LABELS, and of dry_run."""
+"""A series key: the values of LABELS and of dry_run."""
 
 
 class Series:
@@ -200,7 +200,8 @@ class Recording:
         if notes is not None and (notes.waited_s or notes.is_throttled):
             duration_s = max(0.0, duration_s - notes.waited_s)
             series.throttled += notes.is_throttled
-            notes.waited_s, notes.is_throttled = 0.0, False  # a later read may inherit the notes
+            # reset, since a later read may inherit the request notes
+            notes.waited_s, notes.is_throttled = 0.0, False
         series.sli_seconds.observe(duration_s)
 
 

@@ -102,7 +102,8 @@ class Renderer:
         return Response(200, body, JSON_TYPE)
 
     async def _table_of(self, listed: Listed) -> Json:
-        is_custom = isinstance(self._served, CustomResource)  # its columns may show any field
+        # a CRD's printer columns may show any field
+        is_custom = isinstance(self._served, CustomResource)
         read = orjson.loads if is_custom else _parse_except_managed_fields
         result = self._table([], listed.metadata)
         async for piece in self._pieces(listed):

@@ -23,7 +23,7 @@ _OPTIONS = {
         ("DELETE", "Delete"),
     )
 }
-"""The kind that an error about a request's options names."""
+"""The options kind to name in validation errors about a request's options."""
 _VALIDATIONS = ("", "Ignore", "Strict", "Warn")
 
 

@@ -45,10 +45,10 @@ if TYPE_CHECKING:
 AUDIT_ID = "Audit-Id"
 
 BODY_BYTES_MAX = 3 << 20
-"""As in Kubernetes: twice etcd's request size limit."""
+"""Maximum request body size: twice etcd's request size limit, as in Kubernetes."""
 
 GZIP_BYTES_MIN = 128 << 10
-"""Smaller responses cost more to compress than to send."""
+"""Minimum response size for gzip; smaller responses cost more to compress than to send."""
 
 JOINED_BYTES_MAX = 256 << 10
 """A list up to this size is sent in a single write."""

@@ -52,7 +52,7 @@ async def direct(host: str, port: int) -> AsyncGenerator[Connection, None]:
     """Connect to an address outside the cluster's nodes. Raises Unavailable, BadRequest."""
     address = ipaddress.ip_address(host)
     if address.is_loopback or address.is_link_local or address.is_multicast:
-        raise BadRequest("address not allowed")  # it would reach this machine
+        raise BadRequest("address not allowed")  # the address would reach the API server's own host
     try:
         reader, writer = await _connect(host, port)
     except OSError as error:

@@ -39,13 +39,13 @@ class ListOptions:
     limit: int = 0
     continue_: str = ""
     send_initial_events: bool | None = None
-    """For watches only; a list that has it is refused."""
+    """Valid only for watches; a list request that sets it is rejected."""
     message_bytes: float = inf
     """The size limit of the response. Pages end early to fit; an unpaged list is refused."""
 
     @property
     def page_bytes(self) -> float:
-        """A page ends with the object that reaches this size."""
+        """The page size limit in bytes; a page ends with the object that reaches it."""
         return self.message_bytes / PAGE_SHARE
 
 

@@ -34,7 +34,7 @@ _LABELLED: Final = msgspec.json.Decoder(_Labelled)
 
 
 class Encoding(Protocol):
-    """A wire encoding of objects: JSON in some API version, or protobuf."""
+    """Decodes only an object's labels, which is several times faster than a full parse."""
 
     @property
     def separator(self) -> bytes:

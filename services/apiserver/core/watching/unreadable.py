@@ -12,7 +12,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import StorageReadError, qualified
 
 KEYS_SHOWN_MAX: Final = 5
-"""Keys named in one error, which has to fit into gRPC's trailers."""
+"""Maximum number of keys named in one error, which must fit into gRPC trailers."""
 
 OPTION: Final = "ignoreStoreReadErrorWithClusterBreakingPotential"
 """The field of DeleteOptions that deletes an unreadable object."""

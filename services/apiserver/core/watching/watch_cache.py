@@ -27,7 +27,9 @@ PENDING_BYTES_MAX = 8 << 20
 
 
 class Delivery:
-    """An event as one type (ADDED, MODIFIED or DELETED), shared by the watchers that see it so."""
+    """An event with its type (ADDED, MODIFIED or DELETED), shared by all watchers that get that
+    type.
+    """
 
     __slots__ = ("_forms", "_frame", "entry", "previous", "type")
 
@@ -70,7 +72,7 @@ class Event:
 
     @property
     def size(self) -> int:
-        """The bytes that only the history retains: those of the old object."""
+        """The bytes retained only by the event history: the size of the old object."""
         return 0 if self.previous is None else len(self.previous.raw)
 
     def delivery_for(self, selection: Selection) -> Delivery | None:
@@ -123,7 +125,7 @@ class Watcher:
         self._bytes = 0
         self._is_finished = False
         self.wake = wake
-        """Called whenever the sender has something to do."""
+        """Callback that wakes the sender when events are pending or the watch state changes."""
 
     def offer(self, delivery: Delivery, revision: int) -> None:
         """Queue an event and wake the sender; terminate the watch if its queue is full."""

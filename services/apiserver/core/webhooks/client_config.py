@@ -23,7 +23,7 @@ class WebhookEndpoint:
     """Host and port, for error messages and the Host header."""
     path: str
     host: str
-    """Also the name to verify in the webhook's certificate."""
+    """The hostname, also used to verify the webhook's TLS certificate."""
     port: int
     namespace: str = ""
     """The Service's namespace; empty for a URL."""

@@ -21,7 +21,7 @@ FINALIZER_ORPHAN = "orphan"
 _POLICIES = ("Orphan", "Background", "Foreground")
 _JOBS = ("batch", "jobs")
 _ORPHANING = (_JOBS, ("", "replicationcontrollers"))
-"""These orphan their pods by default, as their v1 APIs always have."""
+"""Resources that orphan their pods by default, as their v1 APIs always have."""
 _NOT_WITH_UNSAFE = (
     *("dryRun", "propagationPolicy", "orphanDependents", "gracePeriodSeconds", "preconditions"),
 )

@@ -88,5 +88,5 @@ def _source_to_v1(kind: str, source: Any, member: str) -> Any:
         if (value := trees.at(source, path.format(member))) is not None
     }
     if kind == "object":
-        result.setdefault(f"{member}Value", "0")  # v1 cannot omit it
+        result.setdefault(f"{member}Value", "0")  # the value is required in v1
     return result

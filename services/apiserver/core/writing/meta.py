@@ -106,7 +106,7 @@ def check_version_is_named(new: Json, resource: Resource, strategy: Strategy, na
     """Raise Invalid if an update lacks a resourceVersion and the strategy requires one."""
     if strategy.needs_resource_version and not named_version(trees.members(new, "metadata")):
         cause = checks.invalid("metadata.resourceVersion", 0, "must be specified for an update")
-        # Kubernetes reports the plural here, as it lacks the kind.
+        # Kubernetes reports the plural resource name here, since the kind is not available.
         raise errors.invalid(replace(resource, kind=resource.plural), name, [cause])
 
 
