@@ -35,7 +35,7 @@ class Autoscaling:
     def __init__(self, load_milli: int) -> None:
         self.load_milli = load_milli
         self.truth = World(())
-        """Scales are read from the server, not from a cache."""
+        """The authoritative state: the scale subresource is read from the server, not a cache."""
         self._history = History()
 
     def __call__(self, view: View, hpa: HorizontalPodAutoscaler) -> Iterator[Action]:

@@ -20,7 +20,7 @@ from pybernetes.transport.http2 import Peer
 from pybernetes.transport.log import write_to
 
 CASES = 200
-"""Per seed; all seeds together take some seconds."""
+"""The number of cases per seed; all seeds together take a few seconds."""
 
 CORPUS = [
     b"GET /a?b=c HTTP/1.1\r\nHost: h\r\nAccept: */*\r\n\r\n",

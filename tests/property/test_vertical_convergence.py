@@ -47,7 +47,7 @@ class WorldWithAdmission(World):
 
 def reconcile_vpa(view: View, vpa: VerticalPodAutoscaler) -> Iterator[Action]:
     idle = Usage()
-    for day in range(30):  # a long history: the bounds are narrow
+    for day in range(30):  # a long usage history narrows the recommendation bounds
         idle = idle.with_cpu(0.0, view.now + timedelta(days=day))
     found = [pod for pod in view.all(Pod) if pods.is_active(pod)]
     checkpoints = {

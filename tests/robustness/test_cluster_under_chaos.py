@@ -1,4 +1,4 @@
-"""A short run of `make chaos`, and the proof that its checkers find bugs."""
+"""Runs `make chaos` briefly, and verifies that its checkers detect injected bugs."""
 
 import pytest
 

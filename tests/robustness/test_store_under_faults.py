@@ -18,7 +18,10 @@ from pybernetes.testing.robustness.run import Plan, Report, run
 SECONDS = 6.0
 
 SUCCESSES_MIN = 10
-"""The minimum for a meaningful run; a single member that is killed repeatedly serves few more."""
+"""The minimum number of successful operations for a meaningful run.
+
+A single member that is killed repeatedly barely exceeds it.
+"""
 
 pytestmark = [
     pytest.mark.needs("setpriv"),
@@ -57,7 +60,7 @@ async def test_store_upholds_its_guarantees_under_faults(
 
 
 async def test_single_member_upholds_its_guarantees_under_faults(tmp_path: Path) -> None:
-    seconds = 2 * SECONDS  # where processes start slowly, it is down most of the time
+    seconds = 2 * SECONDS  # on slow machines the member is restarting most of the time
     await run_and_check(
         Plan(members=1, seconds=seconds, faults=("kill", "pause", "term")), tmp_path
     )

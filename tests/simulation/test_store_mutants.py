@@ -167,7 +167,7 @@ def fails(seed: int) -> bool:
         causes: Any = failure.__cause__
         print(f"seed {seed}: {causes!r}")
         if causes.subgroup((Violation, snapshots.BrokenSnapshot)) is None:
-            raise  # a bug in this file
+            raise  # not a detected violation, so a bug in this test file
         return True
     finally:
         gc.collect()  # collect a failed run's open connections here, not in another test

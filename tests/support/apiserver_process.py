@@ -41,7 +41,10 @@ class ApiServerProcess:
     engine: str
     certificates: dict[str, TlsFiles] = field(default_factory=dict)
     disabled_plugins: str = "ServiceAccount"
-    """Pods need a default ServiceAccount, which nothing creates without a controller."""
+    """Admission plugins to disable.
+
+    ServiceAccount admission needs a default ServiceAccount, which only a controller creates.
+    """
     flags: tuple[str, ...] = ()
     """Additional API server flags."""
     store_flags: tuple[str, ...] = field(default=(), kw_only=True)
@@ -238,7 +241,7 @@ class ApiServerProcess:
             (f"/api/v1/namespaces/{name}/serviceaccounts", "default"),
         ):
             status, body = self.request("POST", path, {"metadata": {"name": object_name}})
-            assert status in (201, 409), body  # it may already exist
+            assert status in (201, 409), body  # the object may already exist
 
     @contextmanager
     def watch(self, path: str, timeout_s: float = 10) -> Iterator[Iterator[tuple[str, Any]]]:

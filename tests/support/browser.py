@@ -19,7 +19,7 @@ _FLAGS = ("--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 1
 
 @contextmanager
 def chromium() -> Iterator[Browser]:
-    """Run the Chromium of the PATH. Meanwhile this thread cannot call `asyncio.run`."""
+    """Run Chromium from the PATH. While it runs, this thread cannot call `asyncio.run`."""
     expect.set_options(timeout=WAIT_MS)
     with (
         sync_playwright() as playwright,
@@ -45,7 +45,7 @@ def signed_in(browser: Browser, console: Console) -> Iterator[BrowserContext]:
 
 @contextmanager
 def checked_tab(profile: BrowserContext, origin: str) -> Iterator[Page]:
-    """Yield a tab that must have no script error, no CSP violation and no request elsewhere."""
+    """Yield a tab, asserting no script errors, CSP violations or external requests."""
     problems: list[str] = []
     urls: list[str] = []
     with profile.new_page() as page:

@@ -1,4 +1,4 @@
-"""Runs `pybernetes console` for a test, and speaks its protocol as the page does."""
+"""Runs `pybernetes console` for a test, with a client for its WebSocket protocol."""
 
 import asyncio
 import itertools
@@ -49,7 +49,7 @@ class Console:
 def running_console(
     *arguments: str | Path, program: Sequence[str | Path] = (PYBERNETES,)
 ) -> Iterator[Console]:
-    """Run the command on a free port for a block; it must then exit cleanly on SIGTERM."""
+    """Run the console on a free port as a context manager; assert a clean exit on SIGTERM."""
     command = [*program, "console", "--no-browser", "--port=0", *arguments]
     with subprocess.Popen(
         command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True
@@ -112,13 +112,16 @@ class Page:
         return value
 
     async def until_connected(self, connected: bool) -> str:
-        """Wait for this state of the API server; return its message."""
+        """Wait for the given API server connection state; return its message."""
         while (state := await self.reply(None))["connected"] != connected:
             pass
         return str(state["message"])
 
     async def reply(self, id: int | None) -> Json:
-        """Return the next reply on a channel, or the next without one. One task may wait."""
+        """Return the next reply on a channel, or the next channel-less reply.
+
+        Only one task may wait.
+        """
         async with asyncio.timeout(WAIT_S):
             while not self._unread[id]:
                 reply = await self.ws.receive_json()

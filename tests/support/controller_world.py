@@ -33,11 +33,11 @@ from pybernetes.services.controller.core.actions import (
 from pybernetes.services.controller.core.ownership import adoption_patch
 
 ROUNDS_MAX = 300
-"""A world that has not converged after this many rounds never will."""
+"""The maximum number of reconcile rounds before the simulation counts as not converging."""
 NAMESPACE = "default"
 
 ObjectKey = tuple[str, str]
-"""Plural and name: everything is in one namespace."""
+"""The resource plural and the object name; all objects share one namespace."""
 
 
 class Conflict(Exception):

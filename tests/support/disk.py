@@ -304,7 +304,7 @@ class SimThread:
         return work(*args)
 
     is_fast = False
-    """Never run I/O inline: faults are injected into jobs on the thread."""
+    """Disables inline I/O, because faults are injected into jobs on the thread."""
 
     def run_inline(self, work: Callable[..., T], *args: object) -> T:
         """Run a job immediately, on the event loop."""

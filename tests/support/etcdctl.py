@@ -60,17 +60,17 @@ class Background:
         return self._lines.get(timeout=LINE_S).rstrip("\n")
 
     def write_stdin(self, text: str) -> None:
-        """Write to its stdin."""
+        """Write to the process's stdin."""
         assert self._process.stdin is not None
         self._process.stdin.write(text)
         self._process.stdin.flush()
 
     def end(self) -> None:
-        """Stop it with SIGTERM and record its remaining output."""
+        """Stop the process with SIGTERM and record its remaining output."""
         self._end(signal.SIGTERM)
 
     def kill(self) -> None:
-        """Stop it with SIGKILL and record its remaining output."""
+        """Stop the process with SIGKILL and record its remaining output."""
         self._end(signal.SIGKILL)
 
     def _end(self, number: int) -> None:

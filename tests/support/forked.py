@@ -59,7 +59,8 @@ class Forked:
     def send_signal(self, number: int) -> None:
         """Send a signal, unless the program is known to have exited."""
         if self.poll() is None:
-            with suppress(ProcessLookupError):  # it has just exited; `wait` returns the code
+            # the process has just exited; `wait` returns its exit code
+            with suppress(ProcessLookupError):
                 os.kill(self.pid, number)
 
     def kill(self) -> None:

@@ -34,7 +34,7 @@ OWNER: Final = "Ingress default/shop"
 GET: Final = b"GET / HTTP/1.1\r\nHost: shop\r\n\r\n"
 OK: Final = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 TIMEOUT_S: Final = 50.0
-"""Then all tasks are cancelled: uvloop swallows the exception of pytest-timeout."""
+"""The timeout after which all tasks are cancelled; uvloop swallows pytest-timeout's exception."""
 
 
 def target(service: str = "web", **fields: Any) -> model.Target:
@@ -84,11 +84,11 @@ class Wire:
         return x509.load_der_x509_certificate(der).subject.rfc4514_string().removeprefix("CN=")
 
     async def head(self) -> list[str]:
-        """Return the lines of the next head."""
+        """Read the next HTTP message head and return its lines."""
         return (await self.reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")[:-2]
 
     async def message(self) -> tuple[list[str], bytes]:
-        """Return the next head and its body. Trailers are appended to the head."""
+        """Return the next HTTP message's head and body. Trailers are appended to the head."""
         head, body = await self.head(), b""
         fields = dict(line.lower().split(": ", 1) for line in head[1:])
         if "transfer-encoding" not in fields:
@@ -159,14 +159,14 @@ class Lab:
         self.listen(model.Listener(hosts=(model.VirtualHost(hostname="", rules=rules),)))
 
     def listen(self, *listeners: model.Listener, is_tls: bool = False) -> None:
-        """Serve listeners."""
+        """Configure the gateway with these listeners."""
         port = model.Port(
             owner="test", number=80, addresses=(self.address,), is_tls=is_tls, listeners=listeners
         )
         self.server.apply("test", [port])
 
     async def endpoints(self, service: str, *ports: int) -> None:
-        """Make these ports of the loopback address the endpoints of a Service."""
+        """Set a Service's endpoints to these loopback ports."""
         ports_by_name = {f"{service}-{port}": port for port in ports}
         labels = {"kubernetes.io/service-name": service}
         for name, port in ports_by_name.items():
@@ -192,7 +192,8 @@ class Lab:
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self._wires.append(Wire(reader, writer))
             backend.accepted.put_nowait(self._wires[-1])
-            if not backend.server.is_serving():  # it was accepted just before the close
+            # the connection was accepted just before the server closed
+            if not backend.server.is_serving():
                 writer.transport.abort()
 
         backend.server = await asyncio.start_server(accept, HOST, 0, ssl=context)
@@ -248,7 +249,7 @@ async def gateway_lab(**limits: Any) -> AsyncIterator[Lab]:
             except* _Stop:
                 pass
 
-        running = asyncio.ensure_future(run())  # a fixture's two halves run in different tasks
+        running = asyncio.ensure_future(run())  # fixture setup and teardown run in different tasks
         watchdog = asyncio.get_running_loop().call_later(TIMEOUT_S, _cancel_tasks)
         try:
             yield await ready

@@ -49,7 +49,7 @@ class ImageRegistry(HttpServer):
         self.breaks_after = 0
         """The number of bytes after which each blob response is cut off; 0 disables the fault."""
         self.resumes: Event | None = None
-        """If set, the response instead stalls at that point until this event is set."""
+        """If set, a blob response stalls at `breaks_after` bytes until this event is set."""
         self.requests: list[ReceivedRequest] = []
 
     @property

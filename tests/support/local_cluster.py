@@ -35,7 +35,7 @@ class LocalCluster:
     api_port: int = field(default_factory=free_port)
     simulated_nodes: int = 0
     transport: str = ""
-    """Empty for the default of `up`."""
+    """The transport; empty selects the default of `pybernetes up`."""
     images: str = "never"
 
     @classmethod

@@ -20,7 +20,7 @@ QUOTA_BYTES = 8 << 30
 
 @dataclass(slots=True)
 class EtcdMember:
-    """One member and its process, if it runs."""
+    """An etcd member and its process, if running."""
 
     name: str
     directory: Path

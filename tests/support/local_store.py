@@ -29,7 +29,7 @@ POLL_S = 0.05
 
 @dataclass(slots=True)
 class Member:
-    """One member and its process, if it runs."""
+    """A store member and its process, if running."""
 
     name: str
     directory: Path

@@ -1,4 +1,4 @@
-"""etcdctl's get, put, txn, lease and watch print the same for our store as for Debian's etcd."""
+"""etcdctl get, put, txn, lease and watch give the same output on our store as on Debian's etcd."""
 
 from collections.abc import Iterator
 

@@ -76,7 +76,8 @@ def test_repeated_controller_kills_neither_lose_nor_duplicate_pods(
     with cluster.watch("get", "pods", "--watch-only", "-o", "name") as started:
         apply(cluster, *everything)
         for number in range(1, KILLS + 1):
-            started.read_until(lambda _: True)  # the controller has started on the last change
+            # the controller has begun reconciling the last change
+            started.read_until(lambda _: True)
             cluster.kill("controller", signal.SIGKILL)
             # scale every round, and change the template every second round
             size, version = 1 + number % 3, number // 2

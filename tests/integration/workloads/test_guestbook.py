@@ -20,7 +20,7 @@ MANIFEST = ROOT / "examples" / "guestbook.yaml"
 
 pytestmark = pytest.mark.timeout(240)
 on_one_runtime = pytest.mark.parametrize("cluster", ["process"], indirect=True)
-"""For control plane tests, which do not depend on the runtime."""
+"""Limits control plane tests to one runtime, because they do not depend on it."""
 
 
 @pytest.fixture

@@ -25,7 +25,10 @@ while os.path.exists("{busy}"):
     pass
 time.sleep(0 if is_busy else 900)
 """
-"""Exits when the busy file is removed. The restarted container is idle and has no CPU usage yet."""
+"""A script that exits when the busy file is removed.
+
+The restarted container is idle and has no CPU usage yet.
+"""
 WEB = """
 apiVersion: apps/v1
 kind: Deployment

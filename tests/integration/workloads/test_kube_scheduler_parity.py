@@ -1,6 +1,4 @@
-"""Given the same nodes and pods, our scheduler decides as kube-scheduler does, with the same
-reasons.
-"""
+"""Our scheduler matches kube-scheduler's decisions and reasons for the same nodes and pods."""
 
 from collections.abc import Iterator
 from random import Random

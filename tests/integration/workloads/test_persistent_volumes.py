@@ -117,7 +117,7 @@ def test_local_path_pv_is_provisioned_and_deleted_with_its_pvc(pyb: Pyb) -> None
     pyb.delete("pvc", "data")
     pyb.settle()
     assert pyb.get(PersistentVolumeClaim, "data").metadata.deletion_timestamp is not None
-    assert path.is_dir()  # the pod still uses it
+    assert path.is_dir()  # the pod still uses the volume
     pyb.delete("pod", "web")
     pyb.settle()
     for kind, name in (("pvc", "data"), ("pvc", "web-scratch"), ("pv", pv.metadata.name)):
@@ -139,7 +139,7 @@ def test_pv_deleted_before_its_pvc_honors_the_reclaim_policy(pyb: Pyb, policy: s
     pyb.apply(storage_class, claim("data", storageClassName=name))
     pv_name = pyb.wait(
         PersistentVolumeClaim, "data", is_bound
-    ).spec.volume_name  # binds without a pod
+    ).spec.volume_name  # the PVC binds without a pod
     pyb.apply(pod("web", "data"))
     pyb.wait(Pod, "web", "Ready")
     local = pyb.get(PersistentVolume, pv_name).spec.local
@@ -208,7 +208,7 @@ def test_pvc_waits_for_an_external_provisioner(pyb: Pyb, tmp_path: Path) -> None
     node = annotations["volume.kubernetes.io/selected-node"]
     ref = {"kind": "PersistentVolumeClaim", "namespace": pyb.namespace, "name": "data"}
     ref["uid"] = data.metadata.uid
-    # as the external provisioner would
+    # act as the external provisioner
     pyb.apply(volume(name, storageClassName=name, claimRef=ref, hostPath={"path": str(tmp_path)}))
     assert pyb.wait(Pod, "web", "Ready").spec.node_name == node
 

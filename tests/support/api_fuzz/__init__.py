@@ -1,4 +1,4 @@
 """An API fuzzer for a live API server, driven by the server's OpenAPI document.
 
-`python -m tests.support.api_fuzz --seconds 600 --seed 3` runs them for long.
+For a long run: `python -m tests.support.api_fuzz --seconds 600 --seed 3`.
 """

@@ -24,7 +24,7 @@ WATCH_S: Final = "1"
 _STREAMS: Final = ("/exec", "/attach", "/portforward")
 _NAMELESS: Final = "authorization.k8s.io"
 _EXCLUDED: Final = ("/apis/networking.k8s.io/v1/servicecidrs", "delete")
-"""Never fuzzed: without a ServiceCIDR no Service could be created."""
+"""Paths that are never fuzzed: without a ServiceCIDR no Service could be created."""
 
 
 @dataclass(frozen=True, slots=True)

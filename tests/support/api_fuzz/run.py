@@ -28,10 +28,10 @@ PROBLEMS_MAX = 20
 """A client stops after this many problems."""
 
 UNAVAILABLE = (502, 503, 504)
-"""Expected for requests that are proxied to a node, since no node exists."""
+"""Status codes expected for requests that are proxied to a node, since no node exists."""
 
 _TOO_NEW = b"ResourceVersionTooLarge"
-"""Also expected: a read at a future resourceVersion times out."""
+"""The expected error when a read at a future resourceVersion times out."""
 
 UPSTREAM_500S = (
     "This pod has more than one PodDisruptionBudget",

@@ -5,7 +5,7 @@ from random import Random
 from typing import Any, Final
 
 NAMES: Final = ("one", "two", "three", "web", "kube-root-ca.crt", "default")
-"""Few names, so that requests hit each other's objects."""
+"""A small pool of names, so that requests operate on the same objects."""
 
 NAMESPACES: Final = ("fuzz", "fuzz", "fuzz", "default", "none-such")
 

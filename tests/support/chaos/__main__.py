@@ -1,4 +1,4 @@
-"""Run chaos seeds one after the other; keep the logs of each that fails."""
+"""Runs chaos seeds sequentially and keeps the logs of failed runs."""
 
 import argparse
 import shutil
@@ -26,7 +26,7 @@ SHOWN_MAX = 5
 def main() -> int:
     """Return 0 if nothing crashed and all invariants held or, with --plant, the bug was found."""
     arguments = _parser().parse_args()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cluster is removed
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up the cluster on SIGTERM
     results, failed = [], []
     planted = (arguments.plant,) if arguments.plant else ()
     if arguments.runtime == "docker" and (missing := unmet("docker")):

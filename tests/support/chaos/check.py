@@ -14,7 +14,7 @@ INDEX = "batch.kubernetes.io/job-completion-index"
 
 
 def acknowledged_writes_stay(history: History) -> Iterator[str]:
-    """Invariant I1."""
+    """Check I1: acknowledged writes are never lost, and revisions only increase."""
     for name in history.stale_reads:
         yield f"ConfigMap {name} was not found right after its create"
     for write in history.writes:
@@ -29,7 +29,7 @@ def acknowledged_writes_stay(history: History) -> Iterator[str]:
 
 
 def watches_are_complete(history: History) -> Iterator[str]:
-    """Invariant I2."""
+    """Check I2: a watch delivers every revision exactly once and in order."""
     for log in (*history.configmaps, *history.pods):
         for before, after in pairwise((log.start, *log.revisions)):
             if after <= before:
@@ -42,35 +42,35 @@ def watches_are_complete(history: History) -> Iterator[str]:
 
 
 def one_leader_per_term(history: History) -> Iterator[str]:
-    """Invariant I3."""
+    """Check I3: each Raft term has at most one leader."""
     for term, leaders in sorted(history.leaders.items()):
         if len(leaders) > 1:
             yield f"term {term} had {len(leaders)} leaders"
 
 
 def node_name_is_written_once(history: History) -> Iterator[str]:
-    """Invariant I4."""
+    """Check I4: a pod's `nodeName` is written once."""
     for name, old, new in _changes(history, lambda pod: pod["spec"].get("nodeName", "")):
         if old:
             yield f"pod {name} moved from {old} to {new or 'no node'}"
 
 
 def containers_run_once(history: History) -> Iterator[str]:
-    """Invariant I5."""
+    """Check I5: no two running containers have the same pod UID and name."""
     for event, uid in history.witnessed:
         if event == "container-twice":
             yield f"two containers of pod {uid} ran at the same time"
 
 
 def ordinals_run_once(history: History) -> Iterator[str]:
-    """Invariant I6."""
+    """Check I6: a StatefulSet ordinal never has two running pods."""
     for event, name in history.witnessed:
         if event == "ordinal-twice":
             yield f"two pods named {name} ran at the same time"
 
 
 def nothing_is_orphaned(history: History) -> Iterator[str]:
-    """Invariant I7."""
+    """Check I7: every container has a pod, and no object has a deleted owner."""
     state = history.last
     uids = {each["metadata"]["uid"] for each in state.objects}
     for uid in sorted(state.containers - uids):
@@ -82,7 +82,7 @@ def nothing_is_orphaned(history: History) -> Iterator[str]:
 
 
 def everything_converges(history: History) -> Iterator[str]:
-    """Invariant I8."""
+    """Check I8: the cluster converges once faults stop."""
     state = history.last
     yield from (f"waiting for {each}" for each in state.unready)
     for each in state.objects:
@@ -96,19 +96,19 @@ def everything_converges(history: History) -> Iterator[str]:
 
 
 def only_ready_endpoints_get_traffic(history: History) -> Iterator[str]:
-    """Invariant I9."""
+    """Check I9: the proxy sends traffic only to ready endpoints."""
     if NEVER_READY in history.versions:
         yield "a request reached a pod that was never ready"
 
 
 def replicas_agree(history: History) -> Iterator[str]:
-    """Invariant I10."""
+    """Check I10: all store members have the same hash at the same revision."""
     if len(set(history.last.hashes.values())) > 1:
         yield f"compacted revisions and hashes differ: {history.last.hashes}"
 
 
 def work_succeeds_once(history: History) -> Iterator[str]:
-    """Invariant I11."""
+    """Check I11: no Job index succeeds twice, and no `restartPolicy: Never` container restarts."""
     succeeded: dict[tuple[str, str], set[str]] = {}
     for pod in _pod_states(history):
         meta = pod["metadata"]
@@ -125,14 +125,14 @@ def work_succeeds_once(history: History) -> Iterator[str]:
 
 
 def terminal_phases_are_final(history: History) -> Iterator[str]:
-    """Invariant I12."""
+    """Check I12: the pod phases Succeeded and Failed are final."""
     for name, old, new in _changes(history, lambda pod: pod["status"].get("phase", "")):
         if old in TERMINAL:
             yield f"pod {name} went from {old} to {new}"
 
 
 def down_leaves_nothing(history: History) -> Iterator[str]:
-    """Invariant I13."""
+    """Check I13: `down` leaks no process, interface, route or mount."""
     yield from (f"left after down: {each[:200]!r}" for each in history.leftovers)
 
 

@@ -19,7 +19,7 @@ class Write:
 
 @dataclass(slots=True)
 class WatchLog:
-    """A watch from one list until Gone, across any number of reconnects."""
+    """The events of one watch, from the initial list until 410 Gone, across reconnects."""
 
     start: int
     listed: list[Json]
@@ -28,7 +28,7 @@ class WatchLog:
 
     @property
     def revisions(self) -> list[int]:
-        """The revisions of the events, as they arrived."""
+        """The revisions of the events, in arrival order."""
         return [int(each["metadata"]["resourceVersion"]) for each in self.events]
 
     @property
@@ -46,11 +46,11 @@ class State:
     unready: list[str] = field(default_factory=list)
     """Components that the supervisor waits for, and requests that still fail."""
     containers: set[str] = field(default_factory=set)
-    """The pod UIDs of the witness containers that run."""
+    """The pod UIDs of the running witness containers."""
     guestbook: list[str] | None = None
     """The guestbook's entries; None if they could not be read."""
     hashes: dict[str, tuple[int, int]] = field(default_factory=dict)
-    """By store member: its compacted revision, and its hash at one common revision."""
+    """The compacted revision and the hash at a common revision, keyed by store member."""
     allows_job_backoff: bool = False
     """Whether a Job with failed pods may be incomplete: it waits 10 s or more to replace them."""
 
@@ -73,7 +73,7 @@ class History:
     configmaps: list[WatchLog] = field(default_factory=list)
     pods: list[WatchLog] = field(default_factory=list)
     leaders: dict[int, set[int]] = field(default_factory=dict)
-    """By Raft term, the members that were reported as its leader."""
+    """The members reported as leader, keyed by Raft term."""
     witnessed: list[tuple[str, str]] = field(default_factory=list)
     """Reports from witness containers: an event and a pod's UID or name."""
     last: State = field(default_factory=State)

@@ -50,9 +50,9 @@ class Load:
         self._revision = 0
         self.url = f"http://{spec.node_ip(1)}:{NODE_PORT}"
         self.jobs = 0
-        """How many Jobs have completed."""
+        """The number of completed Jobs."""
         self.rollouts = {"guestbook": 0, workload.STATEFULSET: 0}
-        """How many rollouts have completed."""
+        """The number of completed rollouts per workload."""
         self.warmed_up = asyncio.Event()
         """Set once a Job and a rollout of each workload have completed."""
 
@@ -89,7 +89,8 @@ class Load:
         self._history.versions.add(response["version"])
 
     async def _post_entry(self) -> None:
-        entry = f"{next(self._numbers):013}"  # 16 bytes in its file: a full disk cannot tear a line
+        # each line is 16 bytes, so a full disk cannot cause a torn write
+        entry = f"{next(self._numbers):013}"
         await fetch(self._http, f"{self.url}/entries", entry.encode())
         self._history.entries.append(entry)
 

@@ -1,4 +1,4 @@
-"""Records what the cluster does: watches, the store's leaders, and its state after the faults."""
+"""Records a cluster's watch events, Raft leaders and final state after the faults."""
 
 import asyncio
 from collections.abc import Coroutine
@@ -34,7 +34,9 @@ KINDS = (
     *(Pod, ConfigMap, EndpointSlice, ControllerRevision, ReplicaSet),
     *(Job, StatefulSet, Deployment, Service, Node),
 )
-"""Dependents before their owners, so that a new dependent's owner is in the state, too."""
+"""Resources in listing order: dependents come first, so that a new dependent's owner is also
+listed.
+"""
 RETRY_S = 0.1
 LEADER_INTERVAL_S = 0.25
 
@@ -114,7 +116,9 @@ class Observer:
         ]
 
     async def _hashes(self) -> dict[str, tuple[int, int]]:
-        """Hash every member at the newest acknowledged write; one that lags behind refuses."""
+        """Hash each member's store at the latest acknowledged write; a lagging member returns an
+        error.
+        """
         revision = max((each.revision for each in self._history.writes), default=1)
         hashes = {}
         for name, store in self._stores.items():

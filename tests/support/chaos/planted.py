@@ -1,7 +1,7 @@
-"""`pybernetes` with planted bugs, one for each invariant: the chaos checkers must find them.
+"""Runs `pybernetes` with injected bugs, one per invariant, to validate the chaos checkers.
 
-`python -m tests.support.chaos.planted I1,I4 up ...` patches the code before the supervisor
-forks the services from it.
+`python -m tests.support.chaos.planted I1,I4 up ...` patches the code before the supervisor forks
+the services from it.
 """
 
 import sys
@@ -16,7 +16,7 @@ from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 
 Function = Callable[..., Any]
 BUGS: dict[str, tuple[str, Function]] = {}
-"""By invariant: the `module:function` to patch, and its replacement."""
+"""The `module:function` to patch and its replacement, keyed by invariant."""
 
 _calls = count()
 
@@ -33,7 +33,7 @@ def bug(invariant: str, target: str) -> Callable[[Function], Function]:
 
 @bug("I1", "services.apiserver.servicers.objects:ObjectsServicer.Create")
 async def acknowledge_without_storing(create: Function, self: Any, request: Any, call: Any) -> Any:
-    """Every fifth ConfigMap of the load is a dry run."""
+    """Turn every fifth ConfigMap create of the load into a dry run."""
     if b'"write-' in request.object and next(_calls) % 5 == 0:
         request.options.dry_run = True
     return await create(self, request, call)
@@ -56,7 +56,7 @@ def everybody_leads(leader_id: Function, self: Any) -> Any:
 
 @bug("I4", "services.store.core.mvcc:Mvcc.put")
 def move_finished_pods(put: Function, self: Any, key: bytes, value: bytes, lease: int = 0) -> Any:
-    """A pod that has succeeded is stored with another node."""
+    """Change the `nodeName` of a succeeded pod when it is stored."""
     if b'"phase":"Succeeded"' in value:
         value = value.replace(b'"nodeName":"node-1"', b'"nodeName":"node-2"')
     return put(self, key, value, lease)
@@ -73,7 +73,7 @@ async def start_twice(start: Function, self: Any, uid: str, run: Any) -> None:
 
 @bug("I6", "services.apiserver.servicers.objects:ObjectsServicer.Delete")
 async def delete_without_grace(delete: Function, self: Any, request: Any, call: Any) -> Any:
-    """A StatefulSet's pod is gone from the API before its container has stopped."""
+    """Remove a StatefulSet's pod from the API before its container has stopped."""
     if request.ref.name.startswith("members-"):
         request.options = b'{"gracePeriodSeconds": 0}'
     return await delete(self, request, call)
@@ -99,7 +99,7 @@ def ignore_readiness(_is_ready: Function, _conditions: Any) -> bool:
 
 @bug("I10", "services.store.core.mvcc:Mvcc.put")
 def diverge(put: Function, self: Any, key: bytes, value: bytes, lease: int = 0) -> Any:
-    """One member stores other bytes for the load's ConfigMaps."""
+    """Make one store member write different bytes for the load's ConfigMaps."""
     if "--name=store-3" in sys.argv and b"/write-" in key:
         value = value.replace(b'"payload"', b'"PAYLOAD"')
     return put(self, key, value, lease)
@@ -107,7 +107,7 @@ def diverge(put: Function, self: Any, key: bytes, value: bytes, lease: int = 0) 
 
 @bug("I11", "services.controller.core.batch.job:_pending_indexes")
 def repeat_an_index(pending: Function, job: Any, busy: Any, counts: Any, missing: int) -> Any:
-    """The Job controller once starts index 0 again after it has succeeded."""
+    """Make the Job controller rerun index 0 once after it has succeeded."""
     if any(first == 0 for first, _ in counts.completed_indexes) and next(_calls) == 0:
         return iter((0,))
     return pending(job, busy, counts, missing)
@@ -123,11 +123,11 @@ def revive_pods(put: Function, self: Any, key: bytes, value: bytes, lease: int =
 
 @bug("I13", "cluster.cleanup:clean")
 def leave_pods_running(_clean: Function, *_arguments: Any) -> None:
-    """`down` stops the services only."""
+    """Make `down` stop only the services and leave the pods running."""
 
 
 def plant(invariant: str) -> None:
-    """Replace the function that a bug names."""
+    """Inject a bug by patching its target function."""
     target, replacement = BUGS[invariant]
     module, _, path = target.partition(":")
     *classes, name = path.split(".")
@@ -148,7 +148,7 @@ def _bound(replacement: Function, original: Function) -> Function:
 
 
 def main() -> int:
-    """Plant the bugs that the first argument names, and run `pybernetes` with the others."""
+    """Inject the bugs named by the first argument; pass the remaining arguments to `pybernetes`."""
     for invariant in sys.argv[1].split(","):
         plant(invariant)
     return cli.main(sys.argv[2:])

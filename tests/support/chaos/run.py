@@ -35,7 +35,7 @@ from .observer import Observer
 
 WARM_UP_S = 120.0
 JOB_BACKOFF_S = 170.0
-"""Enough for an index that has failed five times in a row."""
+"""The Job backoff allowance, sufficient for an index that has failed five times in a row."""
 POLL_S = 0.25
 
 
@@ -49,9 +49,9 @@ class Plan:
     stall_s: float = STALL_S
     """How long the cluster may make no progress towards convergence, after the last fault."""
     planted: tuple[str, ...] = ()
-    """Bugs to plant in the cluster's code, each named after the invariant that it breaks."""
+    """Bugs to inject into the cluster's code, each named after the invariant that it violates."""
     transport: str = ""
-    """Empty for the default of `up`."""
+    """The transport; empty selects the default of `pybernetes up`."""
 
     @property
     def command(self) -> tuple[str, ...]:
@@ -73,13 +73,16 @@ class Result:
     history: History = field(default_factory=History)
     outcomes: list[Outcome] = field(default_factory=list)
     converged_s: float | None = None
-    """Seconds from the last fault; None if it did not converge in time."""
+    """The convergence time in seconds after the last fault; None on timeout."""
     jobs: int = 0
     rollouts: int = 0
 
 
 def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
-    """Run in an empty directory, which holds the cluster's logs afterwards. Raises ClusterError."""
+    """Run the chaos test in an empty directory, which keeps the cluster's logs.
+
+    Raises ClusterError.
+    """
     result, disk, witness = Result(), directory / "disk", directory / "witness"
     witness.mkdir()
     if plan.runtime == "docker":
@@ -143,7 +146,7 @@ async def _warm_up(load: Load, history: History) -> bool:
         async with asyncio.timeout(WARM_UP_S):
             await load.warmed_up.wait()
     for requests in (history.api_requests, history.http_requests, history.connects):
-        requests.clear()  # those that failed while the guestbook started do not count
+        requests.clear()  # ignore requests that failed during guestbook startup
     return load.warmed_up.is_set()
 
 

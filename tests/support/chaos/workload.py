@@ -120,7 +120,7 @@ def witnessed(witness: Path) -> list[tuple[str, str]]:
 
 
 def running_containers(witness: Path) -> set[str]:
-    """Return the pod UIDs of the witnesses that run."""
+    """Return the pod UIDs of the running witness containers."""
     found = set()
     for path in witness.glob("container.*"):
         with path.open("rb") as file:

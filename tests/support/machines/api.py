@@ -21,7 +21,7 @@ FAILURES = (OSError, aiohttp.ClientError)
 
 
 class Api:
-    """Acts as the cluster's administrator."""
+    """An API client authenticated as the cluster administrator."""
 
     def __init__(self, http: aiohttp.ClientSession) -> None:
         self._http = http
@@ -33,14 +33,15 @@ class Api:
         data = None if body is None else orjson.dumps(body)
         async with self._http.request(method, _url(machine, path), data=data, headers=headers) as r:
             content = await r.read()
-            r.reason = content.decode(errors="replace")  # for the error's message
+            # include the response body in the error message
+            r.reason = content.decode(errors="replace")
             r.raise_for_status()
             return orjson.loads(content)
 
     async def watch(
         self, machine: Machine, path: str, revision: int, silence_s: float
     ) -> AsyncIterator[Any]:
-        """Yield the events after a revision, until the server is silent for too long."""
+        """Yield watch events after a revision, until the read timeout expires."""
         async with self._http.get(
             _url(machine, f"{path}?watch=true&resourceVersion={revision}"),
             timeout=aiohttp.ClientTimeout(sock_connect=silence_s, sock_read=silence_s),

@@ -1,4 +1,4 @@
-"""Run chaos seeds on several machines, one after the other; keep the disks of each that fails."""
+"""Runs multi-machine chaos seeds sequentially and keeps the disks of failed runs."""
 
 import argparse
 import os
@@ -29,7 +29,7 @@ SHOWN_MAX = 5
 def main() -> int:
     """Return 0 if all checks passed, or, with --plant, if the bug was found."""
     arguments = _parser().parse_args()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the disks are removed
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # clean up the disks on SIGTERM
     os.environ["PATH"] = f"{CLIENTS}{os.pathsep}{os.environ['PATH']}"
     etcd = ("etcd", "etcdctl") if arguments.store == ETCD else ()
     if missing := unmet("root", "ip", "nft", "kubectl", "busybox", *etcd):
