@@ -69,7 +69,9 @@ class Rest:
         self._access = access
         self._timeout_s = timeout_s
         self._sessions: list[aiohttp.ClientSession] = []
-        """The last is the current one; earlier ones may still have streams."""
+        """HTTP sessions, with the current one last; earlier sessions may still have open
+        streams.
+        """
         self._context: ssl.SSLContext | None = None
         self._version: object = None
 

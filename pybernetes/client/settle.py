@@ -56,7 +56,7 @@ class Round:
     """The work that components still had pending at the timeout."""
 
     def busy_since(self, before: "Round") -> dict[str, tuple[str, ...]]:
-        """Return the pending work by component, or else those that wrote since `before`."""
+        """Return pending work by component, or else the components that wrote since `before`."""
         return dict(self.left) or {
             name: ("keeps writing",)
             for name, writes in self.writes.items()

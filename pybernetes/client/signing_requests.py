@@ -16,11 +16,11 @@ WAIT_S: Final = 900.0
 
 
 class Refused(Exception):
-    """The request will never get a certificate; the message says why."""
+    """The CSR was denied or failed permanently; the message gives the reason."""
 
 
 class ByClient:
-    """Requests certificates as a client that already has one."""
+    """Requests certificates using an existing client certificate."""
 
     def __init__(self, client: ObjectsClient) -> None:
         self._client = client

@@ -58,7 +58,7 @@ def _owner_of_nearest(path: Path) -> int:
 
 
 class _CachingLoader(machinery.SourceFileLoader):
-    """Keeps one file per module name, valid for the source whose hash it starts with."""
+    """Caches one bytecode file per module name, validated by a leading source hash."""
 
     def __init__(self, name: str, path: str, *, directory: int) -> None:
         super().__init__(name, path)

@@ -17,7 +17,10 @@ DEFAULT = "default"
 """The cluster that is used without --name. Its data directory is the home directory itself."""
 
 IN_DOCKER = "in-docker.json"
-"""Names a cluster's container. It replaces cluster.json, so `load` refuses the directory."""
+"""The file that names a cluster's container.
+
+It replaces cluster.json, so `load` rejects the directory.
+"""
 MIRROR = "container"
 """For a cluster in Docker, the directory with a copy of the container's cluster.json."""
 
@@ -31,7 +34,7 @@ class Found:
     name: str
     directory: Path
     spec: ClusterSpec | None
-    """None: its cluster.json cannot be read."""
+    """The cluster's spec; None if its cluster.json is unreadable."""
     supervisor: int | None
     """The supervisor's pid; None if it is not running."""
 

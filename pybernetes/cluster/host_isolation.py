@@ -23,7 +23,7 @@ _LOGIN: Final = re.compile(r"/user\.slice/user-(\d+)\.slice/(session-|user@)")
 
 
 def namespace_restriction() -> Restriction | None:
-    """Return why this user cannot have the namespaces of images, volumes and pod networks."""
+    """Return why this user cannot create the namespaces for images, volumes and pod networks."""
     return namespaces.restriction(network=True)
 
 

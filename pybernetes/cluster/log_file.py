@@ -8,7 +8,7 @@ from typing import Any
 SIZE_BYTES_MAX = 10 * 2**20
 """A larger NAME.log becomes NAME.log.1 and replaces the previous one."""
 FULL_BYTES = 64 * 2**10
-"""A disk with less free space counts as full: a failed write may have released some."""
+"""A disk with less free space counts as full, since a failed write may have released some space."""
 
 
 class LogFile(io.RawIOBase):

@@ -32,8 +32,10 @@ SPARE = (
     *((f"172.{number + 1}", f"172.{number}") for number in range(28, 18, -2)),
     ("198.19", "198.18"),
 )
-"""For a host that routes 10.0.0.0/8. Docker allocates upwards from 172.17; the last pair is
-reserved for benchmarks (RFC 2544)."""
+"""Fallback ranges for a host that routes 10.0.0.0/8.
+
+Docker allocates upwards from 172.17; the last pair is reserved for benchmarks (RFC 2544).
+"""
 RESOLV_CONFS = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf"))
 
 

@@ -74,6 +74,6 @@ def _wait_for_response(connection: socket.socket, pid: int) -> None:
 
 
 def kill(spec: ClusterSpec) -> None:
-    """Kill every proxy that is left, also one that is draining."""
+    """Kill all remaining proxies, including a draining one."""
     run_dir.end(_living(spec), 0)
     run_dir.forget(spec.run, OLD_PROXY)

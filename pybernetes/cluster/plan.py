@@ -23,7 +23,10 @@ CA_NAMES = {"": "pybernetes", STORE_CA_DIRECTORY: "etcd-ca"}
 """The CAs' common names, by subdirectory of pki/."""
 
 CROSS_SIGNED = "ca-cross.crt"
-"""Beside a ca.crt during a rotation: the new CA's certificate, signed by the old CA."""
+"""The file with the new CA's certificate, cross-signed by the old CA.
+
+It is next to ca.crt during a rotation.
+"""
 
 ROTATION = "rotation.json"
 """The state of the latest key rotation, in pki/."""
@@ -50,7 +53,9 @@ NETWORK_FLAG = "--rootless-network"
 """The flag of the services that use the NETWORK process."""
 
 HANDOVER_SOCKET = "proxy.sock"
-"""In the run directory; the proxy passes its listening sockets to its successor there."""
+"""The socket in the run directory over which the proxy hands its listening sockets to its
+successor.
+"""
 
 MACHINE = "machine"
 """The agent on each machine of a multi-machine cluster."""
@@ -228,7 +233,7 @@ def _api_servers(spec: ClusterSpec) -> str:
 
 
 def node_flags(spec: ClusterSpec, number: int) -> tuple[str, ...]:
-    """Return the flags of a node agent that its cleanup needs too."""
+    """Return the node agent flags that are also needed for cleanup."""
     return (
         f"--node-name={spec.node_name(number)}",
         f"--data-dir={spec.data_dir / 'nodes' / f'node-{number}'}",
@@ -244,7 +249,7 @@ def node_flags(spec: ClusterSpec, number: int) -> tuple[str, ...]:
 
 
 def proxy_flags(spec: ClusterSpec) -> tuple[str, ...]:
-    """Return the flags of the proxy that its cleanup needs too."""
+    """Return the proxy flags that are also needed for cleanup."""
     return (
         f"--service-cidr={spec.service_cidr}",
         f"--cluster-cidr={spec.pod_cidr}",
@@ -406,7 +411,8 @@ def _apiserver(spec: ClusterSpec) -> Process:
         _metrics_targets(spec),
         f"--service-account-key={spec.pki / SIGNING_KEY}",
         f"--service-account-issuer=https://kubernetes.default.svc.{spec.cluster_domain}",
-        *(("--resource-metrics-discovery=false",) if spec.kind_nodes else ()),  # kind has none
+        # kind does not serve resource metrics
+        *(("--resource-metrics-discovery=false",) if spec.kind_nodes else ()),
         *_tls(spec.pki, "apiserver"),
         *_tls_flags("etcd", store_tls_files(spec, STORE_CLIENT)),
     )

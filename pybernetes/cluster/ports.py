@@ -30,7 +30,7 @@ IP_FREEBIND = 15
 PORT_RANGE = range(10_000, 30_000)
 """Above the well-known ports, and below the NodePort range."""
 XDIST_SHARES = 8
-"""Workers beyond this number share their ports with earlier ones."""
+"""The number of port range shards; additional pytest-xdist workers reuse earlier shards."""
 
 
 def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]:

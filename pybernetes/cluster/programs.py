@@ -19,7 +19,7 @@ MODULES = {
     f"pybernetes-{service}": f"pybernetes.services.{service}.__main__"
     for service in ("store", "apiserver", "scheduler", "controller", "nodeagent", "proxy")
 } | {"pybernetes-simulated-nodes": "pybernetes.services.nodeagent.simulated.__main__"}
-"""The same as the console scripts of pyproject.toml."""
+"""Program entry points; these match the console scripts in pyproject.toml."""
 ON_DEMAND = {
     "pybernetes-kind-node": "pybernetes.operations.kind.node",
     "pybernetes-machine": "pybernetes.operations.machines.agent",

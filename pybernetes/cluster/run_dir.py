@@ -21,7 +21,7 @@ SUPERVISE = "pybernetes supervise --data-dir "
 """The prefix of a supervisor's command line; its data directory follows."""
 
 LINE_BYTES = 32
-"""Every pid file has this size."""
+"""The fixed size of a pid file."""
 KILL_TIMEOUT_S = 60.0
 
 _lock_descriptors: list[int] = []
@@ -29,7 +29,10 @@ _lock_descriptors: list[int] = []
 
 
 def lock(run: Path) -> None:
-    """Take the cluster's lock for the life of this process; ClusterError when it is taken."""
+    """Acquire the cluster's lock for the life of this process.
+
+    Raises ClusterError if it is held.
+    """
     run.mkdir(parents=True, exist_ok=True, mode=0o700)
     descriptor = os.open(run / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     while True:

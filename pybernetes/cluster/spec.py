@@ -28,7 +28,9 @@ LOOPBACK = "127.0.0.1"
 CONTEXT = "pybernetes"
 EXTERNAL_ETCD = "external-etcd"
 FENCED = "fenced"
-"""The name of a file fenced.EPOCH.SERVER overrides cluster.json until the next `save`."""
+"""The prefix of the marker file fenced.EPOCH.SERVER, whose name overrides cluster.json until the
+next `save`.
+"""
 CLUSTERS = "clusters"
 """The subdirectory of the default data directory that holds the named clusters."""
 
@@ -75,7 +77,7 @@ class ClusterSpec:
     """The API server's address. Other hosts can join if they can reach it."""
     api_port: int = 6443
     privileged: bool = True
-    """Whether root created it. Otherwise all its addresses are in 127/8."""
+    """Whether the cluster was created by root. A rootless cluster's addresses are all in 127/8."""
     pod_cidr: str = "10.244.0.0/16"
     service_cidr: str = "10.96.0.0/16"
     cluster_domain: str = "cluster.local"
@@ -102,11 +104,11 @@ class ClusterSpec:
     load_balancer: bool = True
     """Whether Services of type LoadBalancer get an address."""
     load_balancer_cidr: str = ""
-    """Empty: a part of the Service network."""
+    """The CIDR for LoadBalancer addresses; defaults to a part of the Service network."""
     ingress: str = "auto"
-    """The proxy's flag of the same name."""
+    """The proxy's --ingress flag."""
     vxlan: str = "auto"
-    """The node agent's flag of the same name."""
+    """The node agent's --vxlan flag."""
     machine: str = ""
     """In a multi-machine cluster, the name of this machine and of its first Node."""
     worker: bool = False
@@ -116,14 +118,16 @@ class ClusterSpec:
     cluster_id: str = ""
     """Identifies a multi-machine cluster across restores and CA rotations."""
     epoch: int = 0
-    """Increases with each restore and each recovery from quorum loss."""
+    """The cluster epoch, incremented by each restore and each recovery from quorum loss."""
     fenced_by: str = ""
     """The Machines service of a higher epoch. This machine runs no control plane until it joins."""
     fenced_epoch: int = 0
     store_member: str = ""
     """Name of this machine's store member; empty: store-1."""
     store_peers: str = ""
-    """The members that it joined, as name=host:port,...; empty if it started the store."""
+    """The existing store members at join time, as name=host:port,...; empty if this machine
+    bootstrapped the store.
+    """
     etcd_servers: str = ""
     """Comma-separated URLs of an external etcd, which replaces the store."""
     tls_sans: str = ""
@@ -132,7 +136,7 @@ class ClusterSpec:
     """`external` if a cloud controller manager initializes the nodes."""
     provider_id: str = ""
     environment: dict[str, str] = field(default_factory=dict)
-    """PYBERNETES_* variables that configure services, and are kept also after `down`."""
+    """PYBERNETES_* variables that configure services; they persist across `down`."""
     backup_to: str = ""
     """Directory or s3:// URL of scheduled backups; empty: there are none."""
     backup_interval: str = "12h"
@@ -164,7 +168,7 @@ class ClusterSpec:
 
     @property
     def has_simulated(self) -> bool:
-        """Whether there is an agent of simulated nodes."""
+        """Whether the cluster runs an agent for simulated nodes."""
         return self.simulated_nodes is not None or bool(self.simulated_config)
 
     @property

@@ -11,7 +11,7 @@ from .run_dir import remove_marker
 from .spec import ClusterError, ClusterSpec
 
 MEMBER_FILE = "member.json"
-"""Every data directory of a store member has it."""
+"""A file present in every store member's data directory."""
 GUIDE = 'docs/backup.md, "Lost store data"'
 
 

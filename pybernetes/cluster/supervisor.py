@@ -38,7 +38,7 @@ from .plan import NETWORK, processes, uses_network
 from .spec import ClusterError, ClusterSpec, load
 
 STOP_GRACE_S = 8.0
-"""Between SIGTERM and SIGKILL; longer than a service's own drain."""
+"""The grace period between SIGTERM and SIGKILL; longer than a service's own drain."""
 CLOSED_FROM_S = 0.5
 """With a longer restart delay, the listeners are closed so that clients fail over and do
 not wait.
@@ -263,7 +263,7 @@ class Supervisor:
         self._has_network = True
 
     def _on_network_exit(self, pid: int, pidfd: int) -> None:
-        """Restart the network's users.
+        """Restart the services that use the rootless network.
 
         That starts a new network, in which they recreate the pods.
         """

@@ -16,7 +16,7 @@ CERTIFICATE_LIFETIME_MIN_S = 10
 CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
 """The lifetime of a CA."""
 MACHINE_NAME_MAX = 52
-"""With `system:node:` it must fit a certificate's common name."""
+"""The limit that lets `system:node:NAME` fit in a certificate's common name."""
 RUNTIMES = ("auto", "process", "docker", "cri", "fake")
 NOT_ROOTLESS = (
     "needs root. A rootless cluster cannot become one, not even through a backup, because its pod"

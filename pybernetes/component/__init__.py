@@ -1,1 +1,1 @@
-"""What every process needs: configuration, logs, TLS, gRPC server and channel, clock, ids."""
+"""Shared process infrastructure: configuration, logging, TLS, gRPC, clock and IDs."""

@@ -10,7 +10,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 VARIABLE = "PYBERNETES_CRASH_REPORTS"
-"""Names the file of the collector that started this process, directly or not."""
+"""The environment variable that names the file of the collector that started this process or an
+ancestor.
+"""
 LINK = "crash-reports"
 """A symlink in a cluster's run directory to the file of a collector that started later."""
 END = "\0"
@@ -19,7 +21,9 @@ _links: list[Path] = []
 
 
 class Fatal(Exception):
-    """Ends a service by design. It exits with 1 and the message, which is not a crash."""
+    """An intentional fatal error: the service exits with status 1 and the message, without a crash
+    report.
+    """
 
 
 def report_through(link: Path) -> None:

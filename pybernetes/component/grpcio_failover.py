@@ -105,7 +105,7 @@ class FailoverChannel:
         return None
 
     def _call(self, kind: str, method: Any, codecs: Any, *request: Any, **options: Any) -> Any:
-        # never passed on: that one server may never come back
+        # not forwarded: the chosen server may never recover
         wait_for_ready = options.pop("wait_for_ready", None)
         if (channel := self._ready()) is not None:
             return getattr(channel, kind)(*method, **codecs)(*request, **options)

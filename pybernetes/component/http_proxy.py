@@ -1,4 +1,4 @@
-"""Which proxy an outbound request uses: Go's rules for HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
+"""Proxy selection for outbound requests, by Go's rules for HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
 
 Source: golang.org/x/net/http/httpproxy, which Kubernetes, containerd and Docker use.
 """

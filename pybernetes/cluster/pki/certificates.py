@@ -84,7 +84,7 @@ def make(
 
 
 def update(spec: ClusterSpec) -> None:
-    """Like `make` for a running cluster, in a process that holds the lock.
+    """Like `make`, but for a running cluster; the caller holds the lock.
 
     Raises ClusterError, OSError, ValueError.
     """

@@ -41,7 +41,9 @@ class Authority:
     key: ec.EllipticCurvePrivateKey
     file: Path
     chain: bytes = b""
-    """PEM that follows each certificate: during a rotation, this CA as signed by the old one."""
+    """The PEM chain appended to each certificate: during a rotation, this CA cross-signed by the
+    old one.
+    """
 
 
 def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pybernetes") -> Authority:

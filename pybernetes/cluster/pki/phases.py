@@ -32,7 +32,10 @@ class State:
     """The progress of a cluster's latest rotation."""
 
     serial: int = 0
-    """Increases with each phase. A machine never returns to an earlier one."""
+    """A sequence number that increases with each phase.
+
+    A machine never returns to an earlier phase.
+    """
     phase: str = DONE
     keys: tuple[str, ...] = ()
     """The keys being rotated, as named in FILES."""
