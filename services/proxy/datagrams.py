@@ -52,7 +52,7 @@ class Datagrams:
         self._outliers = outliers
         self._fronts: dict[socket.socket, Balancer] = {}
         self._flows: OrderedDict[tuple[socket.socket, Address], _Flow] = OrderedDict()
-        """In LRU order."""
+        """The active flows, in LRU order."""
         self._sweep: asyncio.TimerHandle | None = None
 
     def open(self, sock: socket.socket, balancer: Balancer) -> None:

@@ -61,7 +61,8 @@ def configure_dns(
 
         await DnsConfig(config, saved, maps, forwarder, events).run()
 
-    tasks.create_task(configure(), name="dns-config")  # first: saved settings apply to all queries
+    # start first, so that saved settings apply to all queries
+    tasks.create_task(configure(), name="dns-config")
     return DnsServer(config.dns_address, config.dns_port, zone, forwarder, network)
 
 
@@ -102,13 +103,13 @@ class DnsServer:
                 await self._is_replaced.wait()
                 loop.remove_reader(udp_sock.fileno())
                 server.close()
-                await asyncio.sleep(RESOLVER_TIMEOUT_S)  # for forwarded queries, and those by TCP
+                await asyncio.sleep(RESOLVER_TIMEOUT_S)  # let forwarded and TCP queries finish
             finally:
                 for client in list(self._tcp_clients):
                     client.end()
 
     def stop_receiving(self) -> None:
-        """Leave new queries to the next proxy."""
+        """Stop receiving queries, so that the successor proxy handles them."""
         self._is_replaced.set()
 
     def _read_datagrams(self, sock: socket.socket) -> None:
@@ -154,7 +155,7 @@ class DnsServer:
             await asyncio.sleep(REBIND_S)
 
     def receive(self, message: bytes, send: Send, *, by_tcp: bool) -> None:
-        """Respond through `send`, now or later."""
+        """Handle a query and respond through `send`, possibly asynchronously."""
         self._rotation += 1
         verdict = decide(self._zone, message, by_tcp=by_tcp, rotation=self._rotation)
         if isinstance(verdict, bytes):

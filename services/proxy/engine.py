@@ -35,16 +35,16 @@ CONNECT_TIMEOUT_MAX_S = 10.0
 """The connect timeout otherwise: SYNs are resent after 1, 3 and 7 s, and a backlog can drain."""
 
 TRIES_MAX = 5
-"""Backends tried for one connection."""
+"""Maximum number of backends tried per connection."""
 
 BUFFER_BYTES = 256 << 10
 """The buffer that all connections share; also the most that is held for one stalled reader."""
 
 BULK_BYTES = 64 << 10
-"""A read this large changes to splicing, a splice of less than a quarter changes back."""
+"""A read of this size switches to splice(2); a splice of under a quarter of it switches back."""
 
 ROUNDS_MAX = 8
-"""Reads from one socket per turn, for fairness."""
+"""Maximum reads from one socket per event loop iteration, for fairness."""
 
 EVENTS_MAX = 128
 ACCEPTS_MAX = 64
@@ -56,7 +56,7 @@ ERR, HUP = select.EPOLLERR, select.EPOLLHUP
 STREAM_EVENTS = IN | OUT | RDHUP | select.EPOLLET
 
 MORE = int(socket.MSG_MORE)
-"""For the last bytes of a stream, so that they share a packet with the FIN."""
+"""Send flag for the last bytes of a stream, so that they share a packet with the FIN."""
 
 _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 _SPLICE_FLAGS = os.SPLICE_F_NONBLOCK | os.SPLICE_F_MOVE
@@ -227,7 +227,8 @@ class Engine:
         try:
             sock = self.network.socket_to(backend.address, client.client_ip, socket.SOCK_STREAM)
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            # The handshake's last ACK waits for `_connected`, to go with the client's first bytes.
+            # Delay the handshake's final ACK until `_connected`, to piggyback it on the client's
+            # first bytes.
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 0)
         except OSError as error:
             log.error("cannot connect", error=str(error), sockets=len(self._sides))
@@ -286,7 +287,8 @@ class Engine:
             if side.peer is None:
                 continue
             if side.up:
-                keep_alive(side.sock)  # only now: most connections end before it matters
+                # enabled lazily: most connections end before keepalive matters
+                keep_alive(side.sock)
             elif self._has_alternative(side.peer, now_s):
                 side.peer.timed_out = side.backend
                 self._refused(side, errno.ETIMEDOUT)
@@ -348,7 +350,7 @@ class Engine:
         self._unfinished[src] = None
 
     def _splice(self, src: Side, dst: Side) -> None:
-        """Move without copying. A pipe is owned only while bytes are in it."""
+        """Relay data with zero-copy splice(2). A pipe is held only while it contains data."""
         pipe = dst.pipe or self._pipes.take()
         if pipe is None:  # no descriptors left
             src.bulk = False

@@ -24,12 +24,15 @@ from .nftables import Nftables, foreign_change
 CHECK_S: Final = 30.0
 """The interval for polling state that sends no notifications, and for retries."""
 PAUSE_S: Final = 0.1
-"""After a change of the host's firewall, to batch those of a reload."""
+"""The delay after a host firewall change, to batch the changes of a reload."""
 BRIDGE_SYSCTLS: Final = Path("/proc/sys/net/bridge")
 FORWARDING: Final = Path("/proc/sys/net/ipv4/ip_forward")
 CLOSE_WAIT: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
 CLOSE_WAIT_S: Final = 3600
-"""As kube-proxy sets it. By default, NAT forgets a half-closed connection after a minute."""
+"""The conntrack CLOSE_WAIT timeout, as in kube-proxy.
+
+By default, a half-closed connection expires after a minute.
+"""
 
 log = get_logger("firewall")
 
@@ -46,7 +49,7 @@ class Firewall:
         self._host = HostFirewall(self._pods, config.local_bridge)
         self._changed = asyncio.Event()
         self.opened = asyncio.Event()
-        """Set after the first attempt to open the host's firewall."""
+        """Set after the first attempt to add the cluster's allow rules to the host firewall."""
 
     async def run(self) -> None:
         """Install the rules, and restore them when they are deleted, until cancelled."""
@@ -106,7 +109,9 @@ class Firewall:
             log.warning("cannot watch the host's firewall", error=str(error), check_s=CHECK_S)
 
     async def _maintain_openings(self) -> None:
-        """Open the host's firewall now and after each of its changes, until cancelled."""
+        """Add the allow rules to the host firewall, and again after each change, until
+        cancelled.
+        """
         services, pods, load_balancers = cluster_networks(self._config)
         last_error, reported = "", None
         while True:

@@ -1,7 +1,7 @@
-"""Informers → table → listeners, and zone → DNS.
+"""Syncs the informer caches to the routing table and listeners, and to the DNS zone.
 
-Level-triggered: a change marks its Service, or the nodes, as dirty. A sync reads only what is dirty
-from the caches, so its cost does not depend on the size of the cluster.
+Level-triggered: a change marks its Service, or the nodes, as dirty. A sync reads only the dirty
+objects from the caches, so its cost does not depend on the size of the cluster.
 """
 
 import asyncio

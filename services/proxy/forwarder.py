@@ -18,10 +18,10 @@ from .core.resolvers import DNS_PORT, Forwarding, Server
 from .sockets import HOST, Network
 
 RESOLVER_TIMEOUT_S = 2.0
-"""For one server; then the next one is tried. Clients give up after 5 s."""
+"""The timeout per upstream server, before the next one is tried. Clients give up after 5 s."""
 
 FORWARDS_MAX = 1_000
-"""Queries that may wait for other servers; further ones get SERVFAIL."""
+"""Maximum forwarded queries in flight; further ones get SERVFAIL."""
 
 Send = Callable[[bytes], None]
 
@@ -74,7 +74,7 @@ class Forwarder:
         """The name of each running loop probe, and whether this server has received it."""
 
     def forward(self, verdict: Forward | Chase, message: bytes, send: Send) -> None:
-        """Respond through `send`, now or later."""
+        """Forward a query and respond through `send`, possibly asynchronously."""
         query = verdict.query
         name = verdict.target if isinstance(verdict, Chase) else query.name
         servers = resolvers.servers_for(self.forwarding, name) or self._host.addresses()

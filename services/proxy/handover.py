@@ -29,10 +29,13 @@ from .bound import Bound, Key
 
 DONE: Final = b"done"
 SOCKETS_MAX: Final = 250
-"""In one message; the kernel allows 253. A message lists their keys, and an empty list ends."""
+"""Maximum sockets per message; the kernel allows 253.
+
+Each message lists their keys, and an empty list ends the transfer.
+"""
 MESSAGE_BYTES_MAX: Final = 64 << 10
 TIMEOUT_S: Final = 10.0
-"""For each message with sockets."""
+"""The timeout for each message that carries sockets."""
 UNCLAIMED_S: Final = 5.0
 """How long Ingresses and Gateways have to claim a socket, after the Services have synced."""
 
@@ -40,7 +43,7 @@ log = get_logger("handover")
 
 
 class Predecessor:
-    """The new proxy's side."""
+    """The new proxy's side of the socket handover."""
 
     def __init__(self, connection: socket.socket, bound: Bound) -> None:
         """Receive the sockets into `bound`. Blocks. Raises OSError."""
@@ -124,7 +127,10 @@ def _send(connection: socket.socket, sockets: list[tuple[Key, socket.socket]]) -
 
 @contextmanager
 def listening(path: Path | None) -> Iterator[socket.socket | None]:
-    """Yield the socket for a successor; None if there is none. Its file may outlive it."""
+    """Yield the handover socket for a successor, or None.
+
+    The socket file may outlive the socket.
+    """
     if path is None:
         yield None
         return

@@ -15,7 +15,7 @@ from .core.table import Route
 REQUEST_BYTES_MAX: Final = 8 << 10
 REQUEST_TIMEOUT_S: Final = 5.0
 CLIENTS_MAX: Final = 256
-"""Beyond this, the oldest connection is closed."""
+"""Maximum client connections; beyond this, the oldest is closed."""
 ACCEPT_PAUSE_S: Final = 0.1
 """How long a listener pauses when out of file descriptors."""
 
@@ -89,7 +89,8 @@ def _response(route: Route) -> tuple[bytes, bytes]:
     content = {
         "service": {"namespace": namespace, "name": name},
         "localEndpoints": route.local_endpoints,
-        "serviceProxyHealthy": True,  # the loop that responds is the one that forwards
+        # the same event loop serves health checks and forwards traffic
+        "serviceProxyHealthy": True,
     }
     body = json.dumps(content, indent="\t").encode()
     head = (

@@ -23,7 +23,7 @@ from .core.openings import ANY_BRIDGE, Chain, Opening
 from .nftables import NO_NFTABLES, Nftables
 
 FIREWALLD: Final = "firewalld"
-"""Its table, and the prefix of those that it has during a reload."""
+"""The name of firewalld's table, and the prefix of its temporary tables during a reload."""
 LEGACY_TABLES: Final = Path("/proc/thread-self/net/ip_tables_names")
 INCOMPATIBLE: Final = re.compile("is incompatible|Parsing nftables rule failed")
 PROGRAM_TIMEOUT_S: Final = 60.0
@@ -53,7 +53,7 @@ class HostFirewall:
                 found += self._apply_iptables(backend, _iptables(backend), desired)
             except OSError as error:
                 if INCOMPATIBLE.search(str(error)):
-                    continue  # only nft can edit it; otherwise its rules would break iptables
+                    continue  # only nft may edit this chain; other rules in it would break iptables
                 if desired and (
                     backend == "legacy" or any(x.is_iptables and x.denies for x in chains)
                 ):

@@ -18,7 +18,7 @@ from . import wire
 from .table import ADDRESSES_MAX
 
 TTL_S = 5
-"""As CoreDNS: how long a client may keep using a deleted pod."""
+"""The record TTL, as in CoreDNS. It bounds how long a client may keep using a deleted pod."""
 
 TOLERATE_UNREADY = "service.alpha.kubernetes.io/tolerate-unready-endpoints"
 
@@ -28,11 +28,11 @@ class Answer(NamedTuple):
 
     records: tuple[bytes, ...]
     additional: tuple[bytes, ...] = ()
-    """Complete records."""
+    """Complete records for the additional section."""
 
 
 RecordSets = dict[int, Answer]
-"""The records of one name, by type. Empty if it only has names below it."""
+"""The records of one name, by type. Empty for an empty non-terminal."""
 
 
 class _Target(NamedTuple):
@@ -103,7 +103,7 @@ def _alias(external_name: str, fqdn: str) -> dict[bytes, RecordSets]:
 def _targets(
     service: Service, slices: tuple[EndpointSlice, ...], fqdn: str
 ) -> Iterator[tuple[str, _Target]]:
-    """Yield each name with one address and port that it stands for."""
+    """Yield each DNS name with one of its target addresses and ports."""
     if cluster_ip := packed(service.spec.cluster_ip):
         yield fqdn, _Target(fqdn, cluster_ip)
         for port in service.spec.ports:

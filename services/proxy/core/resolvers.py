@@ -6,7 +6,7 @@ from . import wire
 
 Server = tuple[str, int]
 Forwarding = Mapping[bytes, tuple[Server, ...]]
-"""Domain, in wire form → its servers. Those of ROOT are the upstream servers."""
+"""DNS servers by wire-format domain. The ROOT entry holds the upstream servers."""
 
 ROOT = b"\0"
 DNS_PORT = 53

@@ -54,7 +54,7 @@ class Networks(NamedTuple):
     services: IPv4Network = IPv4Network("10.96.0.0/16")
     pods: IPv4Network = IPv4Network("10.244.0.0/16")
     load_balancers: IPv4Network | None = None
-    """Set only if the range is outside the Service CIDR."""
+    """The load balancer IP range; set only if it is outside the Service CIDR."""
 
 
 class ServiceRoutes:
@@ -62,7 +62,7 @@ class ServiceRoutes:
 
     def __init__(self, service: Service, nodes: Nodes, networks: Networks) -> None:
         self.uses_nodes = False
-        """After `compile`: whether a change of the nodes can change the result."""
+        """Set by `compile`: whether the result depends on the nodes."""
         self._service = service
         self._nodes = nodes
         self._networks = networks
@@ -115,7 +115,7 @@ class ServiceRoutes:
     def _node_port(self, port: ServicePort, endpoints: Endpoints) -> None:
         for name, node in self._nodes.by_name.items():
             clients: Clients | Backends = endpoints.cluster([name])
-            if self._is_local:  # the policy refuses neither the node's own pods nor its host
+            if self._is_local:  # the traffic policy never blocks the node's own pods or its host
                 local, cluster = endpoints.local([name]), endpoints.cluster([name])
                 clients = Clients(self._nodes, {name: cluster, HOST: local or cluster}, local)
             self._add(Rank.ALLOCATED, port, node.address, port.node_port, clients)

@@ -42,7 +42,7 @@ class Front(NamedTuple):
 
 
 Backends = tuple[Backend, ...]
-"""Sorted."""
+"""A sorted tuple of backends."""
 
 
 class Origin(Enum):
@@ -59,7 +59,7 @@ class Clients:
 
     nodes: Nodes
     by_node: Mapping[str, Backends]
-    """For the pods of this machine's nodes, and for HOST."""
+    """Backends by node name, for clients on this machine's nodes and for HOST."""
     others: Backends
     source_ranges: tuple[ipaddress.IPv4Network, ...] | None = None
     """Clients outside these ranges get no backends."""
@@ -87,17 +87,17 @@ class Route:
     """One frontend and its backends."""
 
     service: str
-    """namespace/name, for logs and events."""
+    """The Service's namespace/name, for logs and events."""
     port_name: str
     front: Front
     backends: Backends
     """The backends of all clients; if empty, connections are refused."""
     affinity_s: int = 0
-    """A client keeps its backend this long after its last connection; 0: no affinity."""
+    """Session affinity timeout, counted from the client's last connection; 0 disables affinity."""
     pod_uid: str = ""
     """For a host port, the pod's UID; `service` is then the pod's name."""
     clients: Clients | None = None
-    """None: every client gets every backend."""
+    """Per-client backend rules; None if every client gets every backend."""
     origin: Origin = Origin.CLUSTER
     local_endpoints: int | None = None
     """Set for a healthCheckNodePort, which reports this number and has no backends."""
@@ -135,7 +135,7 @@ class Refusal:
     service: str
     reason: str
     pod_uid: str = ""
-    """As in `Route`."""
+    """For a host port, the pod's UID, as in `Route`."""
 
 
 class Request(NamedTuple):
@@ -149,9 +149,9 @@ class Changes(NamedTuple):
     """The changes of one table commit."""
 
     routes: Mapping[Front, Route | None]
-    """None: the frontend was removed."""
+    """The changed routes by frontend; None if the frontend was removed."""
     refusals: list[Refusal]
-    """Only new ones."""
+    """The refusals that are new in this commit."""
 
 
 class Table:
@@ -164,7 +164,7 @@ class Table:
         self._requests: dict[Front, dict[Hashable, Request]] = {}
         self._fronts: dict[Hashable, list[Front]] = {}
         self._refusals: dict[Hashable, set[Refusal]] = {}
-        """By owner, and by frontend for conflicts."""
+        """Refusals by owner, or by frontend for conflicts."""
         self._stale: dict[Front, None] = {}
         self._new_refusals: list[Refusal] = []
 

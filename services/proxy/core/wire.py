@@ -33,26 +33,26 @@ TCP_BYTES_MAX = 65_535
 LABEL_BYTES_MAX = 63
 NAME_BYTES_MAX = 255
 JUMPS_MAX = 32
-"""Compression pointers followed in one name; more is an attack."""
+"""Maximum compression pointers followed in one name; more are treated as an attack."""
 
 OWNER_IS_QUESTION = b"\xc0\x0c"
 """A pointer to the question's name."""
 
 RECORD_HEAD = struct.Struct(">HHIH")
-"""Between a record's owner and its data: type, class, TTL, length."""
+"""The fixed fields between a record's owner name and its RDATA: type, class, TTL, length."""
 _OPT = struct.Struct(">BHHBBHH")
-"""Owner, type, UDP size, upper bits of the response code, version, flags, length."""
+"""The EDNS OPT record: owner, type, UDP size, extended RCODE, version, flags, length."""
 _NAMES_IN_DATA = {NS: (0, 1), CNAME: (0, 1), PTR: (0, 1), SOA: (0, 2), MX: (2, 1), SRV: (6, 1)}
-"""Where the data of a record has names that may be compressed: offset and count."""
+"""The offset and count of compressible names in the RDATA, by record type."""
 
 
 class Malformed(ValueError):
-    """Not a DNS message."""
+    """The data is not a valid DNS message."""
 
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """One question."""
+    """A parsed DNS query with one question."""
 
     ident: bytes
     flags: int
@@ -66,7 +66,7 @@ class Query:
     bytes_max: int
     """The size limit of the response."""
     edns_version: int | None = None
-    """None without EDNS."""
+    """The EDNS version; None if the query does not use EDNS."""
     edns_flags: int = 0
 
 
@@ -78,7 +78,7 @@ class Record:
     rtype: int
     ttl_s: int
     data: bytes
-    """Names inside are not compressed."""
+    """The RDATA, with names decompressed."""
 
 
 @dataclass(frozen=True, slots=True)

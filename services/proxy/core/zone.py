@@ -42,7 +42,7 @@ class Zone:
         record.
         """
         self.serial = 0
-        """Counts updates; 0 while the Services are unknown."""
+        """The zone's serial number, incremented per update; 0 until the Services are loaded."""
         self.soa = b""
         """The SOA record for negative responses."""
         self.responses: dict[bytes, bytes] = {}
@@ -71,7 +71,7 @@ class Zone:
     def update(
         self, changes: Iterable[tuple[Key, Service | None, tuple[EndpointSlice, ...]]]
     ) -> None:
-        """Replace the records of these Services; None: it was deleted."""
+        """Replace the records of these Services; None marks a deleted Service."""
         for key, service, slices in changes:
             self._remove(key)
             if service is not None:

@@ -10,7 +10,7 @@ from . import tcp
 from .peers import Connection, ResponseSink
 
 IDLE_MAX = 512
-"""Pooled connections to one endpoint."""
+"""Maximum idle pooled connections per endpoint."""
 
 
 class IdleConnections(list["Http1Backend"]):
@@ -168,7 +168,8 @@ class Http1Backend(asyncio.Protocol):
     def eof_received(self) -> None:
         """End a close-delimited body; any other response is truncated."""
         exchange, self._exchange = self._exchange, None
-        # A FIN acknowledges all that was received, so this one was sent before the request arrived.
+        # A FIN acknowledges all received data, so unacknowledged bytes mean that the backend closed
+        # before the request arrived.
         is_unread = exchange is not None and tcp.has_unacknowledged_bytes(self._transport)
         self._transport.abort()
         if exchange is None:
@@ -195,7 +196,8 @@ class Http1Backend(asyncio.Protocol):
         self._connections.discard(self)
         exchange, self._exchange = self._exchange, None
         if exchange is not None:
-            is_unread = isinstance(exc, BrokenPipeError)  # we wrote after its FIN
+            # the request was written after the backend's FIN
+            is_unread = isinstance(exc, BrokenPipeError)
             exchange.disconnected(is_reused=self._released_s > 0, is_unprocessed=is_unread)
         elif self in self._pool:
             self._pool.remove(self)

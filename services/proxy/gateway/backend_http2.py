@@ -34,7 +34,7 @@ LIMITS: Final = Limits(
 
 
 class Http2Backend(ClientConnection):
-    """A connection. It is in its pool from the backend's SETTINGS until its GOAWAY."""
+    """An HTTP/2 backend connection, pooled from the backend's SETTINGS until its GOAWAY."""
 
     def __init__(
         self,
@@ -92,7 +92,7 @@ class Http2Backend(ClientConnection):
         super().connection_made(transport)
 
     def check(self, now_s: float) -> None:
-        """Close after a long time without a request."""
+        """Close the connection if it has been idle for too long."""
         if self._streams:
             self.used_s = now_s
         elif now_s - self.used_s > self._idle_s:
@@ -104,7 +104,7 @@ class Http2Backend(ClientConnection):
 
 
 class Http2Upstream:
-    """One request on a connection."""
+    """One request's stream on an HTTP/2 backend connection."""
 
     def __init__(self, connection: Http2Backend, *, is_reused: bool) -> None:
         self._connection = connection

@@ -182,7 +182,7 @@ class Http1Client(asyncio.Protocol):
             hop = b"Content-Length: %d\r\n" % length
         else:
             hop = http1.CHUNKED if self._is_chunked else b""
-        if self._is_last or self._awaits_continue:  # whether the body will come is unknown
+        if self._is_last or self._awaits_continue:  # the client may or may not still send the body
             self._is_last = True
             hop += b"Connection: close\r\n"
         elif is_http_10:
@@ -209,7 +209,7 @@ class Http1Client(asyncio.Protocol):
         """Send a 101 response and hand over the transport."""
         hop = b"Connection: Upgrade\r\nUpgrade: %b\r\n" % response.upgrade
         self._write(http1.format_response(response, hop, b""))
-        self._is_closing = self._is_paused = True  # so that `_continue` leaves it alone
+        self._is_closing = self._is_paused = True  # makes `_continue` skip this connection
         self._unregister()
         return self._transport, self._reader.pending
 
@@ -263,7 +263,7 @@ class Http1Client(asyncio.Protocol):
         if self._is_responding:
             is_unwatched = self._is_paused and not transport.is_closing()
             if is_unwatched and tcp.has_peer_closed(transport.get_extra_info("socket")):
-                self.abort()  # the event loop would not notice
+                self.abort()  # the event loop would not detect the disconnect
             return
         limits, reader, waited_s = self._gateway.limits, self._reader, now_s - self._since_s
         if self._is_blocked or transport.is_closing() or transport.get_write_buffer_size():

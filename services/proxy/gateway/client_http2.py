@@ -28,7 +28,7 @@ RESET_DELAY_S: Final = 0.5
 
 
 class Http2Client(ServerConnection):
-    """A connection. Its base class enforces the idle timeout and the limits on floods."""
+    """An HTTP/2 client connection. The base class enforces the idle timeout and flood limits."""
 
     def __init__(self, gateway: Gateway, site: Site, origin: Origin) -> None:
         limits = replace(

@@ -17,7 +17,7 @@ from .peers import Client, RequestSink
 from .state import Gateway
 
 MIRRORS_MAX: Final = 1_024
-"""Mirrored requests in flight; further ones are not mirrored."""
+"""Maximum mirrored requests in flight; further requests are not mirrored."""
 MIRROR_TIMEOUT_S: Final = 30.0
 MIRROR_LAG_BYTES_MAX: Final = 1 << 20
 """A mirror never slows down the client. One that falls this far behind is cancelled."""

@@ -19,11 +19,11 @@ from ..sockets import Network
 from .pools import POOLS, Dialer, Pool
 
 TRIES_MAX: Final = 5
-"""Connections tried for one request."""
+"""Maximum connection attempts per request."""
 
 _INDEX: Final = "gateway-service"
 _NO_FRONT: Final = Front("0.0.0.0", 1)
-"""A placeholder: a balancer's route needs a front, but requests come from any."""
+"""A placeholder: a balancer's route needs a frontend, but requests can arrive on any."""
 _LOCAL_ERRORS: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL}
 )

@@ -23,7 +23,7 @@ from .state import Gateway
 from .tunnel import Tunnel
 
 REPLAY_BYTES_MAX: Final = 64 << 10
-"""A request with a larger body is not sent a second time."""
+"""Maximum body size buffered for retries; a larger request is not retried."""
 
 CLIENT_CLOSED: Final = 499
 """nginx's status code for a client that left before the response; only in metrics."""
@@ -94,7 +94,7 @@ class Exchange:
         """The body so far, buffered for retries; None once a retry is impossible."""
         self._body_bytes = 0
         self._trailers: Fields | None = None
-        """None until the request is complete."""
+        """The request's trailers; None until the request is complete."""
         self._status = 0
         self._is_done = False
         self._is_request_paused = False

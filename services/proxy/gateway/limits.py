@@ -8,14 +8,14 @@ class GatewayLimits:
     """Limits that apply to every route."""
 
     connections_max: int = 20_000
-    """Applies to clients and to backends separately; each capped at a quarter of the
-    descriptors.
+    """The connection limit, for clients and backends separately; each is capped at a quarter of the
+    file descriptors.
     """
     handshake_s: float = 10.0
     head_s: float = 10.0
-    """From the first byte of a request to the end of its headers."""
+    """The header read timeout, from a request's first byte to the end of its headers."""
     idle_s: float = 75.0
-    """Between the requests of a client."""
+    """The keep-alive timeout between a client's requests."""
     stall_s: float = 60.0
     """The longest pause of a client that is sending a body or reading a response."""
     linger_s: float = 5.0

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 DURATIONS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 NO_OWNER: Final = ""
-"""For requests that match no rule."""
+"""The owner label for requests that match no rule."""
 
 
 class RequestMetrics:

@@ -21,7 +21,7 @@ class Connection(Protocol):
 
 
 class RequestSink(Protocol):
-    """An exchange, as its client sees it."""
+    """The client-facing interface of an exchange."""
 
     def request_data(self, data: bytes) -> None:
         """Receive a chunk of the request body."""
@@ -43,7 +43,7 @@ class RequestSink(Protocol):
 
 
 class ResponseSink(Protocol):
-    """An exchange, as its backend sees it."""
+    """The backend-facing interface of an exchange."""
 
     def connected(self, upstream: "Upstream") -> None:
         """Send the request on a new connection."""
@@ -61,7 +61,9 @@ class ResponseSink(Protocol):
         """Receive the end of the response."""
 
     def switched(self, response: Response, transport: asyncio.Transport, rest: bytes) -> None:
-        """Take over a connection that now speaks another protocol, of which `rest` has arrived."""
+        """Take over the connection after a protocol upgrade; `rest` is the data already
+        received.
+        """
 
     def pause_request(self) -> None:
         """Stop reading from the client: the backend is slower."""

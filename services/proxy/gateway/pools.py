@@ -46,7 +46,7 @@ class Dialer:
             with ExitStack() as cleanup:
                 sock = cleanup.enter_context(backend_socket(self._network, backend.address))
                 await loop.sock_connect(sock, backend)
-                cleanup.pop_all()  # from here on the event loop closes it
+                cleanup.pop_all()  # the event loop now owns the socket
             await loop.create_connection(protocol, sock=sock, ssl=context, server_hostname=name)
         finally:
             self._dialing -= 1
@@ -184,4 +184,4 @@ POOLS: dict[str, Callable[[Dialer, Backend], Pool]] = {
     "h2c": partial(Http2Pool, is_tls=False),
     "h2": partial(Http2Pool, is_tls=True),
 }
-"""By a target's protocol."""
+"""Pool classes by backend protocol."""

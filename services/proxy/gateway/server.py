@@ -38,7 +38,7 @@ Report = Callable[[str, Address, OSError | None], None]
 """Called with an owner, an address and its bind error; with None once it is bound again."""
 
 ACCEPTS_MAX: Final = 64
-"""In one turn of the event loop."""
+"""Maximum connections accepted per event loop iteration."""
 ACCEPT_PAUSE_S: Final = 0.1
 """The pause when out of file descriptors or memory; clients wait in the backlog."""
 DESCRIPTOR_SHARE: Final = 4
@@ -251,7 +251,7 @@ class GatewayServer:
     async def _attach(
         self, sock: socket.socket, protocol: Callable[[], asyncio.Protocol], **options: Any
     ) -> None:
-        self._accepted.remove(sock)  # from here on the event loop closes it
+        self._accepted.remove(sock)  # the event loop now owns the socket
         self._handshakes += 1
         try:
             await self._loop.connect_accepted_socket(protocol, sock, **options)
@@ -294,7 +294,7 @@ class GatewayServer:
             except Exception:
                 log.exception("cannot check a connection's timeouts")
         for owner, address in list(self._unbound):
-            if (owner, address) in self._unbound:  # a report may have led to `apply`
+            if (owner, address) in self._unbound:  # the report callback may have called `apply`
                 self._bind(owner, address)
         if self._refused:
             log.warning(

@@ -21,7 +21,7 @@ from .state import Gateway
 from .tunnel import Tunnel
 
 CONNECT_TIMEOUT_S: Final = 5.0
-"""For each backend of a TLSRoute."""
+"""The connect timeout for each backend of a TLSRoute."""
 
 
 class Contexts:

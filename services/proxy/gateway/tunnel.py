@@ -70,7 +70,7 @@ class End(asyncio.Protocol):
         self.transport: asyncio.Transport | None = None
         self._tunnel = tunnel
         self._early = b""
-        """Received before the other end was connected."""
+        """Data received before the other end was connected."""
         self._is_eof = False
 
     def adopt(self, transport: asyncio.Transport, received: bytes) -> None:

@@ -76,7 +76,7 @@ class _Membership(NamedTuple):
     groups: list[_Group]
     elements: list[Element]
     steps: int
-    """The length of its list in the kernel."""
+    """The length of the pod's linked list of groups in the kernel."""
 
 
 class _Grant(NamedTuple):
@@ -86,7 +86,7 @@ class _Grant(NamedTuple):
     group: int
     ports: tuple[PortKey, ...]
     names: frozenset[tuple[str, str]] = frozenset()
-    """Name and protocol of egress ports, which each peer resolves for itself."""
+    """Named egress ports as (name, protocol), resolved separately for each peer."""
     within: tuple[Prefix, ...] | None = None
 
     def to(self, peer: Endpoint) -> Iterator[Element]:
@@ -108,7 +108,7 @@ class Compiler:
         self._selections: dict[str, dict[Selector, _Selection]] = {INGRESS: {}, EGRESS: {}}
         self._grants: dict[Selector, Counter[_Grant]] = {}
         self._memberships: dict[tuple[str, str], _Membership] = {}
-        """By direction and address."""
+        """Group memberships by (direction, pod IP)."""
         self._ids = count(FIRST_GROUP)
         self._steps: Counter[int] = Counter()
         """How many memberships have each number of steps."""
@@ -121,7 +121,7 @@ class Compiler:
         return Layout(shapes, _rounded(max(self._steps, default=1)), self._backends_per_front)
 
     def pod(self, address: str) -> Endpoint | None:
-        """Return the pod that has an address."""
+        """Return the pod with the given IP."""
         return self._index.pods.get(address)
 
     def selecting(self, pod: Endpoint) -> Iterable[Policy]:
@@ -136,7 +136,7 @@ class Compiler:
         self.elements.count([(NODES, packed(address), b"")], step)
 
     def put_front(self, front: Front, backends: tuple[Backend, ...]) -> None:
-        """Set the distinct backends of a port on which the proxy listens."""
+        """Set the distinct backends of a proxy frontend."""
         self.elements.count(elements.backends_of(front, self.backends.pop(front, ())), -1)
         if backends:
             self.backends[front] = backends
@@ -145,7 +145,7 @@ class Compiler:
                 self._backends_per_front = max(self._backends_per_front, _rounded(len(backends)))
 
     def put_pod(self, address: str, pod: Endpoint | None) -> None:
-        """Set or remove the pod that has an address."""
+        """Set or remove the pod with the given IP."""
         old = self.pod(address)
         if old == pod:
             return

@@ -15,12 +15,15 @@ LARGE_FRONTS, NAMED_PORTS = "large_fronts", "named_ports"
 ALLOWED, START, EMPTY_GROUP, FIRST_GROUP = 0, 1, 2, 3
 """Values of the cursor that walks a pod's groups."""
 BACKENDS_MAX: Final = 128
-"""Each takes a rule. Only the proxy checks the clients of a front that has more."""
+"""Maximum backends per frontend, at one rule each.
+
+Above this, only the userspace proxy enforces policy.
+"""
 PROTOCOL_NUMBERS: Final = {"TCP": 6, "UDP": 17, "SCTP": 132}
 
 
 class Shape(NamedTuple):
-    """Names the set of all grants that have the same prefix lengths."""
+    """Identifies the nftables set of all grants with the same prefix lengths."""
 
     direction: str
     address_bits: int
@@ -30,10 +33,10 @@ class Shape(NamedTuple):
 
 ANY_PROTOCOL: Final = -1
 BY_NAME: Final = -2
-"""The set NAMED_PORTS has the port, for each pod of the group."""
+"""Marks a named port, which is looked up per pod in the NAMED_PORTS set."""
 
 Element = tuple[Shape | str, bytes, bytes]
-"""Its set, its key, and in a map its value. Each field of a key is padded to 4 bytes."""
+"""An nftables element: (set, key, map value). Each field of a key is padded to 4 bytes."""
 
 PortKey = tuple[int, bytes]
 """A port prefix: its length, and its protocol and value as the end of a key."""
@@ -98,7 +101,7 @@ def grants(direction: str, group: int, peer: Prefix, ports: Iterable[PortKey]) -
 
 
 def groups_of(direction: str, address: str, groups: list[int]) -> Iterator[Element]:
-    """Yield the linked list of a pod's groups. Without any, it is not isolated."""
+    """Yield the linked list of a pod's groups. A pod without groups is not isolated."""
     for current, successor in pairwise((START, *(groups or (ALLOWED,)))):
         yield direction, packed(address) + cursor(current), cursor(successor)
 
@@ -117,7 +120,7 @@ def pod_elements(pod: Endpoint) -> Iterator[Element]:
 
 
 def backends_of(front: Front, backends: tuple[Backend, ...]) -> Iterator[Element]:
-    """Yield the linked list of a front's backends, which must be distinct."""
+    """Yield the linked list of a frontend's backends, which must be distinct."""
     key = packed(front.address) + _protocol(front.protocol) + _port(front.port)
     if len(backends) > BACKENDS_MAX:
         yield LARGE_FRONTS, key, b""

@@ -9,7 +9,7 @@ from .verdicts import Connection, Verdict
 
 ALLOWED, DENIED, UNKNOWN = "allowed", "denied", "unknown"
 NAME_LABEL: Final = "kubernetes.io/metadata.name"
-"""The one label of a namespace that follows from its name."""
+"""The only namespace label that can be derived from the namespace's name."""
 NAMES_SHOWN: Final = 3
 
 
@@ -20,7 +20,7 @@ class End(NamedTuple):
     namespace: str
     endpoint: Endpoint
     policies: Sequence[Policy] | None = ()
-    """The policies of its namespace; None if the caller may not list them."""
+    """The NetworkPolicies in the endpoint's namespace; None if the caller may not list them."""
     ports: Sequence[NamedPort] = ()
     """All declared ports, including unnamed ones."""
     has_namespace_labels: bool = True

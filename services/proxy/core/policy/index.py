@@ -17,11 +17,11 @@ _EVERY_POD: Term = ("", None)
 
 
 class Index:
-    """Pods by all their terms, and selectors by terms of which a matching pod needs one."""
+    """An inverted index of pods by label term, and of selectors by the terms a match requires."""
 
     def __init__(self) -> None:
         self.pods: dict[str, Endpoint] = {}
-        """By address."""
+        """Pods by IP address."""
         self.members: dict[Selector, set[str]] = {}
         """The addresses that each selector matches."""
         self.matching: dict[str, set[Selector]] = {}
@@ -30,7 +30,7 @@ class Index:
         self._selectors_at: dict[Term, set[Selector]] = {}
 
     def add_pod(self, pod: Endpoint) -> None:
-        """Add a pod whose address is free."""
+        """Add a pod whose IP is not in the index yet."""
         labels, found = pod.labels or {}, set[Selector]()
         for term in _terms(labels):
             self._pods_with.setdefault(term, set()).add(pod.address)
@@ -79,7 +79,7 @@ def add(counts: Counter[K], key: K, step: int) -> None:
 
 
 def discard(groups: dict[K, set[V]], key: K, value: V) -> None:
-    """Remove a value from its group, and the group with its last value."""
+    """Remove a value from its group, and delete the group once it is empty."""
     if (group := groups.get(key)) is not None:
         group.discard(value)
         if not group:

@@ -29,7 +29,7 @@ ADDRESS_BITS, PORT_BITS = 32, 16
 PREFIX_STEP_BITS: Final = 4
 """Prefix lengths are multiples of this, since the kernel needs one lookup for each length."""
 ENTRIES_MAX: Final = 250_000
-"""Peers times ports of one policy. Each is a set element, which takes about 400 bytes."""
+"""Maximum entries (peers times ports) per policy. Each is a set element of about 400 bytes."""
 ENTRIES_PER_SELECTOR: Final = 100
 """A selector is counted as this many pods."""
 
@@ -68,7 +68,7 @@ class Endpoint:
 
     address: str
     labels: Mapping[str, str] | None = None
-    """Including the namespace's labels. None for an endpoint that is not a pod."""
+    """The pod's and its namespace's labels. None for an endpoint that is not a pod."""
     ports: tuple[NamedPort, ...] = ()
     uid: str = ""
     """Empty for our built-in servers, which can be peers but are never isolated."""
@@ -150,7 +150,7 @@ class Rule:
     selectors: tuple[Selector, ...]
     networks: tuple[Prefix, ...]
     ports: tuple[Ports, ...]
-    """Empty: all ports and protocols."""
+    """The allowed ports; empty means all ports and protocols."""
     is_any_peer: bool
 
 
@@ -159,14 +159,14 @@ class Policy:
     """A NetworkPolicy."""
 
     name: str
-    """namespace/name."""
+    """The policy's namespace/name."""
     pods: Selector
     rules: Mapping[str, tuple[Rule, ...]]
-    """For each direction in which it isolates its pods."""
+    """The rules for each direction (ingress, egress) in which the policy isolates its pods."""
     error: str = ""
-    """Why its rules were dropped."""
+    """The reason why the policy's rules were dropped, if any."""
     entries: int = 0
-    """Peers times ports."""
+    """The policy's size: peers times ports."""
 
 
 class _TooLarge(Exception):
@@ -174,7 +174,10 @@ class _TooLarge(Exception):
 
 
 def parse(key: Key, spec: NetworkPolicySpec, error: str = "") -> Policy:
-    """Return the policy of a valid spec. If too large or given an error, it only isolates."""
+    """Parse a valid spec.
+
+    An oversized policy, or one with an error, isolates its pods but allows nothing.
+    """
     namespace, name, entries = key[0], "/".join(key), 0
     pods = _selector(namespace, NetworkPolicyPeer(pod_selector=spec.pod_selector))
     listed = {

@@ -24,7 +24,7 @@ class _Size(NamedTuple):
 
 
 class Quota:
-    """The sizes of one namespace's policies."""
+    """Tracks the size of one namespace's NetworkPolicies against the quota."""
 
     def __init__(self) -> None:
         self.sizes: dict[Key, _Size] = {}
@@ -44,7 +44,7 @@ class Quota:
             self._count(self.sizes[key], 1)
 
     def decide(self) -> set[Key]:
-        """Admit the smallest policies first; return those whose refusal has changed."""
+        """Admit the smallest policies first; return the policies whose rejection status changed."""
         before, self.refused = self.refused, {}
         if self._entries > NAMESPACE_ENTRIES_MAX or len(self._groups) > NAMESPACE_GROUPS_MAX:
             entries, groups = 0, set[tuple[Selector, PortName]]()

@@ -48,13 +48,13 @@ FIRST_FIELD: Final = 8
 """NFT_REG32_00, which overlaps `nft.REGISTER`. The fields of a key are in consecutive registers."""
 RESULT: Final = FIRST_FIELD + 8
 PRIORITY: Final = -199
-"""Right after connection tracking: before marks are set, and before DNAT."""
+"""The chain's hook priority: right after conntrack, before marks are set and before DNAT."""
 LOOPBACK_NAME: Final = b"lo\0"
 ELEMENTS_PER_MESSAGE: Final = 1_000
-"""They are one attribute, whose length has 16 bits."""
+"""A message's elements form one netlink attribute, whose length field has 16 bits."""
 
 _ADDRESS, _PROTOCOL, _PORT, _MARK, _CURSOR = 7, 12, 13, 19, 23
-"""nft's numbers of data types, with which `nft list ruleset` prints the elements."""
+"""The nft data type IDs, which `nft list ruleset` uses to print the elements."""
 _TYPE_BITS: Final = 6
 _FRONT: Final = (_ADDRESS, _PROTOCOL, _PORT)
 _SETS: Final[Mapping[str, tuple[tuple[int, ...], int | None]]] = {
@@ -72,7 +72,7 @@ _SETS: Final[Mapping[str, tuple[tuple[int, ...], int | None]]] = {
 
 
 class _Field(NamedTuple):
-    """A value of a packet. For `meta` and `ct`, the number is its key."""
+    """A packet field. For `meta` and `ct` expressions, the number is the key."""
 
     kind: str
     number: int
@@ -268,7 +268,7 @@ def _in(name: str, *fields: _Field) -> bytes:
 
 
 def _map(name: str, to: _Field) -> bytes:
-    """Match if a map has the key that was loaded last, and store its value."""
+    """Look up the last loaded key in a map; on a match, store the value."""
     return nft.expression("lookup", {1: name, 2: FIRST_FIELD, 3: RESULT}) + to.store(RESULT)
 
 

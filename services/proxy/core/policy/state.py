@@ -14,7 +14,7 @@ from .model import EGRESS, GATEWAY, Endpoint, Key, Member, Prefix, cluster_dns, 
 from .quota import Quota
 
 DECISIONS_MAX: Final = 16_384
-"""Cached results of `allows`."""
+"""Maximum number of cached `allows` results."""
 
 
 class Update(NamedTuple):
@@ -73,7 +73,7 @@ class State:
             yield step
 
     def is_new(self, key: Key, pod: Member | None) -> bool:
-        """Return whether applying this pod would open an address for it."""
+        """Return whether applying this pod would unblock a new pod IP."""
         if pod is None or not covers(self._pod_network, pod.address):
             return False
         old = self.pods.get(key)
@@ -134,7 +134,10 @@ class State:
     def _put_policies(
         self, specs: Sequence[tuple[Key, NetworkPolicySpec | None]]
     ) -> Iterator[tuple[Key, str]]:
-        """Measure all, and then compile those that fit. Deleted ones isolate until the end."""
+        """Check all policies against the quota, then compile the admitted ones.
+
+        Deleted policies keep isolating until the end.
+        """
         changed = set[Key]()
         for key, spec in specs:
             if spec != self.policies.get(key):
@@ -157,7 +160,7 @@ class State:
             yield key, "" if policy is None else policy.error
 
     def _put_namespace(self, key: Key, labels: Mapping[str, str] | None) -> None:
-        """Pods of a namespace that is not known count as unknown themselves."""
+        """Pods in an unknown namespace are treated as unknown too."""
         self.namespaces.pop(key, None)
         if labels is not None:
             self.namespaces[key] = labels

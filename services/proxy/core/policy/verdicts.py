@@ -31,7 +31,7 @@ class Verdict(NamedTuple):
 
     @property
     def is_allowed(self) -> bool:
-        """Whether this end lets the connection pass."""
+        """Whether this endpoint's policies allow the connection."""
         return not self.isolating or self.allowing is not None
 
 

@@ -29,11 +29,11 @@ class Published:
 
     address: str = ""
     urls: tuple[str, ...] = ()
-    """On the host."""
+    """The URLs that are reachable from the host."""
     error: str = ""
-    """Why there is no Service."""
+    """The reason why the Service does not exist, if any."""
     unbound: Mapping[int, str] = field(default_factory=dict)
-    """Why a port cannot be listened on."""
+    """Bind errors by port number."""
 
     @property
     def summary(self) -> str:

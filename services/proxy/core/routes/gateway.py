@@ -45,7 +45,7 @@ class Compiled:
     refused: Problem | None
     listeners: tuple[ListenerState, ...]
     ports: tuple[Port, ...]
-    """Without addresses."""
+    """The compiled ports, not yet bound to addresses."""
     parents: dict[tuple[str, str, str], list[Json]]
     """This Gateway's entries in the `status.parents` of each route."""
 
@@ -130,7 +130,7 @@ def _compile(
 def _unsupported(spec: GatewaySpec) -> Problem | None:
     if spec.infrastructure.parameters_ref is not None:
         return Problem("InvalidParameters", "infrastructure.parametersRef is not supported")
-    # it would act with the proxy's permission
+    # the annotation would take effect with the proxy's permissions
     if published_ports.ANNOTATION in spec.infrastructure.annotations:
         return Problem("Invalid", f"the annotation {published_ports.ANNOTATION} is not supported")
     if any(each.value or each.type != "IPAddress" for each in spec.addresses):

@@ -195,7 +195,9 @@ def _hosts(ingress: Ingress) -> list[str]:
 
 
 def _settings(ingress: Ingress, problems: list[Problem]) -> Settings:
-    """Return an Ingress's settings; they close its routes if its annotations cannot be honoured."""
+    """Return an Ingress's settings; its routes fail closed if its annotations cannot be
+    honoured.
+    """
     meta = ingress.metadata
     owner = f"Ingress {meta.namespace}/{meta.name}"
     try:
@@ -298,7 +300,7 @@ def _certificates(
         else:
             yield from ((host, secret.certificate) for host in tls.hosts or unnamed)
             if not tls.hosts:
-                unnamed = []  # the first entry without hosts takes them all
+                unnamed = []  # the first TLS entry without hosts applies to all hosts
 
 
 def merge(

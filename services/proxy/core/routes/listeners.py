@@ -37,13 +37,13 @@ class ListenerState:
 
     @property
     def terminates_tls(self) -> bool:
-        """Whether it needs a certificate."""
+        """Whether the listener terminates TLS and so needs a certificate."""
         is_passthrough = self.spec.tls is not None and self.spec.tls.mode == "Passthrough"
         return self.spec.protocol in ("HTTPS", "TLS") and not is_passthrough
 
     @property
     def is_served(self) -> bool:
-        """Whether it accepts connections."""
+        """Whether the listener accepts connections."""
         has_certificate = bool(self.certificates) or not self.terminates_tls
         return self.refused is None and self.conflict is None and has_certificate
 

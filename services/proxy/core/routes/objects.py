@@ -24,7 +24,7 @@ class Object(msgspec.Struct, frozen=True):
     metadata: ObjectMeta = ObjectMeta()
     spec_tree: Any = msgspec.field(name="spec", default=None)
     status_tree: Any = msgspec.field(name="status", default=None)
-    """Of any type, because an object that cannot be decoded would stop the proxy."""
+    """The raw status. Untyped, because an object that cannot be decoded would stop the proxy."""
 
     @property
     def spec(self) -> Json:
@@ -38,11 +38,11 @@ class Object(msgspec.Struct, frozen=True):
 
 
 class Strict(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
-    """A part of a spec whose fields are all known."""
+    """Base class for spec structs that reject unknown fields."""
 
 
 class Lenient(msgspec.Struct, frozen=True, rename="camel"):
-    """A part of a spec of which only some fields matter."""
+    """Base class for spec structs that ignore unknown fields."""
 
 
 class SecretRef(Strict, frozen=True):

@@ -16,7 +16,7 @@ from .objects import Object
 REGEX_BYTES_MAX: Final = 32 << 10
 """RE2's max_mem for one expression."""
 REGEXES_MAX: Final = 256
-"""In one Ingress or route."""
+"""Maximum number of regular expressions per Ingress or route."""
 TOO_MANY_REGEXES: Final = f"an object may have at most {REGEXES_MAX} regular expressions"
 
 _VISIBLE_ASCII: Final = re.compile(r"[!-~]*")

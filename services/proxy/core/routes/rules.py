@@ -56,14 +56,16 @@ APP_PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
     "kubernetes.io/wss": "https",
     "https": "https",
 }
-"""By a Service port's appProtocol; others get HTTP/1.1."""
+"""Backend protocols by a Service port's appProtocol; the default is HTTP/1.1."""
 
 _HEADER_FILTERS: Final = ("RequestHeaderModifier", "ResponseHeaderModifier")
 _FILTERS: Final = (*_HEADER_FILTERS, "RequestRedirect", "URLRewrite", "RequestMirror")
 _PROTECTED_HEADERS: Final = frozenset(
     ("host", "content-length", "transfer-encoding", "connection", "upgrade", "keep-alive", "te")
 )
-"""Changing these could make the gateway and its peer disagree on where a message goes or ends."""
+"""Headers that filters may not modify: the gateway and its peer could disagree on routing or
+message framing.
+"""
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 
 
@@ -73,7 +75,7 @@ class Parent(NamedTuple):
     gateway: tuple[str, str]
     ref: ParentRef
     tree: Json
-    """As written in the spec; the status repeats it."""
+    """The parentRef as written in the spec, which is echoed in the status."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,7 +96,7 @@ class Route:
 
     @property
     def key(self) -> tuple[str, str, str]:
-        """Its kind, namespace and name."""
+        """The route's kind, namespace and name."""
         return self.kind, self.age[1], self.age[2]
 
 
@@ -135,7 +137,8 @@ def compile_route(route: Object, cluster: Cluster) -> Route:
 def _parents(route: Object) -> Iterator[Parent]:
     trees = route.spec.get("parentRefs")
     for tree in trees if isinstance(trees, list) else ():
-        with suppress(Invalid):  # it names no Gateway, so no controller reports on it
+        # the route references no Gateway, so no controller reports its status
+        with suppress(Invalid):
             ref = parse(tree, ParentRef)
             if (ref.group, ref.kind) == (GROUP, "Gateway"):
                 yield Parent((ref.namespace or route.metadata.namespace, ref.name), ref, tree)

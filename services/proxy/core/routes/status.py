@@ -16,7 +16,10 @@ _TYPES: Final = ("Accepted", "Programmed", "ResolvedRefs", "Conflicted", "Partia
 
 
 def condition(type_: str, generation: int, problem: Problem | None, *, holds: bool = False) -> Json:
-    """Return a condition without its time. It is true if there is no problem, or if `holds`."""
+    """Return a condition without a timestamp.
+
+    Its status is True if there is no problem, or if `holds`.
+    """
     reason, message = problem or (type_, "")
     return {
         "type": type_,
