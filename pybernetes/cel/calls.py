@@ -97,12 +97,12 @@ def _dynamic_dispatch(overloads: tuple[Overload, ...], runs: list[Run]) -> Run:
     def run(frame: Frame) -> Any:
         values = [run(frame) for run in runs]
         kinds = (*map(type, values),)
-        if (chosen := cache.get(kinds)) is None:
-            chosen = _matching_overload(overloads, values)
+        if (implementation := cache.get(kinds)) is None:
+            implementation = _matching_overload(overloads, values)
             if _CONTAINERS.isdisjoint(kinds):
-                cache[kinds] = chosen
-        result = chosen.function(*values)
-        cost_of = chosen.cost
+                cache[kinds] = implementation
+        result = implementation.function(*values)
+        cost_of = implementation.cost
         if (
             left := frame[0] - (cost_of if isinstance(cost_of, int) else cost_of(result, *values))
         ) < 0:

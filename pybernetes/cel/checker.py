@@ -126,22 +126,22 @@ class _Checker:
                 return declared
         operand = self.resolved(node.operand)
         wrapped = operand.kind == "optional"
-        found = self.field(node, operand.parameters[0] if wrapped else operand)
+        field_type = self.field(node, operand.parameters[0] if wrapped else operand)
         if node.test:
             return BOOL
-        return types.optional_of(found) if wrapped or node.optional else found
+        return types.optional_of(field_type) if wrapped or node.optional else field_type
 
     def field(self, node: Select, target: CelType) -> CelType:
         node.key = node.field
         if target.kind == "map":
             return target.parameters[1]
         if target.kind == "object" and target.fields:
-            found = target.fields(node.field)
-            if found is None:
+            field_type = target.fields(node.field)
+            if field_type is None:
                 self.issues.report(node.at, f"undefined field '{node.field}'")
                 return ERROR
-            node.key = found.key
-            return found.type
+            node.key = field_type.key
+            return field_type.type
         if target.kind == "parameter":
             self.bindings.fits([DYN], [target])
         elif target.kind not in _UNKNOWN:
@@ -197,7 +197,7 @@ class _Checker:
     def overload(self, node: Call, overloads: tuple[Overload, ...]) -> CelType:
         """Select the matching overloads and return their result type."""
         actual = [argument.type for argument in node.arguments]
-        found: list[Overload] = []
+        matches: list[Overload] = []
         result: CelType | None = None
         for one in overloads:
             if one.member != node.member or len(one.parameters) != len(actual):
@@ -206,7 +206,7 @@ class _Checker:
                 continue
             *expected, returned = self.bindings.instance([*one.parameters, one.result])
             if self.bindings.fits(actual, expected):
-                found.append(one)
+                matches.append(one)
                 returned = self.bindings.resolved(returned)
                 if result is None:
                     result = returned
@@ -221,7 +221,7 @@ class _Checker:
                 f"'{receiver}({', '.join(type_names)})'",
             )
             return ERROR
-        node.overloads = tuple(found)
+        node.overloads = tuple(matches)
         if node.function == "_+_" and actual[0].keys is not None:
             return actual[0]
         return result
@@ -234,8 +234,8 @@ class _Checker:
     def expect(self, node: Node, expected: CelType) -> None:
         """Check a node that must have a given type."""
         if not self.bindings.fits([self.type_of(node)], [expected]):
-            found = self.bindings.resolved(node.type)
-            self.issues.report(node.at, f"expected type '{expected}' but found '{found}'")
+            actual_type = self.bindings.resolved(node.type)
+            self.issues.report(node.at, f"expected type '{expected}' but found '{actual_type}'")
 
     def choice(self, node: Choice) -> CelType:
         actual = [self.type_of(part) for part in (node.test, node.yes, node.no)]
@@ -263,20 +263,20 @@ class _Checker:
         return key or self.bindings.new(), value or self.bindings.new()
 
     def join(self, common: CelType | None, entry: Entry) -> CelType:
-        found = self.type_of(entry.value)
+        value_type = self.type_of(entry.value)
         if entry.optional:
-            found = self.bindings.resolved(found)
-            if found.kind == "optional":
-                found = found.parameters[0]
-            elif found.kind != "dyn":
-                expected = types.optional_of(found)
+            value_type = self.bindings.resolved(value_type)
+            if value_type.kind == "optional":
+                value_type = value_type.parameters[0]
+            elif value_type.kind != "dyn":
+                expected = types.optional_of(value_type)
                 self.issues.report(
-                    entry.value.at, f"expected type '{expected}' but found '{found}'"
+                    entry.value.at, f"expected type '{expected}' but found '{value_type}'"
                 )
         if common is None:
-            return found
-        if self.bindings.fits([common], [found]):
-            return more_general(common, found)
+            return value_type
+        if self.bindings.fits([common], [value_type]):
+            return more_general(common, value_type)
         return DYN  # rejected later, except as an argument of `format`
 
     def make(self, node: Make) -> CelType:
@@ -364,21 +364,21 @@ class _Checker:
     def variables(self, node: Loop) -> dict[str, CelType]:
         """Return the types of the variables of a macro."""
         over = self.resolved(node.range)
-        found: tuple[CelType, CelType]
+        variable_types: tuple[CelType, CelType]
         if over.kind == "list":
-            found = INT, over.parameters[0]
+            variable_types = INT, over.parameters[0]
         elif over.kind == "map":
-            found = over.parameters[0], over.parameters[1]
+            variable_types = over.parameters[0], over.parameters[1]
         elif over.kind in _UNKNOWN:
             self.bindings.fits([DYN], [over])
-            found = DYN, DYN
+            variable_types = DYN, DYN
         else:
             self.issues.report(
                 node.range.at,
                 f"expression of type '{over}' cannot be range of a comprehension "
                 "(must be list, map, or dynamic)",
             )
-            found = ERROR, ERROR
+            variable_types = ERROR, ERROR
         if len(node.names) == 1:
-            return {node.names[0]: found[1] if over.kind == "list" else found[0]}
-        return dict(zip(node.names, found, strict=True))
+            return {node.names[0]: variable_types[1] if over.kind == "list" else variable_types[0]}
+        return dict(zip(node.names, variable_types, strict=True))

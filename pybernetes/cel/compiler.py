@@ -198,8 +198,8 @@ class _Compiler:
     def logic(self, node: Logic) -> Code:
         codes = [self.compile(term) for term in node.terms]
         terms = [(code.run, code.cost) for code in codes]
-        known = all(term.type.kind == "bool" for term in node.terms)
-        return Code(logic(terms, end=node.either, known=known), codes[0].cost)
+        all_bool = all(term.type.kind == "bool" for term in node.terms)
+        return Code(logic(terms, end=node.either, known=all_bool), codes[0].cost)
 
     def choice(self, node: Choice) -> Code:
         test, yes, no = self.compile(node.test), self.value(node.yes), self.value(node.no)
@@ -314,8 +314,8 @@ class _Compiler:
                 return NONE
             frame[0] -= more
             frame[slot] = option.value
-            found = run(frame)
-            return found if flat else Optional(found)
+            result = run(frame)
+            return result if flat else Optional(result)
 
         return Code(mapped, value.cost + 1)
 
@@ -390,14 +390,14 @@ def _fallback(first: Run, other: Code, *, bare: bool) -> Run:
 
 
 def _present(frame: Frame, runs: list[Run], optional: list[bool]) -> list[Any]:
-    found = []
+    present_values = []
     for run, is_optional in zip(runs, optional, strict=True):
         value = run(frame)
         if not is_optional:
-            found.append(value)
+            present_values.append(value)
         elif value.present:
-            found.append(value.value)
-    return found
+            present_values.append(value.value)
+    return present_values
 
 
 def _map(frame: Frame, parts: list[tuple[Run, Run, bool]]) -> dict[Any, Any]:

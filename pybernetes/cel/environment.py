@@ -38,10 +38,10 @@ class Environment:
     def __init__(self, variables: Mapping[str, CelType], libraries: Iterable[Library] = ()) -> None:
         self.scope = Scope(_functions(tuple(libraries)), variables)
 
-    def compile(self, expression: str, wanted: CelType | None = None) -> "Program":
+    def compile(self, expression: str, expected_type: CelType | None = None) -> "Program":
         """Compile an expression. Raises CompileError with cel-go's wording.
 
-        `wanted` is the required result type, if any.
+        `expected_type` is the required result type, if any.
         """
         issues = Issues(expression)
         tree = parse(expression, issues, binds="cel.bind" in self.scope.functions.macros)
@@ -49,8 +49,8 @@ class Environment:
             names = check(tree, self.scope, issues) if tree and not issues.found else frozenset()
             if tree is None or issues.found:
                 raise CompileError(str(issues))
-            if wanted is not None and tree.type != wanted:
-                raise CompileError(f"must evaluate to {wanted} but got {tree.type}")
+            if expected_type is not None and tree.type != expected_type:
+                raise CompileError(f"must evaluate to {expected_type} but got {tree.type}")
             return Program(tree, self.scope, names)
         except RecursionError:
             raise CompileError(f"ERROR: <input>:-1:0: {_TOO_DEEP}") from None

@@ -67,7 +67,10 @@ def has_key(entries: Mapping[Any, Any], key: Any) -> bool:
         return False
     if key not in (0, 1):
         return True
-    return any(own == key and (type(own) is bool) == (type(key) is bool) for own in entries)
+    return any(
+        entry_key == key and (type(entry_key) is bool) == (type(key) is bool)
+        for entry_key in entries
+    )
 
 
 def is_zero(value: Any) -> bool:

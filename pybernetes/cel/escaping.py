@@ -36,6 +36,6 @@ def unescape(escaped: str) -> str | None:
         return escaped
     if escaped[2:-2] in RESERVED and escaped == f"__{escaped[2:-2]}__":
         return escaped[2:-2]
-    if any(found not in _UNESCAPES for found in _ESCAPED.findall(escaped)):
+    if any(sequence not in _UNESCAPES for sequence in _ESCAPED.findall(escaped)):
         return None
-    return _ESCAPED.sub(lambda found: _UNESCAPES[found[0]], escaped)
+    return _ESCAPED.sub(lambda sequence: _UNESCAPES[sequence[0]], escaped)

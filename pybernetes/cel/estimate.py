@@ -158,8 +158,8 @@ class _Estimator:
         path = of.path
         if path is not None:
             if path.kind == "object" and path.fields:
-                found = path.fields(node.field)
-                path = found.type if found else None
+                field_type = path.fields(node.field)
+                path = field_type.type if field_type else None
             else:
                 path = None
         return NodeEstimate(node.type, bounded(of.cost + step), path=path)
@@ -176,10 +176,10 @@ class _Estimator:
             return self.index(node, arguments, arguments_cost)
         costs, size = [], None
         for overload in node.overloads:
-            found = self.overload(overload, arguments)
-            costs.append(found.cost)
-            if found.size is not None:
-                size = found.size if size is None else size.union(found.size)
+            call_estimate = self.overload(overload, arguments)
+            costs.append(call_estimate.cost)
+            if call_estimate.size is not None:
+                size = call_estimate.size if size is None else size.union(call_estimate.size)
         inner = None
         if node.function == "_+_" and arguments[0].inner and arguments[1].inner:
             inner = _union(arguments[0].inner, arguments[1].inner)

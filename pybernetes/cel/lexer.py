@@ -51,24 +51,24 @@ class Token(NamedTuple):
 
 def tokens(text: str, report: Callable[[int, str], None]) -> list[Token]:
     """Return the tokens, ending with `<EOF>`. Unrecognized text is reported and skipped."""
-    found: list[Token] = []
+    scanned_tokens: list[Token] = []
     at = 0
     while True:
         match = _TOKEN.match(text, at)
         if match is None:
             invalid = _INVALID_TOKEN.match(text, at)
             if invalid is None:
-                return [*found, Token("<EOF>", "<EOF>", len(text))]
+                return [*scanned_tokens, Token("<EOF>", "<EOF>", len(text))]
             report(invalid.start(1), f"Syntax error: token recognition error at: '{invalid[1]}'")
             at = invalid.end()
             continue
         kind = str(match.lastgroup)
         if kind == "end":
-            return [*found, Token("<EOF>", "<EOF>", len(text))]
+            return [*scanned_tokens, Token("<EOF>", "<EOF>", len(text))]
         word = match[kind]
         if kind == "sign" or word in _KEYWORDS:
             kind = word
-        found.append(Token(kind, word, match.start(str(match.lastgroup))))
+        scanned_tokens.append(Token(kind, word, match.start(str(match.lastgroup))))
         at = match.end()
 
 

@@ -21,11 +21,11 @@ def logic(terms: list[tuple[Run, int]], *, end: bool, known: bool) -> Run:
         for term, cost in ((first[0], 0), *rest):
             frame[0] -= cost
             try:
-                found = term(frame)
-                if found is end:
+                term_value = term(frame)
+                if term_value is end:
                     return end
-                if found is not other:
-                    truth(found)
+                if term_value is not other:
+                    truth(term_value)
             except FAULTS as error:
                 first_error = first_error or error
         if first_error:

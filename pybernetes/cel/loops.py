@@ -82,15 +82,15 @@ def quantifier(
         more = each(frame)
         for _ in more:
             try:
-                found = test(frame)
-                if found is end:
+                outcome = test(frame)
+                if outcome is end:
                     left = frame[0]
                     for _ in more:  # charged only if items remain
                         frame[0] = left - exit_cost
                         break
                     return end
-                if found is not other:
-                    truth(found)
+                if outcome is not other:
+                    truth(outcome)
             except FAULTS as error:
                 first_error = first_error or error
         if first_error:
@@ -118,12 +118,12 @@ def listing(each: Callable[[Frame], Iterator[Any]], test: Run | None, step: Run,
     """Compile `map`, `filter` or `transformList`. `cost` is charged per item that passes `test`."""
 
     def run(frame: Frame) -> list[Any]:
-        found = []
+        results = []
         for _ in each(frame):
             if test is None or truth(test(frame)):
                 frame[0] -= cost
-                found.append(step(frame))
-        return found
+                results.append(step(frame))
+        return results
 
     return run
 
@@ -134,16 +134,16 @@ def mapping(
     """Compile `transformMap`, or `transformMapEntry` if there is no key slot."""
 
     def run(frame: Frame) -> dict[Any, Any]:
-        found: dict[Any, Any] = {}
+        results: dict[Any, Any] = {}
         for _ in each(frame):
             if test is not None and not truth(test(frame)):
                 continue
             frame[0] -= cost
             result = step(frame)
             for name, value in result.items() if key is None else ((frame[key], result),):
-                if has_key(found, name):
+                if has_key(results, name):
                     raise EvaluationError(f"insert failed: key {name} already exists")
-                found[name] = value
-        return found
+                results[name] = value
+        return results
 
     return run

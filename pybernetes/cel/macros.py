@@ -65,21 +65,21 @@ def _loop(
     match function, operands:
         case "all" | "exists" | "exists_one" | "existsOne", [*names, body] if 0 < len(names) < 3:
             macro = _QUANTIFIERS[function]
-            found = _names(issues, names, "argument must be a simple name")
-            return Loop(at=at, macro=macro, range=target, names=found, test=body)
+            variable_names = _names(issues, names, "argument must be a simple name")
+            return Loop(at=at, macro=macro, range=target, names=variable_names, test=body)
         case "filter", [name, body]:
-            found = _names(issues, [name], "argument is not an identifier")
-            return Loop(at=at, macro="filter", range=target, names=found, test=body)
+            variable_names = _names(issues, [name], "argument is not an identifier")
+            return Loop(at=at, macro="filter", range=target, names=variable_names, test=body)
         case "map", [name, *tests, step] if len(tests) < 2:
-            found = _names(issues, [name], "argument is not an identifier")
+            variable_names = _names(issues, [name], "argument is not an identifier")
         case "transformList" | "transformMap" | "transformMapEntry", [one, two, *tests, step] if (
             len(tests) < 2
         ):
-            found = _names(issues, [one, two], "argument must be a simple name")
+            variable_names = _names(issues, [one, two], "argument must be a simple name")
         case _:
             return None
     test = tests[0] if tests else None
-    return Loop(at=at, macro=function, range=target, names=found, test=test, step=step)
+    return Loop(at=at, macro=function, range=target, names=variable_names, test=test, step=step)
 
 
 def _names(issues: Issues, operands: list[Node], problem: str) -> tuple[str, ...]:

@@ -123,10 +123,10 @@ class _Parser:
             self.syntax_error("<EOF>", "extraneous" if alone else "mismatched")
         return tree
 
-    def syntax_error(self, expecting: str, how: str = "mismatched") -> None:
+    def syntax_error(self, expecting: str, error_kind: str = "mismatched") -> None:
         token = self.next
         self.issues.report(
-            token.at, f"Syntax error: {how} input '{token.text}' expecting {expecting}"
+            token.at, f"Syntax error: {error_kind} input '{token.text}' expecting {expecting}"
         )
 
     def take(self) -> Token:
@@ -176,13 +176,13 @@ class _Parser:
     def operators(self, left: Node, level: int) -> Node:
         """Parse left-associative operators whose precedence is at least `level`."""
         for _ in range(DEPTH_MAX):
-            found, function = _OPERATORS.get(self.next.kind, _NONE)
-            if found < level:
+            operator_precedence, function = _OPERATORS.get(self.next.kind, _NONE)
+            if operator_precedence < level:
                 return left
             at = self.take().at
             right = self.unary()
-            while _OPERATORS.get(self.next.kind, _NONE)[0] > found:
-                right = self.operators(right, found + 1)
+            while _OPERATORS.get(self.next.kind, _NONE)[0] > operator_precedence:
+                right = self.operators(right, operator_precedence + 1)
             left = Call(at=at, function=function, arguments=[left, right])
         raise self.too_deep()
 
@@ -326,29 +326,29 @@ class _Parser:
         return Literal(at=at, type=INT, value=value)
 
     def arguments(self, close: str) -> list[Node]:
-        found: list[Node] = []
-        while self.next.kind != close or found:
-            found.append(self.expression(_FIRST[close] if not found else _EXPRESSION))
+        nodes: list[Node] = []
+        while self.next.kind != close or nodes:
+            nodes.append(self.expression(_FIRST[close] if not nodes else _EXPRESSION))
             if self.next.kind != ",":
                 break
             self.take()
         self.expect(close)
-        return found
+        return nodes
 
     def listed(self, close: str, one: Callable[[bool, str], Entry]) -> list[Entry]:
         """Parse comma-separated, possibly optional items; a trailing or lone comma is allowed."""
-        found: list[Entry] = []
+        entries: list[Entry] = []
         while self.next.kind != close:
-            if self.next.kind == "," and not found:
+            if self.next.kind == "," and not entries:
                 self.take()
                 break
             optional = self.next.kind == "?" and bool(self.take())
-            found.append(one(optional, _EXPRESSION if found else _FIRST[close]))
+            entries.append(one(optional, _EXPRESSION if entries else _FIRST[close]))
             if self.next.kind != ",":
                 break
             self.take()
         self.expect(close)
-        return found
+        return entries
 
     def items(self) -> list[Entry]:
         def one(optional: bool, first: str) -> Entry:

@@ -74,8 +74,8 @@ def _same_items(kind: CelType, one: list[Any], other: list[Any], spend: Spend) -
 def merged(keys: tuple[str, ...], one: list[Any], other: list[Any]) -> list[Any]:
     """Concatenate lists of list-type set or map; an item replaces one with the same keys."""
     identity = _identity(keys)
-    found = {identity(item): item for item in one}
-    return list((found | {identity(item): item for item in other}).values())
+    by_identity = {identity(item): item for item in one}
+    return list((by_identity | {identity(item): item for item in other}).values())
 
 
 def _identity(keys: tuple[str, ...]) -> Callable[[Any], Any]:

@@ -73,6 +73,6 @@ class Scope:
     def object_type(self, name: str) -> CelType | None:
         """Return an object type that expressions can construct."""
         for find in self.functions.finders:
-            if found := find(name):
-                return found
+            if cel_type := find(name):
+                return cel_type
         return None

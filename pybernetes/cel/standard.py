@@ -247,12 +247,12 @@ _STRINGS: Final = (
 
 def _of_timestamps(name: str, part: Callable[[Any], int]) -> tuple[Overload, ...]:
     return (
-        Overload(name, (TIMESTAMP,), INT, lambda moment: part(local(moment)), member=True),
+        Overload(name, (TIMESTAMP,), INT, lambda timestamp: part(local(timestamp)), member=True),
         Overload(
             name,
             (TIMESTAMP, STRING),
             INT,
-            lambda moment, zone: part(local(moment, zone)),
+            lambda timestamp, zone: part(local(timestamp, zone)),
             member=True,
         ),
     )
@@ -262,9 +262,9 @@ def _truncated(unit: int) -> Callable[[Duration], int]:
     return lambda delta: _quotient(delta.nanoseconds, unit)
 
 
-def _milliseconds(moment: Timestamp, zone: str = "UTC") -> int:
-    local(moment, zone)
-    return moment.nanoseconds % SECOND // 1_000_000
+def _milliseconds(timestamp: Timestamp, zone: str = "UTC") -> int:
+    local(timestamp, zone)
+    return timestamp.nanoseconds % SECOND // 1_000_000
 
 
 _TIMES: Final = (

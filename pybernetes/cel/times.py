@@ -59,11 +59,11 @@ def parse_duration(text: str) -> Duration:
         ) from None
 
 
-def format_timestamp(moment: Timestamp) -> str:
+def format_timestamp(timestamp: Timestamp) -> str:
     """Format as RFC 3339, without trailing zeros in the fraction."""
-    seconds, fraction = divmod(moment.nanoseconds, SECOND)
+    seconds, fraction = divmod(timestamp.nanoseconds, SECOND)
     decimals = f".{fraction:09}".rstrip("0") if fraction else ""
-    offset_minutes = moment.offset_minutes
+    offset_minutes = timestamp.offset_minutes
     text = (
         (_EPOCH + timedelta(seconds=seconds, minutes=offset_minutes))
         .replace(tzinfo=None)
@@ -96,10 +96,10 @@ def _zone(name: str) -> tzinfo:
         raise EvaluationError(f"unknown time zone {name}") from None
 
 
-def local(moment: Timestamp, zone: str = "UTC") -> datetime:
+def local(timestamp: Timestamp, zone: str = "UTC") -> datetime:
     """Convert a timestamp to a datetime in a time zone."""
     try:
-        return (_EPOCH + timedelta(seconds=moment.nanoseconds // SECOND)).astimezone(_zone(zone))
+        return (_EPOCH + timedelta(seconds=timestamp.nanoseconds // SECOND)).astimezone(_zone(zone))
     except OverflowError:
         raise EvaluationError("timestamp overflow") from None
 

@@ -50,11 +50,11 @@ FLAG_NAMES = {"machine": "--machine-name", **external_etcd.FLAGS}
 
 def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
     """Return the fields of ClusterSpec that flags set. Raises ClusterError for unusable flags."""
-    given = {}
+    overrides = {}
     for name, value in vars(arguments).items():
         flag = FLAG_NAMES.get(name) or flag_of(name)
         if name in SPEC_FIELDS and value is not None:
-            given[name] = value
+            overrides[name] = value
         elif name in FIXED and value not in (None, FIXED[name]):
             raise ClusterError(f"{flag}: a cluster in Docker always uses {FIXED[name]}")
         elif name not in (*FIXED, *HANDLED) and value is not None and value is not False:
@@ -66,15 +66,15 @@ def given_fields(arguments: argparse.Namespace) -> dict[str, Any]:
                 f"{name}: a cluster in Docker cannot use {value} on the host; it only gets copies"
                 " of regular files. A relative path is in the container's data directory"
             )
-    return given
+    return overrides
 
 
 def up(container: Container, arguments: argparse.Namespace) -> None:
     """Create, upgrade or start a cluster. Raises ClusterError, Failed."""
     started_s, directory = time.monotonic(), container.directory
-    given, saved = given_fields(arguments), data_dirs.mirrored(directory)
+    overrides, saved = given_fields(arguments), data_dirs.mirrored(directory)
     # validate before the slow image build
-    validate(replace(saved or ClusterSpec(directory), **given))
+    validate(replace(saved or ClusterSpec(directory), **overrides))
     engine.require()
     if saved is not None and not engine.has("volume", container.name):
         raise ClusterError(
@@ -88,38 +88,38 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
     container.replace(image_name)
     if saved is None:
         container.stop()  # an interrupted attempt may have left it running
-        given.setdefault("context", data_dirs.context_of(directory))
-    ingress = given.get("ingress", container.ingress)
+        overrides.setdefault("context", data_dirs.context_of(directory))
+    ingress = overrides.get("ingress", container.ingress)
     was_down = not container.is_running()
     if was_down:
         stop_forwarder(directory)
-        given |= FIXED | _host_ports(directory, saved, given.get("api_port"), ingress)
+        overrides |= FIXED | _host_ports(directory, saved, overrides.get("api_port"), ingress)
     elif ingress == container.ingress == "auto":
-        given.pop("ingress", None)
+        overrides.pop("ingress", None)
     with _starting(container, was_down=was_down):
-        given |= _copy_files(container, saved, given)
-        _run(container, ["up", f"--timeout={arguments.timeout}", *flags(given)])
+        overrides |= _copy_files(container, saved, overrides)
+        _run(container, ["up", f"--timeout={arguments.timeout}", *flags(overrides)])
         replace(container, ingress=ingress).save()
-        spec = _forward(container, has_changed=bool(given.keys() & {"api_port", "context"}))
+        spec = _forward(container, has_changed=bool(overrides.keys() & {"api_port", "context"}))
     announce(spec, started_s)
 
 
 def _copy_files(
-    container: Container, saved: ClusterSpec | None, given: dict[str, Any]
+    container: Container, saved: ClusterSpec | None, overrides: dict[str, Any]
 ) -> dict[str, str]:
-    """Copy the files that flags name, now or earlier; return the new paths of the `given` ones."""
+    """Copy the files that flags name, now or earlier; return the new paths of the `overrides` ones."""
     for name in FILES:
         earlier = getattr(saved, name, "")
-        if earlier.startswith(HOST_FILES) and name not in given:
+        if earlier.startswith(HOST_FILES) and name not in overrides:
             with suppress(FileNotFoundError):  # the last copy stays in use
                 container.copy(earlier.removeprefix(HOST_FILES))
-    return {name: container.copy(given[name]) for name in FILES if given.get(name)}
+    return {name: container.copy(overrides[name]) for name in FILES if overrides.get(name)}
 
 
 def restore(container: Container, arguments: argparse.Namespace) -> None:
     """Restore a backup into a stopped cluster, and start it. Raises ClusterError, Failed."""
     started_s, directory = time.monotonic(), container.directory
-    given, location = given_fields(arguments), locations.parse(arguments.archive)
+    overrides, location = given_fields(arguments), locations.parse(arguments.archive)
     if location.startswith(locations.S3):
         raise ClusterError("a cluster in Docker cannot read from S3; download the archive first")
     engine.require()
@@ -128,9 +128,15 @@ def restore(container: Container, arguments: argparse.Namespace) -> None:
             f"{directory}: this cluster is running; stop it with `pybernetes down` first"
         )
     stop_forwarder(directory)
-    chosen = _host_ports(directory, data_dirs.mirrored(directory), given.get("api_port"), "off")
-    given |= {"api_port": chosen["api_port"], "api_address": LOOPBACK, "runtime": FIXED["runtime"]}
-    options = [f"--timeout={arguments.timeout}", *flags(given), *["--copy"] * arguments.copy]
+    host_ports = _host_ports(
+        directory, data_dirs.mirrored(directory), overrides.get("api_port"), "off"
+    )
+    overrides |= {
+        "api_port": host_ports["api_port"],
+        "api_address": LOOPBACK,
+        "runtime": FIXED["runtime"],
+    }
+    options = [f"--timeout={arguments.timeout}", *flags(overrides), *["--copy"] * arguments.copy]
     with _starting(container, was_down=True):
         with container.temporary(container.copy(location)) as archive:
             _run(container, ["restore", archive, *options])
@@ -153,18 +159,24 @@ def _host_ports(
 ) -> dict[str, Any]:
     """Return the API and Ingress ports of a cluster that is down. Raises ClusterError."""
     others = (each.spec for each in data_dirs.find() if each.directory != directory)
-    taken = {port for other in others for port in ports.fixed(other)}
+    used_ports = {port for other in others for port in ports.fixed(other)}
     if api_port is None:
         default_port = ClusterSpec(directory).api_port
-        api_port = saved.api_port if saved else ports.choose(default_port, None, taken)
-    chosen = ingress_ports.parse(ingress)
-    for flag, port in (("--api-port", api_port), *(("--ingress", it) for it in chosen.values())):
+        api_port = saved.api_port if saved else ports.choose(default_port, None, used_ports)
+    host_ports = ingress_ports.parse(ingress)
+    for flag, port in (
+        ("--api-port", api_port),
+        *(("--ingress", ingress_port) for ingress_port in host_ports.values()),
+    ):
         if not ports.is_free(port):
             raise _port_in_use(flag, port)
     if ingress == "auto":
         earlier = ingress_ports.parse(saved.ingress) if saved else {}
-        taken.add(api_port)
-        ingress = ",".join(str(ports.choose(it, earlier.get(it), taken)) for it in (80, 443))
+        used_ports.add(api_port)
+        ingress = ",".join(
+            str(ports.choose(ingress_port, earlier.get(ingress_port), used_ports))
+            for ingress_port in (80, 443)
+        )
     return {"api_port": api_port, "ingress": ingress}
 
 
@@ -210,11 +222,13 @@ def _forward(container: Container, *, has_changed: bool) -> ClusterSpec:
 
 
 def _start_forwarder(container: Container) -> None:
-    found = container.inspect()
-    if found is None or not found["State"]["Running"]:
+    inspection = container.inspect()
+    if inspection is None or not inspection["State"]["Running"]:
         raise ClusterError(f"the container has stopped; see `docker logs {container.name}`")
-    port = found["NetworkSettings"]["Ports"][f"{tunnel.PORT}/tcp"][0]["HostPort"]
-    token = dict(each.partition("=")[::2] for each in found["Config"]["Env"])[tunnel.TOKEN_VARIABLE]
+    port = inspection["NetworkSettings"]["Ports"][f"{tunnel.PORT}/tcp"][0]["HostPort"]
+    token = dict(each.partition("=")[::2] for each in inspection["Config"]["Env"])[
+        tunnel.TOKEN_VARIABLE
+    ]
     log = container.directory / "forwarder.log"
     command = (
         sys.executable,

@@ -57,7 +57,7 @@ def _server(text: str) -> tuple[str, int]:
     host, has_port, port = text.removeprefix("https://").removesuffix("/").partition(":")
     port = port if has_port else str(ports.MACHINES_PORT)
     is_host = host.isascii() and host.replace(".", "").replace("-", "").isalnum()
-    is_host = is_host and all(0 < len(it) < 64 for it in host.removesuffix(".").split("."))
+    is_host = is_host and all(0 < len(label) < 64 for label in host.removesuffix(".").split("."))
     if not (is_host and port.isascii() and port.isdigit() and 0 < int(port) <= PORT_MAX):
         raise argparse.ArgumentTypeError(f"must be a host name or an IPv4 address: {text!r}")
     return host, int(port)
@@ -67,12 +67,14 @@ def _join(arguments: argparse.Namespace) -> int:
     started_s, directory = time.monotonic(), data_dir(arguments)
     text = arguments.token_file.read_text() if arguments.token_file else arguments.token
     token = None if text is None else token_text.parse(text)
-    given = {name: value for name in SPEC_FIELDS if (value := getattr(arguments, name)) is not None}
+    overrides = {
+        name: value for name in SPEC_FIELDS if (value := getattr(arguments, name)) is not None
+    }
     systemd.before_up(directory, None)  # a rejoin may kill the supervisor
     saved = load(directory)
     markers = (directory / local.REMOVED, directory / local.JOINING)
     is_new = saved is None or any(each.exists() for each in markers)
-    spec = _spec_to_register(arguments, saved, given, is_new=is_new)
+    spec = _spec_to_register(arguments, saved, overrides, is_new=is_new)
     if is_new:
         if token is None:
             raise ClusterError("--token: Required value; `pybernetes token create` prints one")
@@ -84,7 +86,7 @@ def _join(arguments: argparse.Namespace) -> int:
         host, port = arguments.server
         invitation = join.JoinOptions(host, port, token, arguments.timeout)
         try:
-            join.join(spec, invitation, frozenset(given if is_new else SPEC_FIELDS))
+            join.join(spec, invitation, frozenset(overrides if is_new else SPEC_FIELDS))
         except (ClusterError, OSError) as error:
             print(f"pybernetes: {error}", file=sys.stderr)
             return REFUSED if isinstance(error, join.RefusedError) else 1
@@ -104,7 +106,11 @@ def _join(arguments: argparse.Namespace) -> int:
 
 
 def _spec_to_register(
-    arguments: argparse.Namespace, saved: ClusterSpec | None, given: dict[str, Any], *, is_new: bool
+    arguments: argparse.Namespace,
+    saved: ClusterSpec | None,
+    overrides: dict[str, Any],
+    *,
+    is_new: bool,
 ) -> ClusterSpec:
     """Return the spec with which to register. Raises ClusterError."""
     directory, (host, _) = data_dir(arguments), arguments.server
@@ -115,7 +121,7 @@ def _spec_to_register(
         )
     if not preflight.is_privileged():
         raise ClusterError("`pybernetes join` needs root")
-    if "api_port" in given and not arguments.control_plane:
+    if "api_port" in overrides and not arguments.control_plane:
         raise ClusterError("--api-port needs --control-plane")
     worker = not arguments.control_plane
     if saved is not None and not is_new and saved.worker != worker:
@@ -127,10 +133,10 @@ def _spec_to_register(
         )
     if saved is None or is_new:
         try:
-            address = given.get("api_address") or networks.address_towards(host)
+            address = overrides.get("api_address") or networks.address_towards(host)
         except OSError as error:
             raise ClusterError(f"cannot reach {host}: {error.strerror}") from error
-        machine = given.get("machine", local.default_name())
+        machine = overrides.get("machine", local.default_name())
         saved = ClusterSpec(
             directory,
             name="" if arguments.name == data_dirs.DEFAULT else arguments.name or "",
@@ -140,11 +146,15 @@ def _spec_to_register(
             ports=saved.ports if saved else {},
         )
     # If the cluster has an external etcd, the reply sets `stores` to 0.
-    spec = replace(saved, **given, worker=worker, stores=0 if worker else 1)
+    spec = replace(saved, **overrides, worker=worker, stores=0 if worker else 1)
     validate(spec)
-    preflight.check_flags(spec, given)
+    preflight.check_flags(spec, overrides)
     preflight.check_address(spec, "--address")
-    if is_new and "api_port" not in given and not ports.is_free(spec.api_port, spec.api_address):
+    if (
+        is_new
+        and "api_port" not in overrides
+        and not ports.is_free(spec.api_port, spec.api_address)
+    ):
         spec = replace(spec, api_port=ports.free_port())
     return replace(spec, ports={**ports.choose(spec), **spec.ports})
 

@@ -140,8 +140,8 @@ def _clusters() -> dict[str, data_dirs.Found]:
 
 def _existing(arguments: Arguments) -> ClusterSpec:
     name = _name(arguments)
-    found = _clusters().get(name)
-    spec = load(found.directory) if found else None
+    cluster = _clusters().get(name)
+    spec = load(cluster.directory) if cluster else None
     if spec is None:
         raise ClusterError(f'no nodes found for cluster "{name}"')
     if spec.transport != Pair.H2:
@@ -183,11 +183,11 @@ def _create(arguments: Arguments) -> None:
         _log(arguments, f"WARNING: {text}")
     for variable in filter(os.environ.get, IGNORED_VARIABLES):
         _log(arguments, f"WARNING: {variable} is ignored: nodes are not containers")
-    given = create.spec_fields(name, cluster, lambda text: _log(arguments, text))
+    overrides = create.spec_fields(name, cluster, lambda text: _log(arguments, text))
     # acts as a lock: only one of two concurrent commands may clean up
     directory.mkdir(mode=0o700, parents=True)
     try:
-        spec = create.start(directory, given, cluster, timeout_s)
+        spec = create.start(directory, overrides, cluster, timeout_s)
         kubeconfigs.add(target, kubeconfig.admin_tree(spec))
     except (ClusterError, OSError) as error:
         if not arguments.retain:
@@ -220,8 +220,8 @@ def _delete_many(arguments: Arguments) -> None:
 
 def _delete(arguments: Arguments, name: str) -> None:
     _log(arguments, f'Deleting cluster "{name}" ...')
-    if found := _clusters().get(name):
-        _remove(found.directory)
+    if cluster := _clusters().get(name):
+        _remove(cluster.directory)
     for path in kubeconfigs.paths(arguments.kubeconfig):
         kubeconfigs.remove(path, PREFIX + name)
 
@@ -232,7 +232,11 @@ def _get_clusters(arguments: Arguments) -> None:
 
 def _get_nodes(arguments: Arguments) -> None:
     name = _name(arguments)
-    specs = [it.spec for each, it in _clusters().items() if arguments.all_clusters or each == name]
+    specs = [
+        cluster.spec
+        for each, cluster in _clusters().items()
+        if arguments.all_clusters or each == name
+    ]
     nodes = [spec.node_name(i + 1) for spec in specs if spec for i in range(spec.nodes)]
     scope = "any cluster" if arguments.all_clusters else f'cluster "{name}"'
     _list(arguments, nodes, f"No kind nodes found for {scope}.")
@@ -286,9 +290,11 @@ def _export_logs(arguments: Arguments) -> None:
     print(directory, flush=True)
     shutil.copytree(spec.logs, directory / "services", dirs_exist_ok=True)
     (directory / "kind-version.txt").write_text(_version_line() + "\n")
-    found = status.observe(spec)
-    (directory / "status.txt").write_text(f"{status.format_status(found) if found else 'down'}\n")
-    for problem in export(spec, directory) if found else ["the cluster is down"]:
+    cluster_status = status.observe(spec)
+    (directory / "status.txt").write_text(
+        f"{status.format_status(cluster_status) if cluster_status else 'down'}\n"
+    )
+    for problem in export(spec, directory) if cluster_status else ["the cluster is down"]:
         _log(arguments, f"WARNING: pod logs are missing: {problem}")
 
 

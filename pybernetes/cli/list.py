@@ -20,14 +20,14 @@ def add_command(commands: Commands) -> None:
 def _list(arguments: argparse.Namespace) -> int:
     rows = [
         {
-            "name": found.name,
-            "state": _state_of(found),
-            "nodes": found.spec.nodes if found.spec else 0,
-            "simulated_nodes": found.spec.simulated_nodes if found.spec else None,
-            "api": _api_of(found.spec),
-            "data_dir": str(found.directory),
+            "name": cluster.name,
+            "state": _state_of(cluster),
+            "nodes": cluster.spec.nodes if cluster.spec else 0,
+            "simulated_nodes": cluster.spec.simulated_nodes if cluster.spec else None,
+            "api": _api_of(cluster.spec),
+            "data_dir": str(cluster.directory),
         }
-        for found in data_dirs.find()
+        for cluster in data_dirs.find()
     ]
     if arguments.json:
         print(orjson.dumps(rows).decode())
@@ -41,12 +41,12 @@ def _list(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _state_of(found: data_dirs.Found) -> str:
-    if found.supervisor or not data_dirs.is_in_docker(found.directory):
-        return found.state
+def _state_of(cluster: data_dirs.Found) -> str:
+    if cluster.supervisor or not data_dirs.is_in_docker(cluster.directory):
+        return cluster.state
     from pybernetes.operations.in_docker import container
 
-    return "unsupervised" if container.of(found.directory).is_running() else "down"
+    return "unsupervised" if container.of(cluster.directory).is_running() else "down"
 
 
 def _api_of(spec: ClusterSpec | None) -> str:

@@ -42,13 +42,17 @@ def add_command(commands: Commands) -> None:
 def _restore(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.backup import locations, restoring
 
-    given = {name: it for name in RESTORE_FLAGS if (it := getattr(arguments, name)) is not None}
+    overrides = {
+        name: value for name in RESTORE_FLAGS if (value := getattr(arguments, name)) is not None
+    }
     name = "" if arguments.name == data_dirs.DEFAULT else arguments.name or ""
     request = restoring.Request(
         location=locations.parse(arguments.archive),
         name=name,
-        given=given,
-        etcd_files={each: it for each in external_etcd.FLAGS if (it := getattr(arguments, each))},
+        given=overrides,
+        etcd_files={
+            each: value for each in external_etcd.FLAGS if (value := getattr(arguments, each))
+        },
         replaces=arguments.replace,
         is_copy=arguments.copy,
     )

@@ -49,12 +49,12 @@ def _start(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.rotation import dependents
 
     spec = _control_plane(arguments)
-    wanted = tuple(key for key in KEYS if key in (arguments.only or ()))
-    if not set(wanted) <= set(rotation_state.keys_of(spec)):
+    requested_keys = tuple(key for key in KEYS if key in (arguments.only or ()))
+    if not set(requested_keys) <= set(rotation_state.keys_of(spec)):
         raise ClusterError("--only store-ca: this cluster uses an external etcd, with its own CA")
 
     async def start(procedure: "Procedure") -> int:
-        state = await procedure.start(wanted, rotation_state.keys_of(spec))
+        state = await procedure.start(requested_keys, rotation_state.keys_of(spec))
         print(f"The new keys are in use: {', '.join(state.keys)}. The old ones are still trusted.")
         print("\nNext:")
         if phases.CA in state.keys:
@@ -64,8 +64,14 @@ def _start(arguments: argparse.Namespace) -> int:
             print(f"- Replace all copies of the files in {spec.pki / 'etcd'}.")
         if phases.TOKEN_KEY in state.keys:
             secrets = await procedure.token_secrets()
-            found = [f"{it.metadata.namespace}/{it.metadata.name}" for it in secrets]
-            copied = f", or were copied from the Secrets {dependents.names(found)}" if found else ""
+            secret_names = [
+                f"{secret.metadata.namespace}/{secret.metadata.name}" for secret in secrets
+            ]
+            copied = (
+                f", or were copied from the Secrets {dependents.names(secret_names)}"
+                if secret_names
+                else ""
+            )
             print(f"- Replace tokens that came from `kubectl create token`{copied}.")
         print("- Run `pybernetes rotate finish`.")
         return 0
@@ -75,15 +81,15 @@ def _start(arguments: argparse.Namespace) -> int:
 
 def _finish(arguments: argparse.Namespace) -> int:
     async def finish(procedure: "Procedure") -> int:
-        found = "".join(f"\n- {each}" for each in await procedure.dependents())
-        if found and not arguments.force:
+        dependents = "".join(f"\n- {each}" for each in await procedure.dependents())
+        if dependents and not arguments.force:
             advice = "" if arguments.dry_run else "\nTo finish anyway, add --force."
-            raise ClusterError(f"the old keys may still be needed:{found}{advice}")
+            raise ClusterError(f"the old keys may still be needed:{dependents}{advice}")
         if arguments.dry_run:
             print("Nothing in the cluster is known to depend on the old keys.")
             return 0
-        if found:
-            print(f"These may stop working:{found}")
+        if dependents:
+            print(f"These may stop working:{dependents}")
         state = await procedure.finish()
         print(f"The old keys are no longer trusted: {', '.join(state.keys)}. Take a new backup.")
         return 0

@@ -22,8 +22,8 @@ def add_command(commands: Commands) -> None:
 
 def _status(arguments: argparse.Namespace) -> int:
     spec = existing(arguments)
-    found = status.observe(spec)
-    if found is None:
+    cluster_status = status.observe(spec)
+    if cluster_status is None:
         print("The cluster is down.")
         local.require_member(spec)
         return 1
@@ -45,9 +45,9 @@ def _status(arguments: argparse.Namespace) -> int:
     if arguments.json:
         more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport, "urls": urls}
         more |= {"backup": asdict(backups), "rotation": phases.summary(rotation)}
-        print(orjson.dumps({**found, **more, **machines, **reports}).decode())
+        print(orjson.dumps({**cluster_status, **more, **machines, **reports}).decode())
         return 0
-    print(status.format_status(found), renewal.format_expiry(expiry), sep="\n")
+    print(status.format_status(cluster_status), renewal.format_expiry(expiry), sep="\n")
     if progress := phases.describe(rotation):
         print(progress)
     backup_lines = () if spec.worker else history.format_history(spec, backups)
@@ -59,4 +59,8 @@ def _status(arguments: argparse.Namespace) -> int:
         print(details.format_details(reports))
     has_errors = any("error" in each for each in reports.values())
     is_degraded = has_errors or (machines and not listing.is_healthy(machines))
-    return 1 if control.unready(spec, found) or renewal.has_expired(expiry) or is_degraded else 0
+    return (
+        1
+        if control.unready(spec, cluster_status) or renewal.has_expired(expiry) or is_degraded
+        else 0
+    )

@@ -34,9 +34,9 @@ def _supervise(arguments: argparse.Namespace) -> int:
             raise ClusterError(f"{saved.data_dir}: this cluster is already running")
         launch.hand_over(saved, supervisor)
         run_dir.end([supervisor], 0)
-    spec, held = prepare(saved, saved, {})
-    held = [control.listen(spec), *held]
+    spec, sockets = prepare(saved, saved, {})
+    sockets = [control.listen(spec), *sockets]
     os.chdir(spec.data_dir)
     if arguments.systemd:
         programs.write_to(spec.logs / "supervisor.log")
-    return supervise(spec, held)
+    return supervise(spec, sockets)

@@ -79,8 +79,8 @@ def _create(arguments: argparse.Namespace) -> int:
 def _list(arguments: argparse.Namespace) -> int:
     from pybernetes.operations.machines import tokens
 
-    found = _as_admin(require_multi_machine(control_plane(arguments)), tokens.valid)
-    rows = ((each.id, each.role, each.expiration) for each in found)
+    valid_tokens = _as_admin(require_multi_machine(control_plane(arguments)), tokens.valid)
+    rows = ((each.id, each.role, each.expiration) for each in valid_tokens)
     print(*table(("ID", "ROLE", "EXPIRES"), rows), sep="\n")
     return 0
 

@@ -186,19 +186,23 @@ def _up(arguments: argparse.Namespace) -> int:
     started_s = time.monotonic()
     if arguments.base_image is not None:
         raise ClusterError("--base-image needs --in-docker")
-    given = {name: getattr(arguments, name) for name in SPEC_FIELDS}
-    given = {name: value for name, value in given.items() if value is not None}
+    overrides = {name: getattr(arguments, name) for name in SPEC_FIELDS}
+    overrides = {name: value for name, value in overrides.items() if value is not None}
     for field, value in FULL.items() if arguments.full else ():
-        if given.setdefault(field, value) != value:
-            raise ClusterError(f"--full cannot be combined with {flag_of(field)} {given[field]}")
+        if overrides.setdefault(field, value) != value:
+            raise ClusterError(
+                f"--full cannot be combined with {flag_of(field)} {overrides[field]}"
+            )
     name = "" if arguments.name == data_dirs.DEFAULT else arguments.name or ""
     directory = data_dir(arguments)
     before = load(directory)
-    given = {**_machine_fields(arguments, before), **given}
-    etcd_files = {name: it for name in external_etcd.FLAGS if (it := getattr(arguments, name))}
+    overrides = {**_machine_fields(arguments, before), **overrides}
+    etcd_files = {name: path for name in external_etcd.FLAGS if (path := getattr(arguments, name))}
     try:
         timeout_s, owner = arguments.timeout, arguments.owner
-        spec = bring_up(directory, name, given, timeout_s, owner, etcd_files, force=arguments.force)
+        spec = bring_up(
+            directory, name, overrides, timeout_s, owner, etcd_files, force=arguments.force
+        )
     except KeyboardInterrupt:
         saved = load(directory)
         if saved is not None and run_dir.locked_by(saved.run) is not None:

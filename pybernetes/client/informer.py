@@ -281,7 +281,9 @@ class Informers:
     def drop(self, informer: Informer[Any]) -> None:
         """Stop one informer, whose collection no longer exists."""
         self._all = {
-            cache_key: found for cache_key, found in self._all.items() if found is not informer
+            cache_key: cached_informer
+            for cache_key, cached_informer in self._all.items()
+            if cached_informer is not informer
         }
         self._client.progress.leave(informer)
         task = self._running.pop(informer, None)

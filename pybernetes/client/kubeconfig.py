@@ -224,10 +224,10 @@ def _resolve_context(
     path: Path, tree: Mapping[str, Any], context: str
 ) -> tuple[Mapping[str, Any], ...]:
     """Return a context, its cluster and its user."""
-    chosen = context or str(tree.get("current-context") or "")
-    if not chosen:
+    context_name = context or str(tree.get("current-context") or "")
+    if not context_name:
         raise KubeconfigError(f"{path}: current-context: Required value")
-    context_entry = _entry(path, tree, "context", chosen)
+    context_entry = _entry(path, tree, "context", context_name)
     cluster = _entry(path, tree, "cluster", str(context_entry.get("cluster") or ""))
     return context_entry, cluster, _entry(path, tree, "user", str(context_entry.get("user") or ""))
 
@@ -246,8 +246,8 @@ def _server(
 
 def default_paths() -> list[Path]:
     """Return the files that kubectl reads: those in $KUBECONFIG, else ~/.kube/config."""
-    listed = os.environ.get(VARIABLE, "").split(os.pathsep)
-    return [Path(each) for each in dict.fromkeys(listed) if each] or [Path.home() / DEFAULT_PATH]
+    env_paths = os.environ.get(VARIABLE, "").split(os.pathsep)
+    return [Path(each) for each in dict.fromkeys(env_paths) if each] or [Path.home() / DEFAULT_PATH]
 
 
 def _existing(paths: list[Path]) -> list[Path]:
@@ -260,8 +260,8 @@ def _existing(paths: list[Path]) -> list[Path]:
 def _entry(path: Path, tree: Mapping[str, Any], kind: str, name: str) -> Mapping[str, Any]:
     for each in tree.get(f"{kind}s") or ():
         if isinstance(each, Mapping) and each.get("name") == name:
-            found = each.get(kind)
-            return found if isinstance(found, Mapping) else {}
+            entry = each.get(kind)
+            return entry if isinstance(entry, Mapping) else {}
     raise KubeconfigError(f'{path}: {kind}s: Not found: "{name}"')
 
 

@@ -79,10 +79,10 @@ class Reflector(Cursor, Generic[T]):
 
     def listed(self, response: Listed[T]) -> list[Change[T]]:
         """Process a full list; cached objects that it lacks have been deleted."""
-        found = {key_of(item): item for item in response.items}
-        deleted = [key for key in self.items if key not in found]
+        by_key = {key_of(item): item for item in response.items}
+        deleted = [key for key in self.items if key not in by_key]
         changes: list[Change[T]] = [Change(self.items.pop(key), None) for key in deleted]
-        for item in found.values():
+        for item in by_key.values():
             changes.extend(self._put(item))
         self.advance(response.resource_version)
         return changes

@@ -64,8 +64,8 @@ class Requests:
             [((method, host), latency) for method, latency in self._latencies.items()],
         )
 
-    def _observe(self, method: str, took_s: float) -> None:
+    def _observe(self, method: str, duration_s: float) -> None:
         latency = self._latencies.get(method)
         if latency is None:
             latency = self._latencies[method] = Histogram(LIMITS_S)
-        latency.observe(took_s)
+        latency.observe(duration_s)

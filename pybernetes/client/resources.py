@@ -35,11 +35,16 @@ class Resources:
         self._entries.clear()
 
     async def _discover(self) -> None:
-        served = [each for each in await self._client.api_resources() if "get" in each.verbs]
+        readable_resources = [
+            each for each in await self._client.api_resources() if "get" in each.verbs
+        ]
         names: list[tuple[Resource, tuple[str, ...]]]
-        names = [(entry.resource, (entry.resource.kind, entry.resource.plural)) for entry in served]
+        names = [
+            (entry.resource, (entry.resource.kind, entry.resource.plural))
+            for entry in readable_resources
+        ]
         # short names never hide a full name
-        names += [(entry.resource, entry.short_names) for entry in served]
+        names += [(entry.resource, entry.short_names) for entry in readable_resources]
         self._entries = {}
         for resource, each in names:
             for key in _keys(resource, each):

@@ -102,8 +102,8 @@ class Rest:
         data = body if body is None or isinstance(body, bytes) else orjson.dumps(body)
         timeout = aiohttp.ClientTimeout(total=timeout_s or self._timeout_s)
         async with self._open(method, path, query, headers, data=data, timeout=timeout) as response:
-            found = _WARNING.findall(",".join(response.headers.getall("Warning", ())))
-            warnings = tuple(re.sub(r"\\(.)", r"\1", each) for each in found)
+            warning_texts = _WARNING.findall(",".join(response.headers.getall("Warning", ())))
+            warnings = tuple(re.sub(r"\\(.)", r"\1", each) for each in warning_texts)
             return Response(await response.read(), warnings)
 
     async def stream(

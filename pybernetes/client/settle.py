@@ -72,7 +72,7 @@ class Components:
     ) -> None:
         self._client = ObjectsClient(apiserver, field_manager="settle")
         self._stubs: dict[str, Any] = {
-            name: pb_grpc.ProgressStub(found) for name, found in channels.items()
+            name: pb_grpc.ProgressStub(channel) for name, channel in channels.items()
         }
         self._last = Round()
 

@@ -32,11 +32,11 @@ class ByClient:
             await self._client.create(CertificateSigningRequest, tree)
         async with asyncio.timeout(WAIT_S):
             while True:
-                found = await self._client.get(CertificateSigningRequest, name)
-                if certificate := answer(found):
+                csr = await self._client.get(CertificateSigningRequest, name)
+                if certificate := answer(csr):
                     return certificate
                 with suppress(Gone):
-                    await self._wait_for_change(found)
+                    await self._wait_for_change(csr)
 
     async def _wait_for_change(self, request: CertificateSigningRequest) -> None:
         changes = self._client.watch(

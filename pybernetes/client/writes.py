@@ -46,7 +46,7 @@ class Writes(Generic[K]):
         meta = gone.metadata
         namespace, name, uid = meta.namespace, meta.name, meta.uid
 
-        def seen() -> bool:
+        def is_observed() -> bool:
             cached = cache.get(namespace, name)
             return (
                 cached is None
@@ -54,11 +54,11 @@ class Writes(Generic[K]):
                 or cached.metadata.deletion_timestamp is not None
             )
 
-        self._record(key, seen)
+        self._record(key, is_observed)
 
     def settled(self, key: K) -> bool:
         """Whether the caches reflect every write recorded under `key`."""
-        unseen = [seen for seen in self._unseen.get(key, ()) if not seen()]
+        unseen = [is_observed for is_observed in self._unseen.get(key, ()) if not is_observed()]
         if unseen:
             self._unseen[key] = unseen
             return False
@@ -69,5 +69,5 @@ class Writes(Generic[K]):
         """Drop the records of `key`, whose object no longer exists."""
         self._unseen.pop(key, None)
 
-    def _record(self, key: K, seen: Callable[[], bool]) -> None:
-        self._unseen.setdefault(key, []).append(seen)
+    def _record(self, key: K, is_observed: Callable[[], bool]) -> None:
+        self._unseen.setdefault(key, []).append(is_observed)

@@ -46,8 +46,8 @@ def _open_cache() -> int | None:
         if path.is_absolute() and _owner_of_nearest(path) == os.geteuid():  # differs with `sudo -E`
             path.mkdir(mode=0o700, parents=True, exist_ok=True)
             directory = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
-            found = os.fstat(directory)
-            if found.st_uid == os.geteuid() and not found.st_mode & 0o077:
+            dir_stat = os.fstat(directory)
+            if dir_stat.st_uid == os.geteuid() and not dir_stat.st_mode & 0o077:
                 return directory
             os.close(directory)
     return None

@@ -131,7 +131,12 @@ class Processes:
     @classmethod
     def of(cls, plan: Iterable[Process]) -> "Processes":
         """Return the initial state, before any process is started."""
-        return cls({it.name: Child(it, "waiting" if it.after else "starting") for it in plan})
+        return cls(
+            {
+                process.name: Child(process, "waiting" if process.after else "starting")
+                for process in plan
+            }
+        )
 
     def to_start(self) -> list[Child]:
         """Return the processes that start immediately, in order; the others are `due` later."""

@@ -50,8 +50,8 @@ class Found:
 
 def home() -> Path:
     """Return the home directory: $PYBERNETES_DATA_DIR or ~/.pybernetes."""
-    given = os.environ.get("PYBERNETES_DATA_DIR")
-    return resolve(given) if given else expand("~/.pybernetes")
+    env_dir = os.environ.get("PYBERNETES_DATA_DIR")
+    return resolve(env_dir) if env_dir else expand("~/.pybernetes")
 
 
 def expand(path: str | Path) -> Path:
@@ -112,10 +112,10 @@ def cluster_in(directory: Path) -> ClusterSpec | None:
 def find() -> Iterator[Found]:
     """Yield the clusters of the home directory, then this user's running clusters elsewhere."""
     seen = set()
-    named = home() / CLUSTERS
-    names = sorted(each.name for each in named.iterdir()) if named.is_dir() else []
+    clusters_dir = home() / CLUSTERS
+    names = sorted(each.name for each in clusters_dir.iterdir()) if clusters_dir.is_dir() else []
     for name in (DEFAULT, *names):
-        directory = home() if name == DEFAULT else named / name
+        directory = home() if name == DEFAULT else clusters_dir / name
         if (directory / "cluster.json").exists() or is_in_docker(directory):
             seen.add(directory)
             yield _inspect(name, directory)

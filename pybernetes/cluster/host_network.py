@@ -47,7 +47,7 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
     """Return the routes and routing rules that divert traffic from a cluster's CIDRs."""
     if not spec.privileged:
         return []
-    found = [
+    restrictions = [
         Restriction(
             f"{network} on interface {interface} overlaps the cluster's {flag}",
             f"disconnect {interface}, or delete the cluster with `pybernetes down --purge`: a new"
@@ -57,8 +57,8 @@ def route_restrictions(spec: ClusterSpec) -> list[Restriction]:
     ]
     with Netlink() as kernel:
         bridge = kernel.index(spec.bridge)
-        if found or bridge is None:
-            return found
+        if restrictions or bridge is None:
+            return restrictions
         try:
             link = kernel.link_to(IPv4Network(spec.node_cidr(1))[2])
             outcome = f"go to interface {socket.if_indextoname(link)}" if link != bridge else ""

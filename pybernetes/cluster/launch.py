@@ -110,8 +110,10 @@ def _write(spec: ClusterSpec, launch: Launch) -> None:
 def read(spec: ClusterSpec) -> Launch:
     """Return the record; an empty one if there is none. Raises ClusterError."""
     try:
-        found = orjson.loads((spec.run / FILE).read_bytes())
-        return Launch(found["code"], found["settings"], found["owner"], found["owner_start_time"])
+        content = orjson.loads((spec.run / FILE).read_bytes())
+        return Launch(
+            content["code"], content["settings"], content["owner"], content["owner_start_time"]
+        )
     except FileNotFoundError:
         return Launch()
     except (orjson.JSONDecodeError, KeyError, TypeError) as error:
@@ -135,8 +137,8 @@ def refuse_other_settings(spec: ClusterSpec, environ: Mapping[str, str]) -> None
     launch = read(spec)
     for name, value in settings_of(environ).items():
         if launch.code and launch.settings.get(name, "") != value:
-            how = "with another value" if name in launch.settings else "without it"
+            difference = "with another value" if name in launch.settings else "without it"
             raise ClusterError(
-                f"{name}: this cluster is running {how}; run `pybernetes down`, then `up` with"
+                f"{name}: this cluster is running {difference}; run `pybernetes down`, then `up` with"
                 " this variable"
             )

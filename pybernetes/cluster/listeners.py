@@ -33,16 +33,16 @@ class Listeners:
         Excludes the non-loopback addresses of node agents, which create their networks, and
         grpc.aio's ports, because it cannot adopt sockets. Raises ClusterError if a port is in use.
         """
-        found = self._open.setdefault(process.name, {})
+        sockets = self._open.setdefault(process.name, {})
         flags = FLAGS
         if chosen_pair() is Pair.GRPCIO:
             flags = () if process.program in GRPC_ONLY else FLAGS[:-1]
         for flag in process.flags:
             name, _, address = flag.partition("=")
             is_bindable = address.startswith(f"{LOOPBACK}:") or process.name == "apiserver"
-            if f"{name}=" in flags and is_bindable and address not in found:
-                found[address] = _listen(process.name, address, freebind=name == ON_BRIDGE)
-        return found
+            if f"{name}=" in flags and is_bindable and address not in sockets:
+                sockets[address] = _listen(process.name, address, freebind=name == ON_BRIDGE)
+        return sockets
 
     def close(self, name: str) -> None:
         """Close a service's sockets, so that connections are refused."""

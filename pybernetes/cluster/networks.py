@@ -41,37 +41,42 @@ RESOLV_CONFS = (Path("/etc/resolv.conf"), Path("/run/systemd/resolve/resolv.conf
 
 def choose(
     spec: ClusterSpec,
-    given: Collection[str],
+    explicit_fields: Collection[str],
     excluded: Collection[str],
     last_used: Mapping[str, float] | None = None,
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Choose free CIDRs for a new cluster; return the spec and the reservation sockets.
 
-    Fields in `given` were set by flags and are unchanged. `excluded` are the CIDRs of named
+    Fields in `explicit_fields` were set by flags and are unchanged. `excluded` are the CIDRs of named
     clusters, which may be down. CIDRs in `last_used` come last, the least recently used first.
     Raises ClusterError if another cluster has a given CIDR, or none is left.
     """
-    reservations = [reserve(name, getattr(spec, name)) for name in FLAGS if name in given]
+    reservations = [reserve(name, getattr(spec, name)) for name in FLAGS if name in explicit_fields]
     in_use, routed = _host_networks() if spec.privileged else ([], [])
     in_use += map(
-        ipaddress.IPv4Network, (*excluded, *(getattr(spec, it) for it in FLAGS if it in given))
+        ipaddress.IPv4Network,
+        (*excluded, *(getattr(spec, field) for field in FLAGS if field in explicit_fields)),
     )
     used = last_used or {}
     preferred = sorted(_candidates(spec), key=lambda each: used.get(f"{each[0]}.0.0/16", 0.0))
     candidates = [
-        {name: f"{it}.0.0/16" for name, it in zip(FLAGS, each, strict=True) if name not in given}
+        {
+            name: f"{field}.0.0/16"
+            for name, field in zip(FLAGS, each, strict=True)
+            if name not in explicit_fields
+        }
         for each in (*preferred, *(SPARE if spec.privileged else ()))
     ]
     # As a last resort, a /16 is taken out of a broader route: the longer prefix wins.
-    for taken in (routed, [each for each in routed if each.prefixlen >= PREFIX_BITS]):
+    for used_networks in (routed, [each for each in routed if each.prefixlen >= PREFIX_BITS]):
         for candidate in candidates:
             networks = map(ipaddress.IPv4Network, candidate.values())
-            if any(one.overlaps(other) for one in networks for other in (*in_use, *taken)):
+            if any(one.overlaps(other) for one in networks for other in (*in_use, *used_networks)):
                 continue
-            chosen: dict[str, Any] = candidate
+            cidrs: dict[str, Any] = candidate
             with suppress(ClusterError):  # reserved by another cluster
-                return replace(spec, **chosen), reservations + [
-                    reserve(*each) for each in chosen.items()
+                return replace(spec, **cidrs), reservations + [
+                    reserve(*each) for each in cidrs.items()
                 ]
     raise ClusterError("no free pod or Service CIDR is left; set --pod-cidr and --service-cidr")
 
@@ -86,7 +91,11 @@ def _candidates(spec: ClusterSpec) -> Iterator[tuple[str, str]]:
 def _host_networks() -> tuple[list[ipaddress.IPv4Network], list[ipaddress.IPv4Network]]:
     """Return the addresses that the host depends on, and the networks that it routes."""
     with Netlink() as kernel:
-        in_use = [it for it, owner in kernel.local_networks() if owner or it.num_addresses == 1]
+        in_use = [
+            network
+            for network, owner in kernel.local_networks()
+            if owner or network.num_addresses == 1
+        ]
         routed = [each.network for each in kernel.specific_routes()]
     for path in RESOLV_CONFS:
         with suppress(OSError):  # most hosts have only the first
@@ -107,16 +116,16 @@ def conflicts(spec: ClusterSpec) -> Iterator[tuple[str, ipaddress.IPv4Network, s
         bridge = kernel.index(spec.bridge)
         # Routes to other machines are skipped: if another cluster owns them, its bridge conflicts
         # too.
-        routes = [it for it in kernel.specific_routes() if it.table == RT_TABLE_MAIN]
-        taken = [(each.link, each.network) for each in routes if not each.is_ours]
-        taken += [
+        routes = [route for route in kernel.specific_routes() if route.table == RT_TABLE_MAIN]
+        used_networks = [(each.link, each.network) for each in routes if not each.is_ours]
+        used_networks += [
             (link, ipaddress.IPv4Network(address.ip))
             for link, address in kernel.all_addresses()
             if address.network.prefixlen < PREFIX_BITS
         ]
     for name, flag in FLAGS.items():
         cidr = ipaddress.IPv4Network(getattr(spec, name))
-        for link, network in taken:
+        for link, network in used_networks:
             if link != bridge and network.subnet_of(cidr) and not cidr.is_loopback:
                 yield flag, network, socket.if_indextoname(link) if link else "none"
 
@@ -143,15 +152,19 @@ def load_balancer_problems(spec: ClusterSpec) -> list[str]:
         return []
     if not spec.privileged:
         return [f"without root, {pool} must be within the Service range {services}"]
-    taken = {ipaddress.IPv4Network(each): "special addresses" for each in SPECIAL}
+    used_networks = {ipaddress.IPv4Network(each): "special addresses" for each in SPECIAL}
     with Netlink() as routes:
         for network, owner in routes.local_networks():
             if owner != int(services.network_address):
-                taken[network] = "this machine or another cluster"
+                used_networks[network] = "this machine or another cluster"
     for gateway, _ in _gateways():
-        taken.setdefault(ipaddress.IPv4Network(gateway), "a gateway")
-    taken |= {services: "Services", ipaddress.IPv4Network(spec.pod_cidr): "pods"}
-    overlaps = [f"{pool} overlaps {each} ({taken[each]})" for each in taken if pool.overlaps(each)]
+        used_networks.setdefault(ipaddress.IPv4Network(gateway), "a gateway")
+    used_networks |= {services: "Services", ipaddress.IPv4Network(spec.pod_cidr): "pods"}
+    overlaps = [
+        f"{pool} overlaps {each} ({used_networks[each]})"
+        for each in used_networks
+        if pool.overlaps(each)
+    ]
     return overlaps[:1]
 
 

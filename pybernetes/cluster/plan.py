@@ -369,8 +369,12 @@ def member_name(spec: ClusterSpec, number: int) -> str:
 
 def initial_cluster(spec: ClusterSpec) -> dict[str, str]:
     """Return the peer addresses of the members that the store starts with, by name."""
-    own = {member_name(spec, i): _address(spec, f"store-{i}-peer") for i in _count(spec.stores)}
-    return own | dict(it.partition("=")[::2] for it in spec.store_peers.split(",") if it)
+    local_members = {
+        member_name(spec, i): _address(spec, f"store-{i}-peer") for i in _count(spec.stores)
+    }
+    return local_members | dict(
+        peer.partition("=")[::2] for peer in spec.store_peers.split(",") if peer
+    )
 
 
 def _members(spec: ClusterSpec) -> str:

@@ -40,7 +40,7 @@ def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]
     Stores and the Machines service always keep theirs, because peers know them. Nodes use the
     kubelet's port if it is free on their address.
     """
-    found, assigned = {}, {spec.api_port, *spec.ports.values()}
+    new_ports, assigned = {}, {spec.api_port, *spec.ports.values()}
     for name in listeners(spec):
         port = spec.ports.get(name, 0)
         if not port and name in listening and name.endswith(METRICS_SUFFIX):
@@ -54,16 +54,16 @@ def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]
                 if well_known and is_free(well_known, spec.api_address)
                 else free_port(assigned)
             )
-        found[name] = port
+        new_ports[name] = port
     for number in range(1, spec.nodes + 1):
         name = f"node-{number}"
         if name in listening:
             continue
         if is_free(KUBELET_PORT, spec.node_ip(number)):
-            found[name] = KUBELET_PORT
-        elif found[name] == KUBELET_PORT:
-            found[name] = free_port(assigned)
-    return {**spec.ports, **found}
+            new_ports[name] = KUBELET_PORT
+        elif new_ports[name] == KUBELET_PORT:
+            new_ports[name] = free_port(assigned)
+    return {**spec.ports, **new_ports}
 
 
 def without_store_metrics(ports: Mapping[str, int]) -> dict[str, int]:
@@ -132,5 +132,7 @@ def _candidate_ports() -> Iterator[int]:
     if worker.isdecimal():
         usable = usable[int(worker) % XDIST_SHARES :: XDIST_SHARES] or usable
     rng = random.SystemRandom()
-    step = next(it for it in count(rng.randrange(len(usable))) if math.gcd(it, len(usable)) == 1)
+    step = next(
+        stride for stride in count(rng.randrange(len(usable))) if math.gcd(stride, len(usable)) == 1
+    )
     return (usable[index % len(usable)] for index in count(rng.randrange(len(usable)), step))

@@ -46,9 +46,9 @@ def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
         raise ClusterError("\n".join(problems))
 
 
-def check_flags(spec: ClusterSpec, given: Collection[str]) -> None:
+def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
     """Raise ClusterError for a flag that names an unusable file or engine, before it is saved."""
-    if "scheduler_config" in given and spec.scheduler_config:
+    if "scheduler_config" in explicit_fields and spec.scheduler_config:
         from pybernetes.component import yaml_text
         from pybernetes.services.scheduler.core.settings import settings_of
 
@@ -56,14 +56,14 @@ def check_flags(spec: ClusterSpec, given: Collection[str]) -> None:
             settings_of(yaml_text.read(Path(spec.scheduler_config)))
         except ValueError as error:
             raise ClusterError(f"--scheduler-config: {spec.scheduler_config}: {error}") from error
-    if spec.runtime == "docker" and "runtime" in given and not is_privileged():
+    if spec.runtime == "docker" and "runtime" in explicit_fields and not is_privileged():
         import asyncio
 
         from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
-        if (found := asyncio.run(detect_runtime())).runtime != "docker":
-            raise ClusterError(f"--runtime docker: {Restriction(found.reason, found.fix)}")
-    if spec.runtime == "cri" and ("runtime" in given or "cri_socket" in given):
+        if (detection := asyncio.run(detect_runtime())).runtime != "docker":
+            raise ClusterError(f"--runtime docker: {Restriction(detection.reason, detection.fix)}")
+    if spec.runtime == "cri" and ("runtime" in explicit_fields or "cri_socket" in explicit_fields):
         path = Path(spec.cri_socket.removeprefix("unix:"))
         if path.is_absolute() and not path.is_socket():
             raise ClusterError(f"no container runtime at --cri-socket {spec.cri_socket}")
@@ -111,8 +111,8 @@ def _directory(spec: ClusterSpec) -> list[str]:
 
 def _ports(spec: ClusterSpec, listening: Collection[str]) -> list[str]:
     problems = []
-    wanted = {"--api-port": 0 if spec.worker else spec.api_port, **spec.ports}
-    for name, port in wanted.items():
+    required_ports = {"--api-port": 0 if spec.worker else spec.api_port, **spec.ports}
+    for name, port in required_ports.items():
         if name.startswith("node-") or name in listening:
             continue
         address = spec.api_address if name == "--api-port" else host_of(spec, name)

@@ -65,6 +65,6 @@ def write_to(log: Path) -> None:
 
 def exit_reason(log: Path, code: int) -> str:
     """Return why a process exited: its exit code or signal, and its last log line."""
-    how = f"killed by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
+    reason = f"killed by {signal.Signals(-code).name}" if code < 0 else f"exited with {code}"
     line = last_line(log) if code > 0 else ""
-    return f"{how}: {line}" if line else how
+    return f"{reason}: {line}" if line else reason

@@ -110,8 +110,8 @@ def pid_of(run: Path, name: str) -> int | None:
 
 def running_pids(run: Path) -> dict[str, int]:
     """Return the pids of the recorded processes that still run, by name."""
-    found = {file.stem: pid_of(run, file.stem) for file in sorted(run.glob("*.pid"))}
-    return {name: pid for name, pid in found.items() if pid is not None}
+    pids = {file.stem: pid_of(run, file.stem) for file in sorted(run.glob("*.pid"))}
+    return {name: pid for name, pid in pids.items() if pid is not None}
 
 
 def end(pids: Iterable[int], grace_s: float) -> bool:
@@ -148,8 +148,8 @@ def pause_marker(run: Path, name: str) -> Path:
 def supervised() -> set[Path]:
     """Return the data directories of all supervisors on this machine."""
     commands = (read_proc_file(int(each.name), "cmdline") or "" for each in _processes())
-    found = (command.replace("\0", " ").partition(SUPERVISE) for command in commands)
-    return {Path(directory.strip()) for _, title, directory in found if title}
+    command_parts = (command.replace("\0", " ").partition(SUPERVISE) for command in commands)
+    return {Path(directory.strip()) for _, title, directory in command_parts if title}
 
 
 def _processes() -> Iterable[Path]:

@@ -273,9 +273,9 @@ def load(data_dir: Path) -> ClusterSpec | None:
         return None
     try:
         content: Any = json.loads(path.read_text())
-        found = content["format"]
+        format_version = content["format"]
         types: Any = {each.name: each.type for each in fields(ClusterSpec)}
-        if found in (FORMAT, FORMAT_WITHOUT_OWN_STORE):
+        if format_version in (FORMAT, FORMAT_WITHOUT_OWN_STORE):
             values = {key: value for key, value in content.items() if key in types}
             values["data_dir"] = data_dir
             for key, value in values.items():
@@ -289,7 +289,7 @@ def load(data_dir: Path) -> ClusterSpec | None:
         raise ClusterError(
             f"{path} is damaged ({error}); repair it, or remove {data_dir} to start over"
         ) from error
-    raise ClusterError(f"{path} has format {found}, this version reads format 1 or 2")
+    raise ClusterError(f"{path} has format {format_version}, this version reads format 1 or 2")
 
 
 def _is_leftover(path: Path) -> bool:
@@ -316,16 +316,18 @@ def save_fence(spec: ClusterSpec, server: str, epoch: int) -> None:
         (spec.data_dir / f"{FENCED}.{epoch}.{server}").hardlink_to(spec.data_dir / "cluster.json")
 
 
-def reconcile(saved: ClusterSpec | None, wanted: ClusterSpec, given: frozenset[str]) -> ClusterSpec:
-    """Return the spec to start: the saved one, updated with the fields that were `given`.
+def reconcile(
+    saved: ClusterSpec | None, desired: ClusterSpec, explicit_fields: frozenset[str]
+) -> ClusterSpec:
+    """Return the spec to start: the saved one, updated with the fields that were `explicit_fields`.
 
     Raises ClusterError for a change to an immutable field.
     """
     if saved is None:
-        return wanted
+        return desired
     for name in ("stores", "pod_cidr", "service_cidr", *(("nodes",) if saved.machine else ())):
-        old, new = getattr(saved, name), getattr(wanted, name)
-        if name in given and new != old:
+        old, new = getattr(saved, name), getattr(desired, name)
+        if name in explicit_fields and new != old:
             flag = name.replace("_", "-")
             advice = "delete the cluster with `pybernetes down --purge`"
             if name == "nodes":
@@ -334,9 +336,11 @@ def reconcile(saved: ClusterSpec | None, wanted: ClusterSpec, given: frozenset[s
                 f"--{flag}: Invalid value: {new}: this cluster was created with {old}, which"
                 f" cannot be changed; {advice}"
             )
-    if "etcd_servers" in given and bool(saved.etcd_servers) != bool(wanted.etcd_servers):
+    if "etcd_servers" in explicit_fields and bool(saved.etcd_servers) != bool(desired.etcd_servers):
         raise ClusterError(
             "--etcd-servers: the cluster's data would stay behind; move it with `pybernetes backup`"
             " and `pybernetes restore` (docs/backup.md)"
         )
-    return replace(saved, **{name: getattr(wanted, name) for name in CHANGEABLE if name in given})
+    return replace(
+        saved, **{name: getattr(desired, name) for name in CHANGEABLE if name in explicit_fields}
+    )

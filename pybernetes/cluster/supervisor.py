@@ -61,14 +61,17 @@ class Supervisor:
     """Runs the processes of one cluster."""
 
     def __init__(
-        self, spec: ClusterSpec, held: Sequence[socket.socket], load_backups: Callable[[], Backups]
+        self,
+        spec: ClusterSpec,
+        sockets: Sequence[socket.socket],
+        load_backups: Callable[[], Backups],
     ) -> None:
-        """The sockets in `held` stay open while the cluster is up; the first is the control
+        """The sockets in `sockets` stay open while the cluster is up; the first is the control
         socket.
         """
         self._spec = spec
-        self._held = held
-        self._control = held[0]
+        self._held = sockets
+        self._control = sockets[0]
         self._processes = Processes.of(processes(spec))
         self._listeners = Listeners()
         self._renewal = Renewal()
@@ -229,7 +232,7 @@ class Supervisor:
         own_pid = os.getpid()
         handoff = Activation(
             sockets | connections,
-            lambda it: _report_state(write_end, it),
+            lambda state: _report_state(write_end, state),
             lambda: os.getppid() != own_pid,
         )
         try:
@@ -352,17 +355,17 @@ class Supervisor:
         if spec is None:
             return
         self._spec = spec
-        children, wanted = self._processes.children, {each.name: each for each in processes(spec)}
+        children, desired = self._processes.children, {each.name: each for each in processes(spec)}
         changed = [
-            each for name, each in children.items() if wanted.get(name, each.plan) != each.plan
+            each for name, each in children.items() if desired.get(name, each.plan) != each.plan
         ]
         self._stop(changed)
         for name in (child.plan.name for child in changed):
-            children[name] = Child(wanted[name])
+            children[name] = Child(desired[name])
             self._start(children[name])
-        leaving = [child for name, child in children.items() if name not in wanted]
-        for name in wanted.keys() - children.keys():
-            children[name] = Child(wanted[name])
+        leaving = [child for name, child in children.items() if name not in desired]
+        for name in desired.keys() - children.keys():
+            children[name] = Child(desired[name])
             self._start(children[name])
         self._publish()
         self._stop(leaving)

@@ -79,8 +79,10 @@ def _validate_choices(spec: ClusterSpec) -> None:
         ("--transport", spec.transport, tuple(Pair)),
     ):
         if value not in supported:
-            named = ", ".join(f'"{name}"' for name in supported)
-            raise ClusterError(f'{flag}: Unsupported value: "{value}": supported values: {named}')
+            choices_text = ", ".join(f'"{name}"' for name in supported)
+            raise ClusterError(
+                f'{flag}: Unsupported value: "{value}": supported values: {choices_text}'
+            )
 
 
 def _validate_cidrs(spec: ClusterSpec) -> None:

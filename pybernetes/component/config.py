@@ -83,11 +83,11 @@ def parse(config: type[C], program: str, argv: Sequence[str], environ: Mapping[s
     for field in fields:
         text = _combined(field.type, flag_values.get(field.name))
         source = f"--{field.name.replace('_', '-')}"
-        found = [name for name in variables[field.name] if name in environ]
-        if text is None and found:
-            if len({environ[name] for name in found}) > 1:
-                raise ConfigError(f"{' and '.join(found)} are the same setting, but differ")
-            text, source = environ[found[0]], found[0]
+        set_variables = [name for name in variables[field.name] if name in environ]
+        if text is None and set_variables:
+            if len({environ[name] for name in set_variables}) > 1:
+                raise ConfigError(f"{' and '.join(set_variables)} are the same setting, but differ")
+            text, source = environ[set_variables[0]], set_variables[0]
         if text is not None:
             values[field.name] = _convert(field.type, text, source)
             _check_range(values[field.name], field.metadata["range"], source)
@@ -183,14 +183,14 @@ def build_parser(config: Hashable, program: str) -> argparse.ArgumentParser:
     for field in sorted(dataclasses.fields(cast("Any", config)), key=lambda each: each.name):
         help = field.metadata["help"] + _default(field.default)
         kind = next(iter(get_args(field.type)), field.type)
-        bare: dict[str, Any] = {"nargs": "?", "const": "true"} if kind is bool else {}
+        flag_options: dict[str, Any] = {"nargs": "?", "const": "true"} if kind is bool else {}
         parser.add_argument(
             *flags_of(field),
             dest=field.name,
             action="append",
             metavar="LIST" if get_origin(field.type) is tuple else _METAVARS.get(kind, "STRING"),
             help=help.replace("%", "%%"),
-            **bare,
+            **flag_options,
         )
     return parser
 

@@ -4,9 +4,9 @@ import resource
 import sys
 
 
-def raise_descriptor_limit(wanted: int = sys.maxsize) -> int:
-    """Raise the soft RLIMIT_NOFILE to `wanted`, at most to the hard limit; return the result."""
+def raise_descriptor_limit(desired: int = sys.maxsize) -> int:
+    """Raise the soft RLIMIT_NOFILE to `desired`, at most to the hard limit; return the result."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    limit = max(soft, wanted if hard == resource.RLIM_INFINITY else min(hard, wanted))
+    limit = max(soft, desired if hard == resource.RLIM_INFINITY else min(hard, desired))
     resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
     return limit

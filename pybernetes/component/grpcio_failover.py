@@ -120,10 +120,10 @@ class FailoverChannel:
             ]
             with suppress(TimeoutError):
                 async with asyncio.timeout(min(limits_s, default=None)):
-                    chosen = await self._choose()
+                    endpoint = await self._choose()
                 if timeout_s is not None:
                     options["timeout"] = timeout_s - (loop.time() - started_s)
-                return getattr(chosen, kind)(*method, **codecs)(*request, **options)
+                return getattr(endpoint, kind)(*method, **codecs)(*request, **options)
             code = (
                 grpc.StatusCode.DEADLINE_EXCEEDED if wait_for_ready else grpc.StatusCode.UNAVAILABLE
             )

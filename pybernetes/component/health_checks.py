@@ -41,12 +41,12 @@ class HealthChecks:
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield each check's current result and its cumulative counts."""
-        found = self._run_checks()
+        results = self._run_checks()
         yield labelled(
             "kubernetes_healthcheck",
             "Result of the last health check.",
             LABELS,
-            [((name, TYPE), 0 if reason else 1) for name, reason in found.items()],
+            [((name, TYPE), 0 if reason else 1) for name, reason in results.items()],
         )
         yield labelled(
             "kubernetes_healthchecks_total",
@@ -56,9 +56,9 @@ class HealthChecks:
         )
 
     def _run_checks(self) -> Mapping[str, str]:
-        found = {name: check() for name, check in self._checks.items()}
-        for name, reason in found.items():
+        results = {name: check() for name, check in self._checks.items()}
+        for name, reason in results.items():
             self._counts[name, TYPE, "error" if reason else "success"] += 1
             if reason:
                 log.warning("health check failed", check=name, why=reason)
-        return found
+        return results

@@ -61,12 +61,12 @@ class Timings:
         self._limits_s = limits_s
         self._series: dict[tuple[str, ...], Histogram] = {}
 
-    def add(self, labels: tuple[str, ...], took_s: float) -> None:
+    def add(self, labels: tuple[str, ...], duration_s: float) -> None:
         """Record one duration."""
-        found = self._series.get(labels) or self._series.setdefault(
+        histogram = self._series.get(labels) or self._series.setdefault(
             labels, Histogram(self._limits_s)
         )
-        found.observe(took_s)
+        histogram.observe(duration_s)
 
     @contextmanager
     def timed(self, *labels: str) -> Iterator[None]:

@@ -187,12 +187,12 @@ class Netlink:
 
     def all_addresses(self) -> list[tuple[int, IPv4Interface]]:
         """Return (link index, address) for every address of every link."""
-        found = []
+        addresses = []
         for response in self._request(RTM_GETADDR, NLM_F_DUMP, _address()):
             _, prefix, _, _, index = IFADDRMSG.unpack_from(response)
             raw = attributes_in(response[IFADDRMSG.size :])[IFA_LOCAL]
-            found.append((index, IPv4Interface((raw, prefix))))
-        return found
+            addresses.append((index, IPv4Interface((raw, prefix))))
+        return addresses
 
     def add_address(self, index: int, address: IPv4Interface) -> None:
         """Add an address to a link. Raises FileExistsError."""
@@ -233,17 +233,17 @@ class Netlink:
 
     def routes(self, owner: int = 0) -> dict[IPv4Network, NextHop]:
         """Return all routes that `add_route` created for an owner, in any process."""
-        found = {}
+        route_table = {}
         for response in self.dump(RTM_GETROUTE):
             _, prefix, _, _, table, protocol, _, kind, flags = RTMSG.unpack_from(response)
             if (table, protocol, kind) == (_table(owner), RTPROT_OURS, RTN_UNICAST):
                 attributes = attributes_in(response[RTMSG.size :])
                 if number_in(attributes, RTA_PRIORITY) == owner:
                     link = attributes[RTA_OIF] if flags & RTNH_F_ONLINK else b""
-                    found[IPv4Network((attributes[RTA_DST], prefix))] = NextHop(
+                    route_table[IPv4Network((attributes[RTA_DST], prefix))] = NextHop(
                         IPv4Address(attributes[RTA_GATEWAY]), int.from_bytes(link, sys.byteorder)
                     )
-        return found
+        return route_table
 
     def own_network(self, network: IPv4Network, owner: int = 0) -> None:
         """Add a local route, so that every address of a network belongs to this host. Idempotent.
@@ -259,27 +259,27 @@ class Netlink:
 
     def local_networks(self) -> list[tuple[IPv4Network, int]]:
         """Return all addresses and networks of this host, each with its owner, or 0."""
-        found = []
+        networks = []
         for response in self.dump(RTM_GETROUTE):
             _, prefix, _, _, table, protocol, _, kind, _ = RTMSG.unpack_from(response)
             if (table, kind) == (RT_TABLE_LOCAL, RTN_LOCAL):
                 attributes = attributes_in(response[RTMSG.size :])
                 metric = attributes.get(RTA_PRIORITY, b"") if protocol == RTPROT_OURS else b""
                 network = IPv4Network((attributes.get(RTA_DST, 0), prefix))
-                found.append((network, int.from_bytes(metric, sys.byteorder)))
-        return found
+                networks.append((network, int.from_bytes(metric, sys.byteorder)))
+        return networks
 
     def specific_routes(self) -> list[Route]:
         """Return the routes of all tables, without default routes and the host's own addresses."""
-        found = []
+        route_list = []
         for response in self.dump(RTM_GETROUTE):
             _, prefix, _, _, _, protocol, _, kind, _ = RTMSG.unpack_from(response)
             if prefix >= PREFIX_BITS_MIN and kind not in (RTN_LOCAL, RTN_BROADCAST, RTN_THROW):
                 attributes = attributes_in(response[RTMSG.size :])
                 network = IPv4Network((attributes[RTA_DST], prefix))
                 table, link = number_in(attributes, RTA_TABLE), number_in(attributes, RTA_OIF)
-                found.append(Route(network, table, link, protocol == RTPROT_OURS))
-        return found
+                route_list.append(Route(network, table, link, protocol == RTPROT_OURS))
+        return route_list
 
     def link_to(self, address: IPv4Address) -> int:
         """Return the link that the rules and routes choose for an address. Raises OSError."""
@@ -312,7 +312,7 @@ class Netlink:
         """Send one request; return the response payloads without headers. Raises OSError."""
         size = NLMSGHDR.size + len(body)
         self._socket.send(NLMSGHDR.pack(size, kind, flags | NLM_F_REQUEST, 0, 0) + body)
-        found: list[bytes] = []
+        replies: list[bytes] = []
         while True:
             for message_type, response in messages_in(self._socket.recv(RESPONSE_BYTES_MAX)):
                 if message_type == NLMSG_ERROR:
@@ -320,10 +320,10 @@ class Netlink:
                     if code:
                         raise OSError(-code, os.strerror(-code))
                 if message_type in (NLMSG_ERROR, NLMSG_DONE):
-                    return found
-                found.append(response)
+                    return replies
+                replies.append(response)
             if not flags & (NLM_F_ACK | NLM_F_DUMP):
-                return found
+                return replies
 
 
 def messages_in(data: bytes) -> Iterator[tuple[int, bytes]]:
@@ -336,12 +336,12 @@ def messages_in(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 def attributes_in(data: bytes) -> Mapping[int, bytes]:
     """Parse the attributes that follow a message's header."""
-    found = {}
+    attributes = {}
     while data:
         size, kind = RTATTR.unpack_from(data)
-        found[kind] = data[RTATTR.size : size]
+        attributes[kind] = data[RTATTR.size : size]
         data = data[_aligned(size) :]
-    return found
+    return attributes
 
 
 def number_in(attributes: Mapping[int, bytes], kind: int) -> int:

@@ -110,8 +110,8 @@ class Remote:
 async def _read(url: str, content: "aiohttp.StreamReader") -> bytes:
     """Read a whole response body, up to the size limit."""
     raw = bytearray()
-    async for piece in content.iter_any():
-        raw += piece
+    async for chunk in content.iter_any():
+        raw += chunk
         if len(raw) > RESPONSE_BYTES_MAX:
             raise RemoteError(f"{url}: the response has more than {RESPONSE_BYTES_MAX} bytes")
     return bytes(raw)
@@ -119,9 +119,9 @@ async def _read(url: str, content: "aiohttp.StreamReader") -> bytes:
 
 def _object(url: str, raw: bytes) -> Json:
     try:
-        found = orjson.loads(raw)
+        document = orjson.loads(raw)
     except ValueError as error:
         raise RemoteError(f"{url}: the response is not JSON: {error}") from None
-    if not isinstance(found, dict):
+    if not isinstance(document, dict):
         raise RemoteError(f"{url}: the response is not a JSON object")
-    return found
+    return document

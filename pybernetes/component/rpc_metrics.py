@@ -24,12 +24,12 @@ _LABELS = ("grpc_type", "grpc_service", "grpc_method")
 
 def call_metrics(methods: Iterable[Method]) -> "Iterator[Metric]":
     """Yield the started and handled counts of each method."""
-    named = [(_labels(method), method) for method in methods]
+    labeled_methods = [(_labels(method), method) for method in methods]
     yield labelled(
         "grpc_server_started_total",
         "RPCs started.",
         _LABELS,
-        [(labels, method.started) for labels, method in named],
+        [(labels, method.started) for labels, method in labeled_methods],
     )
     yield labelled(
         "grpc_server_handled_total",
@@ -37,7 +37,7 @@ def call_metrics(methods: Iterable[Method]) -> "Iterator[Metric]":
         (*_LABELS, "grpc_code"),
         [
             ((*labels, code), count)
-            for labels, method in named
+            for labels, method in labeled_methods
             for code, count in (("OK", method.succeeded), *_failed(method))
         ],
     )

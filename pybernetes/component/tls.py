@@ -32,16 +32,16 @@ def tls_files(ca: Path | None, cert: Path | None, key: Path | None) -> TlsFiles 
 def server_credentials(files: TlsFiles, *, require_client: bool = True) -> grpc.ServerCredentials:
     """Return gRPC server credentials that verify clients against the cluster's CA."""
     pair, bundle = key_pair(files.cert, files.key), ca_bundle(files.ca)
-    served = pair.newest(), bundle.newest()
+    current_pems = pair.newest(), bundle.newest()
 
     def configuration() -> grpc.ServerCertificateConfiguration:
-        (cert, key), ca = served
+        (cert, key), ca = current_pems
         return grpc.ssl_server_certificate_configuration([(key, cert)], ca)
 
     def changed() -> grpc.ServerCertificateConfiguration | None:
-        nonlocal served
-        before, served = served, (pair.newest(), bundle.newest())
-        return None if served == before else configuration()
+        nonlocal current_pems
+        before, current_pems = current_pems, (pair.newest(), bundle.newest())
+        return None if current_pems == before else configuration()
 
     fetcher: Any = changed  # the stubs do not know that None means "unchanged"
     return grpc.dynamic_ssl_server_credentials(configuration(), fetcher, require_client)

@@ -16,16 +16,26 @@ if TYPE_CHECKING:
 
 def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Metric]":
     """Yield the metrics of work queues, labelled by name."""
-    named = [((name,), queue) for name, queue in queues]
+    labeled_queues = [((name,), queue) for name, queue in queues]
     now_s = monotonic()
-    running_s = [(name, [now_s - since for since in q.working_since_s()]) for name, q in named]
+    running_s = [
+        (name, [now_s - since for since in q.working_since_s()]) for name, q in labeled_queues
+    ]
     for suffix, help, values in (
-        ("depth", "Current depth of the work queue.", [(name, len(q)) for name, q in named]),
-        ("adds_total", "Keys added to the work queue.", [(name, q.adds) for name, q in named]),
+        (
+            "depth",
+            "Current depth of the work queue.",
+            [(name, len(q)) for name, q in labeled_queues],
+        ),
+        (
+            "adds_total",
+            "Keys added to the work queue.",
+            [(name, q.adds) for name, q in labeled_queues],
+        ),
         (
             "retries_total",
             "Retries handled by the work queue.",
-            [(name, q.retried) for name, q in named],
+            [(name, q.retried) for name, q in labeled_queues],
         ),
         (
             "unfinished_work_seconds",
@@ -43,11 +53,11 @@ def queue_metrics(queues: Iterable[tuple[str, WorkQueue[Any]]]) -> "Iterator[Met
         "workqueue_queue_duration_seconds",
         "Time that a key waits in the work queue.",
         ("name",),
-        [(name, q.waited_s) for name, q in named],
+        [(name, q.waited_s) for name, q in labeled_queues],
     )
     yield labelled_histogram(
         "workqueue_work_duration_seconds",
         "Time to process a key.",
         ("name",),
-        [(name, q.worked_s) for name, q in named],
+        [(name, q.worked_s) for name, q in labeled_queues],
     )

@@ -50,8 +50,8 @@ async def _workload(cluster: Cluster, ref: Ref) -> tuple[str, Json]:
 
 async def _history(cluster: Cluster, ref: Ref, workload: Json) -> dict[int, Json]:
     query = {"labelSelector": str(labels.from_label_selector(workload["spec"]["selector"]))}
-    found = await cluster.rest.get(path_of(rollouts.HISTORY[ref.resource], ref.namespace), query)
-    return rollouts.numbered(workload, found["items"])
+    response = await cluster.rest.get(path_of(rollouts.HISTORY[ref.resource], ref.namespace), query)
+    return rollouts.numbered(workload, response["items"])
 
 
 async def cordon(cluster: Cluster, params: Cordon) -> Json:

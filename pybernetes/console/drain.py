@@ -38,11 +38,11 @@ async def drain(cluster: Cluster, params: Drain) -> AsyncGenerator[Json, None]:
                     evict = partial(_evict, cluster, kind.resource, remaining[uid])
                     blocked[uid] = await cluster.connection.retrying(evict)
                 retry_at_s = cluster.clock.monotonic_s() + RETRY_S
-            present = {
+            existing_uids = {
                 item["metadata"]["uid"] for item in (await mirror.current()).objects.values()
             }
             version = mirror.changes.version
-            remaining = {uid: pod for uid, pod in remaining.items() if uid in present}
+            remaining = {uid: pod for uid, pod in remaining.items() if uid in existing_uids}
             blocked = {
                 uid: reason for uid, reason in blocked.items() if reason and uid in remaining
             }

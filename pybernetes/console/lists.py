@@ -15,9 +15,13 @@ from .mirror import Selection
 
 async def kinds(cluster: Cluster, params: Nothing) -> Json:
     """Return the kinds that can be listed."""
-    found = await cluster.kinds()
+    cluster_kinds = await cluster.kinds()
     return {
-        "kinds": [to_json(found[name]) for name in sorted(found) if "list" in found[name].verbs]
+        "kinds": [
+            to_json(cluster_kinds[name])
+            for name in sorted(cluster_kinds)
+            if "list" in cluster_kinds[name].verbs
+        ]
     }
 
 

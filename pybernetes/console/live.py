@@ -142,13 +142,13 @@ class Watcher:
     async def _discover(self, tasks: asyncio.TaskGroup) -> None:
         """Start and stop the feeds of the Gateway API, whose CRDs can be installed or removed."""
         try:
-            served = {each.resource for each in (await self._sources.discover()).values()}
+            served_resources = {each.resource for each in (await self._sources.discover()).values()}
         except ApiError:
-            served = set(self._feeds)  # until the next recheck
-        has_changed = self.model.add_resources(served) or not self._is_discovered
+            served_resources = set(self._feeds)  # until the next recheck
+        has_changed = self.model.add_resources(served_resources) or not self._is_discovered
         routes = {
             resource
-            for resource in served
+            for resource in served_resources
             if resource.group == GATEWAY_GROUP and resource.kind in GATEWAY_ROUTES
         }
         for each in [

@@ -120,8 +120,8 @@ class LogTails:
 
     def added_to(self, findings: Sequence[Finding]) -> list[Finding]:
         """Return the findings with the logs read so far. A change is signalled for each new one."""
-        wanted = dict.fromkeys(each.wants_log for each in findings if each.wants_log)
-        logs = {each: self._lines(each) for each in list(wanted)[: evidence.LOGS_MAX]}
+        log_requests = dict.fromkeys(each.wants_log for each in findings if each.wants_log)
+        logs = {each: self._lines(each) for each in list(log_requests)[: evidence.LOGS_MAX]}
         return [
             replace(each, log=logs[each.wants_log]) if each.wants_log in logs else each
             for each in findings

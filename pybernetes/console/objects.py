@@ -33,9 +33,9 @@ async def describe(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
     retrying = cluster.connection.retrying
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         allowed = await retrying(partial(_allowed_actions, cluster, kind, ref))
-        async for found in mirror.updates():
-            obj, cells = found.only(), found.cells.get((ref.namespace, ref.name), ())
-            facts = details.table_facts(found.columns, cells)
+        async for update in mirror.updates():
+            obj, cells = update.only(), update.cells.get((ref.namespace, ref.name), ())
+            facts = details.table_facts(update.columns, cells)
             value = await asyncio.to_thread(details.describe, kind, ref, obj, allowed)
             value["facts"] = facts + value["facts"]
             if obj and "scale" in kind.subresources:
@@ -82,8 +82,8 @@ async def events(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
         return not version or version.rpartition("/")[0] == kind.resource.group
 
     with cluster.mirrors.private(selection, Objects()) as mirror:
-        async for found in mirror.updates():
-            yield {"events": newest(filter(is_of_group, found.objects.values()))}
+        async for update in mirror.updates():
+            yield {"events": newest(filter(is_of_group, update.objects.values()))}
 
 
 async def usage(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
@@ -113,7 +113,7 @@ async def _measure(cluster: Cluster, kind: Kind, obj: Json) -> tuple[list[Json],
         raise BadRequest(f"{kind.name} have no CPU or memory usage")
     path = path_of(source.resource, obj["metadata"].get("namespace", ""), source.name)
     try:
-        found = await cluster.rest.get(
+        response = await cluster.rest.get(
             path, {} if source.name else {"labelSelector": source.selector}
         )
     except Forbidden:
@@ -122,7 +122,7 @@ async def _measure(cluster: Cluster, kind: Kind, obj: Json) -> tuple[list[Json],
         return [], NO_METRICS
     except ApiError as error:
         return [], error.message
-    items = [found] if source.name else found.get("items") or []
+    items = [response] if source.name else response.get("items") or []
     return items, "" if items else NO_METRICS
 
 

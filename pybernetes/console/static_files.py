@@ -34,7 +34,7 @@ class StaticFiles:
         """Return the file, 304 or 404."""
         try:
             path = self._files[request.path]
-            plain, compressed, etag = _read(path, path.stat().st_mtime_ns)
+            uncompressed, compressed, etag = _read(path, path.stat().st_mtime_ns)
         except (KeyError, FileNotFoundError):
             return web.Response(status=404, text="Not found.\n")
         headers = {"ETag": f'W/"{etag}"', "Cache-Control": "no-cache", "Vary": "Accept-Encoding"}
@@ -43,7 +43,7 @@ class StaticFiles:
         if wants_gzip := "gzip" in request.headers.get("Accept-Encoding", ""):
             headers["Content-Encoding"] = "gzip"
         return web.Response(
-            body=compressed if wants_gzip else plain,
+            body=compressed if wants_gzip else uncompressed,
             headers=headers,
             content_type=_TYPES[path.suffix],
             charset="utf-8",
@@ -52,5 +52,9 @@ class StaticFiles:
 
 @lru_cache(maxsize=CACHED_FILES_MAX)
 def _read(path: Path, modified_ns: int) -> tuple[bytes, bytes, str]:
-    plain = path.read_bytes()
-    return plain, gzip.compress(plain, mtime=0), hashlib.sha256(plain).hexdigest()
+    uncompressed = path.read_bytes()
+    return (
+        uncompressed,
+        gzip.compress(uncompressed, mtime=0),
+        hashlib.sha256(uncompressed).hexdigest(),
+    )

@@ -44,8 +44,8 @@ def browser(environment: Mapping[str, str]) -> str | None:
         return None
     if environment.get("DISPLAY") or environment.get("WAYLAND_DISPLAY"):
         candidates.append("xdg-open")
-    found = (shutil.which(each, path=environment.get("PATH")) for each in candidates if each)
-    return next(filter(None, found), None)
+    executables = (shutil.which(each, path=environment.get("PATH")) for each in candidates if each)
+    return next(filter(None, executables), None)
 
 
 def open_link(program: str, link: str) -> None:

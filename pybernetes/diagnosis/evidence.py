@@ -50,9 +50,9 @@ class Gap(NamedTuple):
     reason: str
 
     @classmethod
-    def of(cls, what: str, error: errors.ApiError) -> "Gap":
+    def of(cls, subject: str, error: errors.ApiError) -> "Gap":
         """Return the gap for an API error."""
-        return cls(what, FORBIDDEN if isinstance(error, errors.Forbidden) else error.message)
+        return cls(subject, FORBIDDEN if isinstance(error, errors.Forbidden) else error.message)
 
 
 async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Finding], list[Gap]]:

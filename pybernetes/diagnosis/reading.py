@@ -114,7 +114,7 @@ class Reader:
 
     def gaps(self) -> list[Gap]:
         """Return the resources that were not read, or only in some namespaces."""
-        found = []
+        gap_list = []
         for kind, error in self._failures.items():
             gap = Gap.of(resource_name(kind.resource), error)
             if gap.reason == FORBIDDEN and (names := sorted(self._read_in.get(kind, ()))):
@@ -122,8 +122,8 @@ class Reader:
                 if (more := len(names) - NAMESPACES_SHOWN) > 0:
                     name_list += f" and {more} more"
                 gap = gap._replace(reason=f"only read in namespace {name_list}")
-            found.append(gap)
-        return sorted(found)
+            gap_list.append(gap)
+        return sorted(gap_list)
 
     async def _list(self, kind: type[Any], namespace: str = "", selector: str = "") -> None:
         fields = ",".join(filter(None, (FIELD_SELECTORS.get(kind), selector)))

@@ -37,9 +37,9 @@ async def of_cluster(connection: Connection, addresses: Addresses, namespace: st
         with suppress(errors.Forbidden):
             await connection.client.get(Namespace, namespace)  # raises NotFound
     gaps = reader.gaps() + await evidence.read_reports(snapshot, access, addresses, namespace)
-    found = diagnose.everything(snapshot, SystemClock().now(), namespace)
-    found, unread_logs = await evidence.with_logs(connection.rest, found)
-    return Report(found, gaps + unread_logs)
+    findings = diagnose.everything(snapshot, SystemClock().now(), namespace)
+    findings, unread_logs = await evidence.with_logs(connection.rest, findings)
+    return Report(findings, gaps + unread_logs)
 
 
 async def of_object(
@@ -58,13 +58,13 @@ async def of_object(
     if scope := name if kind is Namespace else ref.namespace:
         gaps += await evidence.read_reports(snapshot, connection.access, addresses, scope)
     now = SystemClock().now()
-    found = (
+    findings = (
         diagnose.explain(snapshot, ref, now)
         if kind
         else diagnose.explain_other(snapshot, ref, tree, now)
     )
-    found, unread_logs = await evidence.with_logs(connection.rest, found)
-    return Report(found, gaps + unread_logs)
+    findings, unread_logs = await evidence.with_logs(connection.rest, findings)
+    return Report(findings, gaps + unread_logs)
 
 
 def blocks(report: Report) -> Iterator[str]:

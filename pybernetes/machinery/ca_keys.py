@@ -16,7 +16,7 @@ _KEY: Final = re.compile(
 
 def keys_in(pem: bytes) -> list[bytes]:
     """Return each private key of a file, as PEM."""
-    return [found[0] for found in _KEY.finditer(pem)]
+    return [match[0] for match in _KEY.finditer(pem)]
 
 
 def key_of(certificate: "x509.Certificate", pem: bytes) -> Any:

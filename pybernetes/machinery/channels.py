@@ -51,7 +51,7 @@ class Framing:
 
     def messages(self, channel: int, data: bytes) -> list[bytes | str]:
         """Return messages that carry data on a channel, each small enough for every client."""
-        return [self.encode(channel, piece) for piece in pieces(data)]
+        return [self.encode(channel, chunk) for chunk in pieces(data)]
 
     def decode(self, message: bytes) -> tuple[int, bytes] | None:
         """Return the channel and data of a client's message; None if empty or invalid."""

@@ -10,13 +10,15 @@ from .resource import Json
 
 def get(conditions: Iterable[Mapping[str, Any]] | None, type_: str) -> Mapping[str, Any] | None:
     """Return the condition of that type."""
-    return next((found for found in conditions or () if found.get("type") == type_), None)
+    return next(
+        (condition for condition in conditions or () if condition.get("type") == type_), None
+    )
 
 
 def is_true(conditions: Iterable[Mapping[str, Any]] | None, type_: str) -> bool:
     """Return whether the condition of that type exists and is True."""
-    found = get(conditions, type_)
-    return found is not None and found.get("status") == "True"
+    condition = get(conditions, type_)
+    return condition is not None and condition.get("status") == "True"
 
 
 def put(
@@ -34,8 +36,8 @@ def put(
     `lastTransitionTime` moves only if the status changed; `extra` holds further members, such as
     a Deployment's `lastUpdateTime`.
     """
-    listed = list(conditions or ())
-    old = get(listed, type_)
+    existing = list(conditions or ())
+    old = get(existing, type_)
     is_same = old is not None and old.get("status") == status
     since = old.get("lastTransitionTime") if old is not None and is_same else None
     new: Json = {
@@ -48,5 +50,5 @@ def put(
     }
     new = {key: value for key, value in new.items() if value != ""}
     if old is None:
-        return [*listed, new]
-    return [new if found is old else found for found in listed]
+        return [*existing, new]
+    return [new if condition is old else condition for condition in existing]

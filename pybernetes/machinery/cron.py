@@ -73,8 +73,8 @@ def parse(text: str) -> Schedule:
         text = _DESCRIPTORS[text]
     parts = text.split()
     if len(parts) != len(_BOUNDS):
-        listed = " ".join(parts)
-        raise ValueError(f"expected exactly 5 fields, found {len(parts)}: [{listed}]")
+        fields_text = " ".join(parts)
+        raise ValueError(f"expected exactly 5 fields, found {len(parts)}: [{fields_text}]")
     minutes, hours, days, months, weekdays = (
         _values(part, bounds) for part, bounds in zip(parts, _BOUNDS, strict=True)
     )
@@ -100,11 +100,11 @@ def _every(text: str) -> Schedule:
 
 def _values(part: str, bounds: _Bounds) -> frozenset[int]:
     """Expand a field: a comma-separated list of ranges with optional steps."""
-    found: set[int] = set()
+    numbers: set[int] = set()
     for choice in part.split(","):
         if choice:
-            found.update(_range(choice, bounds))
-    return frozenset(found)
+            numbers.update(_range(choice, bounds))
+    return frozenset(numbers)
 
 
 def _range(text: str, bounds: _Bounds) -> range:

@@ -20,20 +20,20 @@ def next_time(schedule: Schedule, after: datetime, zone: tzinfo = UTC) -> dateti
     after = after.astimezone(UTC).replace(microsecond=0)
     if schedule.every_ns:
         return after + timedelta(seconds=max(1, schedule.every_ns // 10**9))
-    moment = after.replace(second=0) + timedelta(minutes=1)
-    last_year = moment.astimezone(zone).year + YEARS_MAX
-    while (local := moment.astimezone(zone)).year <= last_year:
+    candidate = after.replace(second=0) + timedelta(minutes=1)
+    last_year = candidate.astimezone(zone).year + YEARS_MAX
+    while (local := candidate.astimezone(zone)).year <= last_year:
         if local.month not in schedule.months:
             months = 12 * local.year + local.month
-            moment = _start_of_day(date(months // 12, months % 12 + 1, 1), zone)
+            candidate = _start_of_day(date(months // 12, months % 12 + 1, 1), zone)
         elif not _matches_day(schedule, local.date()):
-            moment = _start_of_day(local.date() + timedelta(days=1), zone)
+            candidate = _start_of_day(local.date() + timedelta(days=1), zone)
         elif local.hour not in schedule.hours:
-            moment += timedelta(minutes=60 - local.minute)
+            candidate += timedelta(minutes=60 - local.minute)
         elif local.minute not in schedule.minutes:
-            moment += timedelta(minutes=1)
+            candidate += timedelta(minutes=1)
         else:
-            return moment
+            return candidate
     return None
 
 

@@ -41,9 +41,11 @@ def _build(
             "__delattr__": _raise_frozen,
             "__setstate__": _restore,
         }
-    own = vars(new_cls)
+    class_attributes = vars(new_cls)
     for name, method in methods.items():
-        if own.get(name) is None:  # a class that defines __eq__ has __hash__ set to None
+        if (
+            class_attributes.get(name) is None
+        ):  # a class that defines __eq__ has __hash__ set to None
             setattr(new_cls, name, method)
     return new_cls
 

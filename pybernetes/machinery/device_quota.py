@@ -16,12 +16,12 @@ def with_extended(claim: Amounts, resource_names: Mapping[str, str], pod: Amount
     `resource_names` has the `extendedResourceName` by DeviceClass. `pod` is the usage of the pod
     that the scheduler created the claim for, which is not counted a second time.
     """
-    found = dict(claim)
+    usage = dict(claim)
     for name, count in claim.items():
         device_class = name.removesuffix(BY_DEVICE_CLASS)
         if device_class != name and (explicit := resource_names.get(device_class)):
             for request in (f"requests.{explicit}", f"requests.{IMPLICIT}{device_class}"):
                 more = int(count) - quantity.value(pod.get(request, "0"))
                 if more > 0:
-                    found[request] = str(more + int(found.get(request, "0")))
-    return found
+                    usage[request] = str(more + int(usage.get(request, "0")))
+    return usage

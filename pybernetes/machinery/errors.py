@@ -308,20 +308,20 @@ def already_exists(resource: Resource, name: str) -> AlreadyExists:
     )
 
 
-def conflict(resource: Resource, name: str, why: str) -> Conflict:
+def conflict(resource: Resource, name: str, detail: str) -> Conflict:
     """Return `Operation cannot be fulfilled on pods "x": <why>`."""
     return Conflict(
         "Operation cannot be fulfilled on "
-        f'{qualified(resource.group, resource.plural)} "{name}": {why}',
+        f'{qualified(resource.group, resource.plural)} "{name}": {detail}',
         details=_details(resource, name),
     )
 
 
-def forbidden(resource: Resource, name: str, why: str) -> Forbidden:
+def forbidden(resource: Resource, name: str, detail: str) -> Forbidden:
     """Return `pods "x" is forbidden: <why>`; without a name, the error is about the collection."""
     kind = qualified(resource.group, resource.plural)
     subject = f'{kind} "{name}"' if name else kind
-    return Forbidden(f"{subject} is forbidden: {why}", details=_details(resource, name))
+    return Forbidden(f"{subject} is forbidden: {detail}", details=_details(resource, name))
 
 
 def invalid(resource: Resource, name: str, causes: Sequence[Cause]) -> Invalid:

@@ -85,5 +85,5 @@ def format_waiting(feature: str, restriction: Restriction) -> str:
 
 def parse_waiting(message: str) -> Restriction | None:
     """Undo `format_waiting`. The whole message must match: others can quote a pod's own text."""
-    found = _WAITING.fullmatch(message)
-    return next((each for each in NAMESPACES if found and found[1] == str(each)), None)
+    match = _WAITING.fullmatch(message)
+    return next((each for each in NAMESPACES if match and match[1] == str(each)), None)

@@ -17,8 +17,8 @@ def parse(text: str) -> dict[int, int]:
     """Return the localhost ports chosen for 80 and 443; none if not given. Raises ValueError."""
     if text in ("auto", "off"):
         return {}
-    found = re.fullmatch(r"([0-9]{1,5}),([0-9]{1,5})", text)
-    ports = [int(each) for each in found.groups()] if found else []
+    match = re.fullmatch(r"([0-9]{1,5}),([0-9]{1,5})", text)
+    ports = [int(each) for each in match.groups()] if match else []
     if len(set(ports)) != 2 or not all(0 < each <= PORT_MAX for each in ports):
         raise ValueError("must be auto, off, or an HTTP and an HTTPS port, such as 8080,8443")
     return {80: ports[0], 443: ports[1]}

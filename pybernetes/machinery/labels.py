@@ -26,22 +26,22 @@ class Requirement:
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether the labels satisfy this condition."""
-        found = labels.get(self.key)
+        label_value = labels.get(self.key)
         match self.operator:
             case "=" | "in":
-                return found is not None and found in self.values
+                return label_value is not None and label_value in self.values
             case "!=" | "notin":
-                return found is None or found not in self.values
+                return label_value is None or label_value not in self.values
             case "exists":
-                return found is not None
+                return label_value is not None
             case "!":
-                return found is None
+                return label_value is None
             case _:
-                return found is not None and self._compares(found)
+                return label_value is not None and self._compares(label_value)
 
-    def _compares(self, found: str) -> bool:
+    def _compares(self, label_value: str) -> bool:
         try:
-            number = int(found)
+            number = int(label_value)
         except ValueError:
             return False
         bound = int(self.values[0])
@@ -108,16 +108,21 @@ def from_label_selector(selector: Any) -> Selector:
     if isinstance(selector, Mapping):
         labels = selector.get("matchLabels") or {}
         expressions: Iterable[tuple[str, str, Iterable[str]]] = (
-            (found.get("key", ""), found.get("operator", ""), found.get("values") or ())
-            for found in selector.get("matchExpressions") or ()
+            (
+                expression.get("key", ""),
+                expression.get("operator", ""),
+                expression.get("values") or (),
+            )
+            for expression in selector.get("matchExpressions") or ()
         )
     else:
         labels = selector.match_labels
         expressions = (
-            (found.key, found.operator, found.values or ()) for found in selector.match_expressions
+            (expression.key, expression.operator, expression.values or ())
+            for expression in selector.match_expressions
         )
-    found = [*from_map(labels).requirements, *(_expression(*parts) for parts in expressions)]
-    return Selector(tuple(sorted(found, key=lambda requirement: requirement.key)))
+    expression = [*from_map(labels).requirements, *(_expression(*parts) for parts in expressions)]
+    return Selector(tuple(sorted(expression, key=lambda requirement: requirement.key)))
 
 
 def from_map(labels: Mapping[str, str]) -> Selector:
@@ -177,14 +182,14 @@ class _Parser:
     def _value(self, key: str) -> str:
         if self._peek() in ("", ","):
             return ""
-        found = self._next()
-        messages = names.label_value(found)
+        token = self._next()
+        messages = names.label_value(token)
         if messages:
             raise self._error(
-                f"invalid label value: {_quoted(found)}: at key: {_quoted(key)}: "
+                f"invalid label value: {_quoted(token)}: at key: {_quoted(key)}: "
                 f"{'; '.join(messages)}"
             )
-        return found
+        return token
 
     def _values(self, key: str) -> tuple[str, ...]:
         self._expect("(")
@@ -204,10 +209,10 @@ class _Parser:
         return tuple(values) or ("",)
 
     def _number(self) -> str:
-        found = self._next()
-        if not re.fullmatch(r"-?\d+", found):
+        token = self._next()
+        if not re.fullmatch(r"-?\d+", token):
             raise self._error("for 'Gt', 'Lt' operators, the value must be an integer")
-        return found
+        return token
 
     def _peek(self) -> str:
         return self._tokens[self._at]
@@ -222,8 +227,8 @@ class _Parser:
             raise self._error(f"found '{self._peek()}', expected: '{token}'")
         self._next()
 
-    def _error(self, why: str) -> BadRequest:
-        return BadRequest(f"unable to parse requirement: {why}")
+    def _error(self, detail: str) -> BadRequest:
+        return BadRequest(f"unable to parse requirement: {detail}")
 
 
 def _tokens(text: str) -> list[str]:

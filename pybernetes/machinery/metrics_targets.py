@@ -44,11 +44,11 @@ def parse(settings: Iterable[str]) -> list[Target]:
     """Return the targets of the flag --metrics-targets. Raises ValueError."""
     targets = []
     for setting in settings:
-        found = _SETTING.fullmatch(setting)
-        if found is None or found[1] not in JOBS:
+        match = _SETTING.fullmatch(setting)
+        if match is None or match[1] not in JOBS:
             raise ValueError(
                 f"--metrics-targets: Invalid value: {setting!r}: expected"
                 f" JOB/INSTANCE=http[s]://HOST:PORT/PATH, with one of these jobs: {', '.join(JOBS)}"
             )
-        targets.append(Target(*found.groups()))
+        targets.append(Target(*match.groups()))
     return targets

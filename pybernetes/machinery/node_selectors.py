@@ -32,31 +32,31 @@ def matches(term: Term, name: str, labels: Mapping[str, str]) -> bool:
     if not (term.match_expressions or term.match_fields):
         return False
     fields = {"metadata.name": name}
-    return all(_holds(found, labels) for found in term.match_expressions) and all(
-        _holds(found, fields) for found in term.match_fields
+    return all(_holds(requirement, labels) for requirement in term.match_expressions) and all(
+        _holds(requirement, fields) for requirement in term.match_fields
     )
 
 
 def _holds(requirement: Requirement, labels: Mapping[str, str]) -> bool:
-    found = labels.get(requirement.key)
+    label_value = labels.get(requirement.key)
     match requirement.operator:
         case "In":
-            return found in requirement.values
+            return label_value in requirement.values
         case "NotIn":
-            return found not in requirement.values
+            return label_value not in requirement.values
         case "Exists":
-            return found is not None
+            return label_value is not None
         case "DoesNotExist":
-            return found is None
-        case "Gt" | "Lt" if found is not None and len(requirement.values) == 1:
-            return _compares(found, requirement.operator, requirement.values[0])
+            return label_value is None
+        case "Gt" | "Lt" if label_value is not None and len(requirement.values) == 1:
+            return _compares(label_value, requirement.operator, requirement.values[0])
         case _:
             return False
 
 
-def _compares(found: str, operator: str, bound: str) -> bool:
+def _compares(label_value: str, operator: str, bound: str) -> bool:
     try:
-        difference = int(found) - int(bound)
+        difference = int(label_value) - int(bound)
     except ValueError:
         return False
     return difference > 0 if operator == "Gt" else difference < 0

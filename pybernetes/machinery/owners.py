@@ -31,10 +31,10 @@ def references(obj: Mapping[str, Any]) -> list[Json]:
 
 def controller_of(obj: Mapping[str, Any]) -> Json | None:
     """Return the object's controller ownerReference, if any."""
-    return next((found for found in references(obj) if found.get("controller")), None)
+    return next((owner_ref for owner_ref in references(obj) if owner_ref.get("controller")), None)
 
 
 def is_controlled_by(obj: Mapping[str, Any], uid: str) -> bool:
     """Return whether the object's controller has this UID."""
-    found = controller_of(obj)
-    return found is not None and found.get("uid") == uid
+    owner_ref = controller_of(obj)
+    return owner_ref is not None and owner_ref.get("uid") == uid

@@ -149,8 +149,8 @@ def _peak(
 
 
 def _pod_level(quantities: Mapping[str, str]) -> Amounts:
-    found = amounts(quantities)
-    return {name: found[name] for name in _POD_LEVEL if name in found}
+    pod_amounts = amounts(quantities)
+    return {name: pod_amounts[name] for name in _POD_LEVEL if name in pod_amounts}
 
 
 def _requests(container: Container, unstated: Mapping[str, int] | None) -> Amounts:

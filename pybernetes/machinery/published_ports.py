@@ -25,12 +25,12 @@ def parse(text: str) -> list[PublishedPort]:
 
 
 def _parse_entry(text: str) -> PublishedPort:
-    if (found := _ENTRY.fullmatch(text)) is None:
+    if (match := _ENTRY.fullmatch(text)) is None:
         raise ValueError("must be a comma-separated list of [ADDRESS:]HOST_PORT:PORT")
-    address = IPv4Address(found[1] or DEFAULT_ADDRESS)
+    address = IPv4Address(match[1] or DEFAULT_ADDRESS)
     if address.is_unspecified:  # it would block this port on every cluster IP
         raise ValueError(f"must name one address of the host, not {address}")
-    ports = int(found[2]), int(found[3])
+    ports = int(match[2]), int(match[3])
     if not all(0 < port <= PORT_MAX for port in ports):
         raise ValueError(f"ports must be between 1 and {PORT_MAX}")
     return PublishedPort(str(address), *ports)

@@ -108,8 +108,8 @@ def overdue_at(pod: Json) -> datetime | None:
     since, grace_s = meta.get("deletionTimestamp"), meta.get("deletionGracePeriodSeconds")
     if since is None or grace_s is None:
         return None
-    moment = since if isinstance(since, datetime) else timestamps.parse(since)
-    return moment + timedelta(seconds=grace_s)
+    start_time = since if isinstance(since, datetime) else timestamps.parse(since)
+    return start_time + timedelta(seconds=grace_s)
 
 
 def is_in_scope(spec: Json, group_resource: GroupResource, obj: Json) -> bool:
@@ -129,11 +129,11 @@ def scope_part(obj: Json) -> Json:
 
 def total(amounts: Iterable[str]) -> str:
     """Return the sum, in the notation of the first nonzero amount."""
-    found = [amount for amount in amounts if quantity.parse(amount)]
-    if not found:
+    nonzero = [amount for amount in amounts if quantity.parse(amount)]
+    if not nonzero:
         return "0"
     return quantity.format_like(
-        sum(map(quantity.parse, found[1:]), quantity.parse(found[0])), found[0]
+        sum(map(quantity.parse, nonzero[1:]), quantity.parse(nonzero[0])), nonzero[0]
     )
 
 
@@ -169,16 +169,16 @@ def _matches(term: Json, group_resource: GroupResource, obj: Json) -> bool:
 
 def _selects(term: Json, actual: set[str]) -> bool:
     """Return whether any value satisfies a scope selector term; an empty set satisfies NotIn."""
-    wanted = set(term.get("values") or ())
+    term_values = set(term.get("values") or ())
     match term.get("operator"):
         case "Exists":
             return bool(actual)
         case "DoesNotExist":
             return not actual
         case "In":
-            return bool(actual & wanted)
+            return bool(actual & term_values)
         case "NotIn":
-            return not actual or bool(actual - wanted)
+            return not actual or bool(actual - term_values)
         case _:
             return False
 
@@ -233,8 +233,8 @@ def _pvc_usage(claim: Json) -> Amounts:
             "storage", "0"
         )
         most = max(requested, allocated, key=quantity.parse)
-        whole = quantity.parse(str(quantity.value(most)))
-        used["requests.storage"] = quantity.format_like(whole, most)
+        rounded = quantity.parse(str(quantity.value(most)))
+        used["requests.storage"] = quantity.format_like(rounded, most)
     if class_name:
         used |= {f"{class_name}{_BY_CLASS}{name}": amount for name, amount in used.items()}
     return used
@@ -260,12 +260,12 @@ def _resource_claim_usage(claim: Json) -> Amounts:
 
 def _attribute_classes(claim: Json) -> set[str]:
     status = claim.get("status") or {}
-    named = (
+    class_names = (
         (claim.get("spec") or {}).get("volumeAttributesClassName"),
         status.get("currentVolumeAttributesClassName"),
         (status.get("modifyVolumeStatus") or {}).get("targetVolumeAttributesClassName"),
     )
-    return {name for name in named if name}
+    return {name for name in class_names if name}
 
 
 def _pod_usage(pod: Json) -> Amounts:
@@ -291,23 +291,23 @@ def pod_total(pod: Json, kind: str) -> Amounts:
     """
     spec, status = pod["spec"], pod.get("status") or {}
     is_infeasible = any(
-        found.get("type") == "PodResizePending" and found.get("reason") == "Infeasible"
-        for found in status.get("conditions") or ()
+        condition.get("type") == "PodResizePending" and condition.get("reason") == "Infeasible"
+        for condition in status.get("conditions") or ()
     )
     running = {
-        found["name"]: found
+        condition["name"]: condition
         for part in ("initContainerStatuses", "containerStatuses")
-        for found in status.get(part) or ()
+        for condition in status.get(part) or ()
     }
 
     def of(container: Json, *, is_long_running: bool = True) -> Amounts:
         declared = (container.get("resources") or {}).get(kind) or {}
-        found = running.get(container["name"]) if is_long_running else None
-        if found is None or found.get("resources") is None:
+        condition = running.get(container["name"]) if is_long_running else None
+        if condition is None or condition.get("resources") is None:
             return dict(declared)
-        actual = [found["resources"].get(kind) or {}]
+        actual = [condition["resources"].get(kind) or {}]
         if kind == "requests":
-            actual.append(found.get("allocatedResources") or {})
+            actual.append(condition.get("allocatedResources") or {})
         return _max_amounts(*actual) if is_infeasible else _max_amounts(declared, *actual)
 
     together = _sum(of(container) for container in spec.get("containers") or ())
@@ -319,33 +319,34 @@ def pod_total(pod: Json, kind: str) -> Amounts:
             peak = _max_amounts(peak, sidecars)
         else:
             peak = _max_amounts(peak, _sum((of(container, is_long_running=False), sidecars)))
-    found = _max_amounts(_sum((together, sidecars)), peak)
+    condition = _max_amounts(_sum((together, sidecars)), peak)
     pod_level = (spec.get("resources") or {}).get(kind) or {}
-    found |= {
+    condition |= {
         name: amount
         for name, amount in pod_level.items()
         if name in _POD_LEVEL or name.startswith(_HUGE)
     }
     overhead = spec.get("overhead") or {}
     if kind == "limits":
-        overhead = {name: more for name, more in overhead.items() if name in found}
-    return _sum((found, overhead))
+        overhead = {name: more for name, more in overhead.items() if name in condition}
+    return _sum((condition, overhead))
 
 
 def _sum(parts: Iterable[Mapping[str, str]]) -> Amounts:
-    found: dict[str, list[str]] = {}
+    by_resource: dict[str, list[str]] = {}
     for part in parts:
         for name, amount in part.items():
-            found.setdefault(name, []).append(amount)
+            by_resource.setdefault(name, []).append(amount)
     return {
-        name: amounts[0] if len(amounts) == 1 else total(amounts) for name, amounts in found.items()
+        name: amounts[0] if len(amounts) == 1 else total(amounts)
+        for name, amounts in by_resource.items()
     }
 
 
 def _max_amounts(*parts: Mapping[str, Any]) -> Amounts:
-    found: Amounts = {}
+    maxima: Amounts = {}
     for part in parts:
         for name, amount in part.items():
-            if name not in found or quantity.parse(amount) > quantity.parse(found[name]):
-                found[name] = amount
-    return found
+            if name not in maxima or quantity.parse(amount) > quantity.parse(maxima[name]):
+                maxima[name] = amount
+    return maxima

@@ -61,10 +61,10 @@ class _CompileError:
 
 def compile(pattern: str) -> Regexp:
     """Return a compiled pattern. Raises RegexpError."""
-    found = _compile(pattern)
-    if isinstance(found, _CompileError):
-        raise RegexpError(found.why)
-    return found
+    compiled = _compile(pattern)
+    if isinstance(compiled, _CompileError):
+        raise RegexpError(compiled.why)
+    return compiled
 
 
 def fits(pattern: str, bytes_max: int) -> bool:
@@ -104,19 +104,19 @@ def _compile(pattern: str) -> Regexp | _CompileError:
     return _CompileError(_go_message(reason, pattern))
 
 
-def _translated(found: re.Match[str]) -> str:
-    if found["refused"]:
-        raise RegexpError(_message("invalid escape sequence", found[0]))
-    if found["end"] is not None:
+def _translated(match: re.Match[str]) -> str:
+    if match["refused"]:
+        raise RegexpError(_message("invalid escape sequence", match[0]))
+    if match["end"] is not None:
         raise RegexpError(_message("trailing backslash at end of expression", ""))
-    if found["hex"]:
-        code = int(found["hex"], 16)
+    if match["hex"]:
+        code = int(match["hex"], 16)
         if code > 0x10FFFF:
-            raise RegexpError(_message("invalid escape sequence", found[0]))
+            raise RegexpError(_message("invalid escape sequence", match[0]))
         return re.escape(chr(code))
-    if found["quoted"] is not None:
-        return re.escape(found["quoted"])
-    return "(?P<" if found[0] == "(?<" else found[0]
+    if match["quoted"] is not None:
+        return re.escape(match["quoted"])
+    return "(?P<" if match[0] == "(?<" else match[0]
 
 
 def _go_message(message: str, pattern: str) -> str:

@@ -31,19 +31,19 @@ _MICROSECONDS: Final = (".000000", re.compile("[.,][0-9]{6}"))
 _ZONE: Final = ("Z07:00", re.compile("Z|[+-][0-9]{2}:[0-9]{2}"))
 
 
-def format(moment: datetime) -> str:
+def format(timestamp: datetime) -> str:
     """Format as a meta/v1 Time, `2006-01-02T15:04:05Z`, truncating the fraction."""
-    return moment.astimezone(UTC).isoformat(timespec="seconds")[:-6] + "Z"
+    return timestamp.astimezone(UTC).isoformat(timespec="seconds")[:-6] + "Z"
 
 
-def format_micro(moment: datetime) -> str:
+def format_micro(timestamp: datetime) -> str:
     """Return meta/v1 MicroTime: `2006-01-02T15:04:05.000000Z`."""
-    return moment.astimezone(UTC).isoformat(timespec="microseconds")[:-6] + "Z"
+    return timestamp.astimezone(UTC).isoformat(timespec="microseconds")[:-6] + "Z"
 
 
-def format_http(moment: datetime) -> str:
+def format_http(timestamp: datetime) -> str:
     """Return an HTTP date, in English whatever the locale: `Mon, 02 Jan 2006 15:04:05 GMT`."""
-    weekday, month, day, time, year = moment.astimezone(UTC).ctime().split()
+    weekday, month, day, time, year = timestamp.astimezone(UTC).ctime().split()
     return f"{weekday}, {day:0>2} {month} {year} {time} GMT"
 
 
@@ -87,11 +87,11 @@ def _read(text: str, fraction: tuple[str, re.Pattern[str]]) -> datetime:
         raise ValueError(f"parsing time {quoted(text)}{why}")
 
     def take(at: int, element: str, pattern: re.Pattern[str]) -> str:
-        found = pattern.match(text, at)
-        if found is None:
+        match = pattern.match(text, at)
+        if match is None:
             rest = f"cannot parse {quoted(text[at:])} as {quoted(element)}"
             refuse(f" as {quoted(layout)}: {rest}")
-        return found[0]
+        return match[0]
 
     at, numbers = 0, []
     for element, pattern, name, low, high in _DATE_AND_TIME:
@@ -114,10 +114,10 @@ def _read(text: str, fraction: tuple[str, re.Pattern[str]]) -> datetime:
     offset = timedelta(hours=hours, minutes=minutes)
     microsecond = int(decimals[1:7].ljust(6, "0"))
     try:
-        moment = datetime(year, month, day, hour, minute, second, microsecond, UTC)
+        timestamp = datetime(year, month, day, hour, minute, second, microsecond, UTC)
     except ValueError:
         refuse(": day out of range")
     try:
-        return moment + offset if zone[0] == "-" else moment - offset
+        return timestamp + offset if zone[0] == "-" else timestamp - offset
     except OverflowError:
         refuse(": year out of range")

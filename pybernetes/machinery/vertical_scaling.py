@@ -25,8 +25,8 @@ def mode_of(vpa: Json) -> str:
 def policy_of(vpa: Json, container: str) -> Json:
     """Return the policy of a container; empty if there is none."""
     policies = (vpa["spec"].get("resourcePolicy") or {}).get("containerPolicies") or ()
-    found = {policy.get("containerName", ""): policy for policy in policies}
-    policy: Json = found.get(container) or found.get(ALL) or {}
+    by_container = {policy.get("containerName", ""): policy for policy in policies}
+    policy: Json = by_container.get(container) or by_container.get(ALL) or {}
     return policy
 
 
@@ -39,13 +39,17 @@ def clamp(amounts: Mapping[str, str], policy: Json) -> dict[str, str]:
     """Return the controlled resources of `amounts`, clamped to minAllowed and maxAllowed."""
     minimum, maximum = policy.get("minAllowed") or {}, policy.get("maxAllowed") or {}
     controlled = policy.get("controlledResources") or CONTROLLED
-    found = {name: amount for name, amount in amounts.items() if name in controlled}
-    for name in found:
-        if name in minimum and quantity.parse(found[name]) < quantity.parse(minimum[name]):
-            found[name] = minimum[name]
-        if name in maximum and 0 < quantity.parse(maximum[name]) < quantity.parse(found[name]):
-            found[name] = maximum[name]
-    return found
+    controlled_amounts = {name: amount for name, amount in amounts.items() if name in controlled}
+    for name in controlled_amounts:
+        if name in minimum and quantity.parse(controlled_amounts[name]) < quantity.parse(
+            minimum[name]
+        ):
+            controlled_amounts[name] = minimum[name]
+        if name in maximum and 0 < quantity.parse(maximum[name]) < quantity.parse(
+            controlled_amounts[name]
+        ):
+            controlled_amounts[name] = maximum[name]
+    return controlled_amounts
 
 
 def resources_of(container: Json, vpa: Json, ranges: Iterable[Json] = ()) -> Json | None:
@@ -89,8 +93,8 @@ def _container_recommendations(recommendation: Json) -> Iterator[Json]:
 
 
 def _bounds(ranges: Iterable[Json]) -> Iterator[Json]:
-    for found in ranges:
-        for bounds in found["spec"].get("limits") or ():
+    for limit_range in ranges:
+        for bounds in limit_range["spec"].get("limits") or ():
             if bounds.get("type") == "Container":
                 yield bounds
 
@@ -113,11 +117,11 @@ def _fit(requests: dict[str, str], limits: dict[str, str], resource: str, bounds
             limits[resource] = _in_proportion(limit, request, minimum, resource)
 
 
-def _in_proportion(limit: str, request: str | None, wanted: str, resource: str) -> str:
-    """Return the limit that preserves the limit-to-request ratio for the `wanted` request."""
+def _in_proportion(limit: str, request: str | None, new_request: str, resource: str) -> str:
+    """Return the limit that preserves the limit-to-request ratio for the `new_request` request."""
     before = quantity.parse(request) if request else Decimal(0)
     if not before or before == quantity.parse(limit):
-        return wanted
+        return new_request
     unit = Decimal("0.001") if resource == "cpu" else Decimal(1)
-    exact = quantity.parse(limit) * quantity.parse(wanted) / before
+    exact = quantity.parse(limit) * quantity.parse(new_request) / before
     return quantity.format_like(exact.quantize(unit, rounding=ROUND_FLOOR), limit)

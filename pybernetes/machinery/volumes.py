@@ -34,8 +34,8 @@ V = TypeVar("V")
 
 def class_of(obj: Any) -> str:
     """Return the StorageClass name of a PVC or PV; empty if it has none."""
-    found: str | None = obj.metadata.annotations.get(_OLD_CLASS, obj.spec.storage_class_name)
-    return found or ""
+    class_name: str | None = obj.metadata.annotations.get(_OLD_CLASS, obj.spec.storage_class_name)
+    return class_name or ""
 
 
 def claim_name(pod: Any, volume: Any) -> str:
@@ -60,8 +60,10 @@ def default_class(classes: Iterable[tuple[str, float, Mapping[str, str]]]) -> st
 
     Each class is a tuple of name, creation time and annotations.
     """
-    found = [(-created, name) for name, created, annotations in classes if is_default(annotations)]
-    return min(found)[1] if found else ""
+    defaults = [
+        (-created, name) for name, created, annotations in classes if is_default(annotations)
+    ]
+    return min(defaults)[1] if defaults else ""
 
 
 def requested(claim: Any) -> Decimal:
@@ -117,27 +119,29 @@ def best_match(
     concurrent PVCs do not all choose the same PV.
     """
     selector = claim.spec.selector
-    wanted = labels.EVERYTHING if selector is None else labels.from_label_selector(selector)
+    label_selector = labels.EVERYTHING if selector is None else labels.from_label_selector(selector)
     candidates: list[tuple[tuple[int, Decimal, int], V]] = []
     for volume in volumes:
-        found: Any = volume
-        if found.metadata.deletion_timestamp is not None or capacity(found) < requested(claim):
+        matched_pv: Any = volume
+        if matched_pv.metadata.deletion_timestamp is not None or capacity(matched_pv) < requested(
+            claim
+        ):
             continue
-        if not has_same_mode(found, claim) or _attributes(found) != _attributes(claim):
+        if not has_same_mode(matched_pv, claim) or _attributes(matched_pv) != _attributes(claim):
             continue
-        if is_for(found, claim):
+        if is_for(matched_pv, claim):
             return volume if is_reachable(volume) else None
         if (
             not only_reserved
-            and found.spec.claim_ref is None
-            and found.status.phase == "Available"
-            and class_of(found) == class_of(claim)
-            and _has_access_modes(found, claim)
-            and wanted.matches(found.metadata.labels)
+            and matched_pv.spec.claim_ref is None
+            and matched_pv.status.phase == "Available"
+            and class_of(matched_pv) == class_of(claim)
+            and _has_access_modes(matched_pv, claim)
+            and label_selector.matches(matched_pv.metadata.labels)
             and is_reachable(volume)
         ):
-            order = crc32(f"{claim.metadata.uid}/{found.metadata.name}".encode())
-            rank = (len(found.spec.access_modes), capacity(found), order)
+            order = crc32(f"{claim.metadata.uid}/{matched_pv.metadata.name}".encode())
+            rank = (len(matched_pv.spec.access_modes), capacity(matched_pv), order)
             candidates.append((rank, volume))
     return min(candidates, key=lambda each: each[0])[1] if candidates else None
 

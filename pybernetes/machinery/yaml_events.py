@@ -239,10 +239,10 @@ class _Builder:
 def duplicates(text: bytes) -> str:
     """Return the strict-decoding error for duplicate keys; "" if there are none."""
     try:
-        found = list(islice(_duplicates(text), DUPLICATES_MAX))
+        duplicate_keys = list(islice(_duplicates(text), DUPLICATES_MAX))
     except yaml.YAMLError:
         return ""
-    return "yaml: unmarshal errors:\n  " + "\n  ".join(found) if found else ""
+    return "yaml: unmarshal errors:\n  " + "\n  ".join(duplicate_keys) if duplicate_keys else ""
 
 
 def _duplicates(text: bytes) -> Iterator[str]:

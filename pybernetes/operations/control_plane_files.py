@@ -88,10 +88,13 @@ def collect(spec: ClusterSpec, services: Iterable[str] = SERVICES) -> Shared:
     return Shared(settings, environment, files)
 
 
-def with_variables(own: Mapping[str, str], shared: Mapping[str, str]) -> dict[str, str]:
+def with_variables(local_variables: Mapping[str, str], shared: Mapping[str, str]) -> dict[str, str]:
     """Return a machine's variables, with those of the control plane replaced by `shared`."""
     prefixes = _prefixes(SERVICES)
-    return {**{name: it for name, it in own.items() if not name.startswith(prefixes)}, **shared}
+    return {
+        **{name: value for name, value in local_variables.items() if not name.startswith(prefixes)},
+        **shared,
+    }
 
 
 def _prefixes(services: Iterable[str]) -> tuple[str, ...]:

@@ -36,13 +36,15 @@ def warn_about_missing_images(spec: ClusterSpec, images_before: str) -> None:
 
 
 async def _pods_of_process_runtime(spec: ClusterSpec) -> list[Pod]:
-    found: list[Pod] = []
+    process_pods: list[Pod] = []
     async with connect(spec.kubeconfig) as client:
         for name in map(spec.node_name, range(1, spec.nodes + 1)):
             runtime = (await client.get(Node, name)).status.node_info.container_runtime_version
             if runtime.startswith("process://"):
-                found += (await client.list(Pod, field_selector=f"spec.nodeName={name}")).items
-    return found
+                process_pods += (
+                    await client.list(Pod, field_selector=f"spec.nodeName={name}")
+                ).items
+    return process_pods
 
 
 def _missing(pods: Iterable[Pod], store: Store) -> Iterator[str]:

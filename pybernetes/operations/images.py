@@ -78,9 +78,9 @@ def _runtime_of(spec: ClusterSpec) -> str:
 
 def _require_docker() -> None:
     """Raise ClusterError unless this shell's engine is one that the nodes can use."""
-    found = asyncio.run(detect_runtime(START_TIMEOUT_S))
-    if found.runtime != "docker":
-        restriction = Restriction(found.reason, found.fix)
+    detection = asyncio.run(detect_runtime(START_TIMEOUT_S))
+    if detection.runtime != "docker":
+        restriction = Restriction(detection.reason, detection.fix)
         raise ClusterError(f"this cluster's images are kept by Docker: {restriction}")
 
 

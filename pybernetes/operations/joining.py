@@ -102,13 +102,13 @@ async def authorize_proxy(client: ObjectsClient, id: str, *, can_renew: bool) ->
             await client.create(ClusterRoleBinding, tree)
 
 
-def free_cidr(spec: ClusterSpec, taken: Container[str]) -> str:
+def free_cidr(spec: ClusterSpec, used_cidrs: Container[str]) -> str:
     """Return a /24 of the pod network that is unused, and outside the range of `up`'s nodes.
 
     Raises ClusterError if all are taken.
     """
     for number in range(NODES_MAX + 1, SUBNETS):
-        if spec.subnet(number) not in taken:
+        if spec.subnet(number) not in used_cidrs:
             return spec.subnet(number)
     raise ClusterError(f"no pod CIDR is left for another node in {spec.pod_cidr}")
 

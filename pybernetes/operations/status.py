@@ -76,12 +76,14 @@ def format_grpc(access: Mapping[str, str]) -> str:
 def urls(spec: ClusterSpec) -> dict[str, list[str]]:
     """Return the host's URLs of the Ingress controller and each Gateway, as saved by the proxy."""
     try:
-        found: dict[str, list[str]] = json.loads((spec.data_dir / "proxy" / URLS_FILE).read_text())
+        urls_by_name: dict[str, list[str]] = json.loads(
+            (spec.data_dir / "proxy" / URLS_FILE).read_text()
+        )
     except (FileNotFoundError, ValueError):  # none is in use, or a power failure emptied the file
         return {}
-    return found
+    return urls_by_name
 
 
-def format_urls(found: Mapping[str, list[str]]) -> list[str]:
+def format_urls(urls_by_name: Mapping[str, list[str]]) -> list[str]:
     """Return a line for the Ingress controller and each Gateway."""
-    return [f"{name + ':':<13} {' '.join(each)}" for name, each in found.items()]
+    return [f"{name + ':':<13} {' '.join(each)}" for name, each in urls_by_name.items()]

@@ -66,7 +66,7 @@ ATTEMPTS_MAX = 3
 def bring_up(
     directory: Path,
     name: str,
-    given: Mapping[str, Any],
+    overrides: Mapping[str, Any],
     timeout_s: float,
     owner: int | None = None,
     etcd_files: Mapping[str, Path] = {},
@@ -75,7 +75,7 @@ def bring_up(
 ) -> ClusterSpec:
     """Start a cluster unless it is running, and print progress until it is ready.
 
-    `given` are the ClusterSpec fields that flags set. A newly started cluster stops when the
+    `overrides` are the ClusterSpec fields that flags set. A newly started cluster stops when the
     process `owner` exits. `etcd_files` replace those in `ClusterSpec.etcd_pki`. `force` restarts
     services even if that loses quorum. Raises ClusterError.
     """
@@ -84,7 +84,7 @@ def bring_up(
         raise ClusterError(f"--owner: Invalid value: {owner}: there is no such process")
     systemd.before_up(directory, owner)
     saved = load(directory)
-    spec = _desired_spec(directory, name, given, saved)
+    spec = _desired_spec(directory, name, overrides, saved)
     etcd_content = external_etcd.check(spec, saved, etcd_files)
     supervisor = run_dir.locked_by(spec.run)
     if saved and _network_mode(saved) != _network_mode(spec) and launch.exists(spec):
@@ -94,16 +94,16 @@ def bring_up(
         require_spare_member(saved)
     if supervisor is None or saved is None:
         was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
-        spec, supervisor = _start(spec, saved, given, owner, etcd_content)
+        spec, supervisor = _start(spec, saved, overrides, owner, etcd_content)
         _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
         return spec
     local.require_member(spec)
     _refuse_live_changes(spec, saved)
     launch.refuse_other_settings(spec, os.environ)
     store_data.check(spec)
-    if given.keys() & BACKUP_SCHEDULE:
+    if overrides.keys() & BACKUP_SCHEDULE:
         saved = replace(saved, **{name: getattr(spec, name) for name in BACKUP_SCHEDULE})
-        _save_backup_credentials(saved, given)
+        _save_backup_credentials(saved, overrides)
         save(saved)
         os.kill(supervisor, signal.SIGUSR1)
     external_etcd.install(spec, etcd_content)
@@ -147,15 +147,15 @@ def _kill_outdated(spec: ClusterSpec, supervisor: int) -> None:
 def _start(
     spec: ClusterSpec,
     saved: ClusterSpec | None,
-    given: Mapping[str, Any],
+    overrides: Mapping[str, Any],
     owner: int | None,
     etcd_content: Mapping[str, bytes] = {},
 ) -> tuple[ClusterSpec, int]:
     """Start a supervisor; return the cluster and its pid."""
     owner = launch.read(spec).living_owner if owner is None else owner
-    spec, held = prepare(spec, saved, given, owner)
+    spec, sockets = prepare(spec, saved, overrides, owner)
     external_etcd.install(spec, etcd_content)
-    return spec, _fork(spec, held, owner)
+    return spec, _fork(spec, sockets, owner)
 
 
 def _refuse_live_changes(spec: ClusterSpec, saved: ClusterSpec) -> None:
@@ -178,33 +178,35 @@ def flag_of(field: str) -> str:
 
 
 def _desired_spec(
-    directory: Path, name: str, given: Mapping[str, Any], saved: ClusterSpec | None
+    directory: Path, name: str, overrides: Mapping[str, Any], saved: ClusterSpec | None
 ) -> ClusterSpec:
-    has_networks = preflight.is_privileged() and given.get("runtime") != "fake"
+    has_networks = preflight.is_privileged() and overrides.get("runtime") != "fake"
     context = data_dirs.context_of(directory)
     defaults = ClusterSpec(data_dir=directory, name=name, context=context, privileged=has_networks)
-    spec = reconcile(saved, replace(defaults, **given), frozenset(given))
-    if saved is None and spec.etcd_servers and "stores" not in given:
+    spec = reconcile(saved, replace(defaults, **overrides), frozenset(overrides))
+    if saved is None and spec.etcd_servers and "stores" not in overrides:
         spec = replace(spec, stores=0)
     if spec.machine and not (saved and saved.machine):  # its peer port moves off the loopback
-        own = {name: port for name, port in spec.ports.items() if name not in ports.WELL_KNOWN}
-        spec = replace(spec, ports=own, store_member="" if saved else spec.machine)
+        custom_ports = {
+            name: port for name, port in spec.ports.items() if name not in ports.WELL_KNOWN
+        }
+        spec = replace(spec, ports=custom_ports, store_member="" if saved else spec.machine)
         spec = replace(spec, cluster_id=local.new_cluster_id())
     if saved and saved.machine and saved.api_address != spec.api_address:
         local.require_no_store_peers(saved)
     if spec.has_rootless_network and spec.runtime == "auto":
         spec = replace(spec, runtime="process")
     validate(spec)
-    preflight.check_flags(spec, given)
-    if spec.backup_to or given.keys() & BACKUP_SCHEDULE:
+    preflight.check_flags(spec, overrides)
+    if spec.backup_to or overrides.keys() & BACKUP_SCHEDULE:
         from .backup import settings
 
-        settings.check(spec, given)
+        settings.check(spec, overrides)
     return spec
 
 
-def _save_backup_credentials(spec: ClusterSpec, given: Mapping[str, Any]) -> None:
-    if "backup_to" in given:
+def _save_backup_credentials(spec: ClusterSpec, overrides: Mapping[str, Any]) -> None:
+    if "backup_to" in overrides:
         from .backup import settings
 
         settings.save_credentials(spec)
@@ -213,7 +215,7 @@ def _save_backup_credentials(spec: ClusterSpec, given: Mapping[str, Any]) -> Non
 def prepare(
     spec: ClusterSpec,
     saved: ClusterSpec | None,
-    given: Mapping[str, Any],
+    overrides: Mapping[str, Any],
     owner: int | None = None,
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Stop leftover services, choose addresses and ports, and save them in cluster.json.
@@ -223,25 +225,30 @@ def prepare(
     """
     progress.refuse_half_restored(spec.data_dir)
     local.require_member(spec)
-    spec = _with_transport(_with_saved_variables(spec), given)
+    spec = _with_transport(_with_saved_variables(spec), overrides)
     if spec.machine:  # the machines of a cluster must not drift apart because one was restarted
         settings = launch.settings_of(os.environ)
-        spec = replace(spec, environment={it: settings[it] for it in settings if it != VARIABLE})
+        spec = replace(
+            spec,
+            environment={
+                variable: settings[variable] for variable in settings if variable != VARIABLE
+            },
+        )
     is_new = saved is None or not spec.pki.exists()
     if not is_new:
         store_data.check(spec)
         certificates.require_cas(spec, is_running=False)
     listening = _take_over(spec)
     if saved is None:
-        fixed = given.keys() & networks.FLAGS.keys()
-        taken = data_dirs.cidrs_taken()
-        spec, held = networks.choose(spec, fixed, taken, data_dirs.networks_last_used())
+        fixed = overrides.keys() & networks.FLAGS.keys()
+        used_cidrs = data_dirs.cidrs_taken()
+        spec, sockets = networks.choose(spec, fixed, used_cidrs, data_dirs.networks_last_used())
     else:
-        held = [networks.reserve(name, getattr(spec, name)) for name in networks.FLAGS]
+        sockets = [networks.reserve(name, getattr(spec, name)) for name in networks.FLAGS]
     claimed = ports.claim(spec.api_port, spec.api_address)
     if claimed is not None:
-        held.append(claimed)
-    elif saved is None and "api_port" not in given:
+        sockets.append(claimed)
+    elif saved is None and "api_port" not in overrides:
         spec = replace(spec, api_port=ports.free_port())
     spec = replace(spec, ports=ports.choose(spec, listening))
     if STORE_METRICS_VARIABLE in os.environ:
@@ -256,11 +263,11 @@ def prepare(
         store_data.allow_first_start(spec)
     for directory in (spec.run, spec.logs, spec.pki):
         directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-    _save_backup_credentials(spec, given)
+    _save_backup_credentials(spec, overrides)
     if spec.machine:
         local.prepare(spec)
     launch.record(spec, owner)
-    return spec, held
+    return spec, sockets
 
 
 def _with_saved_variables(spec: ClusterSpec) -> ClusterSpec:
@@ -273,9 +280,9 @@ def _with_saved_variables(spec: ClusterSpec) -> ClusterSpec:
     return replace(spec, environment={k: v for k, v in spec.environment.items() if settings[k]})
 
 
-def _with_transport(spec: ClusterSpec, given: Mapping[str, Any]) -> ClusterSpec:
+def _with_transport(spec: ClusterSpec, overrides: Mapping[str, Any]) -> ClusterSpec:
     """Choose the transport by flag, environment or cluster.json, in this order, and export it."""
-    if "transport" not in given and VARIABLE in os.environ:
+    if "transport" not in overrides and VARIABLE in os.environ:
         try:
             return replace(spec, transport=chosen_pair().value)
         except ValueError as error:
@@ -301,39 +308,39 @@ def _take_over(spec: ClusterSpec) -> list[str]:
     return list(run_dir.running_pids(spec.run))
 
 
-def _fork(spec: ClusterSpec, held: list[socket.socket], owner: int | None) -> int:
+def _fork(spec: ClusterSpec, sockets: list[socket.socket], owner: int | None) -> int:
     """Start the supervisor in the background; return its pid."""
     if (unit := systemd.find(spec.data_dir)) is not None:
-        for each in held:  # the service reserves them again
+        for each in sockets:  # the service reserves them again
             each.close()
         return systemd.start(spec, unit)
-    held = [control.listen(spec), *held]
+    sockets = [control.listen(spec), *sockets]
 
     def run() -> int:
         os.setsid()
         programs.write_to(spec.logs / "supervisor.log")
         os.chdir(spec.data_dir)
         if spec.privileged or os.geteuid() == 0:
-            return supervise(spec, held, owner)
+            return supervise(spec, sockets, owner)
         from .systemd import scope
 
-        return supervise(spec, held, owner, scope.enter(spec.data_dir))
+        return supervise(spec, sockets, owner, scope.enter(spec.data_dir))
 
     pid = forks.fork(run)
-    for each in held:
+    for each in sockets:
         each.close()
     return pid
 
 
 def supervise(
     spec: ClusterSpec,
-    held: list[socket.socket],
+    sockets: list[socket.socket],
     owner: int | None = None,
     wait_for_scope: Callable[[], None] = lambda: None,
 ) -> int:
     """Run a cluster until SIGTERM; return the exit code.
 
-    `held` are its control socket and the reservations from `prepare`.
+    `sockets` are its control socket and the reservations from `prepare`.
     """
     try:
         issuing = certificates.Issuing(spec)
@@ -345,7 +352,7 @@ def supervise(
     wait_for_scope()  # systemd created the scope during the import
     set_process_title("pybernetes", f"{run_dir.SUPERVISE}{spec.data_dir}")
     try:
-        Supervisor(spec, held, _load_backups).run(issuing, owner, systemd.notify_started)
+        Supervisor(spec, sockets, _load_backups).run(issuing, owner, systemd.notify_started)
     except ClusterError as error:
         print(f"pybernetes: {error}", file=sys.stderr)
         return 1
@@ -386,8 +393,8 @@ def _wait_ready(
                 local.require_member(spec)
                 raise _failure(spec, process, started)
         for node in status["nodes_ready"]:
-            shown = spec.machine if spec.machine and node == "node-1" else node
-            report(f"Node {node}", f"node {shown} is Ready")
+            display_name = spec.machine if spec.machine and node == "node-1" else node
+            report(f"Node {node}", f"node {display_name} is Ready")
         if not control.unready(spec, status):
             return
     if started is not None and not run_dir.running_pids(spec.run):
@@ -435,8 +442,10 @@ def purge(directory: Path) -> None:
         else:
             each.unlink()
     private_dirs.prune()
-    named = [directory.parent, directory.parent.parent] if directory.parent.name == CLUSTERS else []
-    for each in (directory, *named):
+    parent_dirs = (
+        [directory.parent, directory.parent.parent] if directory.parent.name == CLUSTERS else []
+    )
+    for each in (directory, *parent_dirs):
         if any(each.iterdir()):
             return
         each.rmdir()

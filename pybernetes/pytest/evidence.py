@@ -39,17 +39,17 @@ def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
 async def _collect(namespace: "Namespace[Any]") -> dict[str, str]:
     """Return the content of each artifact, by file name."""
     client = (await namespace.cluster.access()).client
-    found: list[Json] = []
+    objects: list[Json] = []
     for resource, verbs in await client.discover():
         if resource.namespaced and "list" in verbs and resource.plural not in OMITTED:
             for each in await client.list_raw(resource, namespace.name):
                 each["metadata"].pop("managedFields", None)
-                found.append({"apiVersion": resource.api_version, "kind": resource.kind} | each)
+                objects.append({"apiVersion": resource.api_version, "kind": resource.kind} | each)
     files = {
         EVENTS: await events_of(client, namespace.name),
-        "objects.yaml": yaml.safe_dump_all(found, sort_keys=False),
+        "objects.yaml": yaml.safe_dump_all(objects, sort_keys=False),
     }
-    for pod, container in _containers(found):
+    for pod, container in _containers(objects):
         try:
             files[f"{pod}.{container}.log"] = await namespace.logs(pod, container=container)
         except ApiError as error:

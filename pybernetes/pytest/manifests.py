@@ -61,10 +61,10 @@ def _trees(manifest: Manifest) -> Iterator[tuple[str, Any]]:
 
 def _documents(source: str, text: str | bytes) -> list[tuple[str, Any]]:
     try:
-        found = yaml_values.documents(yaml_values.utf8(text))
+        documents = yaml_values.documents(yaml_values.utf8(text))
     except yaml_values.YamlError as error:
         raise ValueError(f"{source}: {error}") from None
-    return [(f"{source}: line {line}", tree) for line, tree in found]
+    return [(f"{source}: line {line}", tree) for line, tree in documents]
 
 
 def _files(path: Path) -> list[Path]:

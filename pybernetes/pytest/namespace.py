@@ -126,10 +126,10 @@ class Namespace(Generic[C]):
     async def list(self, kind: Any, selector: str = "") -> Any:
         """Return the objects that match a label selector."""
         resource, client = await self._find(kind)
-        found = await client.list_raw(
+        response = await client.list_raw(
             resource, self._namespace_for(resource), label_selector=selector
         )
-        return [_view(kind, each) for each in found]
+        return [_view(kind, each) for each in response]
 
     async def delete(self, kind: type | str, name: str) -> None:
         """Delete an object; its dependents are deleted in the background. Raises NotFound."""
@@ -142,25 +142,25 @@ class Namespace(Generic[C]):
         """Wait until an object meets a condition, and return it. Raises AssertionError."""
         resource, client = await self._find(kind)
         if isinstance(until, str):
-            test, described = waiting.predicate_for(until), until.removeprefix("condition=")
+            test, description = waiting.predicate_for(until), until.removeprefix("condition=")
         else:
-            described = "in the expected state"
+            description = "in the expected state"
 
-            def test(found: Json | None) -> bool:
-                return found is not None and bool(until(_view(kind, found)))
+            def test(obj: Json | None) -> bool:
+                return obj is not None and bool(until(_view(kind, obj)))
 
         diagnose = partial(self._diagnose, resource, name)
-        found = await waiting.wait(
+        obj = await waiting.wait(
             client,
             resource,
             name,
             self._namespace_for(resource),
             test,
-            described,
+            description,
             timeout_s,
             diagnose,
         )
-        return _view(kind, found)
+        return _view(kind, obj)
 
     async def _diagnose(self, resource: Resource, name: str) -> str:
         """Return the findings of `pybernetes why` for an object, or "" if there are none."""
@@ -170,10 +170,10 @@ class Namespace(Generic[C]):
         connection = (await self.cluster.access()).connection
         addresses = addresses_of(self.cluster.spec)
         try:
-            found = await report.of_object(connection, addresses, resource, name, self.name)
+            diagnosis = await report.of_object(connection, addresses, resource, name, self.name)
         except errors.NotFound:  # its creator, such as an operator, may be failing
-            found = await report.of_cluster(connection, addresses, self.name)
-        return "\n\n".join(report.blocks(found)) if found.findings else ""
+            diagnosis = await report.of_cluster(connection, addresses, self.name)
+        return "\n\n".join(report.blocks(diagnosis)) if diagnosis.findings else ""
 
     async def settle(self, timeout_s: float = SETTLE_S) -> None:
         """Wait until the cluster has no pending work.
@@ -249,8 +249,8 @@ class Namespace(Generic[C]):
         spec = (await self.get("services", service))["spec"]
         ports = [each for each in spec["ports"] if port in ("", each.get("name"), each["port"])]
         if not ports or spec.get("clusterIP", "None") == "None":
-            wanted = f"port {port}" if port else "a cluster IP"
-            raise ValueError(f"service {service} does not have {wanted}")
+            requirement = f"port {port}" if port else "a cluster IP"
+            raise ValueError(f"service {service} does not have {requirement}")
 
         def is_ready(endpoints: Json) -> bool:
             return any(each.get("addresses") for each in endpoints.get("subsets") or ())
@@ -307,8 +307,8 @@ class Namespace(Generic[C]):
 
     async def _find(self, kind: Any) -> tuple[Resource, ObjectsClient]:
         access = await self.cluster.access()
-        found = await access.resource(kind) if isinstance(kind, str) else kind.resource
-        return found, access.client
+        resource = await access.resource(kind) if isinstance(kind, str) else kind.resource
+        return resource, access.client
 
     def _namespace_for(self, resource: Resource, namespace: str = "") -> str:
         return (namespace or self.name) if resource.namespaced else ""

@@ -20,24 +20,24 @@ Predicate = Callable[[Json | None], bool]
 
 def predicate_for(until: str) -> Predicate:
     """Return the predicate for a `kubectl wait --for` value; a bare word is a condition."""
-    wanted = until.removeprefix("condition=")
+    condition = until.removeprefix("condition=")
     if until == "delete":
-        return lambda found: found is None
+        return lambda obj: obj is None
     if until == "create":
-        return lambda found: found is not None
-    name, _, status = wanted.partition("=")
-    return lambda found: found is not None and _has_condition(found, name, status or "True")
+        return lambda obj: obj is not None
+    name, _, status = condition.partition("=")
+    return lambda obj: obj is not None and _has_condition(obj, name, status or "True")
 
 
-def _has_condition(found: Json, name: str, status: str) -> bool:
+def _has_condition(obj: Json, name: str, status: str) -> bool:
     """Return whether a condition has the status and reflects the current generation."""
-    object_status = found.get("status", {})
+    object_status = obj.get("status", {})
     for condition in object_status.get("conditions", ()):
         if condition["type"].lower() == name.lower():
             observed_generation = condition.get(
                 "observedGeneration", object_status.get("observedGeneration")
             )
-            if observed_generation is not None and observed_generation < found["metadata"].get(
+            if observed_generation is not None and observed_generation < obj["metadata"].get(
                 "generation", 0
             ):
                 return False
@@ -114,8 +114,8 @@ async def _bounded(text: Awaitable[str], otherwise: str) -> str:
 def _describe_last(last: Json | None) -> str:
     if last is None:
         return "The object does not exist."
-    shown = {"status": last["status"]} if last.get("status") else last
-    return f"Last observed:\n{yaml.safe_dump(shown, sort_keys=False).rstrip()}"
+    excerpt = {"status": last["status"]} if last.get("status") else last
+    return f"Last observed:\n{yaml.safe_dump(excerpt, sort_keys=False).rstrip()}"
 
 
 async def events_of(client: ObjectsClient, namespace: str) -> str:

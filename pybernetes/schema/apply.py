@@ -26,13 +26,13 @@ def fields_of(shape: Shape, value: Any) -> Fields:
         if step in result:
             result[step] = LEAF
             continue
-        found = LEAF if below is ATOMIC else fields_of(below, part)
+        child_fields = LEAF if below is ATOMIC else fields_of(below, part)
         is_item = shape.items is not None
         is_map_key = not is_item and not shape.names(step[2:])
         if below is ATOMIC or is_item or is_map_key or part is None or part == {}:
-            result[step] = node({SELF: LEAF, **found})
-        elif found:
-            result[step] = found
+            result[step] = node({SELF: LEAF, **child_fields})
+        elif child_fields:
+            result[step] = child_fields
     return result
 
 
@@ -98,10 +98,10 @@ def _all_fields(shape: Shape, value: Any) -> Fields:
 
 
 def _indexed(shape: Shape, value: Any) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    by_key: dict[str, Any] = {}
     for step, part, _ in steps(shape, value):
-        found.setdefault(step, part)
-    return found
+        by_key.setdefault(step, part)
+    return by_key
 
 
 def _shape_at(shape: Shape, step: str) -> Shape:
@@ -232,8 +232,8 @@ def reconciled_with_schema(shape: Shape, fields: Fields) -> Fields:
         inner = _shape_at(shape, step)
         if inner.is_open:
             continue
-        found = LEAF if inner is ATOMIC else reconciled_with_schema(inner, below)
-        if found is not below:
+        child_fields = LEAF if inner is ATOMIC else reconciled_with_schema(inner, below)
+        if child_fields is not below:
             result = dict(fields) if result is fields else result
-            result[step] = found
+            result[step] = child_fields
     return result

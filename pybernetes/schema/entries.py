@@ -75,7 +75,7 @@ def read(entries: Any, *, is_stored: bool = False) -> Managers:
 
     With `is_stored`, the field sets are not checked again: they were validated when written.
     """
-    found: dict[str, tuple[Manager, Owned]] = {}
+    by_manager: dict[str, tuple[Manager, Owned]] = {}
     for entry in entries or ():
         operation, fields = entry.get("operation"), entry.get("fieldsV1") or {}
         key = Manager(
@@ -88,8 +88,8 @@ def read(entries: Any, *, is_stored: bool = False) -> Managers:
             return {}
         if entry.get("fieldsType") != "FieldsV1" or not (is_stored or _is_set(fields)):
             return {}
-        found[key.identity] = key, Owned(fields, entry.get("time") or "", is_stored)
-    return dict(found.values())
+        by_manager[key.identity] = key, Owned(fields, entry.get("time") or "", is_stored)
+    return dict(by_manager.values())
 
 
 def _is_set(fields: Any, depth: int = 0) -> bool:

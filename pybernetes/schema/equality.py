@@ -59,9 +59,11 @@ def _members(fields: tuple[Field, ...], old: Json, new: Json) -> Json:
 
 def _value(field: Field, type_: Type, old_value: Any, new_value: Any) -> Any:
     if field.map:
-        found = {key: _one(type_, value, new_value.get(key)) for key, value in old_value.items()}
+        values = {key: _one(type_, value, new_value.get(key)) for key, value in old_value.items()}
         return (
-            found if any(found[key] is not value for key, value in old_value.items()) else old_value
+            values
+            if any(values[key] is not value for key, value in old_value.items())
+            else old_value
         )
     if field.repeated:
         pairs = zip(old_value, new_value, strict=False)  # the lengths may differ

@@ -33,8 +33,8 @@ def union(a: Fields, b: Fields) -> Fields:
         return a or b
     result = dict(a)
     for step, below in b.items():
-        found = result.get(step)
-        result[step] = below if found is None else _joined(found, below)
+        existing = result.get(step)
+        result[step] = below if existing is None else _joined(existing, below)
     return result
 
 
@@ -129,12 +129,12 @@ def _rank(step: str) -> tuple[int, Any]:
     if step[0] not in "kv":
         return kind, step
     try:
-        found = json.loads(step[2:])
+        decoded = json.loads(step[2:])
     except ValueError:  # malformed by another writer
         return kind, (len(_ORDER), step)
-    if isinstance(found, dict):
-        return kind, tuple((key, _value_rank(found[key])) for key in sorted(found))
-    return kind, _value_rank(found)
+    if isinstance(decoded, dict):
+        return kind, tuple((key, _value_rank(decoded[key])) for key in sorted(decoded))
+    return kind, _value_rank(decoded)
 
 
 def _value_rank(value: Any) -> tuple[int, Any]:
@@ -154,13 +154,13 @@ def _step_text(step: str) -> str:
     if kind == "f":
         return f".{rest}"
     try:
-        found = json.loads(rest)
+        decoded = json.loads(rest)
     except ValueError:  # malformed by another writer
         return f"[{rest}]"
-    if kind == "k" and isinstance(found, dict):
-        keys = ",".join(f"{key}={_value_text(found[key])}" for key in sorted(found))
+    if kind == "k" and isinstance(decoded, dict):
+        keys = ",".join(f"{key}={_value_text(decoded[key])}" for key in sorted(decoded))
         return f"[{keys}]"
-    return f"[={_value_text(found)}]" if kind == "v" else f"[{rest}]"
+    return f"[={_value_text(decoded)}]" if kind == "v" else f"[{rest}]"
 
 
 def _value_text(value: Any) -> str:

@@ -65,9 +65,9 @@ class Conflict:
 class Conflicts(Exception):
     """An apply would change fields that other managers own."""
 
-    def __init__(self, found: list[Conflict]) -> None:
-        super().__init__(f"{len(found)} conflicts")
-        self.found = found
+    def __init__(self, conflicts: list[Conflict]) -> None:
+        super().__init__(f"{len(conflicts)} conflicts")
+        self.found = conflicts
 
 
 def created(type_: Type, new: Json, manager: Manager, now: str, ignored: Fields) -> Managers:
@@ -75,20 +75,20 @@ def created(type_: Type, new: Json, manager: Manager, now: str, ignored: Fields)
     spec = _spec_fields(type_, new)
     rest = {key: value for key, value in _without_managers(new).items() if key != _SPEC}
     outline, size = _outline(type_, rest)
-    found = _OUTLINES.get((type_, outline))
-    if found is None:
+    cached = _OUTLINES.get((type_, outline))
+    if cached is None:
         before = {key: value for key, value in empty(type_).items() if key != _SPEC}
-        found = apply.compare(of_type(type_), before, rest).changed
-        found = fieldsets.difference(found, _SYSTEM)
-        _cache_fields(_OUTLINES, (type_, outline), found, size)
-    fields = fieldsets.without({**found, **spec}, ignored)
+        cached = apply.compare(of_type(type_), before, rest).changed
+        cached = fieldsets.difference(cached, _SYSTEM)
+        _cache_fields(_OUTLINES, (type_, outline), cached, size)
+    fields = fieldsets.without({**cached, **spec}, ignored)
     return {manager: Owned(fields, now)} if fields else {}
 
 
-def inherited(given: Managers, creators: Managers) -> Managers:
+def inherited(supplied_managers: Managers, creators: Managers) -> Managers:
     """Merge the managers sent with a new object; the creator's ownership takes precedence."""
     result = dict(creators)
-    for key, owned in given.items():
+    for key, owned in supplied_managers.items():
         fields = owned.fields
         for own in creators.values():
             fields = fieldsets.difference(fields, own.fields)
@@ -174,19 +174,19 @@ def updated(
     """Return the managers after an update, which owns changed fields and drops removed ones."""
     versions = _Versions(type_, manager.api_version, convert)
     managers = _reconciled(versions, old, managers)
-    found = versions.compare(old, new, manager.api_version)
-    assert found is not None
-    changed = fieldsets.difference(found.changed, _SYSTEM)
-    if not changed and not found.removed:
+    comparison = versions.compare(old, new, manager.api_version)
+    assert comparison is not None
+    changed = fieldsets.difference(comparison.changed, _SYSTEM)
+    if not changed and not comparison.removed:
         return managers
     others = {key: owned for key, owned in managers.items() if key != manager}
-    result, _ = _after_write(versions, old, new, others, {manager.api_version: found})
+    result, _ = _after_write(versions, old, new, others, {manager.api_version: comparison})
     before = managers.get(manager)
-    own = fieldsets.difference(before.fields, found.removed) if before else {}
+    owned_fields = fieldsets.difference(before.fields, comparison.removed) if before else {}
     if changed:
-        result[manager] = Owned(fieldsets.union(own, changed), now)
-    elif before and own:
-        result[manager] = Owned(own, before.time)
+        result[manager] = Owned(fieldsets.union(owned_fields, changed), now)
+    elif before and owned_fields:
+        result[manager] = Owned(owned_fields, before.time)
     return capped(result)
 
 
@@ -221,10 +221,10 @@ def applied(
     result, conflicts = _after_write(versions, live, merged, others, {})
     if conflicts and not force:
         raise Conflicts(conflicts)
-    own = fieldsets.difference(applied_fields, _SYSTEM)
-    if own:
+    owned_fields = fieldsets.difference(applied_fields, _SYSTEM)
+    if owned_fields:
         time = before.time if before and before.time and merged == live else now
-        result[manager] = Owned(own, time)
+        result[manager] = Owned(owned_fields, time)
     return merged, result
 
 
@@ -253,12 +253,12 @@ class _Versions:
         if before is None or after is None:
             return None
         shape = of_type(after[0])
-        found = apply.compare(shape, _without_managers(before[1]), _without_managers(after[1]))
+        comparison = apply.compare(shape, _without_managers(before[1]), _without_managers(after[1]))
         if not self._ignored:
-            return found
+            return comparison
         return Differences(
-            fieldsets.without(found.changed, self._ignored),
-            fieldsets.without(found.removed, self._ignored),
+            fieldsets.without(comparison.changed, self._ignored),
+            fieldsets.without(comparison.removed, self._ignored),
         )
 
 
@@ -301,12 +301,12 @@ def _after_write(
     for key, owned in managers.items():
         if key.api_version not in differences:
             differences[key.api_version] = versions.compare(old, new, key.api_version)
-        found = differences[key.api_version]
-        if found is None:
+        comparison = differences[key.api_version]
+        if comparison is None:
             continue
-        lost = fieldsets.intersection(owned.fields, found.changed)
+        lost = fieldsets.intersection(owned.fields, comparison.changed)
         conflicts += [Conflict(key, path) for path in fieldsets.paths(lost)]
-        fields = fieldsets.difference(fieldsets.difference(owned.fields, lost), found.removed)
+        fields = fieldsets.difference(fieldsets.difference(owned.fields, lost), comparison.removed)
         if fields:
             result[key] = owned if fields == owned.fields else Owned(fields, owned.time)
     return result, conflicts
@@ -370,20 +370,20 @@ def _without_managers(obj: Json) -> Json:
     return {**obj, "metadata": rest}
 
 
-def message(found: list[Conflict]) -> str:
+def message(conflicts: list[Conflict]) -> str:
     """Return the error message for apply conflicts."""
-    if len(found) == 1:
-        only = found[0]
+    if len(conflicts) == 1:
+        only = conflicts[0]
         path = fieldsets.path_text(only.path)
         return f"Apply failed with 1 conflict: conflict with {described(only.manager)}: {path}"
     by_manager: dict[Manager, list[str]] = {}
-    for each in found:
+    for each in conflicts:
         by_manager.setdefault(each.manager, []).append(fieldsets.path_text(each.path))
     lines = []
     for manager in sorted(by_manager, key=lambda key: key.identity):
         lines.append(f"conflicts with {described(manager)}:")
         lines += [f"- {path}" for path in by_manager[manager]]
-    return f"Apply failed with {len(found)} conflicts: " + "\n".join(lines)
+    return f"Apply failed with {len(conflicts)} conflicts: " + "\n".join(lines)
 
 
 def described(manager: Manager) -> str:

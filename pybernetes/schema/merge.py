@@ -70,11 +70,11 @@ def _delete_from(merged: Json, name: str, items: Any) -> None:
         merged[name] = MergeKey("").split(old, items)[1]
 
 
-def _directive_field(key: str, directive: str, what: str) -> str:
+def _directive_field(key: str, directive: str, description: str) -> str:
     """Return the name of the field that a directive applies to."""
     actual, slash, name = key.partition("/")
     if actual != directive or not slash:
-        raise MalformedPatchError(f"invalid patch format of {what}")
+        raise MalformedPatchError(f"invalid patch format of {description}")
     return name
 
 
@@ -119,11 +119,11 @@ def _retained(current: Json, patch: Json) -> Json:
     retain = patch[_RETAIN_KEYS]
     if retain.__class__ is not list:
         raise MalformedPatchError("invalid patch format of retainKeys")
-    named = {name for name in retain if isinstance(name, str)}
+    retained_keys = {name for name in retain if isinstance(name, str)}
     for key, value in patch.items():
-        if value is not None and not key.startswith(_DIRECTIVES) and key not in named:
+        if value is not None and not key.startswith(_DIRECTIVES) and key not in retained_keys:
             raise MalformedPatchError("invalid patch format of retainKeys")
-    return {key: value for key, value in current.items() if key in named}
+    return {key: value for key, value in current.items() if key in retained_keys}
 
 
 def _order(type_: Type | None, merged: Json, patch: Json, key: str) -> str:
@@ -148,9 +148,9 @@ def _order(type_: Type | None, merged: Json, patch: Json, key: str) -> str:
         both, before = _merge_list(field, current, items)
     else:
         both, before = items, current
-    named, others = merge_key.split(both, order)
+    ordered_items, others = merge_key.split(both, order)
     kind_of(current or [], items or [])
-    merged[name] = interleaved(merge_key, named, others, order, before)
+    merged[name] = interleaved(merge_key, ordered_items, others, order, before)
     return name
 
 

@@ -36,15 +36,15 @@ class MergeKey:
 
     def places(self, items: Iterable[Any]) -> dict[Hashable, int]:
         """Return the index of the first item with each key, skipping items without one."""
-        found: dict[Hashable, int] = {}
+        positions: dict[Hashable, int] = {}
         for at, item in enumerate(items):
             if not self._member or self._member in _object(item):
-                found.setdefault(self.key(item), at)
-        return found
+                positions.setdefault(self.key(item), at)
+        return positions
 
-    def split(self, items: list[Any], named: list[Any]) -> tuple[list[Any], list[Any]]:
-        """Partition items into those whose key is in `named`, and the rest."""
-        positions = self.places(named)
+    def split(self, items: list[Any], ordered_items: list[Any]) -> tuple[list[Any], list[Any]]:
+        """Partition items into those whose key is in `ordered_items`, and the rest."""
+        positions = self.places(ordered_items)
         inside: list[Any] = []
         outside: list[Any] = []
         for item in items:
@@ -110,7 +110,11 @@ def check_order(merge_key: MergeKey, patch: list[Any], order: list[Any]) -> None
 
 
 def interleaved(
-    merge_key: MergeKey, named: list[Any], others: list[Any], order: list[Any], current: list[Any]
+    merge_key: MergeKey,
+    ordered_items: list[Any],
+    others: list[Any],
+    order: list[Any],
+    current: list[Any],
 ) -> list[Any]:
     """Interleave the patch's items, in `order`, with the others, in their current order.
 
@@ -119,24 +123,24 @@ def interleaved(
     for item in (*order, *current):
         merge_key.key(item)
     positions = merge_key.places(current)
-    named, others = (
-        _sorted(merge_key, named, merge_key.places(order)),
+    ordered_items, others = (
+        _sorted(merge_key, ordered_items, merge_key.places(order)),
         _sorted(merge_key, others, positions),
     )
     result: list[Any] = []
     left = right = 0
-    while left < len(others) and right < len(named):
+    while left < len(others) and right < len(ordered_items):
         other_index, named_index = (
             positions.get(merge_key.key(others[left])),
-            positions.get(merge_key.key(named[right])),
+            positions.get(merge_key.key(ordered_items[right])),
         )
         if other_index is not None and named_index is not None and other_index < named_index:
             result.append(others[left])
             left += 1
         else:
-            result.append(named[right])
+            result.append(ordered_items[right])
             right += 1
-    return [*result, *others[left:], *named[right:]]
+    return [*result, *others[left:], *ordered_items[right:]]
 
 
 def _sorted(merge_key: MergeKey, items: list[Any], positions: dict[Hashable, int]) -> list[Any]:

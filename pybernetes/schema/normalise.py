@@ -25,21 +25,21 @@ def normalise(type_: Type, tree: Json) -> list[Problem]:
     """Normalise `tree` in place; return its problems, starting with the one Go would report."""
     if type_.handling is not None:
         return type_.handling.normalise(tree)
-    found: list[_PendingProblem] = []
+    pending_problems: list[_PendingProblem] = []
     key = _SPECS.key(type_, tree.get("spec")) if type_.kind is not None else None
     cached = _SPECS.get(key) if key is not None else None
     if cached is not None:
         del tree["spec"]
-        _normaliser(type_)(tree, found)
+        _normaliser(type_)(tree, pending_problems)
         tree["spec"] = cached
     else:
-        _normaliser(type_)(tree, found)
-        if key is not None and not found:
+        _normaliser(type_)(tree, pending_problems)
+        if key is not None and not pending_problems:
             _SPECS.add(key, tree["spec"])
-    if not found:
+    if not pending_problems:
         return []
-    found.sort(key=lambda problem: not problem.ends)
-    return [problem.finish(type_.short_name) for problem in found]
+    pending_problems.sort(key=lambda problem: not problem.ends)
+    return [problem.finish(type_.short_name) for problem in pending_problems]
 
 
 _SPECS: Final = SpecCache()
@@ -93,8 +93,10 @@ _GO: Final = {
 _BITS: Final = {Scalar.INT32: 31, Scalar.INT64: 63}
 
 
-def _prefix(found: list[_PendingProblem], start: int, part: str, struct: str = "") -> None:
-    for problem in found[start:]:
+def _prefix(
+    pending_problems: list[_PendingProblem], start: int, part: str, struct: str = ""
+) -> None:
+    for problem in pending_problems[start:]:
         separator = "." if problem.path and problem.path[0] != "[" else ""
         problem.path = f"{part}{separator}{problem.path}"
         if struct:
@@ -125,20 +127,20 @@ def _normaliser(type_: Type) -> _Handler:
         )
     # Strings are most of every object: they are checked here, without a call.
     droppable: set[str] = set()  # strings that vanish when empty
-    kept: set[str] = set()  # strings that stay
+    keep_empty: set[str] = set()  # strings that stay
     handlers: dict[str, _Handler] = {}
     fill: list[tuple[str, Any]] = []
     make: list[tuple[str, Callable[[], Any]]] = []
     ready = False
     name, package = type_.short_name, type_.version or "v1"
 
-    def run(tree: Any, found: list[_PendingProblem]) -> Any:
+    def run(tree: Any, pending_problems: list[_PendingProblem]) -> Any:
         nonlocal ready
         if not ready:
-            _fill_tables(type_, droppable, kept, handlers, fill, make)
+            _fill_tables(type_, droppable, keep_empty, handlers, fill, make)
             ready = True
         if tree.__class__ is not dict:
-            found.append(_wrong_type(tree, f"{package}.{name}"))
+            pending_problems.append(_wrong_type(tree, f"{package}.{name}"))
             return tree
         drop: list[str] | None = None
         for key, value in tree.items():
@@ -146,21 +148,21 @@ def _normaliser(type_: Type) -> _Handler:
                 if value.__class__ is str and value:
                     continue
                 if value is not None and value != "":
-                    _add_wrong_string(found, key, value, name)
+                    _add_wrong_string(pending_problems, key, value, name)
                     continue
-            elif key in kept:
+            elif key in keep_empty:
                 if value.__class__ is str:
                     continue
                 if value is not None:
-                    _add_wrong_string(found, key, value, name)
+                    _add_wrong_string(pending_problems, key, value, name)
                     continue
             elif (handle := handlers.get(key)) is None:
-                found.append(_PendingProblem(key, "unknown", ""))
+                pending_problems.append(_PendingProblem(key, "unknown", ""))
             elif value is not None:
-                before = len(found)
-                new = handle(value, found)
-                if len(found) != before:
-                    _prefix(found, before, key, name)
+                before = len(pending_problems)
+                new = handle(value, pending_problems)
+                if len(pending_problems) != before:
+                    _prefix(pending_problems, before, key, name)
                 if new is value:
                     continue
                 if new is not _DROP:
@@ -188,9 +190,9 @@ def _schema_or_else(type_: Type) -> _Handler:
     schema = next(field.type for field in type_.own_fields if field.type is not None)
     normalise_schema = _normaliser(schema)
 
-    def run(value: Any, found: list[_PendingProblem]) -> Any:
+    def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is dict:
-            return normalise_schema(value, found)
+            return normalise_schema(value, pending_problems)
         if type_.json == "schema_or_bool":
             is_valid = value.__class__ is bool
         elif type_.json == "schema_or_strings":
@@ -198,33 +200,35 @@ def _schema_or_else(type_: Type) -> _Handler:
         else:
             is_valid = value.__class__ is list
             for index, item in enumerate(value if is_valid else ()):
-                before = len(found)
-                normalise_schema(item, found)
-                _prefix(found, before, f"[{index}]")
+                before = len(pending_problems)
+                normalise_schema(item, pending_problems)
+                _prefix(pending_problems, before, f"[{index}]")
         if not is_valid:
-            found.append(_wrong_type(value, f"v1.{type_.short_name}"))
+            pending_problems.append(_wrong_type(value, f"v1.{type_.short_name}"))
         return value
 
     return run
 
 
-def _add_wrong_string(found: list[_PendingProblem], key: str, value: Any, struct: str) -> None:
-    before = len(found)
-    found.append(_wrong_type(value, "string"))
-    _prefix(found, before, key, struct)
+def _add_wrong_string(
+    pending_problems: list[_PendingProblem], key: str, value: Any, struct: str
+) -> None:
+    before = len(pending_problems)
+    pending_problems.append(_wrong_type(value, "string"))
+    _prefix(pending_problems, before, key, struct)
 
 
 def _fill_tables(
     type_: Type,
     droppable: set[str],
-    kept: set[str],
+    keep_empty: set[str],
     handlers: dict[str, _Handler],
     fill: list[tuple[str, Any]],
     make: list[tuple[str, Callable[[], Any]]],
 ) -> None:
     for field in type_.fields.values():
         if field.single and field.scalar is Scalar.STRING:
-            (droppable if _drops_zero(field) else kept).add(field.json)
+            (droppable if _drops_zero(field) else keep_empty).add(field.json)
         else:
             handlers[field.json] = _field_handler(field)
         default = _default(field)
@@ -288,8 +292,8 @@ def _field_handler(field: Field) -> _Handler:
     if not _drops_zero(field):
         return item
 
-    def scalar(value: Any, found: list[_PendingProblem]) -> Any:
-        return item(value, found) or _DROP
+    def scalar(value: Any, pending_problems: list[_PendingProblem]) -> Any:
+        return item(value, pending_problems) or _DROP
 
     return scalar
 
@@ -316,9 +320,9 @@ def _item_handler(field: Field) -> _Handler:
         return _double
     python, go = _PYTHON[field.scalar], _GO[field.scalar]
 
-    def check(value: Any, found: list[_PendingProblem]) -> Any:
+    def check(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not python:
-            found.append(_wrong_type(value, go))
+            pending_problems.append(_wrong_type(value, go))
         return value
 
     return check
@@ -328,36 +332,36 @@ def _integer(scalar: Scalar) -> _Handler:
     high = 1 << _BITS[scalar]
     low, go = -high, _GO[scalar]
 
-    def check(value: Any, found: list[_PendingProblem]) -> Any:
+    def check(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not int:
             if value.__class__ is not float or not value.is_integer():
-                found.append(_wrong_type(value, go))
+                pending_problems.append(_wrong_type(value, go))
                 return value
             value = int(value)
         if not low <= value < high:
-            found.append(_wrong_type(value, go))
+            pending_problems.append(_wrong_type(value, go))
         return value
 
     return check
 
 
-def _double(value: Any, found: list[_PendingProblem]) -> Any:
+def _double(value: Any, pending_problems: list[_PendingProblem]) -> Any:
     if value.__class__ is not float and value.__class__ is not int:
-        found.append(_wrong_type(value, _GO[Scalar.DOUBLE]))
+        pending_problems.append(_wrong_type(value, _GO[Scalar.DOUBLE]))
     return value
 
 
 def _special(canonical: Callable[[Any], Any], *, ends: bool = False) -> _Handler:
-    def run(value: Any, found: list[_PendingProblem]) -> Any:
+    def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         try:
             result = canonical(value)
         except scalars.NotOfType as error:
-            found.append(_wrong_type(value, str(error)))
+            pending_problems.append(_wrong_type(value, str(error)))
         except ValueError as error:
-            found.append(_PendingProblem("", "format", str(error)))
+            pending_problems.append(_PendingProblem("", "format", str(error)))
         else:
             return _DROP if result is None else result
-        found[-1].ends = ends
+        pending_problems[-1].ends = ends
         return value
 
     return run
@@ -374,16 +378,16 @@ def _zero_maker(field: Field) -> Callable[[], Any]:
 
 
 def _string_list_handler(keeps_empty: bool) -> _Handler:
-    def run(value: Any, found: list[_PendingProblem]) -> Any:
+    def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not list:
-            found.append(_wrong_type(value, "[]string"))
+            pending_problems.append(_wrong_type(value, "[]string"))
         elif value:
             for index, item in enumerate(value):
                 if item.__class__ is not str:
                     if item is None:
                         value[index] = ""
                     else:
-                        _add_wrong_string(found, f"[{index}]", item, "")
+                        _add_wrong_string(pending_problems, f"[{index}]", item, "")
         elif not keeps_empty:
             return _DROP
         return value
@@ -392,38 +396,38 @@ def _string_list_handler(keeps_empty: bool) -> _Handler:
 
 
 def _list_handler(item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go: str) -> _Handler:
-    def run(value: Any, found: list[_PendingProblem]) -> Any:
+    def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not list:
-            found.append(_wrong_type(value, f"[]{go}"))
+            pending_problems.append(_wrong_type(value, f"[]{go}"))
             return value
         if not value and not keeps_empty:
             return _DROP
         for index, old in enumerate(value):
-            before = len(found)
-            new = zero() if old is None else item(old, found)
+            before = len(pending_problems)
+            new = zero() if old is None else item(old, pending_problems)
             if new is not old:
                 value[index] = new
-            if len(found) != before:
-                _prefix(found, before, f"[{index}]")
+            if len(pending_problems) != before:
+                _prefix(pending_problems, before, f"[{index}]")
         return value
 
     return run
 
 
 def _map_handler(item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go: str) -> _Handler:
-    def run(value: Any, found: list[_PendingProblem]) -> Any:
+    def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not dict:
-            found.append(_wrong_type(value, f"map[string]{go}"))
+            pending_problems.append(_wrong_type(value, f"map[string]{go}"))
             return value
         if not value and not keeps_empty:
             return _DROP
         for key, old in value.items():
-            before = len(found)
-            new = zero() if old is None else item(old, found)
+            before = len(pending_problems)
+            new = zero() if old is None else item(old, pending_problems)
             if new is not old:
                 value[key] = new
-            if len(found) != before:
-                _prefix(found, before, key)
+            if len(pending_problems) != before:
+                _prefix(pending_problems, before, key)
         return value
 
     return run

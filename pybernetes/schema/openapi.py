@@ -50,12 +50,12 @@ def index(hashes: Mapping[str, str], others: Mapping[str, str] = _NO_OTHERS) -> 
 
 def documents(scheme: Scheme) -> Mapping[str, Callable[[], Json]]:
     """Return a builder for each document, by its root path, such as `apis/apps/v1`."""
-    found: dict[str, Callable[[], Json]] = {}
+    builders: dict[str, Callable[[], Json]] = {}
     for path in overview(scheme):
-        found[path.path.strip("/")] = partial(_build, scheme, [path], [])
+        builders[path.path.strip("/")] = partial(_build, scheme, [path], [])
     for group, version in scheme.group_versions():
-        found[root(group, version)] = partial(document, scheme, group, version)
-    return found
+        builders[root(group, version)] = partial(document, scheme, group, version)
+    return builders
 
 
 def document(scheme: Scheme, group: str, version: str) -> Json:
@@ -68,11 +68,11 @@ def document(scheme: Scheme, group: str, version: str) -> Json:
 
 def kinds(scheme: Scheme, group: str, version: str) -> list[Type]:
     """Return the types of a group and version whose schemas are published, used or not."""
-    found = [scheme.types[name] for name in _ALWAYS]
-    for served in scheme.resources():
-        if (served.resource.group, served.resource.version) == (group, version):
-            found.append(served.type)
-    return found
+    kind_types = [scheme.types[name] for name in _ALWAYS]
+    for resource_type in scheme.resources():
+        if (resource_type.resource.group, resource_type.resource.version) == (group, version):
+            kind_types.append(resource_type.type)
+    return kind_types
 
 
 def bodies(api_paths: Sequence[Path]) -> Iterator[Type]:
@@ -87,40 +87,40 @@ def bodies(api_paths: Sequence[Path]) -> Iterator[Type]:
 def _build(scheme: Scheme, api_paths: Sequence[Path], extra: Sequence[Type]) -> Json:
     types = reachable([*extra, *bodies(api_paths)])
     untyped = untyped_of(api_paths)
-    found: Json = {
+    document: Json = {
         "openapi": "3.0.0",
         "info": INFO,
         "paths": {path.path: _path(path) for path in api_paths},
     }
     if types or untyped:
-        found["components"] = {"schemas": schemas(types, scheme, *untyped)}
-    return found
+        document["components"] = {"schemas": schemas(types, scheme, *untyped)}
+    return document
 
 
 def untyped_of(api_paths: Sequence[Path]) -> set[str]:
     """Return the names of request and response schemas that are not protobuf messages."""
     operations = [operation for path in api_paths for operation in path.operations]
-    found = {operation.untyped for operation in operations if operation.untyped}
-    return found | {PATCH for operation in operations if operation.action == "patch"}
+    untyped = {operation.untyped for operation in operations if operation.untyped}
+    return untyped | {PATCH for operation in operations if operation.action == "patch"}
 
 
 def _path(path: Path) -> Json:
-    found: Json = {operation.method: _operation(operation) for operation in path.operations}
+    path_item: Json = {operation.method: _operation(operation) for operation in path.operations}
     if path.parameters:
-        found["parameters"] = [_parameter(parameter) for parameter in path.parameters]
-    return found
+        path_item["parameters"] = [_parameter(parameter) for parameter in path.parameters]
+    return path_item
 
 
 def _parameter(parameter: Parameter) -> Json:
-    found: Json = {
+    parameter_spec: Json = {
         "name": parameter.name,
         "in": "path" if parameter.is_in_path else "query",
         "description": parameter.description,
         "schema": {"type": parameter.type, "uniqueItems": True},
     }
     if parameter.is_in_path:
-        found["required"] = True
-    return found
+        parameter_spec["required"] = True
+    return parameter_spec
 
 
 def _operation(operation: Operation) -> Json:
@@ -128,7 +128,7 @@ def _operation(operation: Operation) -> Json:
     responses: Json = {
         str(code): {"description": RESPONSES[code], "content": content} for code in operation.codes
     }
-    found: Json = {
+    operation_spec: Json = {
         "description": operation.description,
         "operationId": operation.id,
         "responses": responses | {"401": {"description": "Unauthorized"}},
@@ -136,31 +136,31 @@ def _operation(operation: Operation) -> Json:
         **extensions(operation),
     }
     if operation.is_deprecated:
-        found["deprecated"] = True
+        operation_spec["deprecated"] = True
     if operation.parameters:
-        found["parameters"] = [_parameter(parameter) for parameter in operation.parameters]
+        operation_spec["parameters"] = [_parameter(parameter) for parameter in operation.parameters]
     if operation.action == "patch":
         body_schema = {"$ref": REFERENCE + PATCH}
-        found["requestBody"] = _body(body_schema, patch_types(operation), is_required=True)
+        operation_spec["requestBody"] = _body(body_schema, patch_types(operation), is_required=True)
     elif operation.body is not None:
         body_schema = reference(operation.body)
-        found["requestBody"] = _body(
+        operation_spec["requestBody"] = _body(
             body_schema, (ANY_TYPE,), is_required=operation.is_body_required
         )
-    return found
+    return operation_spec
 
 
 def extensions(operation: Operation) -> Json:
     """Return an operation's x-kubernetes extensions: its action and its kind."""
-    found: Json = {}
+    vendor_extensions: Json = {}
     if operation.action:
-        found["x-kubernetes-action"] = operation.action
+        vendor_extensions["x-kubernetes-action"] = operation.action
     if operation.group_version_kind is not None:
         names = ("group", "version", "kind")
-        found["x-kubernetes-group-version-kind"] = dict(
+        vendor_extensions["x-kubernetes-group-version-kind"] = dict(
             zip(names, operation.group_version_kind, strict=True)
         )
-    return found
+    return vendor_extensions
 
 
 def response_types(operation: Operation) -> Sequence[str]:

@@ -87,20 +87,20 @@ def names(group: str, version: str = "") -> tuple[str, str]:
 
 def paths(scheme: Scheme, group: str, version: str) -> list[Path]:
     """Return every path of a group and version, sorted."""
-    found: list[Path] = []
-    for served in scheme.resources():
-        if (served.resource.group, served.resource.version) == (group, version):
-            found += _Resource(scheme, served).paths()
-    return sorted((path for path in found if path.operations), key=lambda path: path.path)
+    all_paths: list[Path] = []
+    for resource_type in scheme.resources():
+        if (resource_type.resource.group, resource_type.resource.version) == (group, version):
+            all_paths += _Resource(scheme, resource_type).paths()
+    return sorted((path for path in all_paths if path.operations), key=lambda path: path.path)
 
 
 class _Resource:
     """Builds the paths of one resource."""
 
-    def __init__(self, scheme: Scheme, served: ResourceType) -> None:
-        resource = served.resource
+    def __init__(self, scheme: Scheme, resource_type: ResourceType) -> None:
+        resource = resource_type.resource
         self._scheme = scheme
-        self._served = served
+        self._served = resource_type
         self._kind = resource.kind
         self._names, self._tag = names(resource.group, resource.version)
         self._scope = "Namespaced" if resource.namespaced else ""
@@ -141,7 +141,7 @@ class _Resource:
             ),
         ]
         for path, suffix, scope, common, action in watched:
-            found = self._path("watch/" + path, *common, *parameters.LISTING)
+            watch_path = self._path("watch/" + path, *common, *parameters.LISTING)
             operation = Operation(
                 method="get",
                 id=f"watch{self._names}{scope}{self._kind}{suffix}",
@@ -153,8 +153,8 @@ class _Resource:
                 can_watch=True,
                 is_deprecated=True,
             )
-            found.operations.append(operation)
-            yield found
+            watch_path.operations.append(operation)
+            yield watch_path
 
     def _subresource(self, name: str, sub: Subresource) -> Iterator[Path]:
         path = f"{self._collection}/{{name}}/{name}"
@@ -171,11 +171,11 @@ class _Resource:
                 path += "/{path}"
                 yield self._connect(path, methods, name, suffix + "WithPath", kind, with_path)
             return
-        found = self._path(path, *common)
+        subresource_path = self._path(path, *common)
         for verb in sub.verbs:
             operation = self._of(verb, self._scope, suffix, type_, kind)
-            found.operations.append(self._log(operation) if name == "log" else operation)
-        yield found
+            subresource_path.operations.append(self._log(operation) if name == "log" else operation)
+        yield subresource_path
 
     def _log(self, operation: Operation) -> Operation:
         options = self._scheme.types["core.v1.PodLogOptions"]
@@ -250,8 +250,8 @@ class _Resource:
     def _response(self, verb: str, type_: Type) -> Type | None:
         resource = self._served.resource
         if verb == "list":
-            listed = self._scheme.kind(resource.group, resource.version, self._served.list_kind)
-            return listed or type_
+            list_type = self._scheme.kind(resource.group, resource.version, self._served.list_kind)
+            return list_type or type_
         if verb == "deletecollection":
             return self._scheme.types["meta.v1.Status"]
         if verb == "delete" and resource.plural not in _RETURNED_ON_DELETE:

@@ -9,7 +9,7 @@ from .types import Type
 def overview(scheme: Scheme) -> list[Path]:
     """Return the paths of discovery, sorted."""
     types = scheme.types
-    found = [
+    discovery_paths = [
         _path("/api/", "getCoreAPIVersions", "core", types["meta.v1.APIVersions"]),
         _path("/apis/", "getAPIVersions", "apis", types["meta.v1.APIGroupList"]),
         _path("/version/", "getCodeVersion", "version", None),
@@ -18,13 +18,13 @@ def overview(scheme: Scheme) -> list[Path]:
     for group in groups:
         name, tag = names(group)
         where = f"/{root(group)}/"
-        found.append(_path(where, f"get{name}APIGroup", tag, types["meta.v1.APIGroup"]))
+        discovery_paths.append(_path(where, f"get{name}APIGroup", tag, types["meta.v1.APIGroup"]))
     for group, version in scheme.group_versions():
         name, tag = names(group, version)
         where = f"/{root(group, version)}/"
         response = types["meta.v1.APIResourceList"]
-        found.append(_path(where, f"get{name}APIResources", tag, response))
-    return sorted(found, key=lambda path: path.path)
+        discovery_paths.append(_path(where, f"get{name}APIResources", tag, response))
+    return sorted(discovery_paths, key=lambda path: path.path)
 
 
 def _path(path: str, id: str, tag: str, response: Type | None) -> Path:

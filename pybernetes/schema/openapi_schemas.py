@@ -104,38 +104,38 @@ def schema_name(type_: Type) -> str:
 
 def schemas(types: Iterable[Type], scheme: Scheme, *untyped: str) -> Json:
     """Return the schemas of these types, and of these names in UNTYPED, by name."""
-    found = {schema_name(type_): schema(type_, scheme) for type_ in types}
-    found.update((name, UNTYPED[name]) for name in untyped)
-    return dict(sorted(found.items()))
+    by_name = {schema_name(type_): schema(type_, scheme) for type_ in types}
+    by_name.update((name, UNTYPED[name]) for name in untyped)
+    return dict(sorted(by_name.items()))
 
 
 def schema(type_: Type, scheme: Scheme) -> Json:
     """The schema of one type."""
     if isinstance(type_, Published):
         return type_.schema
-    found: Json = {}
+    type_schema: Json = {}
     if type_.comment:
-        found["description"] = type_.comment
+        type_schema["description"] = type_.comment
     if type_.name == _ANYTHING:
-        return found
+        return type_schema
     if type_.json:
-        return found | _SPECIAL[type_.json]
-    found["type"] = "object"
+        return type_schema | _SPECIAL[type_.json]
+    type_schema["type"] = "object"
     comments = type_.field_comments
     properties = {
         name: _property(field, comments.get(name, "")) for name, field in type_.fields.items()
     }
     if properties:
-        found["properties"] = dict(sorted(properties.items()))
+        type_schema["properties"] = dict(sorted(properties.items()))
     required = sorted(name for name, field in type_.fields.items() if field.required)
     if required:
-        found["required"] = required
+        type_schema["required"] = required
     if type_.atomic:
-        found["x-kubernetes-map-type"] = "atomic"
+        type_schema["x-kubernetes-map-type"] = "atomic"
     kinds = _group_version_kinds(type_, scheme)
     if kinds:
-        found["x-kubernetes-group-version-kind"] = kinds
-    return found
+        type_schema["x-kubernetes-group-version-kind"] = kinds
+    return type_schema
 
 
 def _group_version_kinds(type_: Type, scheme: Scheme) -> list[Json]:
@@ -152,25 +152,25 @@ def _group_version_kinds(type_: Type, scheme: Scheme) -> list[Json]:
 
 
 def _property(field: Field, comment: str) -> Json:
-    found: Json = {"description": comment} if comment else {}
+    property_schema: Json = {"description": comment} if comment else {}
     if field.map:
-        found |= {"type": "object", "additionalProperties": _item(field)}
+        property_schema |= {"type": "object", "additionalProperties": _item(field)}
     elif field.repeated:
-        found |= {"type": "array", "items": _item(field)}
+        property_schema |= {"type": "array", "items": _item(field)}
     elif field.type is None:
-        found |= _SCALAR[field.scalar]
+        property_schema |= _SCALAR[field.scalar]
     elif field.type.json == _STRINGS:
-        found |= {"type": "array", "items": {"type": "string", "default": ""}}
-    elif found or field.value or field.list or field.patch or field.default is not ABSENT:
-        found["allOf"] = [reference(field.type)]  # a $ref cannot have sibling keys
+        property_schema |= {"type": "array", "items": {"type": "string", "default": ""}}
+    elif property_schema or field.value or field.list or field.patch or field.default is not ABSENT:
+        property_schema["allOf"] = [reference(field.type)]  # a $ref cannot have sibling keys
     else:
-        found = reference(field.type)
+        property_schema = reference(field.type)
     default = _published_default(field)
     if default is not ABSENT:
-        found["default"] = default
+        property_schema["default"] = default
     if field.enum and not field.repeated:
-        found["enum"] = sorted(field.enum)
-    return found | dict(_extensions(field))
+        property_schema["enum"] = sorted(field.enum)
+    return property_schema | dict(_extensions(field))
 
 
 def _published_default(field: Field) -> Any:
@@ -188,10 +188,10 @@ def _published_default(field: Field) -> Any:
 def _item(field: Field) -> Json:
     """The schema of one value of a list or a map."""
     if field.type is None:
-        found: Json = dict(_SCALAR[field.scalar])
+        item_schema: Json = dict(_SCALAR[field.scalar])
         if field.enum:
-            found["enum"] = sorted(field.enum)
-        return found | {"default": ZERO[field.scalar]}
+            item_schema["enum"] = sorted(field.enum)
+        return item_schema | {"default": ZERO[field.scalar]}
     if field.type.json == _STRINGS:
         return {"type": "array", "items": {"type": "string", "default": ""}}
     if field.type.json:
@@ -220,13 +220,13 @@ def reference(type_: Type) -> Json:
 
 def reachable(roots: Iterable[Type]) -> set[Type]:
     """The types that these refer to, themselves included."""
-    found: set[Type] = set()
+    visited: set[Type] = set()
     stack = list(roots)
     while stack:
         type_ = stack.pop()
-        if type_ in found or type_.json == _STRINGS:
+        if type_ in visited or type_.json == _STRINGS:
             continue
-        found.add(type_)
+        visited.add(type_)
         if not type_.json:
             stack.extend(field.type for field in type_.fields.values() if field.type)
-    return found
+    return visited

@@ -69,10 +69,10 @@ def document(scheme: Scheme) -> Json:
 
 
 def _path(path: Path, shared: dict[str, Json]) -> Json:
-    found: Json = {one.method: _operation(one, shared) for one in path.operations}
+    path_item: Json = {one.method: _operation(one, shared) for one in path.operations}
     if path.parameters:
-        found["parameters"] = [_shared(parameter, shared) for parameter in path.parameters]
-    return found
+        path_item["parameters"] = [_shared(parameter, shared) for parameter in path.parameters]
+    return path_item
 
 
 def _shared(parameter: Parameter, shared: dict[str, Json]) -> Json:
@@ -85,7 +85,7 @@ def _shared(parameter: Parameter, shared: dict[str, Json]) -> Json:
 
 
 def _parameter(parameter: Parameter) -> Json:
-    found: Json = {
+    parameter_spec: Json = {
         "name": parameter.name,
         "in": "path" if parameter.is_in_path else "query",
         "description": parameter.description,
@@ -93,8 +93,8 @@ def _parameter(parameter: Parameter) -> Json:
         "uniqueItems": True,
     }
     if parameter.is_in_path:
-        found["required"] = True
-    return found
+        parameter_spec["required"] = True
+    return parameter_spec
 
 
 def _operation(operation: Operation, shared: dict[str, Json]) -> Json:
@@ -110,7 +110,7 @@ def _operation(operation: Operation, shared: dict[str, Json]) -> Json:
     responses: Json = {
         str(code): {"description": RESPONSES[code], **response} for code in operation.codes
     }
-    found: Json = {
+    operation_spec: Json = {
         "consumes": list(consumes),
         "produces": list(response_types(operation)),
         "schemes": ["https"],
@@ -121,10 +121,10 @@ def _operation(operation: Operation, shared: dict[str, Json]) -> Json:
         **extensions(operation),
     }
     if parameters:
-        found["parameters"] = parameters
+        operation_spec["parameters"] = parameters
     if operation.is_deprecated:
-        found["deprecated"] = True
-    return found
+        operation_spec["deprecated"] = True
+    return operation_spec
 
 
 def _request_body(operation: Operation) -> tuple[Sequence[str], Json | None]:
@@ -138,20 +138,20 @@ def _request_body(operation: Operation) -> tuple[Sequence[str], Json | None]:
 
 def _to_v2(schema: Mapping[str, Any]) -> Json:
     """Convert a v3 schema to v2."""
-    found = dict(schema)
-    found.pop("default", None)
-    if "oneOf" in found:
-        del found["oneOf"]
-        found["type"] = "string"
-    for part in found.pop("allOf", ()):
-        found |= part
-    if "$ref" in found:
-        found["$ref"] = DEFINITIONS + found["$ref"].removeprefix(REFERENCE)
+    v2_schema = dict(schema)
+    v2_schema.pop("default", None)
+    if "oneOf" in v2_schema:
+        del v2_schema["oneOf"]
+        v2_schema["type"] = "string"
+    for part in v2_schema.pop("allOf", ()):
+        v2_schema |= part
+    if "$ref" in v2_schema:
+        v2_schema["$ref"] = DEFINITIONS + v2_schema["$ref"].removeprefix(REFERENCE)
     for key in ("items", "additionalProperties"):
-        if isinstance(found.get(key), dict):
-            found[key] = _to_v2(found[key])
-    if "properties" in found:
-        found["properties"] = {
-            name: _to_v2(property) for name, property in found["properties"].items()
+        if isinstance(v2_schema.get(key), dict):
+            v2_schema[key] = _to_v2(v2_schema[key])
+    if "properties" in v2_schema:
+        v2_schema["properties"] = {
+            name: _to_v2(property) for name, property in v2_schema["properties"].items()
         }
-    return found
+    return v2_schema

@@ -140,10 +140,10 @@ def _put(message: Any, name: str, value: Any) -> None:
 @cache
 def _names(descriptor: Any) -> Mapping[str, str]:
     """Return the fields of a message by their keys in JSON."""
-    found: dict[str, str] = {}
+    names: dict[str, str] = {}
     for field in descriptor.fields:
         if field.name in _EXTENSIONS:
-            found[_EXTENSION] = field.name
+            names[_EXTENSION] = field.name
         else:
-            found["$ref" if field.name == "_ref" else field.json_name] = field.name
-    return found
+            names["$ref" if field.name == "_ref" else field.json_name] = field.name
+    return names

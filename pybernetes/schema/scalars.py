@@ -133,11 +133,11 @@ _ZERO_TIME: Final = datetime(1, 1, 1, tzinfo=UTC)
 
 @lru_cache(maxsize=_CACHE_ENTRIES)
 def _time(text: str) -> str | None:
-    moment = timestamps.parse(text)
-    return timestamps.format(moment) if moment != _ZERO_TIME else None
+    timestamp = timestamps.parse(text)
+    return timestamps.format(timestamp) if timestamp != _ZERO_TIME else None
 
 
 @lru_cache(maxsize=_CACHE_ENTRIES)
 def _micro_time(text: str) -> str | None:
-    moment = timestamps.parse_micro(text)
-    return timestamps.format_micro(moment) if moment != _ZERO_TIME else None
+    timestamp = timestamps.parse_micro(text)
+    return timestamps.format_micro(timestamp) if timestamp != _ZERO_TIME else None

@@ -41,9 +41,9 @@ class Scheme:
                 continue
             self._kinds[type_.group, type_.version, type_.short_name] = type_
             if type_.kind.plural:
-                served = _resource_type(type_)
-                self._by_plural[type_.group, type_.version, type_.kind.plural] = served
-                self._by_kind[type_.group, type_.version, type_.short_name] = served
+                resource_type = _resource_type(type_)
+                self._by_plural[type_.group, type_.version, type_.kind.plural] = resource_type
+                self._by_kind[type_.group, type_.version, type_.short_name] = resource_type
 
     def resources(self) -> Sequence[ResourceType]:
         """Every resource, group by group."""
@@ -51,8 +51,8 @@ class Scheme:
 
     def group_versions(self) -> Sequence[tuple[str, str]]:
         """Every (group, version) that has a resource; the core group first."""
-        found = dict.fromkeys((group, version) for group, version, _ in self._by_plural)
-        return tuple(sorted(found, key=lambda pair: pair[0] != ""))
+        pairs = dict.fromkeys((group, version) for group, version, _ in self._by_plural)
+        return tuple(sorted(pairs, key=lambda pair: pair[0] != ""))
 
     def by_plural(self, group: str, version: str, plural: str) -> ResourceType | None:
         """The resource with this plural name."""
@@ -67,10 +67,10 @@ class Scheme:
         subset = object.__new__(Scheme)
         subset.types = self.types
         subset._by_plural, subset._by_kind = {}, {}
-        for served in resources:
-            resource = served.resource
-            subset._by_plural[resource.group, resource.version, resource.plural] = served
-            subset._by_kind[resource.group, resource.version, resource.kind] = served
+        for resource_type in resources:
+            resource = resource_type.resource
+            subset._by_plural[resource.group, resource.version, resource.plural] = resource_type
+            subset._by_kind[resource.group, resource.version, resource.kind] = resource_type
         added = {(type_.group, type_.version, type_.short_name): type_ for type_ in kinds}
         subset._kinds = {**self._kinds, **added}
         return subset
@@ -80,10 +80,10 @@ class Scheme:
 
         The kinds of meta/v1 (Status, DeleteOptions) are found under `v1` without a group.
         """
-        found = self._kinds.get((group, version, kind))
-        if found is None and not group:
-            found = self._kinds.get(("meta.k8s.io", version, kind))
-        return found
+        kind_type = self._kinds.get((group, version, kind))
+        if kind_type is None and not group:
+            kind_type = self._kinds.get(("meta.k8s.io", version, kind))
+        return kind_type
 
 
 @cache

@@ -116,19 +116,19 @@ def by_keys(keys: Sequence[tuple[str, Any]]) -> Step:
             raise ValueError("associative list with keys may not have a null element")
         if item.__class__ is not dict:
             raise ValueError("associative list with keys may not have non-map elements")
-        found: dict[str, Any] = {}
+        key_values: dict[str, Any] = {}
         for key, default in keys:
             if key in item:
-                found[key] = item[key]
+                key_values[key] = item[key]
             elif default is not ABSENT:
-                found[key] = default
-        if not found:
+                key_values[key] = default
+        if not key_values:
             names = " ".join(f'"{key}"' for key, _ in keys)
             raise ValueError(
                 f"associative list with keys has an element that omits all key fields [{names}] "
                 "(and doesn't have default values for any key fields)"
             )
-        return key_step(found)
+        return key_step(key_values)
 
     return step
 

@@ -21,12 +21,12 @@ def faults(type_: Type, value: Any) -> list[str]:
     """Return a value's schema violations, each with its path."""
     if type_.handling is not None:
         return type_.handling.faults(value)
-    return [f"{path}: {why}" if path else why for path, why in _object(type_, value, "")]
+    return [f"{path}: {reason}" if path else reason for path, reason in _object(type_, value, "")]
 
 
-def listed(found: list[str]) -> str:
+def listed(messages: list[str]) -> str:
     """Join errors into one message."""
-    return found[0] if len(found) == 1 else "\n  ".join(["errors:", *found])
+    return messages[0] if len(messages) == 1 else "\n  ".join(["errors:", *messages])
 
 
 _Faults = Iterator[tuple[str, str]]

@@ -231,9 +231,9 @@ class Types:
 
     def __init__(self, descriptor_set: bytes) -> None:
         """Parse a serialized FileDescriptorSet that includes its imports."""
-        plain = descriptor_pb2.FileDescriptorSet.FromString(descriptor_set)
+        file_set = descriptor_pb2.FileDescriptorSet.FromString(descriptor_set)
         pool = descriptor_pool.DescriptorPool()
-        for file in plain.file:
+        for file in file_set.file:
             if file.name in ("google/protobuf/descriptor.proto", "kube/options.proto"):
                 pool.Add(file)
         set_class: Any = message_factory.GetMessageClass(

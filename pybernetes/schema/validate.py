@@ -102,9 +102,9 @@ def _checker(type_: Type) -> _Checker | None:
             if not tree.get(key):
                 causes.append(required(path + key))
         for key, value in tree.items():
-            found = checks.get(key)
-            if found is not None:
-                found(value, path + key, causes)
+            field_check = checks.get(key)
+            if field_check is not None:
+                field_check(value, path + key, causes)
 
     return run
 

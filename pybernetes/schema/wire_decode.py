@@ -51,14 +51,14 @@ def decode_into(tree: Json, type_: Type, raw: bytes) -> Json:
 def _decoder(type_: Type, level: int) -> _Decoder:
     strings: dict[int, str] = {}
     handlers: dict[int, _Handler] = {}
-    kept: set[str] = set()  # strings that are kept even when empty
+    keep_empty: set[str] = set()  # strings that are kept even when empty
     numbers: set[int] = set()
     is_ready = False
 
     def run(data: bytes, at: int, end: int, tree: Json) -> Json:
         nonlocal is_ready
         if not is_ready:
-            _fill(type_, level, strings, kept, handlers)
+            _fill(type_, level, strings, keep_empty, handlers)
             numbers.update(tag >> 3 for tag in (*strings, *handlers))
             is_ready = True
         while at < end:
@@ -81,7 +81,7 @@ def _decoder(type_: Type, level: int) -> _Decoder:
                 if size:
                     start, at = at, at + size
                     tree[name] = data[start:at].decode()
-                elif name in kept:
+                elif name in keep_empty:
                     tree[name] = ""
                 continue
             handle = handlers.get(tag)
@@ -102,7 +102,7 @@ def _fill(
     type_: Type,
     level: int,
     strings: dict[int, str],
-    kept: set[str],
+    keep_empty: set[str],
     handlers: dict[int, _Handler],
 ) -> None:
     for field in type_.own_fields:
@@ -110,7 +110,7 @@ def _fill(
         if field.single and field.scalar is Scalar.STRING:
             strings[head | BYTES] = field.json
             if field.keep or field.presence:
-                kept.add(field.json)
+                keep_empty.add(field.json)
         elif field.map:
             handlers[head | BYTES] = _map(field, type_, level)
         elif field.repeated and field.scalar is not Scalar.MESSAGE:
@@ -163,11 +163,11 @@ def _list(field: Field, read: Reader) -> _Handler:
 
     def run(tree: Json, data: bytes, at: int) -> int:
         value, at = read(data, at)
-        listed = tree.get(name)
-        if listed is None:
+        elements = tree.get(name)
+        if elements is None:
             tree[name] = [value]
         else:
-            listed.append(value)
+            elements.append(value)
         return at
 
     return run
@@ -179,10 +179,10 @@ def _packed(field: Field, read: Reader) -> _Handler:
     def run(tree: Json, data: bytes, at: int) -> int:
         size, at = read_varint(data, at)
         end = at + size
-        listed = tree.setdefault(name, [])
+        elements = tree.setdefault(name, [])
         while at < end:
             value, at = read(data, at)
-            listed.append(value)
+            elements.append(value)
         if at != end:
             raise WireError("unexpected EOF")
         return at
@@ -202,7 +202,7 @@ def _message(field: Field, parent: Type, level: int) -> _Handler:
         run_inner(data, at, at + size, tree)
         return at + size
 
-    def listed(tree: Json, data: bytes, at: int) -> int:
+    def elements(tree: Json, data: bytes, at: int) -> int:
         size = data[at]
         at += 1
         if size > 0x7F:
@@ -226,7 +226,7 @@ def _message(field: Field, parent: Type, level: int) -> _Handler:
         tree[name] = run_inner(data, at, end, {} if before is None else before)
         return end
 
-    return inlined if field.inline else listed if field.repeated else single
+    return inlined if field.inline else elements if field.repeated else single
 
 
 def _form(field: Field, parent: Type, level: int) -> _Handler:
@@ -282,14 +282,14 @@ def _too_deep(data: bytes, at: int, end: int, tree: Json) -> Json:
 @cache
 def _reachable(type_: Type) -> frozenset[Type]:
     """Return every type that a message of a type can contain, at any depth."""
-    found: set[Type] = set()
+    visited: set[Type] = set()
     stack = [type_]
     while stack:
         for field in stack.pop().own_fields:
-            if field.type is not None and field.type not in found:
-                found.add(field.type)
+            if field.type is not None and field.type not in visited:
+                visited.add(field.type)
                 stack.append(field.type)
-    return frozenset(found)
+    return frozenset(visited)
 
 
 def _map(field: Field, parent: Type, level: int) -> _Handler:

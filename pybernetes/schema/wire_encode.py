@@ -47,7 +47,7 @@ def encoder(type_: Type) -> _Encoder:
         if not is_ready:
             _fill(type_, slots, absent, inlined)
             is_ready = True
-        pieces = absent[:]
+        chunks = absent[:]
         find = slots.get
         for key, value in tree.items():
             slot = find(key)
@@ -55,16 +55,16 @@ def encoder(type_: Type) -> _Encoder:
                 continue
             index, encode, heads = slot
             if heads is None:
-                pieces[index] = encode(value)
+                chunks[index] = encode(value)
                 continue
             # Strings are most of every object: they are written here, without a call.
             raw = value.encode()
             size = len(raw)
-            pieces[index] = (heads[size] if size < HEADS else heads[0][:-1] + varint(size)) + raw
+            chunks[index] = (heads[size] if size < HEADS else heads[0][:-1] + varint(size)) + raw
         for index, head, names, encode in inlined:
             raw = encode({key: value for key, value in tree.items() if key in names})
-            pieces[index] = head + delimited(raw)
-        return b"".join(pieces)
+            chunks[index] = head + delimited(raw)
+        return b"".join(chunks)
 
     return run
 
@@ -148,25 +148,25 @@ def _map(field: Field) -> _Encoder:
         return _string_map(head)
 
     def run(values: Json) -> bytes:
-        pieces = []
+        chunks = []
         for key in sorted(values):
             entry = key_head + delimited(key.encode()) + item(values[key])
-            pieces.append(head + delimited(entry))
-        return b"".join(pieces)
+            chunks.append(head + delimited(entry))
+        return b"".join(chunks)
 
     return run
 
 
 def _string_map(head: bytes) -> _Encoder:
     def run(values: Json) -> bytes:
-        pieces = []
+        chunks = []
         for key in sorted(values):
             entry = b"\x0a%b\x12%b" % (
                 delimited(key.encode()),
                 delimited(values[key].encode()),
             )
-            pieces.append(head + delimited(entry))
-        return b"".join(pieces)
+            chunks.append(head + delimited(entry))
+        return b"".join(chunks)
 
     return run
 

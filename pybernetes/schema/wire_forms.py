@@ -42,9 +42,9 @@ def _encode_time(text: str) -> bytes:
 def _encode_micro_time(text: str) -> bytes:
     if not text:
         return b""
-    moment = timestamps.parse(text)
-    seconds = varint((moment - _EPOCH) // _SECOND)
-    return b"\x08%b\x10%b" % (seconds, varint(moment.microsecond * 1000))
+    timestamp = timestamps.parse(text)
+    seconds = varint((timestamp - _EPOCH) // _SECOND)
+    return b"\x08%b\x10%b" % (seconds, varint(timestamp.microsecond * 1000))
 
 
 @lru_cache(maxsize=_CACHE_ENTRIES)
@@ -72,21 +72,21 @@ def _encode_strings(values: list[str]) -> bytes:
 
 
 def _decode_time(raw: bytes) -> str | None:
-    found = _moment(raw)
-    return timestamps.format(found) if found is not None else None
+    timestamp = _moment(raw)
+    return timestamps.format(timestamp) if timestamp is not None else None
 
 
 def _decode_micro_time(raw: bytes) -> str | None:
-    found = _moment(raw)
-    return timestamps.format_micro(found) if found is not None else None
+    timestamp = _moment(raw)
+    return timestamps.format_micro(timestamp) if timestamp is not None else None
 
 
 def _moment(raw: bytes) -> datetime | None:
     """Decode a Timestamp; None if the message is empty."""
     if not raw:
         return None
-    found = parts(raw)
-    seconds, nanos = signed(_number(found, 1)), signed(_number(found, 2))
+    wire_fields = parts(raw)
+    seconds, nanos = signed(_number(wire_fields, 1)), signed(_number(wire_fields, 2))
     try:
         return _EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
     except OverflowError:
@@ -100,15 +100,17 @@ def _decode_quantity(raw: bytes) -> str:
 
 
 def _decode_int_or_string(raw: bytes) -> int | str:
-    found = parts(raw)
-    match _number(found, 1):
-        case 0 if not _number(found, 2) and _text(found, 3):  # Differs: Go would drop the string
-            return _text(found, 3)
+    wire_fields = parts(raw)
+    match _number(wire_fields, 1):
+        case 0 if not _number(wire_fields, 2) and _text(
+            wire_fields, 3
+        ):  # Differs: Go would drop the string
+            return _text(wire_fields, 3)
         case 0:
-            value = _number(found, 2) & (_INT32 - 1)
+            value = _number(wire_fields, 2) & (_INT32 - 1)
             return value - _INT32 if value >> 31 else value
         case 1:
-            return _text(found, 3)
+            return _text(wire_fields, 3)
         case _:
             raise WireError("impossible IntOrString.Type")
 
@@ -128,30 +130,30 @@ def _decode_raw(raw: bytes) -> Any:
 
 
 def _decode_strings(raw: bytes) -> list[str]:
-    found: list[str] = []
+    strings: list[str] = []
     at, end = 0, len(raw)
     while at < end:
         tag, at = read_varint(raw, at)
         if tag == 1 << 3 | BYTES:
             size, at = read_varint(raw, at)
-            found.append(raw[at : at + size].decode())
+            strings.append(raw[at : at + size].decode())
             at += size
         else:
             at = skip(raw, at, tag, end)
     if at != end:
         raise WireError("unexpected EOF")
-    return found
+    return strings
 
 
-def _number(found: Mapping[int, int | bytes], number: int) -> int:
-    value = found.get(number, 0)
+def _number(wire_fields: Mapping[int, int | bytes], number: int) -> int:
+    value = wire_fields.get(number, 0)
     if not isinstance(value, int):
         raise WireError(f"proto: wrong wireType = {BYTES} for field {number}")
     return value
 
 
-def _text(found: Mapping[int, int | bytes], number: int) -> str:
-    value = found.get(number, b"")
+def _text(wire_fields: Mapping[int, int | bytes], number: int) -> str:
+    value = wire_fields.get(number, b"")
     if not isinstance(value, bytes):
         raise WireError(f"proto: wrong wireType = 0 for field {number}")
     return value.decode()
@@ -180,14 +182,14 @@ def _schema_decoder(type_: Type, nested: _DecodeNested) -> _Decode:
     schema, alternative = _schema_fields(type_)
 
     def run(raw: bytes) -> Any:
-        found = _parts_of_all(raw)
+        wire_fields = _parts_of_all(raw)
         if type_.json == "schema_or_bool":
-            if 2 in found:
-                return nested(schema, _last(found[2]))
-            return bool(_number({1: found.get(1, [0])[-1]}, 1))
-        if 1 in found:
-            return nested(schema, _last(found[1]))
-        items = [_last([item]) for item in found.get(2, [])]
+            if 2 in wire_fields:
+                return nested(schema, _last(wire_fields[2]))
+            return bool(_number({1: wire_fields.get(1, [0])[-1]}, 1))
+        if 1 in wire_fields:
+            return nested(schema, _last(wire_fields[1]))
+        items = [_last([item]) for item in wire_fields.get(2, [])]
         if alternative is not None:
             return [nested(schema, item) for item in items]
         return [item.decode() for item in items]
@@ -204,15 +206,15 @@ def _schema_fields(type_: Type) -> tuple[Type, Type | None]:
 
 
 def _parts_of_all(raw: bytes) -> dict[int, list[int | bytes]]:
-    found: dict[int, list[int | bytes]] = {}
+    wire_fields: dict[int, list[int | bytes]] = {}
     at = 0
     while at < len(raw):
         start = at
         tag, at = read_varint(raw, at)
         at = skip(raw, at, tag, len(raw))
         for number, value in parts(raw[start:at]).items():
-            found.setdefault(number, []).append(value)
-    return found
+            wire_fields.setdefault(number, []).append(value)
+    return wire_fields
 
 
 def _last(values: list[int | bytes]) -> bytes:

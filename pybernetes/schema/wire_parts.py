@@ -106,18 +106,18 @@ def _skip_group(data: bytes, at: int, tag: int, end: int, depth: int) -> int:
 
 def parts(data: bytes) -> dict[int, int | bytes]:
     """Return a small message's fields by number, the last of each; varints and bytes only."""
-    found: dict[int, int | bytes] = {}
+    wire_fields: dict[int, int | bytes] = {}
     at, end = 0, len(data)
     while at < end:
         tag, at = read_varint(data, at)
         if tag & 7 == VARINT:
-            found[tag >> 3], at = read_varint(data, at)
+            wire_fields[tag >> 3], at = read_varint(data, at)
         elif tag & 7 == BYTES:
             size, at = read_varint(data, at)
-            found[tag >> 3] = data[at : at + size]
+            wire_fields[tag >> 3] = data[at : at + size]
             at += size
         else:
             at = skip(data, at, tag, end)
     if at != end:
         raise WireError("unexpected EOF")
-    return found
+    return wire_fields

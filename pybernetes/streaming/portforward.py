@@ -160,8 +160,8 @@ class PortForward:
             for wire, port in zip(wires, self._ports, strict=True):
                 for channel in (wire.channel, wire.channel + 1):
                     await socket.send(framing.encode(channel, port.to_bytes(2, "little")))
-                served = self._serve_channel(agent, wire, port)
-                serving.append(tasks.create_task(served, name="port-forward"))
+                serve_call = self._serve_channel(agent, wire, port)
+                serving.append(tasks.create_task(serve_call, name="port-forward"))
             reading = tasks.create_task(_read_channels(socket, framing, wires), name="reading")
             await asyncio.wait(serving)
             reading.cancel()
@@ -202,9 +202,9 @@ async def _read_channels(
 ) -> None:
     """Dispatch the client's messages to the connections; abort them when it disconnects."""
     while (message := await socket.receive()) is not None:
-        found = framing.decode(message)
-        if found is not None and found[0] % 2 == 0 and found[0] // 2 < len(wires):
-            await wires[found[0] // 2].queue.put(found[1])
+        frame = framing.decode(message)
+        if frame is not None and frame[0] % 2 == 0 and frame[0] // 2 < len(wires):
+            await wires[frame[0] // 2].queue.put(frame[1])
     for wire in wires:
         wire.broken.set()
 
@@ -286,15 +286,15 @@ async def _raise_on_abort(wire: Wire) -> None:
 
 def ports_of(texts: Sequence[str]) -> list[int]:
     """Parse the comma-separated ports of a query. Raises BadRequest."""
-    found = []
+    port_numbers = []
     for text in ",".join(texts).split(",") if texts else ():
         port = _port(text)
         if port is None:
             raise BadRequest(f'unable to parse "{text}" as a port')
-        found.append(port)
-    if len(found) > PORTS_MAX:
+        port_numbers.append(port)
+    if len(port_numbers) > PORTS_MAX:
         raise BadRequest(f"at most {PORTS_MAX} ports may be forwarded")
-    return found
+    return port_numbers
 
 
 def _port(text: str) -> int | None:

@@ -34,15 +34,15 @@ def is_websocket_request(request: Request) -> bool:
 def bearer(request: Request) -> str:
     """Return the bearer token in the subprotocols, or "". Raises Unauthorized."""
     offered = _offered(request)
-    found = [each.removeprefix(BEARER) for each in offered if each.startswith(BEARER)]
-    if not found:
+    tokens = [each.removeprefix(BEARER) for each in offered if each.startswith(BEARER)]
+    if not tokens:
         return ""
-    if len(found) > 1:
+    if len(tokens) > 1:
         raise Unauthorized("multiple base64.bearer.authorization tokens specified")
     if len(offered) == 1:
         raise Unauthorized("missing additional subprotocol")
     try:
-        return base64.urlsafe_b64decode(found[0] + "=" * (-len(found[0]) % 4)).decode()
+        return base64.urlsafe_b64decode(tokens[0] + "=" * (-len(tokens[0]) % 4)).decode()
     except (binascii.Error, ValueError):
         raise Unauthorized("invalid base64.bearer.authorization token encoding") from None
 

@@ -26,13 +26,13 @@ class FolderDriver(v1_pb2_grpc.NodeServicer, NodePlugin):
     type = "CSIPlugin"
     versions = ("1.0.0",)
 
-    def __init__(self, name: str, folder: Path, features: Iterable[Any]) -> None:
+    def __init__(self, name: str, directory: Path, features: Iterable[Any]) -> None:
         super().__init__(name)
         self.published: list[v1_pb2.NodePublishVolumeRequest] = []
         self.staged: set[str] = set()
         self.sizes: dict[str, int] = {}
         self.volumes_max = 9
-        self._folder = folder
+        self._folder = directory
         self._features = tuple(features)
 
     async def NodeGetInfo(
@@ -125,10 +125,10 @@ def running(driver: FolderDriver, socket: Path) -> AbstractAsyncContextManager[N
     return listening(driver, socket, v1_pb2_grpc.add_NodeServicer_to_server)
 
 
-async def main(name: str, socket: str, folder: str) -> None:
-    """Serve the subdirectories of `folder` as volumes until cancelled."""
+async def main(name: str, socket: str, directory: str) -> None:
+    """Serve the subdirectories of `directory` as volumes until cancelled."""
     features = [Feature.STAGE_UNSTAGE_VOLUME, Feature.EXPAND_VOLUME]
-    driver = FolderDriver(name, Path(folder), features)
+    driver = FolderDriver(name, Path(directory), features)
     async with running(driver, Path(socket)):
         await asyncio.get_running_loop().create_future()
 

@@ -30,9 +30,9 @@ class NameDriver(
     type = "DRAPlugin"
     versions = ("v1.DRAPlugin",)
 
-    def __init__(self, name: str, folder: Path = CDI) -> None:
+    def __init__(self, name: str, directory: Path = CDI) -> None:
         super().__init__(name)
-        self._folder = folder
+        self._folder = directory
         self.prepared: dict[str, v1_pb2.Claim] = {}
         self.health: asyncio.Queue[health_pb2.DeviceHealth] = asyncio.Queue(maxsize=100)
         """Health updates put into this queue are reported to the node."""

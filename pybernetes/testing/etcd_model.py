@@ -79,7 +79,7 @@ class World:
                     raise Inconsistent(f"{key!r} was deleted at {revision}, but was not there")
                 self._key(key).set(revision, None)
                 continue
-            wanted = KeyValue(
+            expected = KeyValue(
                 key=key,
                 value=event.kv.value,
                 lease=event.kv.lease,
@@ -87,8 +87,10 @@ class World:
                 create_revision=before.create_revision if before else revision,
                 version=before.version + 1 if before else 1,
             )
-            if event.kv != wanted:
-                raise Inconsistent(f"at {revision} {_text(event.kv)} came, {_text(wanted)} was due")
+            if event.kv != expected:
+                raise Inconsistent(
+                    f"at {revision} {_text(event.kv)} came, {_text(expected)} was due"
+                )
             self._key(key).set(revision, event.kv)
         self.revision, self.events[revision] = revision, events
 
@@ -97,8 +99,8 @@ class World:
 
     def get(self, key: bytes, revision: int) -> KeyValue | None:
         """Return a key's record at a revision."""
-        found = self._keys.get(key)
-        return found.at(revision) if found else None
+        entry = self._keys.get(key)
+        return entry.at(revision) if entry else None
 
     def range(self, key: bytes, end: bytes, revision: int) -> list[KeyValue]:
         """Return the records of a key range at a revision, sorted by key."""
@@ -132,13 +134,13 @@ class Evaluation:
 
     def range(self, request: pb.RangeRequest) -> pb.RangeResponse:
         """Evaluate a Range request."""
-        found = self._read(request.key, request.range_end, request.revision)
-        count = len(found)
+        records = self._read(request.key, request.range_end, request.revision)
+        count = len(records)
         if request.count_only:
             return pb.RangeResponse(count=count)
         limit = request.limit or count
         kvs = []
-        for record in found[:limit]:
+        for record in records[:limit]:
             copy = KeyValue()
             copy.CopyFrom(record)
             if request.keys_only:
@@ -147,16 +149,16 @@ class Evaluation:
         return pb.RangeResponse(kvs=kvs, count=count, more=count > limit)
 
     def _read(self, key: bytes, end: bytes, revision: int = 0) -> list[KeyValue]:
-        found = {
+        records = {
             record.key: record for record in self._world.range(key, end, revision or self._base)
         }
         if not revision:
             for name, state in self._written.items():
                 if covers(key, end, name):
-                    found.pop(name, None)
+                    records.pop(name, None)
                     if state is not None:
-                        found[name] = state
-        return [found[name] for name in sorted(found)]
+                        records[name] = state
+        return [records[name] for name in sorted(records)]
 
     def put(self, request: pb.PutRequest) -> pb.PutResponse:
         """Evaluate a Put request."""
@@ -207,12 +209,12 @@ class Evaluation:
         return handlers[type(request)](request)
 
     def _holds(self, compare: pb.Compare) -> bool:
-        found = self._read(compare.key, compare.range_end)
-        if not found:
+        records = self._read(compare.key, compare.range_end)
+        if not records:
             if compare.target == pb.Compare.VALUE:
                 return False
-            found = [KeyValue()]
-        return all(self._compares(compare, record) for record in found)
+            records = [KeyValue()]
+        return all(self._compares(compare, record) for record in records)
 
     def _compares(self, compare: pb.Compare, record: KeyValue) -> bool:
         field = {
@@ -222,12 +224,14 @@ class Evaluation:
             pb.Compare.VALUE: "value",
             pb.Compare.LEASE: "lease",
         }[compare.target]
-        actual, wanted = getattr(record, field), getattr(compare, field)
+        actual, expected = getattr(record, field), getattr(compare, field)
         if compare.result == pb.Compare.EQUAL:
-            return bool(actual == wanted)
+            return bool(actual == expected)
         if compare.result == pb.Compare.NOT_EQUAL:
-            return bool(actual != wanted)
-        return bool(actual > wanted if compare.result == pb.Compare.GREATER else actual < wanted)
+            return bool(actual != expected)
+        return bool(
+            actual > expected if compare.result == pb.Compare.GREATER else actual < expected
+        )
 
 
 def writes(request: Any) -> Iterator[Any]:
@@ -243,10 +247,10 @@ def writes(request: Any) -> Iterator[Any]:
 
 def without_headers(response: Any) -> Any:
     """Return a copy of a response with all response headers removed."""
-    bare = type(response)()
-    bare.CopyFrom(response)
-    _strip(bare)
-    return bare
+    stripped = type(response)()
+    stripped.CopyFrom(response)
+    _strip(stripped)
+    return stripped
 
 
 def _strip(response: Any) -> None:

@@ -48,7 +48,7 @@ class Model(Protocol[S, Q_contra, A_contra]):
         """The initial state."""
         ...
 
-    def step(self, state: S, request: Q_contra, answer: A_contra | None) -> Iterable[S]:
+    def step(self, state: S, request: Q_contra, response: A_contra | None) -> Iterable[S]:
         """Return the possible states after this request and response.
 
         A response of None matches any response. An empty result means that the step is impossible.
@@ -185,15 +185,15 @@ class _Search(Generic[S, Q, A]):
         enabled = [index for index in enabled if self._operations[index].invoked <= first_return]
         enabled.sort(key=lambda index: self._operations[index].returned, reverse=True)
         choices: list[tuple[int, S]] = []
-        tried: list[Q] = []
+        tried_requests: list[Q] = []
         for index in enabled:
             operation = self._operations[index]
             is_indeterminate = operation.answer is None and operation.returned == inf
-            if is_indeterminate and operation.request in tried:
+            if is_indeterminate and operation.request in tried_requests:
                 continue  # equivalent to one already tried
             after = self._model.step(state, operation.request, operation.answer)
             if is_indeterminate:
-                tried.append(operation.request)
+                tried_requests.append(operation.request)
                 # a no-op is equivalent to never happening
                 after = [next_state for next_state in after if next_state != state]
             choices += [(index, next_state) for next_state in after]
@@ -241,16 +241,16 @@ class Register:
     initial: bytes | None = None
 
     def step(
-        self, state: bytes | None, request: RegisterRequest, answer: RegisterAnswer | None
+        self, state: bytes | None, request: RegisterRequest, response: RegisterAnswer | None
     ) -> Iterable[bytes | None]:
         """Return the next value, if the response is consistent with the state."""
         match request:
             case Read():
-                return (state,) if answer is None or answer == (state,) else ()
+                return (state,) if response is None or response == (state,) else ()
             case Write(value):
                 return (value,)
             case CompareAndSet(expected, value):
                 is_equal = state == expected
-                if answer is not None and answer != is_equal:
+                if response is not None and response != is_equal:
                     return ()
                 return (value,) if is_equal else (state,)

@@ -81,12 +81,12 @@ class AuthorityRepair:
 
 def _repaired(frame: bytes) -> bytes:
     try:
-        found = _authority(frame)
+        authority = _authority(frame)
     except IndexError:
         return frame  # malformed: let libnghttp2 report it
-    if found is None:
+    if authority is None:
         return frame
-    start, end, is_huffman = found
+    start, end, is_huffman = authority
     value = frame[start:end]
     if len(value) != end - start:
         return frame

@@ -73,10 +73,10 @@ class CaBundle:
 
     def _stamp_now(self) -> object:
         try:
-            found = self._file.stat()
+            file_stat = self._file.stat()
         except OSError:
             return None
-        return found.st_ino, found.st_size, found.st_mtime_ns
+        return file_stat.st_ino, file_stat.st_size, file_stat.st_mtime_ns
 
 
 class _Poller:

@@ -87,13 +87,13 @@ class ClientCertVerifier:
 
     def context_for(self, chain: Sequence[bytes]) -> ssl.SSLContext:
         """Return a context in which the handshake succeeds for this client chain."""
-        refusal = self.refusal(chain) if chain else ""
-        if not refusal:
+        rejection_reason = self.refusal(chain) if chain else ""
+        if not rejection_reason:
             return self._valid
         context = _VerifiedContext(ssl.PROTOCOL_TLS_SERVER)
         load(context, self._key_pair.newest())
         context.set_ciphers("DEFAULT:@SECLEVEL=0")  # a weak key must not abort the handshake either
-        context.refusal = refusal
+        context.refusal = rejection_reason
         _trust(context, chain[0])
         return context
 
@@ -155,8 +155,8 @@ def client_certificate_of(tls: ssl.SSLObject | None) -> tuple[bytes | None, byte
         return None, None, ""
     if isinstance(tls.context, _InitialContext):  # a resumed session: no certificate was sent
         tls.context = tls.context.verifier.context_for((certificate,))
-    refusal = tls.context.refusal if isinstance(tls.context, _VerifiedContext) else ""
-    return (None, certificate, refusal) if refusal else (certificate, None, "")
+    rejection_reason = tls.context.refusal if isinstance(tls.context, _VerifiedContext) else ""
+    return (None, certificate, rejection_reason) if rejection_reason else (certificate, None, "")
 
 
 def chain_of(tls: ssl.SSLObject) -> list[bytes]:
@@ -213,11 +213,11 @@ def _certificates(message: bytes, *, is_tls13: bool) -> list[bytes]:
         at += 1 + message[at]
     end = at + 3 + int.from_bytes(message[at : at + 3], "big")
     at += 3
-    found = []
+    certificates = []
     while at + 3 <= end:
         size = int.from_bytes(message[at : at + 3], "big")
-        found.append(message[at + 3 : at + 3 + size])
+        certificates.append(message[at + 3 : at + 3 + size])
         at += 3 + size
         if is_tls13:
             at += 2 + int.from_bytes(message[at : at + 2], "big")
-    return found
+    return certificates

@@ -71,8 +71,8 @@ async def listen(
 
 
 def _bind(host: str | None, port: int) -> list[socket.socket]:
-    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
-    addresses = dict.fromkeys((family, address) for family, *_, address in found)
+    address_infos = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    addresses = dict.fromkeys((family, address) for family, *_, address in address_infos)
     sockets = []
     with ExitStack() as on_failure:
         for family, address in addresses:

@@ -75,16 +75,16 @@ class MessageReader:
             )
         inflater = zlib.decompressobj(31)
         try:
-            plain = inflater.decompress(message, self._bytes_max + 1)
+            decompressed = inflater.decompress(message, self._bytes_max + 1)
         except zlib.error as error:
             raise RpcStatus(
                 grpc.StatusCode.INTERNAL, "Unexpected error decompressing data"
             ) from error
-        if len(plain) > self._bytes_max:
-            raise too_large(self._side, "Received", len(plain), self._bytes_max)
+        if len(decompressed) > self._bytes_max:
+            raise too_large(self._side, "Received", len(decompressed), self._bytes_max)
         if not inflater.eof:
             raise RpcStatus(grpc.StatusCode.INTERNAL, "Unexpected error decompressing data")
-        return plain
+        return decompressed
 
 
 def too_large(side: str, verb: str, size: int, size_max: int) -> RpcStatus:

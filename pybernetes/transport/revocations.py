@@ -10,10 +10,10 @@ from .key_pairs import KeyPair
 class Revocations:
     """Verifies the certificates of open connections again after a CA was removed."""
 
-    def __init__(self, bundle: CaBundle, own: KeyPair, on_removal: Callable[[], None]) -> None:
-        """Follow the bundle until `close`. `own` is the server's certificate."""
+    def __init__(self, bundle: CaBundle, key_pair: KeyPair, on_removal: Callable[[], None]) -> None:
+        """Follow the bundle until `close`. `key_pair` is the server's certificate."""
         self._bundle = bundle
-        self._own = own
+        self._own = key_pair
         self._on_removal = on_removal
         self._removals = bundle.removals()
         self._verifier: ClientCertVerifier | None = None

@@ -83,9 +83,9 @@ class _Value:
         """Yield the values nested in this one. Raises ValueError."""
         at = self.start
         while at < self.end:
-            found = _value(self.data, at, self.end)
-            yield found
-            at = found.end
+            element = _value(self.data, at, self.end)
+            yield element
+            at = element.end
 
 
 @lru_cache(maxsize=CACHE_ENTRIES_MAX)
@@ -94,13 +94,13 @@ def names_of(certificate: bytes) -> Names:
     fields = _tbs_fields(certificate)
     _expect(_next(fields, "validity"), _SEQUENCE, "validity")
     subject = _expect(_next(fields, "subject"), _SEQUENCE, "subject")
-    found: dict[bytes, list[str]] = {_COMMON_NAME: [], _ORGANIZATION: [], _USER_ID: []}
+    names_by_oid: dict[bytes, list[str]] = {_COMMON_NAME: [], _ORGANIZATION: [], _USER_ID: []}
     for kind, value in _attributes(subject):
-        if kind in found:
-            found[kind].append(_text(value))
+        if kind in names_by_oid:
+            names_by_oid[kind].append(_text(value))
     extensions = next((each for each in fields if each.tag == _EXTENSIONS), None)
     alternatives = () if extensions is None else tuple(_alternatives(extensions))
-    common_names, organizations, user_ids = map(tuple, found.values())
+    common_names, organizations, user_ids = map(tuple, names_by_oid.values())
     return Names(common_names, organizations, alternatives, user_ids)
 
 
@@ -129,8 +129,8 @@ def _parse_time(value: _Value, verb: str) -> datetime:
 
 def _tbs_fields(certificate: bytes) -> Iterator[_Value]:
     """Return the fields of the TBSCertificate, from the validity on."""
-    whole = _expect(_value(certificate, 0, len(certificate)), _SEQUENCE, "certificate")
-    signed = _expect(_next(whole.parts(), "signed part"), _SEQUENCE, "signed part")
+    outer_sequence = _expect(_value(certificate, 0, len(certificate)), _SEQUENCE, "certificate")
+    signed = _expect(_next(outer_sequence.parts(), "signed part"), _SEQUENCE, "signed part")
     fields = signed.parts()
     if _next(fields, "serial number").tag == _VERSION:
         _next(fields, "serial number")
@@ -186,10 +186,10 @@ def _address(packed: bytes) -> str:
 
 
 def _next(values: Iterator[_Value], field_name: str) -> _Value:
-    found = next(values, None)
-    if found is None:
+    element = next(values, None)
+    if element is None:
         raise ValueError(f"malformed certificate: no {field_name}")
-    return found
+    return element
 
 
 def _expect(value: _Value, tag: int, field_name: str) -> _Value:

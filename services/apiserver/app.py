@@ -96,51 +96,71 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     """Wait for the store, then serve; return once both listeners are bound."""
     tls, etcd_tls = _credentials(config)
     clock, ids, rng = SystemClock(), SystemIds(), random.Random()
-    served = ServedResources(schemes.load())
-    layout = paths.Layout(served.scheme)
+    served_resources = ServedResources(schemes.load())
+    layout = paths.Layout(served_resources.scheme)
     vault = optional.vault(config, layout, clock, ids, tasks)
     etcd = Etcd(config.etcd_servers, etcd_tls, timings=Timings(layout.owner), vault=vault)
     resources.push_async_callback(etcd.close)
-    caches = Caches(etcd, layout, partial(_fields_of, served))
+    caches = Caches(etcd, layout, partial(_fields_of, served_resources))
     await _load(caches, tasks)
 
     reader, watches = Reader(etcd, caches), Watches(caches)
-    nodes = Nodes(served, reader, tls)
+    nodes = Nodes(served_resources, reader, tls)
     resources.push_async_callback(nodes.close)
     webhooks = Webhooks(caches.of, nodes, clock, rng)
     resources.push_async_callback(webhooks.close)
-    served.custom.converter = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted)
+    served_resources.custom.converter = Conversions(
+        webhooks, ids, tasks, caches.unreadable.unconverted
+    )
 
     transactor = _transactor(config, etcd, caches, clock, ids, rng)
-    hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
+    hooks = WebhookSettings(webhooks, served_resources, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
-    registry, bare = Registry(transactor, clock, ids, admission), Registry(transactor, clock, ids)
-    _supervise(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
+    registry, registry_without_admission = (
+        Registry(transactor, clock, ids, admission),
+        Registry(transactor, clock, ids),
+    )
+    _supervise(
+        tasks, "definitions", (crds := Definitions(served_resources, registry, caches, clock)).run
+    )
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
-        config, served, reader, registry, authorizers, clock, ids, tls, resources
+        config, served_resources, reader, registry, authorizers, clock, ids, tls, resources
     )
     operations = _operations(
-        served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
+        served_resources, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
-    roles = DefaultRoles(served, bare, transactor, caches, clock, ids)
-    bootstrap = _bootstrap(config, served, bare, caches, clock)
-    addresses = partial(ensure_addresses, served, bare, caches, clock, config.service_cidr)
-    seed = partial(_create_system_objects, addresses, roles, bootstrap, served, caches, tasks)
+    roles = DefaultRoles(
+        served_resources, registry_without_admission, transactor, caches, clock, ids
+    )
+    bootstrap = _bootstrap(config, served_resources, registry_without_admission, caches, clock)
+    addresses = partial(
+        ensure_addresses,
+        served_resources,
+        registry_without_admission,
+        caches,
+        clock,
+        config.service_cidr,
+    )
+    seed = partial(
+        _create_system_objects, addresses, roles, bootstrap, served_resources, caches, tasks
+    )
     may_compact = bool(config.compaction_interval_s)
     await (compacting_if_full(etcd, reader.forget, seed) if may_compact else seed())
 
     streams = Streams(operations, nodes, rng, tls)
     auditor = optional.auditor(config, clock, tasks, resources)
-    recorder = Recorder(served, clock.monotonic_s)
-    flow_control = optional.flow_control(config, served, bare, caches, watches, clock, tasks)
+    recorder = Recorder(served_resources, clock.monotonic_s)
+    flow_control = optional.flow_control(
+        config, served_resources, registry_without_admission, caches, watches, clock, tasks
+    )
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids, recorder)
     rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
     metrics = ApiServerMetrics(
         *(recorder, watches, caches, etcd.timings, VERSION, hooks.metrics),
         *(flow_control, identity.callers, crds),
     )
-    documents = _documents(config, served, caches, clock, Metrics(metrics.collect))
+    documents = _documents(config, served_resources, caches, clock, Metrics(metrics.collect))
     handler = Handler(
         operations,
         documents,
@@ -153,10 +173,23 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
-        trust = ClusterTrust(served, bare, reader, watches, clock, tls, config)
+        trust = ClusterTrust(
+            served_resources, registry_without_admission, reader, watches, clock, tls, config
+        )
         _supervise(tasks, "cluster-trust", trust.run)
-    local = LocalServices(served, registry, transactor, caches, clock, ids)
-    parts = (local, served, registry, caches, webhooks, clock, rng, tls, documents, metrics.outages)
+    local = LocalServices(served_resources, registry, transactor, caches, clock, ids)
+    parts = (
+        local,
+        served_resources,
+        registry,
+        caches,
+        webhooks,
+        clock,
+        rng,
+        tls,
+        documents,
+        metrics.outages,
+    )
     _supervise(tasks, "aggregator", partial(aggregator.run, Parts(*parts)))
     _compact(config, etcd, reader, tasks)
     withdraw = _advertise(config, etcd, caches, bootstrap, tasks)
@@ -292,7 +325,7 @@ def _computed(etcd: Etcd, caches: Caches, nodes: Nodes, clock: Clock) -> Compute
 
 
 def _operations(
-    served: ServedResources,
+    served_resources: ServedResources,
     registry: Registry,
     templates: TemplateCache,
     reader: Reader,
@@ -304,13 +337,13 @@ def _operations(
     clock: Clock,
 ) -> Operations:
     return Operations(
-        resources=served,
+        resources=served_resources,
         registry=registry,
         templates=templates,
         reader=reader,
         computed=_computed(etcd, caches, nodes, clock),
         watches=watches,
-        evictions=Evictions(served, registry, reader, caches, clock),
+        evictions=Evictions(served_resources, registry, reader, caches, clock),
         reviews=Reviews(identity.authenticators, identity.authorizers, clock),
         tokens=identity.tokens,
         unsafe=UnsafeDeletions(etcd, caches, identity.authorizers),
@@ -319,11 +352,15 @@ def _operations(
 
 
 def _bootstrap(
-    config: Config, served: ServedResources, registry: Registry, caches: Caches, clock: Clock
+    config: Config,
+    served_resources: ServedResources,
+    registry: Registry,
+    caches: Caches,
+    clock: Clock,
 ) -> Bootstrap:
     is_only_endpoint = config.endpoint_reconciler_type == "master-count"
     return Bootstrap(
-        served,
+        served_resources,
         registry,
         caches,
         clock,
@@ -337,7 +374,7 @@ async def _create_system_objects(
     addresses: Callable[[], Awaitable[None]],
     roles: DefaultRoles,
     bootstrap: Bootstrap,
-    served: ServedResources,
+    served_resources: ServedResources,
     caches: Caches,
     tasks: asyncio.TaskGroup,
 ) -> None:
@@ -347,14 +384,18 @@ async def _create_system_objects(
         creating.create_task(roles.create_missing())
         creating.create_task(bootstrap.run())
     _supervise(tasks, "default-roles", roles.reconcile)
-    _supervise(tasks, "essentials", SystemObjects(served, caches, bootstrap).run)
+    _supervise(tasks, "essentials", SystemObjects(served_resources, caches, bootstrap).run)
 
 
 def _documents(
-    config: Config, served: ServedResources, caches: Caches, clock: Clock, metrics: Metrics
+    config: Config,
+    served_resources: ServedResources,
+    caches: Caches,
+    clock: Clock,
+    metrics: Metrics,
 ) -> Documents:
     targets = partial(scrape_targets, metrics_targets.parse(config.metrics_targets), caches)
-    return Documents(served, Health.of(caches), clock, metrics.text, targets, config)
+    return Documents(served_resources, Health.of(caches), clock, metrics.text, targets, config)
 
 
 def _openid(config: Config, identity: Identity) -> OpenId:
@@ -387,8 +428,8 @@ def _rpc_server(
 
 
 def _fields_of(
-    served: ServedResources, group: str, plural: str
+    served_resources: ServedResources, group: str, plural: str
 ) -> Callable[[Json], Mapping[str, str]]:
-    if not served.is_built_in(group, plural):
-        return served.custom.fields_of(group, plural)
+    if not served_resources.is_built_in(group, plural):
+        return served_resources.custom.fields_of(group, plural)
     return strategies.for_resource(group, plural).selectable_fields

@@ -54,20 +54,23 @@ PRIORITY_CLASSES: Mapping[str, str] = {
 log = get_logger("bootstrap")
 
 
-def complete_object(served: ResourceType, tree: Json) -> Json:
+def complete_object(resource_type: ResourceType, tree: Json) -> Json:
     """Return a built-in object normalised as if a client had sent it."""
-    resource = served.resource
+    resource = resource_type.resource
     typed = {"apiVersion": resource.api_version, "kind": resource.kind, **tree}
     parsed: Json = orjson.loads(orjson.dumps(typed))
-    return normalised(parsed, served.type, FieldValidation.STRICT).tree
+    return normalised(parsed, resource_type.type, FieldValidation.STRICT).tree
 
 
 async def make_namespace(resources: ServedResources, registry: Registry, name: str) -> None:
     """Create a namespace, ignoring AlreadyExists."""
-    served = resources.find("", "v1", "namespaces")
+    resource_type = resources.find("", "v1", "namespaces")
     try:
         await registry.create(
-            served, "", complete_object(served, {"metadata": {"name": name}}), _OPTIONS
+            resource_type,
+            "",
+            complete_object(resource_type, {"metadata": {"name": name}}),
+            _OPTIONS,
         )
     except AlreadyExists:
         return
@@ -108,9 +111,9 @@ class Bootstrap:
         for name in NAMESPACES:
             await self.create("", "v1", "namespaces", "", {"metadata": {"name": name}})
         for name, kind in PRIORITY_CLASSES.items():
-            found = {"value": SYSTEM_PRIORITIES[name], "metadata": {"name": name}}
-            found["description"] = f"Used for system critical pods that {kind}."
-            await self.create("scheduling.k8s.io", "v1", "priorityclasses", "", found)
+            priority_class = {"value": SYSTEM_PRIORITIES[name], "metadata": {"name": name}}
+            priority_class["description"] = f"Used for system critical pods that {kind}."
+            await self.create("scheduling.k8s.io", "v1", "priorityclasses", "", priority_class)
         await self.create("", "v1", "services", "default", self._service())
         since = {"metadata": {"name": TRACKING}, "data": {"since": str(self._clock.now().date())}}
         await self.create("", "v1", "configmaps", "kube-system", since)
@@ -123,52 +126,60 @@ class Bootstrap:
         slices = kubernetes_slices(servers)
         for each in slices:
             await self.put(*_SLICES, "default", each)
-        served = self._resources.find(*_SLICES)
-        prefix = paths.key(served.resource, "default", SERVICE)
-        found = {each.name for each in self._caches.of(served.resource).select(prefix, Selection())}
-        for name in filter(is_extra_slice, sorted(found - set(map(trees.name_of, slices)))):
+        resource_type = self._resources.find(*_SLICES)
+        prefix = paths.key(resource_type.resource, "default", SERVICE)
+        slice_names = {
+            each.name
+            for each in self._caches.of(resource_type.resource).select(prefix, Selection())
+        }
+        for name in filter(is_extra_slice, sorted(slice_names - set(map(trees.name_of, slices)))):
             with skipped_on_error(f"endpointslices/{name}"):
-                await self._registry.delete_if_exists(served, "default", name, {})
+                await self._registry.delete_if_exists(resource_type, "default", name, {})
 
     async def _create_default_class(self) -> None:
         """Create the default StorageClass, unless users already created one."""
         classes = self._resources.find("storage.k8s.io", "v1", "storageclasses").resource
-        found = self._caches.of(classes).select(paths.prefix(classes), Selection())
-        if not any(volumes.is_default(trees.annotations_of(entry.tree())) for entry in found):
+        entries = self._caches.of(classes).select(paths.prefix(classes), Selection())
+        if not any(volumes.is_default(trees.annotations_of(entry.tree())) for entry in entries):
             await self.create("storage.k8s.io", "v1", "storageclasses", "", STORAGE_CLASS)
 
-    def _cached(self, served: ResourceType, namespace: str, name: str) -> Json | None:
+    def _cached(self, resource_type: ResourceType, namespace: str, name: str) -> Json | None:
         """Return an object from the cache.
 
         Most exist already, which saves requests to the store.
         """
-        resource = served.resource
-        found = self._caches.of(resource).get(paths.key(resource, namespace, name))
-        return None if found is None else found.tree()
+        resource = resource_type.resource
+        entry = self._caches.of(resource).get(paths.key(resource, namespace, name))
+        return None if entry is None else entry.tree()
 
     async def create(
         self, group: str, version: str, plural: str, namespace: str, tree: Json
     ) -> None:
         """Create an object unless it exists."""
-        served = self._resources.find(group, version, plural)
-        if self._cached(served, namespace, trees.name_of(tree)):
+        resource_type = self._resources.find(group, version, plural)
+        if self._cached(resource_type, namespace, trees.name_of(tree)):
             return
         with skipped_on_error(f"{plural}/{trees.name_of(tree)}"), suppress(AlreadyExists):
-            await self._registry.create(served, namespace, complete_object(served, tree), _OPTIONS)
+            await self._registry.create(
+                resource_type, namespace, complete_object(resource_type, tree), _OPTIONS
+            )
             log.info("created", resource=plural, name=trees.name_of(tree))
 
     async def put(self, group: str, version: str, plural: str, namespace: str, tree: Json) -> None:
         """Create or update an object."""
-        served, name = self._resources.find(group, version, plural), trees.name_of(tree)
-        found, desired = self._cached(served, namespace, name), complete_object(served, tree)
-        if found is not None and found == {**desired, "metadata": found["metadata"]}:
+        resource_type, name = self._resources.find(group, version, plural), trees.name_of(tree)
+        existing, desired = (
+            self._cached(resource_type, namespace, name),
+            complete_object(resource_type, tree),
+        )
+        if existing is not None and existing == {**desired, "metadata": existing["metadata"]}:
             return
         with skipped_on_error(f"{plural}/{name}"):
             try:
-                await self._registry.create(served, namespace, desired, _OPTIONS)
+                await self._registry.create(resource_type, namespace, desired, _OPTIONS)
             except AlreadyExists:
                 await self._registry.update(
-                    served, namespace, name, complete_object(served, tree), _OPTIONS
+                    resource_type, namespace, name, complete_object(resource_type, tree), _OPTIONS
                 )
 
     def _service(self) -> Json:

@@ -195,27 +195,27 @@ class Config(FlowControlOptions):
 
 def _translated(config: Config) -> dict[str, object]:
     """Return the settings that were given in kube-apiserver's formats. Raises ValueError."""
-    found: dict[str, object] = {}
+    settings: dict[str, object] = {}
     host, _, port = config.listen.rpartition(":")
     if config.bind_address:
         with checking("--bind-address", config.bind_address):
             address = ipaddress.ip_address(config.bind_address)
         host = f"[{address}]" if address.version == 6 else str(address)
-        found["listen"] = f"{host}:{port}"
+        settings["listen"] = f"{host}:{port}"
     if config.secure_port is not None:
         with checking("--secure-port", config.secure_port):
             if not 0 < config.secure_port < 1 << 16:
                 raise ValueError("must be 1 to 65535")
-        found["listen"] = f"{host}:{config.secure_port}"
+        settings["listen"] = f"{host}:{config.secure_port}"
         if config.advertise_port == PORT:
-            found["advertise_port"] = config.secure_port
+            settings["advertise_port"] = config.secure_port
     if config.etcd_compaction_interval:
         with checking("--etcd-compaction-interval", config.etcd_compaction_interval):
             if (interval_ns := durations.parse(config.etcd_compaction_interval)) < 0:
                 raise ValueError("must not be negative")
-        found["compaction_interval_s"] = interval_ns / 1e9
-    found["etcd_servers"] = tuple(_without_scheme(each, config) for each in config.etcd_servers)
-    return found
+        settings["compaction_interval_s"] = interval_ns / 1e9
+    settings["etcd_servers"] = tuple(_without_scheme(each, config) for each in config.etcd_servers)
+    return settings
 
 
 def _without_scheme(server: str, config: Config) -> str:

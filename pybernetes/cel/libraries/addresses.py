@@ -15,8 +15,8 @@ _GROUPS_MAX: Final = 8
 
 def address(text: str) -> Address:
     """Parse an IP address. Raises ValueError with Go's wording."""
-    found = re.search("[.:%]", text)
-    kind = found[0] if found else ""
+    separator = re.search("[.:%]", text)
+    kind = separator[0] if separator else ""
     try:
         if kind == ".":
             return IPv4Address(text)
@@ -34,16 +34,16 @@ def network(text: str) -> tuple[Address, int]:
     if not slash:
         raise _not_a_network(text, "no '/'")
     try:
-        found = address(before)
+        ip = address(before)
     except ValueError as error:
         raise _not_a_network(text, str(error)) from None
-    if isinstance(found, IPv6Address) and found.scope_id:
+    if isinstance(ip, IPv6Address) and ip.scope_id:
         raise _not_a_network(text, "IPv6 zones cannot be present in a prefix")
     if not re.fullmatch("0|[1-9][0-9]*", bits):
         raise _not_a_network(text, f"bad bits after slash: {quoted(bits)}")
-    if int(bits) > found.max_prefixlen:
+    if int(bits) > ip.max_prefixlen:
         raise _not_a_network(text, "prefix length out of range")
-    return found, int(bits)
+    return ip, int(bits)
 
 
 def _not_a_network(text: str, reason: str) -> ValueError:
@@ -80,19 +80,19 @@ def _ipv6_error(text: str) -> str:
     at = 2 if text.startswith("::") else 0
     groups, is_elided = 0, at > 0
     while groups < _GROUPS_MAX:
-        found = re.compile("[0-9A-Fa-f]*").match(text, at)
-        assert found is not None
+        hex_match = re.compile("[0-9A-Fa-f]*").match(text, at)
+        assert hex_match is not None
         position = f"(at {quoted(text[at:])})"
-        if len(found[0]) > 4:
+        if len(hex_match[0]) > 4:
             return f"each group must have 4 or less digits {position}"
-        if not found[0]:
+        if not hex_match[0]:
             return f"each colon-separated field must have at least one digit {position}"
-        at, groups = found.end(), groups + 1
+        at, groups = hex_match.end(), groups + 1
         if text[at : at + 1] == ".":
             if not is_elided and groups != _GROUPS_MAX - 1:
                 message = "embedded IPv4 address must replace the final 2 fields of the address"
                 return f"{message} {position}"
-            return _ipv4_error(text[found.start() :])
+            return _ipv4_error(text[hex_match.start() :])
         if at == len(text):
             break
         if text[at] != ":":

@@ -52,8 +52,8 @@ def named(name: str) -> Optional:
 
 def validate(rule: Format, text: str) -> Optional:
     """Return a string's validation errors, or optional.none() if it is valid."""
-    found = list(rule.errors(text))
-    return Optional(found) if found else NONE
+    messages = list(rule.errors(text))
+    return Optional(messages) if messages else NONE
 
 
 def _prefix(rule: Callable[[str], names.Messages]) -> Callable[[str], names.Messages]:
@@ -121,8 +121,8 @@ def _estimate(_rule: Argument, text: Argument) -> Estimate:
 
 
 def _constant(name: str) -> Overload:
-    found = Format(name, _RULES[name][0])
-    return Overload(f"format.{name}", (), FORMAT, lambda: found)
+    named_format = Format(name, _RULES[name][0])
+    return Overload(f"format.{name}", (), FORMAT, lambda: named_format)
 
 
 FORMATS: Final = Library(

@@ -55,26 +55,26 @@ def least(items: list[Any]) -> Any:
 
 def total(items: list[int]) -> int:
     """Return the sum of integers."""
-    found = sum(items)
-    if not _INT_MIN <= found <= _INT_MAX:
+    result = sum(items)
+    if not _INT_MIN <= result <= _INT_MAX:
         raise EvaluationError("integer overflow")
-    return found
+    return result
 
 
 def total_unsigned(items: list[Uint]) -> Uint:
     """Return the sum of unsigned integers."""
-    found = sum(items)
-    if found > UNBOUNDED:
+    result = sum(items)
+    if result > UNBOUNDED:
         raise EvaluationError("unsigned integer overflow")
-    return Uint(found)
+    return Uint(result)
 
 
 def total_duration(items: list[Duration]) -> Duration:
     """Return the sum of durations."""
-    found = sum(item.nanoseconds for item in items)
-    if not _INT_MIN <= found <= _INT_MAX:
+    total_ns = sum(item.nanoseconds for item in items)
+    if not _INT_MIN <= total_ns <= _INT_MAX:
         raise EvaluationError("integer overflow")
-    return Duration(found)
+    return Duration(total_ns)
 
 
 def index_of(items: list[Any], value: Any) -> int:
@@ -85,8 +85,8 @@ def index_of(items: list[Any], value: Any) -> int:
 
 def last_index_of(items: list[Any], value: Any) -> int:
     """Return the position of the last item that is equal, or -1."""
-    found = index_of(items[::-1], value)
-    return found if found < 0 else len(items) - 1 - found
+    reverse_index = index_of(items[::-1], value)
+    return reverse_index if reverse_index < 0 else len(items) - 1 - reverse_index
 
 
 def slice_of(items: list[Any], start: int, end: int) -> list[Any]:
@@ -105,13 +105,13 @@ def flatten(items: list[Any], depth: int = 1) -> list[Any]:
     """Flatten nested lists up to `depth` levels."""
     if depth < 0:
         raise EvaluationError("level must be non-negative")
-    found: list[Any] = []
+    flattened: list[Any] = []
     for item in items:
         if isinstance(item, list) and depth > 0:
-            found += flatten(item, depth - 1)
+            flattened += flatten(item, depth - 1)
         else:
-            found.append(item)
-    return found
+            flattened.append(item)
+    return flattened
 
 
 def range_of(end: int) -> list[int]:
@@ -123,12 +123,12 @@ def range_of(end: int) -> list[int]:
 def distinct(items: list[Any]) -> list[Any]:
     """Return the items without duplicates."""
     costs.check_cost(len(items) ** 2)
-    found: list[Any] = []
+    unique_items: list[Any] = []
     spend = costs.meter()
     for item in items:
-        if not contains(found, item, spend):
-            found.append(item)
-    return found
+        if not contains(unique_items, item, spend):
+            unique_items.append(item)
+    return unique_items
 
 
 def ordered(items: list[Any], keys: list[Any]) -> list[Any]:
@@ -156,8 +156,8 @@ def _fixed(size: int) -> Size:
 
 
 def _literal(argument: Argument, default: int) -> int:
-    found = argument.literal
-    return default if not isinstance(found, int) or isinstance(found, bool) else max(found, 0)
+    literal = argument.literal
+    return default if not isinstance(literal, int) or isinstance(literal, bool) else max(literal, 0)
 
 
 def _estimated_slice(items: Argument, start: Argument, end: Argument) -> Estimate:

@@ -51,33 +51,33 @@ class Cidr:
 def ip(text: str) -> Ip:
     """Parse an IP address."""
     try:
-        found = addresses.address(text)
+        address = addresses.address(text)
     except ValueError as error:
         quoted_text = addresses.quoted(text)
         detail = f"IP Address {quoted_text} parse error during conversion from string: {error}"
         raise EvaluationError(detail) from None
-    if isinstance(found, IPv6Address):
-        if found.scope_id:
+    if isinstance(address, IPv6Address):
+        if address.scope_id:
             quoted_text = addresses.quoted(text)
             raise EvaluationError(f"IP address {quoted_text} with zone value is not allowed")
-        _reject_mapped(found, text)
-    return Ip(found)
+        _reject_mapped(address, text)
+    return Ip(address)
 
 
 def cidr(text: str) -> Cidr:
     """Parse a CIDR."""
     try:
-        found, bits = addresses.network(text)
-        _reject_mapped(found, text)
+        address, bits = addresses.network(text)
+        _reject_mapped(address, text)
     except (ValueError, EvaluationError) as error:
-        why = "network address parse error during conversion from string"
-        inner = "" if isinstance(error, EvaluationError) else f"{why}: "
-        raise EvaluationError(f"{why}: {inner}{error}") from None
-    return Cidr(found, bits)
+        reason = "network address parse error during conversion from string"
+        inner = "" if isinstance(error, EvaluationError) else f"{reason}: "
+        raise EvaluationError(f"{reason}: {inner}{error}") from None
+    return Cidr(address, bits)
 
 
-def _reject_mapped(found: addresses.Address, text: str) -> None:
-    if isinstance(found, IPv6Address) and found.ipv4_mapped is not None:
+def _reject_mapped(address: addresses.Address, text: str) -> None:
+    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
         quoted_text = addresses.quoted(text)
         raise EvaluationError(f"IPv4-mapped IPv6 address {quoted_text} is not allowed")
 
@@ -98,34 +98,34 @@ def is_canonical(text: str) -> bool:
     return str(ip(text).address) == text
 
 
-def is_link_local_multicast(found: addresses.Address) -> bool:
+def is_link_local_multicast(address: addresses.Address) -> bool:
     """Return whether an address is in 224.0.0.0/24 or ff02::/16."""
-    if isinstance(found, IPv4Address):
-        return found.packed[:3] == b"\xe0\0\0"
-    return found.packed[0] == 0xFF and found.packed[1] & 0x0F == 0x02
+    if isinstance(address, IPv4Address):
+        return address.packed[:3] == b"\xe0\0\0"
+    return address.packed[0] == 0xFF and address.packed[1] & 0x0F == 0x02
 
 
-def is_global_unicast(found: addresses.Address) -> bool:
+def is_global_unicast(address: addresses.Address) -> bool:
     """Return whether an address is global unicast, which includes private addresses."""
     return not (
-        found.is_unspecified
-        or found.is_loopback
-        or found.is_multicast
-        or found.is_link_local
-        or found == _LIMITED_BROADCAST
+        address.is_unspecified
+        or address.is_loopback
+        or address.is_multicast
+        or address.is_link_local
+        or address == _LIMITED_BROADCAST
     )
 
 
 def contains_ip(network: Cidr, other: Ip | str) -> bool:
     """Return whether an address belongs to a network."""
-    found = ip(other) if isinstance(other, str) else other
-    return _contains(network, found.address)
+    address = ip(other) if isinstance(other, str) else other
+    return _contains(network, address.address)
 
 
 def contains_cidr(network: Cidr, other: Cidr | str) -> bool:
     """Return whether a CIDR fully contains another."""
-    found = cidr(other) if isinstance(other, str) else other
-    return network.bits <= found.bits and _contains(network, found.address)
+    address = cidr(other) if isinstance(other, str) else other
+    return network.bits <= address.bits and _contains(network, address.address)
 
 
 def masked(network: Cidr) -> Cidr:
@@ -174,7 +174,7 @@ def _reader(name: str, result: CelType, function: Callable[[str], Any]) -> Overl
 
 
 def _test(name: str, test: Callable[[addresses.Address], bool]) -> Overload:
-    return Overload(name, (IP,), BOOL, lambda found: test(found.address), member=True)
+    return Overload(name, (IP,), BOOL, lambda address: test(address.address), member=True)
 
 
 IPS: Final = Library(

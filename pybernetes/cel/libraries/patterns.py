@@ -23,20 +23,20 @@ from ..types import INT, STRING, list_of
 
 def find(text: str, pattern: str) -> str:
     """Return the first match, "" if there is none."""
-    found = _compiled(pattern).search(text)
-    return str(found[0]) if found else ""
+    match = _compiled(pattern).search(text)
+    return str(match[0]) if match else ""
 
 
 def find_all(text: str, pattern: str, limit: int = -1) -> list[str]:
     """Return up to `limit` matches, skipping an empty match adjacent to the previous one."""
     matches: list[str] = []
     end = -1
-    for found in _compiled(pattern).finditer(text):
+    for match in _compiled(pattern).finditer(text):
         if len(matches) == limit:
             break
-        if found[0] or found.start() != end:
-            matches.append(found[0])
-        end = found.end()
+        if match[0] or match.start() != end:
+            matches.append(match[0])
+        end = match.end()
     return matches
 
 

@@ -51,28 +51,28 @@ class Url:
 
     def values(self) -> dict[str, list[str]]:
         """Return the parameters of the query, each with all its values."""
-        found: dict[str, list[str]] = {}
+        query_values: dict[str, list[str]] = {}
         for pair in self.query.split("&"):
             key, _, value = pair.partition("=")
             if pair and ";" not in pair and not _ESCAPE.search(pair):
-                found.setdefault(_unescaped(key), []).append(_unescaped(value))
-        return found
+                query_values.setdefault(_unescaped(key), []).append(_unescaped(value))
+        return query_values
 
 
 def parse(text: str) -> Url:
     """Parse a URL. Raises ValueError with Go's wording."""
     check(text)
     before, _, fragment = text.partition("#")
-    found = _read(before, text, may_lack_scheme=True)
+    url = _read(before, text, may_lack_scheme=True)
     if problem := _escape_error(fragment):
         raise _parse_error(text, problem)
     return Url(
-        found.scheme,
-        found.opaque,
-        found.user,
-        found.host,
-        found.path,
-        found.query,
+        url.scheme,
+        url.opaque,
+        url.user,
+        url.host,
+        url.path,
+        url.query,
         fragment,
     )
 
@@ -89,10 +89,10 @@ def _read(text: str, original: str, *, may_lack_scheme: bool) -> Url:
         raise _parse_error(original, "empty url")
     if text == "*":
         return Url(path="*")
-    found = _SCHEME.match(text)
-    if found and not found[1]:
+    match = _SCHEME.match(text)
+    if match and not match[1]:
         raise _parse_error(original, "missing protocol scheme")
-    scheme, rest = (found[1].lower(), text[found.end() :]) if found else ("", text)
+    scheme, rest = (match[1].lower(), text[match.end() :]) if match else ("", text)
     rest, _, query = rest.partition("?")
     if not rest.startswith("/"):
         if scheme:
@@ -129,10 +129,10 @@ def _authority(text: str, original: str) -> tuple[str, str]:
 def _host_error(host: str) -> str:
     if problem := _escape_error(host):
         return problem
-    if found := _HOST_ESCAPE.search(host):
-        return f"invalid URL escape {json.dumps(found[0])}"
-    if found := _NOT_IN_HOST.search(host):
-        return f"invalid character {json.dumps(found[0])} in host name"
+    if match := _HOST_ESCAPE.search(host):
+        return f"invalid URL escape {json.dumps(match[0])}"
+    if match := _NOT_IN_HOST.search(host):
+        return f"invalid character {json.dumps(match[0])} in host name"
     if "[" in host:
         literal = unquote(host[host.rindex("[") + 1 : host.rindex("]")])
         try:
@@ -144,8 +144,8 @@ def _host_error(host: str) -> str:
 
 
 def _escape_error(text: str) -> str:
-    found = _ESCAPE.search(text)
-    return f"invalid URL escape {json.dumps(text[found.start() :][:3])}" if found else ""
+    match = _ESCAPE.search(text)
+    return f"invalid URL escape {json.dumps(text[match.start() :][:3])}" if match else ""
 
 
 def _unescaped(text: str) -> str:

@@ -11,10 +11,10 @@ from ..arguments import POD_KINDS, Commands
 
 
 def add_command(commands: Commands) -> None:
-    why = commands.add_for_cluster(
+    why_parser = commands.add_for_cluster(
         "why", _why, "Find what is wrong with a cluster or an object, and the root cause."
     )
-    add = why.add_argument
+    add = why_parser.add_argument
     add(
         "object",
         nargs="?",
@@ -31,7 +31,7 @@ def add_command(commands: Commands) -> None:
     add("--json", action="store_true", help="print JSON")
     add("--kubeconfig", type=Path, metavar="FILE", help="read as this user, not as admin")
     add("--context", default="", metavar="NAME", help="context in --kubeconfig, or in kubectl's")
-    topic = why.add_mutually_exclusive_group().add_argument
+    topic = why_parser.add_mutually_exclusive_group().add_argument
     topic("--node", default="", help="show only the scheduler's result for a pod and this node")
     topic(
         "--to", metavar="TARGET", help="explain a pod's connections to svc/NAME, pod/NAME or an IP"
@@ -43,15 +43,15 @@ def add_command(commands: Commands) -> None:
         help="namespace of TARGET (default: the pod's)",
     )
     add("--port", default="", help="port of TARGET, such as 80, 53/UDP or http (default: all)")
-    why.parse_known_args = partial(_parse, why)  # type: ignore[method-assign, assignment]
+    why_parser.parse_known_args = partial(_parse, why_parser)  # type: ignore[method-assign, assignment]
 
 
-def _parse(why: argparse.ArgumentParser, *given: Any) -> tuple[argparse.Namespace, list[str]]:
+def _parse(why_parser: argparse.ArgumentParser, *args: Any) -> tuple[argparse.Namespace, list[str]]:
     """Accept `KIND -n NAMESPACE NAME` as kubectl does; argparse alone may not."""
-    found, rest = argparse.ArgumentParser.parse_known_args(why, *given)
-    if found.object and found.object_name is None and rest and not rest[0].startswith("-"):
-        found.object_name = rest.pop(0)
-    return found, rest
+    parsed, rest = argparse.ArgumentParser.parse_known_args(why_parser, *args)
+    if parsed.object and parsed.object_name is None and rest and not rest[0].startswith("-"):
+        parsed.object_name = rest.pop(0)
+    return parsed, rest
 
 
 def _why(arguments: argparse.Namespace) -> int:
@@ -74,8 +74,8 @@ def _object(first: str | None, second: str | None) -> tuple[str, str]:
     """Return the kind and the name, or two empty strings. Raises ClusterError."""
     if first is None:
         return "", ""
-    given = first if second is None else f"{first}/{second}"
-    kind, _, name = given.partition("/") if "/" in given else ("pods", "", given)
+    reference = first if second is None else f"{first}/{second}"
+    kind, _, name = reference.partition("/") if "/" in reference else ("pods", "", reference)
     if not kind or not name or "/" in name:
-        raise ClusterError(f"{given!r}: expected KIND/NAME, KIND NAME, or the name of a pod")
+        raise ClusterError(f"{reference!r}: expected KIND/NAME, KIND NAME, or the name of a pod")
     return "pods" if kind.lower() in POD_KINDS else kind, name

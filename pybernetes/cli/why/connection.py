@@ -109,14 +109,14 @@ class _Evaluator:
         client = await self._named_pod(query.namespace, query.pod)
         kind, slash, name = query.to.partition("/")
         if slash and name and kind in SERVICE_KINDS:
-            found = await self._service(
+            result = await self._service(
                 client, await self._client.get(Service, name, namespace), port
             )
         elif slash and name and kind in POD_KINDS:
-            found = await self._direct(client, await self._named_pod(namespace, name), port)
+            result = await self._direct(client, await self._named_pod(namespace, name), port)
         else:
-            found = await self._address(client, query.to, port)
-        return [*found, *await self._unenforced()]
+            result = await self._address(client, query.to, port)
+        return [*result, *await self._unenforced()]
 
     async def _address(self, client: End, text: str, port: _Port) -> list[str]:
         try:
@@ -153,7 +153,9 @@ class _Evaluator:
         meta = service.metadata
         name = f"service {meta.namespace}/{meta.name}"
         ports = [
-            it for it in service.spec.ports if port.selects(it.name, it.protocol or TCP, it.port)
+            port_spec
+            for port_spec in service.spec.ports
+            if port.selects(port_spec.name, port_spec.protocol or TCP, port_spec.port)
         ]
         if not ports:
             raise ClusterError(f"{name} has no such port")
@@ -182,7 +184,11 @@ class _Evaluator:
         ]
 
     async def _direct(self, client: End, server: End, port: _Port) -> list[str]:
-        declared = [it[1:] for it in (*server.endpoint.ports, *server.ports) if port.selects(*it)]
+        declared = [
+            port_spec[1:]
+            for port_spec in (*server.endpoint.ports, *server.ports)
+            if port.selects(*port_spec)
+        ]
         if not (ports := [(port.protocol, port.number)] if port.number else declared):
             raise ClusterError(f"{server.name} declares no such port; give a number with --port")
         findings = (explanation.examine(client, server, *each) for each in dict.fromkeys(ports))
@@ -215,7 +221,10 @@ class _Evaluator:
         self._node_names.add(pod.spec.node_name)
         end = await self._end(f"pod {member.namespace}/{pod.metadata.name}", member)
         declared = (port for each in pod.spec.containers for port in each.ports)
-        ports = [model.NamedPort(it.name, it.protocol or TCP, it.container_port) for it in declared]
+        ports = [
+            model.NamedPort(port_spec.name, port_spec.protocol or TCP, port_spec.container_port)
+            for port_spec in declared
+        ]
         return end._replace(ports=ports)
 
     async def _end(self, name: str, member: Member) -> End:
@@ -223,8 +232,8 @@ class _Evaluator:
         if namespace not in self._labels:
             self._labels[namespace] = self._policies[namespace] = None
             with suppress(Forbidden):
-                found = await self._client.get(Namespace, namespace)
-                self._labels[namespace] = found.metadata.labels
+                namespace_object = await self._client.get(Namespace, namespace)
+                self._labels[namespace] = namespace_object.metadata.labels
             with suppress(Forbidden):
                 listed = (await self._client.list(NetworkPolicy, namespace)).items
                 specs = {(namespace, each.metadata.name): each.spec for each in listed}

@@ -41,9 +41,9 @@ def addresses_of(spec: ClusterSpec | None) -> Addresses:
 def local_cluster(access: Access) -> ClusterSpec | None:
     """Return the cluster on this machine that a kubeconfig points to, if there is one."""
     with suppress(OSError, ClusterError):  # the caller may have nothing but the kubeconfig
-        for found in data_dirs.find():
-            if found.spec and not found.spec.worker and _is_same_cluster(found.spec, access):
-                return found.spec
+        for cluster in data_dirs.find():
+            if cluster.spec and not cluster.spec.worker and _is_same_cluster(cluster.spec, access):
+                return cluster.spec
     return None
 
 
@@ -110,12 +110,12 @@ async def _connect(
         )
         return await resources.enter_async_context(connection_to(admin)), spec
     is_named = arguments.name is not None or arguments.data_dir is not None
-    named = control_plane(arguments) if is_named else None
+    named_cluster = control_plane(arguments) if is_named else None
     opening = open_connection(arguments.kubeconfig, context=arguments.context)
     connection = await resources.enter_async_context(opening)
-    if named and not _is_same_cluster(named, connection.access):
-        raise ClusterError(f"the kubeconfig is not for the cluster in {named.data_dir}")
-    return connection, named or local_cluster(connection.access)
+    if named_cluster and not _is_same_cluster(named_cluster, connection.access):
+        raise ClusterError(f"the kubeconfig is not for the cluster in {named_cluster.data_dir}")
+    return connection, named_cluster or local_cluster(connection.access)
 
 
 class _Reporter:
@@ -139,18 +139,20 @@ class _Reporter:
     async def other(self, kind: str) -> str:
         connection, addresses, namespace = self._connection, self._addresses, self._namespace
         if not kind:
-            found = await report.of_cluster(connection, addresses, namespace)
+            diagnosis = await report.of_cluster(connection, addresses, namespace)
             subject = f"namespace {namespace}" if namespace else "the cluster"
-            return await self._output(found, subject)
+            return await self._output(diagnosis, subject)
         resource = await connection.resources.resolve(kind)
         if resource == Pod.resource:
             return await self.pod()
         ref = Ref.to(resource, namespace, self._name)
         try:
-            found = await report.of_object(connection, addresses, resource, self._name, namespace)
+            diagnosis = await report.of_object(
+                connection, addresses, resource, self._name, namespace
+            )
         except errors.NotFound as error:
             raise _not_found(ref) from error
-        return await self._output(found, str(ref))
+        return await self._output(diagnosis, str(ref))
 
     async def pod(self) -> str:
         """Return the findings and the scheduler's explanation, which works without the API
@@ -163,7 +165,7 @@ class _Reporter:
         except errors.ApiError as error:
             gaps.append(Gap.of("scheduler", error))
         try:
-            found = await report.of_object(
+            diagnosis = await report.of_object(
                 self._connection, self._addresses, Pod.resource, self._name, self._namespace
             )
         except errors.NotFound as error:
@@ -171,8 +173,10 @@ class _Reporter:
         except errors.ApiError as error:
             if reply is None:
                 raise
-            found = Report([], [Gap.of("API server", error)])
-        return await self._output(Report(found.findings, found.gaps + gaps), str(ref), reply)
+            diagnosis = Report([], [Gap.of("API server", error)])
+        return await self._output(
+            Report(diagnosis.findings, diagnosis.gaps + gaps), str(ref), reply
+        )
 
     async def pod_on(self, node: str) -> str:
         try:
@@ -189,15 +193,17 @@ class _Reporter:
             "scheduler", self._connection.access, self._addresses, call
         )
 
-    async def _output(self, found: Report, subject: str, reply: ExplainReply | None = None) -> str:
+    async def _output(
+        self, diagnosis: Report, subject: str, reply: ExplainReply | None = None
+    ) -> str:
         if (spec := self._spec) and not data_dirs.is_in_docker(spec.data_dir):
             client = self._connection.client
-            hinted = [await with_hint(spec, client, each) for each in found.findings]
-            found = found._replace(findings=of_host(spec) + hinted)
+            hinted = [await with_hint(spec, client, each) for each in diagnosis.findings]
+            diagnosis = diagnosis._replace(findings=of_host(spec) + hinted)
         if self._json:
             tree: Json = {
-                "findings": [to_json(each) for each in found.findings],
-                "unchecked": [each._asdict() for each in found.gaps],
+                "findings": [to_json(each) for each in diagnosis.findings],
+                "unchecked": [each._asdict() for each in diagnosis.gaps],
             }
             if reply is not None:
                 tree["scheduler"] = MessageToDict(reply, always_print_fields_with_no_presence=True)
@@ -206,9 +212,9 @@ class _Reporter:
         if reply is not None:
             lines = scheduling.lines(f"{self._namespace}/{self._name}", reply)
             first.append("\n".join(map(printable, lines)))
-        elif not found.findings:
+        elif not diagnosis.findings:
             first.append(printable(f"No problems found in {subject}."))
-        return "\n\n".join([*first, *report.blocks(found)])
+        return "\n\n".join([*first, *report.blocks(diagnosis)])
 
 
 def _not_found(ref: Ref) -> ClusterError:

@@ -82,10 +82,12 @@ def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
             yield f"{reply.node} could not: {', '.join(each.reasons)} ({each.plugin})"
     if reply.candidates:
         yield ""
-        shown = list(reply.candidates[:NODES_SHOWN])
-        shown += [each for each in reply.candidates[NODES_SHOWN:] if each.node == reply.node]
-        yield from _scores(reply, shown)
-        if more := len(reply.candidates) - len(shown):
+        top_candidates = list(reply.candidates[:NODES_SHOWN])
+        top_candidates += [
+            each for each in reply.candidates[NODES_SHOWN:] if each.node == reply.node
+        ]
+        yield from _scores(reply, top_candidates)
+        if more := len(reply.candidates) - len(top_candidates):
             yield f"{more} more feasible, with total scores down to {reply.candidates[-1].total}"
     if reply.refusals:
         yield ""
@@ -101,8 +103,13 @@ def lines(pod: str, reply: pb.ExplainReply) -> Iterator[str]:
         yield f"Preemption does not help: {reply.eviction.refusal}"
 
 
-def _refusal(found: pb.Refusal) -> tuple[str, ...]:
-    return str(len(found.nodes)), found.plugin, ", ".join(found.reasons), _abbreviate(found.nodes)
+def _refusal(refusal: pb.Refusal) -> tuple[str, ...]:
+    return (
+        str(len(refusal.nodes)),
+        refusal.plugin,
+        ", ".join(refusal.reasons),
+        _abbreviate(refusal.nodes),
+    )
 
 
 def _abbreviate(names: Sequence[str]) -> str:
@@ -110,12 +117,12 @@ def _abbreviate(names: Sequence[str]) -> str:
     return ", ".join(names[:NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
-def _scores(reply: pb.ExplainReply, shown: Sequence[pb.Candidate]) -> Iterator[str]:
+def _scores(reply: pb.ExplainReply, top_candidates: Sequence[pb.Candidate]) -> Iterator[str]:
     """Yield a table of some nodes, without rows of zeros."""
     rows = [
-        (f"{plugin.name} x{plugin.weight}", *(str(each.scores[index]) for each in shown))
+        (f"{plugin.name} x{plugin.weight}", *(str(each.scores[index]) for each in top_candidates))
         for index, plugin in enumerate(reply.scorers)
-        if any(each.scores[index] for each in shown)
+        if any(each.scores[index] for each in top_candidates)
     ]
-    rows.append(("total", *(str(each.total) for each in shown)))
-    yield from table(("SCORES", *(each.node for each in shown)), rows)
+    rows.append(("total", *(str(each.total) for each in top_candidates)))
+    yield from table(("SCORES", *(each.node for each in top_candidates)), rows)

@@ -187,8 +187,10 @@ def _server(spec: ClusterSpec) -> int | str:
 def _files(spec: ClusterSpec) -> list[list[int | str]]:
     """Return the stat data of the certificates, keys and kubeconfig, to detect changes."""
     everything = sorted(spec.pki.rglob("*"))
-    found = [it for it in everything if it.suffix in (".crt", ".key") or it.name == ROTATION]
-    return [_state(each) for each in (spec.kubeconfig, *found)]
+    pki_files = [
+        path for path in everything if path.suffix in (".crt", ".key") or path.name == ROTATION
+    ]
+    return [_state(each) for each in (spec.kubeconfig, *pki_files)]
 
 
 def _state(file: Path) -> list[int | str]:

@@ -215,7 +215,9 @@ def _sign(
 def is_issued_by(certificate: Path, ca: Path) -> bool:
     """Return whether the first CA in `ca` signed the certificate; False if a file is missing."""
     try:
-        leaf, issuer = (x509.load_pem_x509_certificate(it.read_bytes()) for it in (certificate, ca))
+        leaf, issuer = (
+            x509.load_pem_x509_certificate(path.read_bytes()) for path in (certificate, ca)
+        )
         leaf.verify_directly_issued_by(issuer)
     except (FileNotFoundError, ValueError, TypeError, InvalidSignature):
         return False
@@ -292,10 +294,10 @@ def _is_current(
         pass  # a client certificate has no SANs
     except (ValueError, InvalidSignature):
         return False
-    wanted = {_general_name(san) for san in sans}
+    desired_sans = {_general_name(san) for san in sans}
     not_before, not_after = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     is_current = not_before <= now < _due(certificate, lifetime)
-    return actual == wanted and is_current and not_after - not_before <= lifetime + BACKDATE
+    return actual == desired_sans and is_current and not_after - not_before <= lifetime + BACKDATE
 
 
 def _builder(

@@ -49,7 +49,7 @@ class State:
 
 def blocks(pem: str) -> list[str]:
     """Return the certificates or keys of a file."""
-    return [f"{found[0]}\n" for found in _BLOCK.finditer(pem)]
+    return [f"{match[0]}\n" for match in _BLOCK.finditer(pem)]
 
 
 def begin(state: State, keys: tuple[str, ...], new: Mapping[str, str], now: str) -> State:
@@ -66,11 +66,11 @@ def advance(state: State, now: str) -> State:
     phase = {TRUST: SIGN, SIGN: DROP, DROP: DONE}[state.phase]
     files = dict(state.files)
     for name in (name for key in state.keys for name in FILES[key]):
-        found = blocks(files[name])
+        pem_blocks = blocks(files[name])
         if phase == SIGN:
-            files[name] = "".join([*found[-1:], *found[:-1]])
+            files[name] = "".join([*pem_blocks[-1:], *pem_blocks[:-1]])
         else:
-            files[name] = "" if name.endswith(CROSS_SIGNED) else "".join(found[:1])
+            files[name] = "" if name.endswith(CROSS_SIGNED) else "".join(pem_blocks[:1])
     remaining = blocks(files["ca.crt"])
     dropped = "".join(each for each in blocks(state.files["ca.crt"]) if each not in remaining)
     serial = state.serial + 1
@@ -79,8 +79,8 @@ def advance(state: State, now: str) -> State:
 
 def summary(state: State) -> dict[str, object]:
     """Return the rotation's part of `pybernetes status --json`; empty if none is in progress."""
-    shown = {"phase": state.phase, "keys": state.keys, "since": state.since}
-    return {} if state.phase == DONE else dict(shown)
+    fields = {"phase": state.phase, "keys": state.keys, "since": state.since}
+    return {} if state.phase == DONE else dict(fields)
 
 
 def describe(state: State) -> str:

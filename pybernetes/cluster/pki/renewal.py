@@ -67,7 +67,10 @@ class Renewal:
 
 def expiry(spec: ClusterSpec) -> dict[str, str]:
     """Return when the first certificate and the first CA expire; "" where one is unreadable."""
-    leaves = (spec.pki / it.authority / f"{it.file_name}.crt" for it in plan.certificates(spec))
+    leaves = (
+        spec.pki / certificate.authority / f"{certificate.file_name}.crt"
+        for certificate in plan.certificates(spec)
+    )
     cas = (
         spec.pki / directory / "ca.crt" for directory in ([""] if spec.worker else plan.CA_NAMES)
     )
@@ -89,17 +92,17 @@ def _earliest(files: Iterable[Path]) -> str:
         return ""
 
 
-def has_expired(found: dict[str, str]) -> bool:
+def has_expired(expiries: dict[str, str]) -> bool:
     """Return whether any time in the result of `expiry` has passed."""
     now = SystemClock().now()
-    return any(text and timestamps.parse(text) <= now for text in found.values())
+    return any(text and timestamps.parse(text) <= now for text in expiries.values())
 
 
-def format_expiry(found: dict[str, str]) -> str:
+def format_expiry(expiries: dict[str, str]) -> str:
     """Return the lines of `pybernetes status` for the result of `expiry`."""
-    if not all(found.values()):
+    if not all(expiries.values()):
         return "A certificate in pki/ is missing or unreadable."
-    leaf, ca, now = found["expires"], found["ca_expires"], SystemClock().now()
+    leaf, ca, now = expiries["expires"], expiries["ca_expires"], SystemClock().now()
     lines = [f"Certificates: valid until {leaf}, renewed automatically. CA: valid until {ca}."]
     if timestamps.parse(leaf) <= now:
         advice = "check free disk space and logs/supervisor.log"

@@ -31,10 +31,10 @@ class Cards:
             for ref in finding.chain + finding.also_affects:
                 self.severities.setdefault(key_of(ref), finding.severity)
 
-    def state(self, key: Key, own: State) -> State:
-        """Return an object's state: the worse of `own` and its findings' severity."""
-        found = self.severities.get(key)
-        return own if found is None or RANK[own] < RANK[found] else found
+    def state(self, key: Key, own_state: State) -> State:
+        """Return an object's state: the worse of `own_state` and its findings' severity."""
+        severity = self.severities.get(key)
+        return own_state if severity is None or RANK[own_state] < RANK[severity] else severity
 
     def of_workload(self, workload: Workload) -> State:
         """Return the state of a workload."""
@@ -46,19 +46,19 @@ class Cards:
 
     def of_service(self, service: Service, backends: Collection[Workload]) -> State:
         """Return the state of a Service: ok if any pod behind it is ready."""
-        own: State = "ok"
+        own_state: State = "ok"
         has_read_pods = self.model.snapshot.has_read(Pod, service.metadata.namespace)
         if service.metadata.deletion_timestamp is not None:
-            own = "idle"
+            own_state = "idle"
         elif (
             has_read_pods
             and service.spec.selector
             and not any(backend.has_ready() for backend in backends)
         ):
-            found = set(map(self.of_workload, backends))
-            worst: State = next((each for each in WORST_FIRST if each in found), "warning")
-            own = "busy" if worst == "ok" else worst
-        return self.state(Key.of(service), own)
+            backend_states = set(map(self.of_workload, backends))
+            worst: State = next((each for each in WORST_FIRST if each in backend_states), "warning")
+            own_state = "busy" if worst == "ok" else worst
+        return self.state(Key.of(service), own_state)
 
     def card(self, key: Key, summary: Summary) -> Json:
         """Return a `Card` of static/protocol.d.ts."""

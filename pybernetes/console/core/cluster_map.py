@@ -68,9 +68,9 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
             )
             targets[key] = [each for each in service_keys if each in services]
     if words := search.lower().split():
-        found = _search(words, targets, backends, workloads)
+        matches = _search(words, targets, backends, workloads)
         routes, services, workloads = (
-            {key: state for key, state in each.items() if key in found}
+            {key: state for key, state in each.items() if key in matches}
             for each in (routes, services, workloads)
         )
     shown_workloads = _choose(workloads, {}, {})
@@ -106,28 +106,30 @@ def _search(
     paths = [*((key,) for key in workloads), *chain.from_iterable(from_service.values())]
     for key, to in targets.items():
         paths += [(key, *rest) for service in to for rest in from_service[service]] or [(key,)]
-    found: set[Key] = set()
+    matches: set[Key] = set()
     for path in paths:
         names = " ".join(each.name for each in path).lower()
         if all(word in names for word in words):
-            found.update(path)
-    return found
+            matches.update(path)
+    return matches
 
 
-def _choose(states: Mapping[Key, State], links: Links, shown: Mapping[Key, int]) -> dict[Key, int]:
-    """Return the index of each card to show: first unhealthy ones, then those linked to `shown`."""
+def _choose(
+    states: Mapping[Key, State], links: Links, card_indexes: Mapping[Key, int]
+) -> dict[Key, int]:
+    """Return the index of each card to show: first unhealthy ones, then those linked to `card_indexes`."""
 
     def priority(key: Key) -> tuple[bool, bool, int, Key]:
         rank = RANK[states[key]]
-        is_linked = key in links and any(each in shown for each in links[key])
+        is_linked = key in links and any(each in card_indexes for each in links[key])
         return rank > RANK["warning"], not is_linked, rank, key
 
-    chosen = heapq.nsmallest(CARDS_MAX, states, key=priority)
-    return {key: index for index, key in enumerate(sorted(chosen))}
+    top_keys = heapq.nsmallest(CARDS_MAX, states, key=priority)
+    return {key: index for index, key in enumerate(sorted(top_keys))}
 
 
-def _to(keys: list[Key], shown: Mapping[Key, int]) -> Json:
-    return {"to": sorted(shown[each] for each in keys if each in shown)}
+def _to(keys: list[Key], card_indexes: Mapping[Key, int]) -> Json:
+    return {"to": sorted(card_indexes[each] for each in keys if each in card_indexes)}
 
 
 def _workload(cards: Cards, workload: Workload, limit: int) -> Json:

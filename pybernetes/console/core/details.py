@@ -38,21 +38,25 @@ def required_permissions(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ..
     namespace = ref.name if kind.name == "namespaces" else ref.namespace  # as in its requests
     get = Permission("get", kind.resource.group, kind.resource.plural, namespace, ref.name)
     patch = get._replace(verb="patch")
-    found: dict[str, tuple[Permission, ...]] = {}
+    permissions: dict[str, tuple[Permission, ...]] = {}
     if "scale" in kind.subresources:
-        found["scale"] = (patch._replace(subresource="scale"),)
+        permissions["scale"] = (patch._replace(subresource="scale"),)
     if history := HISTORY.get(kind.name):
-        found["restart"] = (get, patch)
-        found["rollback"] = (get, patch, Permission("list", "apps", history.plural, ref.namespace))
+        permissions["restart"] = (get, patch)
+        permissions["rollback"] = (
+            get,
+            patch,
+            Permission("list", "apps", history.plural, ref.namespace),
+        )
     if kind.name == "nodes":
-        found["cordon"] = found["uncordon"] = (patch,)
+        permissions["cordon"] = permissions["uncordon"] = (patch,)
         evict = Permission("create", "", "pods", subresource="eviction")
-        found["drain"] = (patch, Permission("list", "", "pods"), evict)
+        permissions["drain"] = (patch, Permission("list", "", "pods"), evict)
     if "patch" in kind.verbs:
-        found["edit"] = (get, patch)
+        permissions["edit"] = (get, patch)
     if "delete" in kind.verbs:
-        found["delete"] = (get._replace(verb="delete"),)
-    return found
+        permissions["delete"] = (get._replace(verb="delete"),)
+    return permissions
 
 
 def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> Json:
@@ -108,8 +112,8 @@ def _own_facts(kind: Kind, obj: Json) -> Iterator[tuple[str, str]]:
 
 def _conditions(status: Any) -> Iterator[Json]:
     """The status of a custom resource can have any shape."""
-    found = status.get("conditions") if isinstance(status, dict) else None
-    for each in found if isinstance(found, list) else ():
+    conditions = status.get("conditions") if isinstance(status, dict) else None
+    for each in conditions if isinstance(conditions, list) else ():
         if isinstance(each, dict):
             texts = {key: cell_text(each.get(key)) for key in _CONDITION_FIELDS}
             yield {**texts, "since": cell_text(each.get("lastTransitionTime"))}

@@ -20,15 +20,17 @@ def name_of(pod: Json) -> str:
 
 def choose(pods: Iterable[Json], *, force: bool) -> list[Json]:
     """Return the pods to evict. Unless `force`, raises Conflict if data or a pod would be lost."""
-    chosen = sorted((pod for pod in pods if not _is_skipped(pod)), key=name_of)
+    candidates = sorted((pod for pod in pods if not _is_skipped(pod)), key=name_of)
     refused = [
-        f"{name_of(pod)} ({', '.join(losses)})" for pod in chosen if (losses := list(_losses(pod)))
+        f"{name_of(pod)} ({', '.join(losses)})"
+        for pod in candidates
+        if (losses := list(_losses(pod)))
     ]
     if refused and not force:
         more = len(refused) - NAMES_SHOWN_MAX
         names = ", ".join(refused[:NAMES_SHOWN_MAX]) + (f" and {more} more" if more > 0 else "")
         raise Conflict(f"these pods are evicted only with force: {names}")
-    return chosen
+    return candidates
 
 
 def eviction(pod: Json) -> Json:

@@ -69,9 +69,9 @@ class Model:
         missing = (each for each in self._readable if not self.snapshot.has_read(each, namespace))
         return sorted(resource_name(each.resource) for each in missing)
 
-    def scope(self, selected: str, own: str) -> str:
+    def scope(self, selected: str, own_namespace: str) -> str:
         """Return the namespace to show: instead of all, the user's own if only that is readable."""
-        return selected or ("" if self.snapshot.has_read(Pod) else own)
+        return selected or ("" if self.snapshot.has_read(Pod) else own_namespace)
 
     def pod_states(self, namespace: str) -> Mapping[State, int]:
         """Return how many pods have each state, in one namespace or in all."""

@@ -94,5 +94,5 @@ def _relevant_fields(node: Node) -> object:
     return metadata, node.spec, status.allocatable, conditions
 
 
-def _percent(part: int, whole: int) -> int:
-    return round(100 * part / whole) if whole else 0
+def _percent(part: int, total: int) -> int:
+    return round(100 * part / total) if total else 0

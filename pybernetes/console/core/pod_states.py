@@ -67,8 +67,8 @@ def _condition(pod: Pod, type_: str) -> PodCondition | None:
 
 
 def _is_true(pod: Pod, type_: str) -> bool:
-    found = _condition(pod, type_)
-    return found is not None and found.status == "True"
+    condition = _condition(pod, type_)
+    return condition is not None and condition.status == "True"
 
 
 def _was_ready(pod: Pod, ready: PodCondition | None) -> bool:

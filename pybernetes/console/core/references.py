@@ -48,21 +48,21 @@ def of(obj: Any) -> Iterator[Key]:
     elif isinstance(obj, PersistentVolumeClaim | PersistentVolume):
         if isinstance(obj, PersistentVolumeClaim):
             yield Key(obj.spec.volume_name, "", "PersistentVolume", "")
-        elif (claim := obj.spec.claim_ref) is not None:
-            yield Key(claim.name, claim.namespace, "PersistentVolumeClaim", "")
+        elif (claim_ref := obj.spec.claim_ref) is not None:
+            yield Key(claim_ref.name, claim_ref.namespace, "PersistentVolumeClaim", "")
         yield Key(obj.spec.storage_class_name or "", "", "StorageClass", "storage.k8s.io")
 
 
 def _of_pod_spec(namespace: str, spec: PodSpec) -> Iterator[Key]:
-    found = [pair for each in spec.volumes for pair in _of_volume(each)]
-    found += [
+    references = [pair for each in spec.volumes for pair in _of_volume(each)]
+    references += [
         pair
         for container in spec.init_containers + spec.containers
         for pair in _of_container(container)
     ]
-    found += [("Secret", each.name) for each in spec.image_pull_secrets]
-    found.append(("ServiceAccount", spec.service_account_name or "default"))
-    return (Key(name, namespace, kind, "") for kind, name in found)
+    references += [("Secret", each.name) for each in spec.image_pull_secrets]
+    references.append(("ServiceAccount", spec.service_account_name or "default"))
+    return (Key(name, namespace, kind, "") for kind, name in references)
 
 
 def _of_volume(volume: Volume) -> Iterator[tuple[str, str]]:
@@ -83,8 +83,10 @@ def _of_container(container: Container) -> Iterator[tuple[str, str]]:
     values = [each.value_from for each in container.env if each.value_from is not None]
     config_maps = [each.config_map_ref for each in container.env_from]
     secrets = [each.secret_ref for each in container.env_from]
-    found: dict[str, list[Any]] = {
+    references: dict[str, list[Any]] = {
         "ConfigMap": [*config_maps, *(each.config_map_key_ref for each in values)],
         "Secret": [*secrets, *(each.secret_key_ref for each in values)],
     }
-    return ((kind, each.name) for kind, refs in found.items() for each in refs if each is not None)
+    return (
+        (kind, each.name) for kind, refs in references.items() for each in refs if each is not None
+    )

@@ -33,10 +33,15 @@ def relations(cards: Cards, ref: Ref, obj: Any, findings: Sequence[Finding]) -> 
     `obj` is None if the object does not exist, and may have only its metadata if it is not in the
     snapshot. Owners come first and pods last.
     """
-    model, own = cards.model, key_of(ref)
+    model, object_key = cards.model, key_of(ref)
     owned = sorted(_owned(model, obj), key=lambda each: (each.kind, natural(each.name)))
-    found = [*_owners(model, obj), *_users(model, ref, obj), *_used(model, own, obj), *owned]
-    keys = [each for each in dict.fromkeys(found) if each.name and each != own]
+    related = [
+        *_owners(model, obj),
+        *_users(model, ref, obj),
+        *_used(model, object_key, obj),
+        *owned,
+    ]
+    keys = [each for each in dict.fromkeys(related) if each.name and each != object_key]
     more = max(0, len(keys) - RELATED_MAX)
     keys = keys[:RELATED_MAX]
     pods, total = _pods(model, ref, obj, RELATED_MAX - len(keys))
@@ -49,18 +54,18 @@ def relations(cards: Cards, ref: Ref, obj: Any, findings: Sequence[Finding]) -> 
 
 def _owners(model: Model, obj: Any) -> list[Key]:
     """Return the owners, and their owners as far as the snapshot has them; outermost first."""
-    found: dict[Key, None] = {}
+    owner_keys: dict[Key, None] = {}
     pending = [] if obj is None else [obj]
-    while pending and len(found) < RELATED_MAX:
+    while pending and len(owner_keys) < RELATED_MAX:
         meta = pending.pop().metadata
         for each in meta.owner_references:
             ref = model.ref(
                 references.named(each.api_version, each.kind, meta.namespace, each.name)
             )
-            if key_of(ref) not in found and (owner := model.snapshot.find(ref)) is not None:
+            if key_of(ref) not in owner_keys and (owner := model.snapshot.find(ref)) is not None:
                 pending.append(owner)
-            found[key_of(ref)] = None
-    return list(found)[::-1]
+            owner_keys[key_of(ref)] = None
+    return list(owner_keys)[::-1]
 
 
 def _owned(model: Model, obj: Any) -> Iterator[Key]:
@@ -75,52 +80,54 @@ def _owned(model: Model, obj: Any) -> Iterator[Key]:
 
 def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
     """Return the objects that refer to this one, or select it."""
-    snapshot, own, pair = model.snapshot, key_of(ref), (ref.namespace, ref.name)
-    found: list[Key] = []
+    snapshot, object_key, pair = model.snapshot, key_of(ref), (ref.namespace, ref.name)
+    user_keys: list[Key] = []
     if isinstance(obj, (Pod, *WORKLOADS)):
         pod_labels = _pod_labels(obj)
-        found += map(Key.of, snapshot.services_of(ref.namespace, pod_labels))
+        user_keys += map(Key.of, snapshot.services_of(ref.namespace, pod_labels))
         policies = snapshot.list(NetworkPolicy, ref.namespace)
-        found += (Key.of(item) for item in policies if _selector(item).matches(pod_labels))
+        user_keys += (Key.of(item) for item in policies if _selector(item).matches(pod_labels))
     if ref.resource == "services":
-        found += (key for key, route in model.routes.items() if pair in route.services)
+        user_keys += (key for key, route in model.routes.items() if pair in route.services)
     if ref.resource == f"gateways.{GATEWAY_GROUP}":
-        found += (key for key, route in model.routes.items() if pair in route.gateways)
+        user_keys += (key for key, route in model.routes.items() if pair in route.gateways)
     if ref.resource in _USED_BY_PODS:
         for each in model.workloads.roots(ref.namespace):
             if each.key.kind != "Pod" or ref.resource != "persistentvolumeclaims":
-                found += [each.key] if own in references.of(_example(each)) else []
+                user_keys += [each.key] if object_key in references.of(_example(each)) else []
     for kind in (HorizontalPodAutoscaler, Ingress, PersistentVolumeClaim):
-        found += (
+        user_keys += (
             Key.of(item)
             for item in snapshot.list(kind, ref.namespace)
-            if own in references.of(item)
+            if object_key in references.of(item)
         )
-    return sorted(found, key=lambda each: (each.kind, each))
+    return sorted(user_keys, key=lambda each: (each.kind, each))
 
 
-def _used(model: Model, own: Key, obj: Any) -> Iterator[Key]:
+def _used(model: Model, object_key: Key, obj: Any) -> Iterator[Key]:
     """Yield the objects that this one refers to, selects or contains, other than pods."""
-    if (route := model.routes.get(own)) is not None:
+    if (route := model.routes.get(object_key)) is not None:
         yield from (Key(name, ns, "Gateway", GATEWAY_GROUP) for ns, name in sorted(route.gateways))
         yield from (Key(name, ns, "Service", "") for ns, name in sorted(route.services))
     if obj is None:
         return
     yield from references.of(obj)
     if isinstance(obj, StatefulSet):
-        prefixes = {f"{item.metadata.name}-{own.name}" for item in obj.spec.volume_claim_templates}
-        claims = map(Key.of, model.snapshot.list(PersistentVolumeClaim, own.namespace))
-        yield from sorted(each for each in claims if each.name.rpartition("-")[0] in prefixes)
+        prefixes = {
+            f"{item.metadata.name}-{object_key.name}" for item in obj.spec.volume_claim_templates
+        }
+        pvcs = map(Key.of, model.snapshot.list(PersistentVolumeClaim, object_key.namespace))
+        yield from sorted(each for each in pvcs if each.name.rpartition("-")[0] in prefixes)
     workloads: Iterable[Workload] = ()
     if isinstance(obj, Service):
-        selected = model.workloads.selected_by(own.namespace, obj.spec.selector)
+        selected = model.workloads.selected_by(object_key.namespace, obj.spec.selector)
         workloads = (each for each in selected if each.key.kind != "Pod")
     elif isinstance(obj, NetworkPolicy):
         selector = _selector(obj)
-        roots = model.workloads.roots(own.namespace)
+        roots = model.workloads.roots(object_key.namespace)
         workloads = (each for each in roots if selector.matches(_pod_labels(_example(each))))
-    elif (own.kind, own.group) == ("Namespace", ""):
-        workloads = model.workloads.roots(own.name)
+    elif (object_key.kind, object_key.group) == ("Namespace", ""):
+        workloads = model.workloads.roots(object_key.name)
     yield from sorted(each.key for each in workloads)
 
 

@@ -33,12 +33,12 @@ _NOT_ROLLED_BACK = (
 
 def numbered(workload: Json, candidates: Iterable[Json]) -> dict[int, Json]:
     """Return a workload's ReplicaSets or ControllerRevisions by revision, newest first."""
-    found = {}
+    by_revision = {}
     for each in candidates:
         number = str(each.get("revision") or _annotations(each).get(DEPLOYMENT_REVISION, ""))
         if number.isdecimal() and owners.is_controlled_by(each, workload["metadata"]["uid"]):
-            found[int(number)] = each
-    return dict(sorted(found.items(), reverse=True))
+            by_revision[int(number)] = each
+    return dict(sorted(by_revision.items(), reverse=True))
 
 
 def to_json(workload: Json, history: dict[int, Json]) -> list[Json]:

@@ -72,8 +72,8 @@ def _targets(refs: list[Json], group: str, kind: str, namespace: str) -> Iterato
 
 
 def _list(tree: Any, field: str) -> list[Any]:
-    found = tree.get(field) if isinstance(tree, dict) else None
-    return found if isinstance(found, list) else []
+    value = tree.get(field) if isinstance(tree, dict) else None
+    return value if isinstance(value, list) else []
 
 
 def _objects(tree: Any, field: str) -> list[Json]:

@@ -110,13 +110,13 @@ class Rows:
 
     def set_columns(self, columns: tuple[Column, ...]) -> None:
         """Set the columns of subsequent rows; rows with other columns are dropped."""
-        shown = [
+        visible_columns = [
             (index, column)
             for index, column in enumerate(columns)
             if is_shown(column) and (not column.priority or column.name in self._wide)
         ]
-        if shown != self._columns:
-            self._columns, self._rows, self._orders = shown, {}, {}
+        if visible_columns != self._columns:
+            self._columns, self._rows, self._orders = visible_columns, {}, {}
 
     def put(self, row: TableRow) -> Key:
         """Add or replace a row; return its key."""

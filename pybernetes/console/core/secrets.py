@@ -33,13 +33,13 @@ def hidden(secret: Json) -> Json:
 
 def values(secret: Json) -> list[Json]:
     """Return each key with its text; binary values stay in base64."""
-    found = []
+    entries = []
     for key, encoded in sorted((secret.get("data") or {}).items()):
         text = _text(base64.b64decode(encoded or ""))
-        found.append(
+        entries.append(
             {"key": key, "value": encoded if text is None else text, "binary": text is None}
         )
-    return found
+    return entries
 
 
 def _text(raw: bytes) -> str | None:

@@ -42,5 +42,5 @@ class Sessions:
 
 def _find(token: str, valid_tokens: Iterable[str]) -> str | None:
     """Compare in constant time, so that a refusal's timing reveals nothing about a token."""
-    found = [each for each in valid_tokens if hmac.compare_digest(each.encode(), token.encode())]
-    return found[0] if found else None
+    matches = [each for each in valid_tokens if hmac.compare_digest(each.encode(), token.encode())]
+    return matches[0] if matches else None

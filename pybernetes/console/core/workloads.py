@@ -72,11 +72,11 @@ class Workload:
 
     def counts(self) -> dict[State, int]:
         """Return how many pods have each state, those of its children included."""
-        found: dict[State, int] = {}
+        by_state: dict[State, int] = {}
         for each in (self, *self.children.values()):
             for (state, _), pods in each.pods.items():
-                found[state] = found.get(state, 0) + len(pods)
-        return found
+                by_state[state] = by_state.get(state, 0) + len(pods)
+        return by_state
 
     def has_ready(self) -> bool:
         """Return whether any of its pods is ready."""
@@ -180,10 +180,10 @@ class Workloads:
         self._release(workload)
 
     def _ensure(self, key: Key) -> Workload:
-        found = self._all.get(key)
-        if found is None:
-            found = self._all[key] = Workload(key)
-        return found
+        workload = self._all.get(key)
+        if workload is None:
+            workload = self._all[key] = Workload(key)
+        return workload
 
     def _release(self, workload: Workload) -> None:
         workload.changed()

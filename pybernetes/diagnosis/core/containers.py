@@ -102,12 +102,12 @@ def ended(inquiry: Inquiry, run: Run, end: ContainerStateTerminated) -> Cause:
 
 def missing_configuration(pod: Pod, message: str) -> Cause | None:
     """Return the missing ConfigMap, Secret or key that the node agent's message names."""
-    if found := _MISSING_OBJECT.search(message):
-        kind, name, key = found[1], found[2], ""
-    elif found := _MISSING_KEY.search(message):
-        key, kind, name = found.groups()
-    elif (found := _MISSING_ITEM.search(message)) and (name := _source(pod, *found.groups())):
-        kind, key = found[2], found[3]
+    if match := _MISSING_OBJECT.search(message):
+        kind, name, key = match[1], match[2], ""
+    elif match := _MISSING_KEY.search(message):
+        key, kind, name = match.groups()
+    elif (match := _MISSING_ITEM.search(message)) and (name := _source(pod, *match.groups())):
+        kind, key = match[2], match[3]
     else:
         return None
     is_secret = kind.lower() == "secret"
@@ -135,13 +135,13 @@ def _source(pod: Pod, volume_name: str, kind: str, key: str) -> str:
             return volume.secret.secret_name
         parts = volume.projected.sources if volume.projected else ()
         sources = (each.secret if kind == "secret" else each.config_map for each in parts)
-        found = {
+        names = {
             source.name
             for source in sources
             if source and any(item.key == key for item in source.items)
         }
-        if len(found) == 1:
-            return found.pop()
+        if len(names) == 1:
+            return names.pop()
     return ""
 
 

@@ -108,8 +108,8 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
             for each in causes
             if each.reason != "Terminating" or each.due <= now or each.chain[0] == ref
         ]
-    found = ((each, below.get(each.chain[0], (ref,))) for each in causes)
-    located = [_LocatedCause(cause, path, frozenset(path)) for cause, path in found]
+    causes_with_paths = ((each, below.get(each.chain[0], (ref,))) for each in causes)
+    located = [_LocatedCause(cause, path, frozenset(path)) for cause, path in causes_with_paths]
     return _fold(inquiry, _without_symptoms(located))
 
 

@@ -73,8 +73,8 @@ class Inquiry:
         """Return the result of `compute`, cached by `key`."""
         if key not in self._cache:
             self._cache[key] = compute()
-        found: T = self._cache[key]
-        return found
+        cached: T = self._cache[key]
+        return cached
 
     def owners(self, obj: Object) -> tuple[Ref, ...]:
         """Return the controllers above an object, the outermost first."""
@@ -93,20 +93,20 @@ class Inquiry:
 
     def warnings(self, obj: Object, *reasons: str) -> list[Event]:
         """Return the Warning events with this object's UID or none, the newest first."""
-        found = [
+        events = [
             each
             for each in self.snapshot.events_of(Ref.of(obj))
             if each.type == "Warning"
             and each.reason in reasons
             and each.involved_object.uid in ("", obj.metadata.uid)
         ]
-        return sorted(found, key=lambda each: (last_seen(each), each.message), reverse=True)
+        return sorted(events, key=lambda each: (last_seen(each), each.message), reverse=True)
 
     def _owners(self, obj: Object) -> tuple[Ref, ...]:
-        found: list[Ref] = []
-        while (obj := self.snapshot.controller_of(obj)) and (ref := Ref.of(obj)) not in found:
-            found.append(ref)
-        return tuple(reversed(found))
+        owner_refs: list[Ref] = []
+        while (obj := self.snapshot.controller_of(obj)) and (ref := Ref.of(obj)) not in owner_refs:
+            owner_refs.append(ref)
+        return tuple(reversed(owner_refs))
 
 
 def clamp_time(time: datetime | None) -> datetime:

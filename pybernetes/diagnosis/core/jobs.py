@@ -53,15 +53,15 @@ def check_cron_job(inquiry: Inquiry, cron_job: CronJob) -> Iterator[Cause]:
 
 def failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
     """Yield why a Job has failed, if it has."""
-    if (found := _failure(job)) is None:
+    if (failure := _failure(job)) is None:
         return
-    ref, condition_text = Ref.of(job), f"{found.reason}: {found.message}"
+    ref, condition_text = Ref.of(job), f"{failure.reason}: {failure.message}"
     pod = _last_failed_pod(inquiry, job)
-    if pod is None or found.reason == "DeadlineExceeded":
+    if pod is None or failure.reason == "DeadlineExceeded":
         evidence = [condition_text, f"It has {pluralize(job.status.failed, 'failed pod')}."]
         step = f"Fix the cause and create the Job again: {kubectl('describe', ref)}"
         yield Cause(
-            "JobFailed", f"{ref.title} has failed ({found.reason}).", (ref,), evidence, step
+            "JobFailed", f"{ref.title} has failed ({failure.reason}).", (ref,), evidence, step
         )
         return
     cause = pods.failure(inquiry, pod)
@@ -78,8 +78,8 @@ def failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
 
 
 def _true_condition(job: Job, type_: str) -> Any:
-    found = condition(job, type_)
-    return found if found is not None and found.status == "True" else None
+    job_condition = condition(job, type_)
+    return job_condition if job_condition is not None and job_condition.status == "True" else None
 
 
 def _failure(job: Job) -> Any:
@@ -108,14 +108,14 @@ def _is_superseded(inquiry: Inquiry, job: Job) -> bool:
 
 def _last_failed_pod(inquiry: Inquiry, job: Job) -> Pod | None:
     """Return the newest of the pods that failed on their own, and were not deleted."""
-    found = (
+    failed_pods = (
         each
         for each in inquiry.snapshot.owned_by(job)
         if isinstance(each, Pod)
         and each.status.phase == "Failed"
         and each.metadata.deletion_timestamp is None
     )
-    return max(found, key=lambda each: (created(each), each.metadata.name), default=None)
+    return max(failed_pods, key=lambda each: (created(each), each.metadata.name), default=None)
 
 
 def _is_retrying(inquiry: Inquiry, job: Job, last_failed: Pod) -> bool:

@@ -20,8 +20,8 @@ from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created
 
 def of_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield the policy that blocks all clients on all ports of a Service."""
-    if found := _denial(inquiry, service, service.spec.ports, lambda _: True):
-        cause, policy = found
+    if denial := _denial(inquiry, service, service.spec.ports, lambda _: True):
+        cause, policy = denial
         summary = f"{policy.title} blocks all traffic to {Ref.of(service).title}."
         step = f"Add an ingress rule for the clients and the target port: {kubectl('edit', policy)}"
         yield cause._replace(summary=summary, next=step)
@@ -39,9 +39,9 @@ def of_backend(inquiry: Inquiry, service: Service, port: ServicePort) -> Iterato
         )
         return bool(rule.networks) or (needs_labels and not has_gateway_namespace)
 
-    found = _denial(inquiry, service, [port], may_admit)
-    if found and not any(of_service(inquiry, service)):
-        cause, policy = found
+    denial = _denial(inquiry, service, [port], may_admit)
+    if denial and not any(of_service(inquiry, service)):
+        cause, policy = denial
         summary = f"{policy.title} blocks the Ingress controller from {Ref.of(service).title}."
         peer = f"pods labelled k8s-app={GATEWAY.labels['k8s-app']} in {GATEWAY.namespace}"
         yield cause._replace(
@@ -95,8 +95,8 @@ def _is_allowed(
     inquiry: Inquiry, policies: list[Policy], server: model.Endpoint, port: ServicePort
 ) -> bool:
     target, protocol = port.target_port or port.port, port.protocol or TCP
-    named = (each.number for each in server.ports if each[:2] == (target, protocol))
-    if not (number := target if isinstance(target, int) else next(named, 0)):
+    port_numbers = (each.number for each in server.ports if each[:2] == (target, protocol))
+    if not (number := target if isinstance(target, int) else next(port_numbers, 0)):
         return True  # the fault is the port's name
     gateway = GATEWAY.endpoint(_labels(inquiry, GATEWAY.namespace))
     connection = verdicts.Connection(gateway, server, protocol, number)
@@ -104,8 +104,8 @@ def _is_allowed(
 
 
 def _labels(inquiry: Inquiry, namespace: str) -> dict[str, str]:
-    found = inquiry.snapshot.get(Namespace, "", namespace)
-    return found.metadata.labels if found else {NAME_LABEL: namespace}
+    namespace_object = inquiry.snapshot.get(Namespace, "", namespace)
+    return namespace_object.metadata.labels if namespace_object else {NAME_LABEL: namespace}
 
 
 def _cause(

@@ -72,9 +72,9 @@ def sync_errors(inquiry: Inquiry) -> Iterator[Cause]:
     for error in inquiry.snapshot.sync_errors:
         kind = _BY_CONTROLLER.get(error.controller.replace("-", ""))
         namespace, _, name = error.key.rpartition("/")
-        found = inquiry.snapshot.get(kind, namespace, name) if kind else None
-        if found and error.time >= inquiry.now - SYNC_ERROR_RECENCY:
-            ref = Ref.of(found)
+        obj = inquiry.snapshot.get(kind, namespace, name) if kind else None
+        if obj and error.time >= inquiry.now - SYNC_ERROR_RECENCY:
+            ref = Ref.of(obj)
             summary = f"The {error.controller} controller cannot sync {ref.title}."
             step = "Read logs/controller.log in the cluster's data directory."
             yield Cause("SyncError", summary, (ref,), [error.message], step, WARNING, unless=ref)

@@ -17,18 +17,18 @@ Path = tuple[Ref, ...]
 
 def below(inquiry: Inquiry, obj: Any) -> dict[Ref, Path]:
     """Return an object and all that it depends on, each with the path that leads to it."""
-    found: dict[Ref, Path] = {Ref.of(obj): ()}
+    paths_by_ref: dict[Ref, Path] = {Ref.of(obj): ()}
     stack = [obj]
     while stack:
         parent = stack.pop()
-        path = (*found[ref := Ref.of(parent)], ref)
+        path = (*paths_by_ref[ref := Ref.of(parent)], ref)
         for child in _dependencies(inquiry, parent):
-            if Ref.of(child) not in found:
+            if Ref.of(child) not in paths_by_ref:
                 # A Service leads to a pod through the pod's owners.
                 owners = inquiry.owners(child) if isinstance(parent, Service) else ()
-                found[Ref.of(child)] = (*path, *owners)
+                paths_by_ref[Ref.of(child)] = (*path, *owners)
                 stack.append(child)
-    return found
+    return paths_by_ref
 
 
 def _dependencies(inquiry: Inquiry, obj: Any) -> Iterable[Any]:

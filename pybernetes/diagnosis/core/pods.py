@@ -145,8 +145,8 @@ def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
 
 def _reasons(message: str) -> str:
     """Return the scheduler's reasons without its counts, which change from pod to pod."""
-    found = _NO_NODES.match(message)
-    return ", ".join(sorted(_COUNT.sub("", found[1]).split(", "))) if found else message.rstrip(".")
+    match = _NO_NODES.match(message)
+    return ", ".join(sorted(_COUNT.sub("", match[1]).split(", "))) if match else message.rstrip(".")
 
 
 def _shrinking(inquiry: Inquiry) -> set[Ref]:
@@ -181,8 +181,8 @@ def _starting(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
         if not item.status.started
     )
     is_stuck = is_late and pod.status.phase != "Running" and not has_deadline
-    if (is_stuck or inquiry.is_explaining) and (found := _awaited(inquiry, pod)):
-        yield found._replace(reason="StuckStarting", unless=None) if is_stuck else found
+    if (is_stuck or inquiry.is_explaining) and (awaited := _awaited(inquiry, pod)):
+        yield awaited._replace(reason="StuckStarting", unless=None) if is_stuck else awaited
 
 
 def _awaited(inquiry: Inquiry, pod: Pod) -> Cause | None:

@@ -54,11 +54,11 @@ def _unbound(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """
     ref = Ref.of(service)
     routes = inquiry.snapshot.routes.get(f"{ref.namespace}/{ref.name}", ())
-    served = {each.port_name for each in routes if not each.error}
+    routed_ports = {each.port_name for each in routes if not each.error}
     for route in (each for each in routes if each.error):
         advice = "Free that port, or choose another"
         if route.error == _NOT_PERMITTED:
-            is_expected = not service.spec.selector or route.port_name in served
+            is_expected = not service.spec.selector or route.port_name in routed_ports
             if is_expected and not inquiry.is_explaining:
                 continue
             advice = "Use root or `pybernetes up --full`, or choose a port from 1024"
@@ -75,8 +75,8 @@ def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
     if not template_selector and (pod_name := selector.get(_POD_LABELS[0])):
         owner = inquiry.snapshot.get(StatefulSet, namespace, pod_name.rpartition("-")[0])
         return [owner] if owner else []
-    found = inquiry.snapshot.workloads_for(namespace, template_selector)
-    return [each for each in found if not inquiry.owners(each)]
+    workloads = inquiry.snapshot.workloads_for(namespace, template_selector)
+    return [each for each in workloads if not inquiry.owners(each)]
 
 
 def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
@@ -115,14 +115,14 @@ def _nearest(inquiry: Inquiry, service: Service) -> tuple[Ref, dict[str, str]] |
             if not inquiry.owners(each)
         )
 
-    best, found = SIMILARITY_MIN * len(selector), None
+    best, nearest = SIMILARITY_MIN * len(selector), None
     for ref, candidate_labels in inquiry.once(("labels", namespace), candidates):
         pairs = [_nearest_label(key, value, candidate_labels) for key, value in selector.items()]
         # A label that the candidate lacks altogether counts as half a match.
         score = sum(pair[0] if pair[1] else 0.5 for pair in pairs)
         if score > best:
-            best, found = score, (ref, {key: candidate_labels[key] for _, key in pairs if key})
-    return found
+            best, nearest = score, (ref, {key: candidate_labels[key] for _, key in pairs if key})
+    return nearest
 
 
 def _nearest_label(key: str, value: str, candidate_labels: Mapping[str, str]) -> tuple[float, str]:

@@ -168,8 +168,10 @@ class Snapshot:
         owner = controller_reference(obj)
         if owner is None or (kind := BY_KIND.get((owner.api_version, owner.kind))) is None:
             return None
-        found = self.get(kind, obj.metadata.namespace, owner.name)
-        return found if found is not None and found.metadata.uid == owner.uid else None
+        controller = self.get(kind, obj.metadata.namespace, owner.name)
+        return (
+            controller if controller is not None and controller.metadata.uid == owner.uid else None
+        )
 
     def pods_on(self, node: str) -> Collection[Pod]:
         """Return the pods that are bound to a node."""
@@ -195,8 +197,10 @@ class Snapshot:
     def workloads_for(self, namespace: str, selector: Mapping[str, str]) -> Iterator[Any]:
         """Yield the workloads whose pod template has all these labels."""
         required = selector.items()
-        found = self._smallest_group("template", namespace, selector)
-        return (each for each in found if required <= template_of(each).metadata.labels.items())
+        candidates = self._smallest_group("template", namespace, selector)
+        return (
+            each for each in candidates if required <= template_of(each).metadata.labels.items()
+        )
 
     def services_of(self, namespace: str, labels: Mapping[str, str]) -> Iterator[Service]:
         """Yield the Services that select pods with these labels."""
@@ -291,27 +295,27 @@ def _key(obj: Object) -> tuple[type[Any], str, str]:
 def _indexes_of(obj: Object) -> Iterable[Hashable]:
     meta = obj.metadata
     namespace = meta.namespace
-    found: list[Hashable] = [type(obj), (type(obj), namespace)]
-    found += [("owner", each.uid) for each in meta.owner_references]
+    index_keys: list[Hashable] = [type(obj), (type(obj), namespace)]
+    index_keys += [("owner", each.uid) for each in meta.owner_references]
     if meta.deletion_timestamp is not None:
-        found.append("terminating")
+        index_keys.append("terminating")
     if isinstance(obj, Pod):
-        found.append(("node", obj.spec.node_name))
-        found += [("label", namespace, key, value) for key, value in meta.labels.items()]
-        found += [("claim", namespace, each) for each in claims_of(obj)]
+        index_keys.append(("node", obj.spec.node_name))
+        index_keys += [("label", namespace, key, value) for key, value in meta.labels.items()]
+        index_keys += [("claim", namespace, each) for each in claims_of(obj)]
         if not is_plainly_healthy(obj):
-            found.append("suspect")
+            index_keys.append("suspect")
     elif isinstance(obj, Service) and obj.spec.selector:
-        found.append(("selector", namespace, *min(obj.spec.selector.items())))
+        index_keys.append(("selector", namespace, *min(obj.spec.selector.items())))
     elif isinstance(obj, Event):
         involved = obj.involved_object
-        found.append(("events", involved.kind, involved.namespace, involved.name))
+        index_keys.append(("events", involved.kind, involved.namespace, involved.name))
         if involved.kind == "Pod" and "Liveness probe failed" in obj.message:
-            found.append("liveness")
+            index_keys.append("liveness")
     elif isinstance(obj, Ingress):
-        found += [("backend", namespace, each.name) for each in backends_of(obj)]
+        index_keys += [("backend", namespace, each.name) for each in backends_of(obj)]
     elif isinstance(obj, WORKLOADS):
-        found += [
+        index_keys += [
             ("template", namespace, *label) for label in template_of(obj).metadata.labels.items()
         ]
-    return found
+    return index_keys

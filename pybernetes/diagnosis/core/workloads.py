@@ -126,14 +126,14 @@ def _rejected_pods(inquiry: Inquiry, owner: Object) -> Iterator[Cause]:
     """Yield the pods that their nodes have just rejected or evicted."""
 
     def by_owner() -> dict[str, list[Pod]]:
-        found: dict[str, list[Pod]] = {}
+        pods_by_group: dict[str, list[Pod]] = {}
         for pod in inquiry.snapshot.suspect_pods():
             if pod.status.phase == "Failed" and pod.metadata.deletion_timestamp is None:
                 ended = max(created(pod), last_transition(condition(pod, "Ready")))
                 if inquiry.now < ended + FAILED_POD_LIFETIME:
                     for each in pod.metadata.owner_references:
-                        found.setdefault(each.uid, []).append(pod)
-        return found
+                        pods_by_group.setdefault(each.uid, []).append(pod)
+        return pods_by_group
 
     for pod in inquiry.once("failed pods", by_owner).get(owner.metadata.uid, ()):
         step = f"Fix the cause, or the next pod may fail too: {kubectl('describe', Ref.of(pod))}"

@@ -107,8 +107,8 @@ class Writer:
             raise ClusterError(f"cannot back up {name}: it is over {FILE_BYTES_MAX >> 20} MiB")
         info = tarfile.TarInfo(name)
         info.size, info.mode, info.mtime = len(content), 0o600, self._time_s
-        for piece in (info.tobuf(tarfile.USTAR_FORMAT), content, bytes(-info.size % BLOCK_BYTES)):
-            self._gzip.write(piece)
+        for chunk in (info.tobuf(tarfile.USTAR_FORMAT), content, bytes(-info.size % BLOCK_BYTES)):
+            self._gzip.write(chunk)
         self._sums.append(_sum(name, content))
 
 
@@ -135,8 +135,8 @@ def _read(file: IO[bytes], name: str, *, keeps_keys: bool) -> Backup:
             )
         if not start.startswith(GZIP_MAGIC):  # some browsers decompress what they download
             return _parse(_files(file), keeps_keys=keeps_keys)
-        with gzip.GzipFile("", "rb", fileobj=file) as plain:
-            return _parse(_files(plain), keeps_keys=keeps_keys)
+        with gzip.GzipFile("", "rb", fileobj=file) as decompressed:
+            return _parse(_files(decompressed), keeps_keys=keeps_keys)
     except _Invalid as error:
         raise ClusterError(f"{name}: {error}") from None
     except EOFError:
@@ -217,10 +217,10 @@ def _parse(files: Iterator[tuple[str, bytes]], *, keeps_keys: bool) -> Backup:
 
 
 def _manifest(content: bytes) -> Manifest:
-    found = _decode(MANIFEST, content, _Version)
-    if found.format != FORMAT:
+    version = _decode(MANIFEST, content, _Version)
+    if version.format != FORMAT:
         raise _Invalid(
-            f"the archive has format {found.format}, from pybernetes {found.version!r}; this"
+            f"the archive has format {version.format}, from pybernetes {version.version!r}; this"
             f" version reads format {FORMAT}: upgrade pybernetes"
         )
     manifest = _decode(MANIFEST, content, Manifest)
@@ -250,9 +250,9 @@ def _decode(name: str, content: bytes, kind: type[T]) -> T:
         raise _Invalid(f"the archive is damaged: {name}: {error}") from None
 
 
-def _expect(name: str, wanted: str) -> None:
-    if name != wanted:
-        raise _Invalid(f"the archive has {name!r} where {wanted} should be")
+def _expect(name: str, expected: str) -> None:
+    if name != expected:
+        raise _Invalid(f"the archive has {name!r} where {expected} should be")
 
 
 def _page_name(number: int) -> str:

@@ -60,7 +60,9 @@ def encode(spec: ClusterSpec, shared: Shared) -> bytes:
 
 def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared, Machines]:
     """Return the content, with the spec placed in `data_dir`. Raises ClusterError."""
-    types: dict[str, Any] = {it.name: it.type for it in fields(ClusterSpec) if it.name not in LOCAL}
+    types: dict[str, Any] = {
+        field.name: field.type for field in fields(ClusterSpec) if field.name not in LOCAL
+    }
 
     def checked(values: dict[str, Any]) -> dict[str, Any]:
         if unknown := sorted(values.keys() - types.keys()):
@@ -68,19 +70,19 @@ def decode(content: bytes, data_dir: Path) -> tuple[ClusterSpec, Shared, Machine
         return {name: msgspec.convert(value, types[name]) for name, value in values.items()}
 
     try:
-        found = msgspec.json.decode(content, type=_Content)
-        spec = ClusterSpec(data_dir, **{**checked(found.spec), **checked(found.settings)})
-        for each in core.present(found.machines).values():
+        decoded = msgspec.json.decode(content, type=_Content)
+        spec = ClusterSpec(data_dir, **{**checked(decoded.spec), **checked(decoded.settings)})
+        for each in core.present(decoded.machines).values():
             core.check_report(each.report, is_control_plane=each.is_control_plane)
     except (msgspec.DecodeError, UnicodeError, RecursionError, BadRequest) as error:
         raise ClusterError(f"the archive's settings are invalid: {error}") from None
-    shared = Shared(found.settings, found.environment, found.files)
+    shared = Shared(decoded.settings, decoded.environment, decoded.files)
     control_plane_files.check(shared)
-    if any("=" in name or "\0" in name + value for name, value in found.environment.items()):
+    if any("=" in name or "\0" in name + value for name, value in decoded.environment.items()):
         raise ClusterError("the archive's settings are invalid: not an environment variable")
     if missing := _missing(shared):
         raise ClusterError(f"the archive lacks {missing[0]}")
-    return spec, shared, found.machines
+    return spec, shared, decoded.machines
 
 
 def _missing(shared: Shared) -> list[str]:

@@ -75,11 +75,11 @@ class Connection:
 
     async def time_to_live(self, ids: Iterable[int]) -> Leases:
         """Return the seconds that leases have left; 0 for those that have expired."""
-        found = {}
+        ttls = {}
         for id in ids:
             request = pb.LeaseTimeToLiveRequest(ID=id)
-            found[id] = max(0, (await self._leases.LeaseTimeToLive(request, timeout=CALL_S)).TTL)
-        return found
+            ttls[id] = max(0, (await self._leases.LeaseTimeToLive(request, timeout=CALL_S)).TTL)
+        return ttls
 
     async def count(self, keys: tuple[bytes, bytes]) -> int:
         """Return the number of keys in a range."""
@@ -142,12 +142,12 @@ async def connect(servers: Servers) -> AsyncIterator[Connection]:
         async with dial(address, servers.tls, keepalive=False) as channel:
             try:
                 request = pb.RangeRequest(key=REGISTRY[0])
-                found = await pb_grpc.KVStub(channel).Range(request, timeout=PROBE_S)
+                response = await pb_grpc.KVStub(channel).Range(request, timeout=PROBE_S)
             except grpc.RpcError as error:
                 failures.append(f"{address}: {error.details()}")
                 continue
             try:
-                yield Connection(channel, found.header.revision)
+                yield Connection(channel, response.header.revision)
             except grpc.RpcError as error:
                 raise ClusterError(f"the store at {address}: {error.details()}") from None
             return

@@ -34,9 +34,9 @@ class History:
 def read(spec: ClusterSpec) -> History:
     """Return the history; an empty one if the file is missing or damaged."""
     try:
-        found = json.loads((spec.data_dir / FILE).read_bytes())
+        content = json.loads((spec.data_dir / FILE).read_bytes())
         types: Any = {each.name: type(each.default) for each in fields(History)}
-        history = History(**{k: v for k, v in found.items() if type(v) is types.get(k)})
+        history = History(**{k: v for k, v in content.items() if type(v) is types.get(k)})
         if history.scheduled_time:
             timestamps.parse(history.scheduled_time)
     except (FileNotFoundError, ValueError, AttributeError):

@@ -42,10 +42,10 @@ def write(data_dir: Path, progress: Progress) -> None:
 
 def refuse_half_restored(data_dir: Path) -> None:
     """Raise ClusterError if a restore has changed the data directory and not finished."""
-    found = read(data_dir)
-    if found is not None and found.is_replacing:
-        command = "recover" if found.is_recovery else f"restore {shlex.quote(found.archive)}"
-        command += " --copy" * found.is_copy
+    progress = read(data_dir)
+    if progress is not None and progress.is_replacing:
+        command = "recover" if progress.is_recovery else f"restore {shlex.quote(progress.archive)}"
+        command += " --copy" * progress.is_copy
         raise ClusterError(
             f"{data_dir}: a restore is running or was interrupted; run `pybernetes {command}`"
             " again, with the same flags"

@@ -72,9 +72,9 @@ def _refuse_quorum(spec: ClusterSpec) -> None:
     if etcd.has_quorum(stores.servers(spec)):
         raise ClusterError("the store has a quorum: there is nothing to recover")
     restored = {spec.fenced_by: "the restored machine"} if spec.fenced_by else {}
-    if found := peers.with_quorum(spec, {**restored, **_other_servers(spec)}):
+    if quorate_servers := peers.with_quorum(spec, {**restored, **_other_servers(spec)}):
         raise ClusterError(
-            f"the store has a quorum without this machine, at {peers.describe(found)}: there is"
+            f"the store has a quorum without this machine, at {peers.describe(quorate_servers)}: there is"
             " nothing to recover; see `pybernetes status` here and there"
         )
 
@@ -83,11 +83,11 @@ def _other_servers(spec: ClusterSpec) -> dict[str, str]:
     return peers.servers(spec, roster.saved_copy(spec))
 
 
-def _summary(spec: ClusterSpec, found: Replayed) -> str:
-    written = timestamps.format(datetime.fromtimestamp(found.written_s, UTC))
+def _summary(spec: ClusterSpec, replayed: Replayed) -> str:
+    written = timestamps.format(datetime.fromtimestamp(replayed.written_s, UTC))
     dropped = peers.describe(_other_servers(spec)) or "none on other machines"
     return (
-        f"This machine's store data ends at revision {found.state.mvcc.revision}, last written"
+        f"This machine's store data ends at revision {replayed.state.mvcc.revision}, last written"
         f" {written}.\nMembers that are dropped: {dropped}.\nWrites that only other members"
         " received are lost. Writes that were never acknowledged may take effect."
     )

@@ -79,11 +79,11 @@ def write_store(spec: ClusterSpec, backup: Backup) -> None:
     state = backups.state_of(keys, backup.leases, revision)
     token = secrets.token_hex(8)  # a new cluster ID, so that former members cannot take part
     for each in members:
-        wanted = backups.Restore(
+        restore_options = backups.Restore(
             name=each.name, members=each.peers, data_dir=each.directory, is_tls=True
         )
         try:
-            asyncio.run(backups.write_member(state, wanted, token))
+            asyncio.run(backups.write_member(state, restore_options, token))
         except DiskFailed as error:
             raise ClusterError(f"{error}; make room and run the command again") from None
 

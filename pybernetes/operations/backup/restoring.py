@@ -150,9 +150,9 @@ def _refuse_running(spec: ClusterSpec) -> None:
 
 
 def _refuse_responding(others: Mapping[str, str]) -> None:
-    if found := peers.responding(others):
+    if live_servers := peers.responding(others):
         raise ClusterError(
-            f"control-plane machines of this cluster still respond: {peers.describe(found)}."
+            f"control-plane machines of this cluster still respond: {peers.describe(live_servers)}."
             " Nothing was changed. Add one of:\n"
             "  --copy     for a drill: an independent copy, which never contacts them\n"
             "  --replace  to stop their control planes, and put the backup in the cluster's place"

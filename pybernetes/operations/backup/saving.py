@@ -59,17 +59,17 @@ def save(spec: ClusterSpec, target: Destination, name: str, state: State | None 
 
 def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
     """Return the state of this machine's member with the most recent log. Raises ClusterError."""
-    found, problems = [], []
+    replicas, problems = [], []
     for member in stores.members(spec):
         try:
-            found.append(replay(member.directory, member.name))
+            replicas.append(replay(member.directory, member.name))
         except WrongDirectory as error:
             problems.append(str(error))
-    if not found:
+    if not replicas:
         raise ClusterError("\n".join([*problems, f"See {store_data.GUIDE}."]))
     for problem in problems if warns else ():
         print(f"Warning: a store member is left out: {problem}")
-    return max(found, key=lambda each: (each.term, each.index))
+    return max(replicas, key=lambda each: (each.term, each.index))
 
 
 class _Content:
@@ -126,8 +126,10 @@ async def _copy_live(spec: ClusterSpec, content: _Content) -> None:
 
 def _copy_state(state: State, content: _Content) -> None:
     keys = (
-        KeyValue(key=it.key, value=it.value, mod_revision=it.mod_revision, lease=it.lease)
-        for it in state.mvcc.live_records(*etcd.ALL_KEYS)
+        KeyValue(
+            key=record.key, value=record.value, mod_revision=record.mod_revision, lease=record.lease
+        )
+        for record in state.mvcc.live_records(*etcd.ALL_KEYS)
     )
     with content.at(state.mvcc.revision) as writer:
         for page in _pages(keys):

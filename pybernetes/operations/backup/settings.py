@@ -25,17 +25,17 @@ AWS_FILES = {
 """Saved as absolute paths: after a reboot, $HOME and the working directory may differ."""
 
 
-def check(spec: ClusterSpec, given: Collection[str]) -> None:
+def check(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
     """Raise ClusterError if scheduled backups cannot work.
 
-    The destination is probed only if --backup-to is `given`: a cluster must be able to start while
+    The destination is probed only if --backup-to is `explicit_fields`: a cluster must be able to start while
     it is unreachable.
     """
-    if not spec.backup_to and "backup_to" not in given:
+    if not spec.backup_to and "backup_to" not in explicit_fields:
         raise ClusterError("--backup-interval and --backup-keep need --backup-to")
     if spec.backup_to.startswith(S3) and find_spec("boto3") is None:
         raise ClusterError(f"--backup-to: {MISSING_EXTRA}; --backup-to '' ends the schedule")
-    if "backup_to" in given and spec.backup_to:
+    if "backup_to" in explicit_fields and spec.backup_to:
         if Path(spec.backup_to).is_relative_to(spec.data_dir):
             raise ClusterError(
                 f"--backup-to: Invalid value: {spec.backup_to}: must be outside the data directory,"

@@ -35,21 +35,21 @@ OTHER_MACHINE_KEYS = (
 
 
 def restored_spec(
-    original: ClusterSpec, old: ClusterSpec | None, given: Mapping[str, Any]
+    original: ClusterSpec, old: ClusterSpec | None, overrides: Mapping[str, Any]
 ) -> ClusterSpec:
     """Return the backup's spec, changed by that of the stopped cluster and then by flags."""
-    stores = 0 if given.get("etcd_servers") else (old and old.stores) or original.stores or 1
+    stores = 0 if overrides.get("etcd_servers") else (old and old.stores) or original.stores or 1
     spec = replace(original, backup_to="", provider_id="", etcd_servers="", stores=stores)
     if old is not None:
         spec = replace(spec, **{name: getattr(old, name) for name in MACHINE_FIELDS})
         # the cluster became multi-machine after the backup
         if old.machine and not original.machine:
             spec = replace(spec, machine=old.machine, images=old.images, cluster_id=old.cluster_id)
-    if "machine" in given and not spec.machine:
+    if "machine" in overrides and not spec.machine:
         raise ClusterError("--machine-name: the backup is of a single-machine cluster")
     if spec.machine and stores:
         spec = replace(spec, stores=1)
-    return replace(spec, **given)
+    return replace(spec, **overrides)
 
 
 def only_machine(original: ClusterSpec) -> Machine:
@@ -100,11 +100,13 @@ def new_epoch(spec: ClusterSpec, specs: Iterable[ClusterSpec], now_s: float) -> 
 def restored_keys(keys: Iterable[KeyValue], spec: ClusterSpec, *, is_copy: bool) -> list[KeyValue]:
     """Return the keys that a restored cluster starts with. A copy omits the other machines."""
     dropped = OLD_SERVER_KEYS + OTHER_MACHINE_KEYS * is_copy
-    own = {NODES + spec.node_name(number).encode() for number in range(1, spec.nodes + 1)}
+    local_node_keys = {
+        NODES + spec.node_name(number).encode() for number in range(1, spec.nodes + 1)
+    }
     forgets_nodes = is_copy and not spec.has_simulated
     return [
         each
         for each in keys
         if not (each.key + b"\0").startswith(dropped)
-        and not (forgets_nodes and each.key.startswith(NODES) and each.key not in own)
+        and not (forgets_nodes and each.key.startswith(NODES) and each.key not in local_node_keys)
     ]

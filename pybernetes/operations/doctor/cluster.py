@@ -28,14 +28,17 @@ LIST_POLICIES: Final = "kubectl get networkpolicy -n kube-system"
 
 
 def checks(
-    spec: ClusterSpec, found: control.Status, outside: tuple[str, int] | None, host_fix: str
+    spec: ClusterSpec,
+    cluster_status: control.Status,
+    outside: tuple[str, int] | None,
+    host_fix: str,
 ) -> Iterator[Check]:
     """Yield the checks. `host_fix` is for a firewall or route that blocks pods, if there is one."""
-    supervisor = found["supervisor"]
+    supervisor = cluster_status["supervisor"]
     if problem := status.PROBLEMS.get(supervisor["state"]):
         severity = WARNING if supervisor["state"] == "outdated" else ERROR
         yield Check("cluster", severity, problem.format(pid=supervisor["pid"]), "pybernetes up")
-    elif missing := control.unready(spec, found):
+    elif missing := control.unready(spec, cluster_status):
         yield Check("cluster", ERROR, f"waiting for {', '.join(missing)}", SHOW_STATUS)
         return
     else:

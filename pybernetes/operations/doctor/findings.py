@@ -53,8 +53,8 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
     if not spec.privileged and _USER_ERROR.search(log):
         from pybernetes.cluster.host_isolation import subordinate_id_restriction
 
-        if found := subordinate_id_restriction():
-            cause, step = f"On the host, {found.cause}.", found.fix
+        if restriction := subordinate_id_restriction():
+            cause, step = f"On the host, {restriction.cause}.", restriction.fix
     elif not spec.privileged and not spec.has_rootless_network and _NETWORK_ERROR.search(log):
         cause = f"Without --full, {NO_DNS}."
     elif spec.images == "auto" and finding.wants_log and _FILE_ERROR.search(log):

@@ -36,8 +36,8 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
 
 
 def _firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:
-    if running and (found := host_network.firewall_restrictions(running)):
-        return [Check("firewall", ERROR, *each) for each in found]
+    if running and (restrictions := host_network.firewall_restrictions(running)):
+        return [Check("firewall", ERROR, *each) for each in restrictions]
     if not (names := ", ".join(host_network.firewalls())):
         return [Check("firewall", OK, "none found")]
     if not is_bridged:
@@ -48,8 +48,12 @@ def _firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:
 
 def _routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Check]:
     if spec:
-        found = [Check("routes", ERROR, *each) for each in host_network.route_restrictions(spec)]
-        return found or [Check("routes", OK, f"pods {spec.pod_cidr}, Services {spec.service_cidr}")]
+        route_checks = [
+            Check("routes", ERROR, *each) for each in host_network.route_restrictions(spec)
+        ]
+        return route_checks or [
+            Check("routes", OK, f"pods {spec.pod_cidr}, Services {spec.service_cidr}")
+        ]
     try:
         pods, services = host_network.free_cidrs(privileged=is_privileged)
     except ClusterError as error:

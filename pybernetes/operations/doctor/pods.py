@@ -126,8 +126,8 @@ class _ProbeRun:
         pod = await self._wait(Pod, f"app={name}", is_decided)
         if pod and (pod.status.phase == phase or _message(pod).startswith("{")):
             return pod
-        found = await report.of_object(self._connection, {}, Pod.resource, name, NAMESPACE)
-        for finding in found.findings:
+        diagnosis = await report.of_object(self._connection, {}, Pod.resource, name, NAMESPACE)
+        for finding in diagnosis.findings:
             details = " ".join([finding.summary, *finding.evidence, *finding.log])
             raise PodError(details, "pybernetes why" if name in finding.next else finding.next)
         raise PodError(f"a pod did not start within {TIMEOUT_S} s", "pybernetes status --verbose")

@@ -34,29 +34,29 @@ def _checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> Iterat
     from .. import status
     from . import host
 
-    found = status.observe(spec) if spec else None
-    if outside and not found:
+    cluster_status = status.observe(spec) if spec else None
+    if outside and not cluster_status:
         raise ClusterError("--outside needs a running cluster; start one with `pybernetes up`")
-    on_host = [_runtime(spec), *host.checks(spec, is_up=found is not None)]
+    on_host = [_runtime(spec), *host.checks(spec, is_up=cluster_status is not None)]
     yield from on_host
-    if spec and found:
+    if spec and cluster_status:
         from . import cluster
 
         fixes = (each.fix for each in on_host if each.name in ("firewall", "routes"))
-        yield from cluster.checks(spec, found, outside, next(filter(None, fixes), ""))
+        yield from cluster.checks(spec, cluster_status, outside, next(filter(None, fixes), ""))
     else:
         yield Check("cluster", OK, "none is running, so no pod was tested")
 
 
 def _runtime(spec: ClusterSpec | None) -> Check:
-    wanted = spec.runtime if spec else "auto"
-    if wanted not in ("auto", "docker"):
-        return Check("runtime", OK, f"{wanted}: the cluster was started with it")
-    recorded = recorded_runtime(spec.image_store) if spec and wanted == "auto" else None
+    requested_runtime = spec.runtime if spec else "auto"
+    if requested_runtime not in ("auto", "docker"):
+        return Check("runtime", OK, f"{requested_runtime}: the cluster was started with it")
+    recorded = recorded_runtime(spec.image_store) if spec and requested_runtime == "auto" else None
     if recorded and recorded.runtime != "docker":
         return Check("runtime", OK, f"{recorded.runtime}: {recorded.reason}")
     now = asyncio.run(detect_runtime())
-    if (recorded or wanted == "docker") and now.runtime != "docker":
+    if (recorded or requested_runtime == "docker") and now.runtime != "docker":
         return Check("runtime", ERROR, f"the cluster uses Docker, but {now.reason}", now.fix)
     return Check("runtime", OK, f"{now.runtime}: {now.reason}")
 

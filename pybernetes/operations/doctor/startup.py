@@ -15,9 +15,12 @@ def notes(spec: ClusterSpec) -> Iterator[str]:
         yield f"Runtime: {choice.runtime} ({choice.reason})"
     if note := rootless.note(spec):
         yield note
-    found = [*host_network.firewall_restrictions(spec), *host_network.route_restrictions(spec)]
+    restrictions = [
+        *host_network.firewall_restrictions(spec),
+        *host_network.route_restrictions(spec),
+    ]
     if not spec.privileged and spec.images == "always":
         from pybernetes.cluster.host_isolation import subordinate_id_restriction
 
-        found += filter(None, [subordinate_id_restriction()])
-    yield from (f"Warning: {each}" for each in found)
+        restrictions += filter(None, [subordinate_id_restriction()])
+    yield from (f"Warning: {each}" for each in restrictions)

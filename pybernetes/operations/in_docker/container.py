@@ -62,16 +62,18 @@ class Container:
     def is_running(self) -> bool:
         """Return whether the container runs."""
         return bool(
-            shutil.which("docker") and (found := self.inspect()) and found["State"]["Running"]
+            shutil.which("docker")
+            and (inspection := self.inspect())
+            and inspection["State"]["Running"]
         )
 
     def replace(self, image_name: str) -> None:
         """Create the container, unless it exists and has this image. The volume is kept."""
-        found = self.inspect()
-        if found is not None:
-            if found["Config"]["Image"] == image_name:
+        inspection = self.inspect()
+        if inspection is not None:
+            if inspection["Config"]["Image"] == image_name:
                 return
-            if found["State"]["Running"]:
+            if inspection["State"]["Running"]:
                 print("The image has changed: restarting the cluster and its pods.", flush=True)
                 self.stop()
             docker("container", "rm", self.name)
@@ -86,7 +88,7 @@ class Container:
             *(f"--env={DATA_VARIABLE}={DATA}", f"--env={tunnel.TOKEN_VARIABLE}"),
             *("--entrypoint=python3", image_name, "-m", f"{__package__}.agent"),
         )
-        image.remove_unused([found["Config"]["Image"]] if found else [])
+        image.remove_unused([inspection["Config"]["Image"]] if inspection else [])
 
     def start(self) -> None:
         """Start the container, but not yet the cluster in it. Raises ClusterError."""
@@ -98,12 +100,12 @@ class Container:
         result = engine.attempt(*arguments)
         if result.returncode != 0:
             error = result.stderr.strip().partition("\n")[0]
-            refusal = Restriction(
+            restriction = Restriction(
                 f"Docker cannot {arguments[0]} a privileged container: {error}",
                 "use an engine that allows `docker run --privileged`, or on Linux run `pybernetes"
                 " down --purge` and `pybernetes up --full`",
             )
-            raise ClusterError(str(refusal))
+            raise ClusterError(str(restriction))
 
     def stop(self) -> None:
         """Stop the container. As after a reboot, the cluster keeps its settings."""
@@ -156,16 +158,16 @@ class Container:
 
     def _variables(self) -> dict[str, str]:
         """Return the variables to pass on; copy the files that they name."""
-        found = {
+        variables = {
             name: value
             for name, value in os.environ.items()
             if name in image.PROXY_VARIABLES or name.startswith("PYBERNETES_")
         }
-        found.pop(DATA_VARIABLE, None)
+        variables.pop(DATA_VARIABLE, None)
         for name, value in launch.settings_of(os.environ).items():
             if os.path.isabs(value) and os.path.isfile(value):
-                found[name] = self.copy(value)
-        return found
+                variables[name] = self.copy(value)
+        return variables
 
     def copy(self, path: str) -> str:
         """Copy a file of the host into the volume; return its path there. Raises OSError."""

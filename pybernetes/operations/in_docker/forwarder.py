@@ -72,10 +72,10 @@ class Forwarder:
         report = json.loads(line)
         if report["files"] != self._files:
             self._copy(report["files"])
-        wanted = [*ports.fixed(self._spec), *report["ports"]]
-        for port in self._servers.keys() - wanted:
+        desired_ports = [*ports.fixed(self._spec), *report["ports"]]
+        for port in self._servers.keys() - desired_ports:
             self._servers.pop(port).close()
-        for port in wanted:
+        for port in desired_ports:
             if port not in self._servers:
                 listener = ports.listen(port, self._host_ports.get(port, port))
                 self._host_ports[port] = listener.getsockname()[1]

@@ -29,12 +29,12 @@ def is_free(port: int) -> bool:
     return False
 
 
-def choose(default: int, previous: int | None, taken: Collection[int]) -> int:
+def choose(default: int, previous: int | None, used_ports: Collection[int]) -> int:
     """Return a free port: the previous one, the default, or a later one. Raises ClusterError."""
     first = port_on_host(default)
     candidates: list[int] = [previous or default, default, *range(first, first + ALTERNATIVES)]
     for port in candidates:
-        if port not in taken and is_free(port):
+        if port not in used_ports and is_free(port):
             return port
     raise ClusterError(f"the ports from {first} to {first + ALTERNATIVES - 1} are all in use")
 
@@ -56,5 +56,7 @@ def moved(directory: Path) -> dict[int, int]:
     """Return the host's port for each port of the container that is not free on the host."""
     with suppress(FileNotFoundError, ValueError):
         forwarded = json.loads((directory / FILE).read_bytes())
-        return {int(port): it for port, it in forwarded.items() if int(port) != it}
+        return {
+            int(port): host_port for port, host_port in forwarded.items() if int(port) != host_port
+        }
     return {}

@@ -121,26 +121,30 @@ def node_names(name: str, cluster: Cluster) -> list[str]:
     """Return NAME-control-plane, NAME-worker, NAME-worker2 and so on. Raises ClusterError."""
     if not _NAME.fullmatch(name):
         raise ClusterError(f"{name!r} is not a valid cluster name: it must match {_NAME.pattern}")
-    seen: Counter[str] = Counter()
-    found = []
+    role_counts: Counter[str] = Counter()
+    names = []
     for node in cluster.nodes:
-        seen[node.role] += 1
-        found.append(f"{name}-{node.role}{seen[node.role] if seen[node.role] > 1 else ''}")
-    if len(longest := max(found, key=len)) > NODE_NAME_MAX:
+        role_counts[node.role] += 1
+        names.append(
+            f"{name}-{node.role}{role_counts[node.role] if role_counts[node.role] > 1 else ''}"
+        )
+    if len(longest := max(names, key=len)) > NODE_NAME_MAX:
         raise ClusterError(
             f"the cluster name is too long: node {longest} may have {NODE_NAME_MAX} characters"
         )
-    return found
+    return names
 
 
 def labels(node: Node) -> dict[str, str]:
     """Return the labels of a node: its role, its `labels`, and those in kubeadm patches."""
-    found = {f"node-role.kubernetes.io/{CONTROL_PLANE}": ""} if node.role == CONTROL_PLANE else {}
+    node_labels = (
+        {f"node-role.kubernetes.io/{CONTROL_PLANE}": ""} if node.role == CONTROL_PLANE else {}
+    )
     for patch in node.kubeadm_config_patches:
-        found |= _labels_in(patch)
+        node_labels |= _labels_in(patch)
     for key, value in node.labels.items():
-        found[key] = str(value).lower() if isinstance(value, bool) else str(value)
-    return found
+        node_labels[key] = str(value).lower() if isinstance(value, bool) else str(value)
+    return node_labels
 
 
 def _labels_in(patch: str) -> dict[str, str]:
@@ -157,8 +161,8 @@ def _labels_in(patch: str) -> dict[str, str]:
 
 def subnets(networking: Networking, *, is_privileged: bool) -> dict[str, str]:
     """Return the fields of ClusterSpec for the subnets that can be honoured."""
-    wanted = {"pod_cidr": networking.pod_subnet, "service_cidr": networking.service_subnet}
-    usable = {key: cidr for key, cidr in wanted.items() if re.fullmatch(r"[0-9.]+/16", cidr)}
+    requested = {"pod_cidr": networking.pod_subnet, "service_cidr": networking.service_subnet}
+    usable = {key: cidr for key, cidr in requested.items() if re.fullmatch(r"[0-9.]+/16", cidr)}
     return usable if is_privileged else {}
 
 
@@ -174,8 +178,8 @@ def warnings(cluster: Cluster, image: str, *, is_privileged: bool) -> Iterator[s
     if not image:
         images = {f"nodes[{i}].image": node.image for i, node in enumerate(cluster.nodes)}
     for field, name in images.items():
-        found = _IMAGE.fullmatch(name)
-        if name and not (found and found[1] == KUBERNETES_MINOR):
+        match = _IMAGE.fullmatch(name)
+        if name and not (match and match[1] == KUBERNETES_MINOR):
             yield f"{field} {name} is ignored: the cluster runs Kubernetes {KUBERNETES_MINOR}"
     for field, value, reason in (
         ("featureGates", cluster.feature_gates, "feature gates cannot be changed"),

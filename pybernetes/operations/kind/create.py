@@ -71,11 +71,11 @@ def _port_mappings(name: str, node: config.Node, log: Callable[[str], None]) -> 
 
 
 def start(
-    directory: Path, given: dict[str, Any], cluster: config.Cluster, timeout_s: float
+    directory: Path, overrides: dict[str, Any], cluster: config.Cluster, timeout_s: float
 ) -> ClusterSpec:
     """Start a cluster; return when its nodes and mirror pods are ready. Raises ClusterError."""
     with redirect_stdout(io.StringIO()):  # its progress names processes, not kind's nodes
-        spec = bring_up(directory, directory.name, given, timeout_s)
+        spec = bring_up(directory, directory.name, overrides, timeout_s)
     try:
         asyncio.run(asyncio.wait_for(_finish(spec, cluster), timeout_s))
     except ApiError as error:
@@ -98,7 +98,12 @@ async def _finish(spec: ClusterSpec, cluster: config.Cluster) -> None:
             await client.patch(Node, spec.node_name(number), patch)
         while True:
             pods = await client.list(Pod, NAMESPACE)
-            ready = [it for pod in pods.items for it in pod.status.container_statuses if it.ready]
+            ready = [
+                container
+                for pod in pods.items
+                for container in pod.status.container_statuses
+                if container.ready
+            ]
             if len(ready) >= len(COMPONENTS):
                 return
             version = pods.resource_version

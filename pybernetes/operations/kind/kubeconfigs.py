@@ -77,7 +77,7 @@ def read(path: Path) -> Json:
         raise ClusterError(f"{path}: not a kubeconfig: expected an object")
     for section in SECTIONS:
         entries = tree.get(section) or []
-        if not isinstance(entries, list) or not all(isinstance(it, dict) for it in entries):
+        if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
             raise ClusterError(f"{path}: {section}: expected a list of objects")
     return tree
 

@@ -104,8 +104,8 @@ def _container_status(pod: Pod, process: Mapping[str, Any], now: datetime) -> Co
 
 def _exit_code(detail: str) -> int:
     """Return the exit code in the supervisor's description of an exit."""
-    if found := re.match(r"exited with (\d+)", detail):
-        return int(found[1])
-    if found := re.match(r"killed by (SIG\w+)", detail):
-        return 128 + signal.Signals[found[1]]
+    if match := re.match(r"exited with (\d+)", detail):
+        return int(match[1])
+    if match := re.match(r"killed by (SIG\w+)", detail):
+        return 128 + signal.Signals[match[1]]
     return 128 + signal.SIGKILL if detail.startswith("hung") else 128

@@ -55,8 +55,10 @@ class KindNode:
             Claim(f"{NAMESPACE}/{node['name']}", "", port, f"{node_ip}:{to}", address, protocol)
             for address, port, to, protocol in node["port_mappings"]
         ]
-        shown = [each for each in processes(spec) if each.name in COMPONENTS]
-        self._pods = {each.name: pod_of(each, node["name"]) for each in shown if node["mirrors"]}
+        components = [each for each in processes(spec) if each.name in COMPONENTS]
+        self._pods = {
+            each.name: pod_of(each, node["name"]) for each in components if node["mirrors"]
+        }
         """The mirror pods, by process name."""
         self._processes: dict[str, Any] = {}
         self._changed = asyncio.Event()
@@ -101,17 +103,19 @@ class KindNode:
             reader, writer = await asyncio.open_unix_connection(sock=control)
             with closing(writer):
                 async for line in reader:
-                    self._processes = {it["name"]: it for it in orjson.loads(line)["processes"]}
+                    self._processes = {
+                        process["name"]: process for process in orjson.loads(line)["processes"]
+                    }
                     self._changed.set()
 
     async def _sync(self, pods: Informer[Pod], reporter: MirrorReporter) -> bool:
         """Write each status that differs; return whether all were current."""
         is_current, now = True, SystemClock().now().replace(microsecond=0)
         for name, pod in self._pods.items() if self._processes else ():
-            found = pods.get(NAMESPACE, pod.metadata.name)
-            mirror = found if found is not None and mirrors(found, pod) else None
-            wanted = status_of(mirror or pod, self._processes[name], self._node_ip, now)
-            if mirror is None or status_patch(mirror, wanted):
+            cached_pod = pods.get(NAMESPACE, pod.metadata.name)
+            mirror = cached_pod if cached_pod is not None and mirrors(cached_pod, pod) else None
+            desired_status = status_of(mirror or pod, self._processes[name], self._node_ip, now)
+            if mirror is None or status_patch(mirror, desired_status):
                 is_current = False
-                await reporter.write_status(pod, wanted)
+                await reporter.write_status(pod, desired_status)
         return is_current

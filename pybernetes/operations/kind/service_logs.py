@@ -47,6 +47,6 @@ class _Reader:
 
     def _rest(self) -> Iterator[LogLine]:
         for text in self._file:
-            if found := _TIME.match(text):
-                self._time = found[1].decode()
+            if match := _TIME.match(text):
+                self._time = match[1].decode()
             yield LogLine(self._time, "stderr", text)

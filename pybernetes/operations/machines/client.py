@@ -75,7 +75,7 @@ def all_servers(spec: ClusterSpec) -> str:
 
 def report(spec: ClusterSpec) -> pb.Report:
     """Return this machine's status report."""
-    found = pb.Report(
+    machine_report = pb.Report(
         address=spec.api_address,
         version=pybernetes.__version__,
         certificates_expire=renewal.expiry(spec)["expires"],
@@ -83,9 +83,9 @@ def report(spec: ClusterSpec) -> pb.Report:
         rotation=rotation_state.installed(spec),
     )
     if not spec.worker:
-        found.api_port, found.port = spec.api_port, spec.ports["machine"]
-        found.peer_port = spec.ports["store-1-peer"] if spec.stores else 0
-    return found
+        machine_report.api_port, machine_report.port = spec.api_port, spec.ports["machine"]
+        machine_report.peer_port = spec.ports["store-1-peer"] if spec.stores else 0
+    return machine_report
 
 
 def certificates(spec: ClusterSpec) -> dict[str, bytes]:

@@ -82,27 +82,27 @@ def id_of(secret: str) -> str:
 
 def present(machines: Machines) -> dict[str, Machine]:
     """Return the machines that have not been removed, by ID, sorted by name."""
-    found = ((id, each) for id, each in machines.items() if each.state != REMOVED)
-    return dict(sorted(found, key=lambda item: item[1].name))
+    remaining = ((id, each) for id, each in machines.items() if each.state != REMOVED)
+    return dict(sorted(remaining, key=lambda item: item[1].name))
 
 
-def register(machines: Machines, id: str, own: Machine) -> Changes:
+def register(machines: Machines, id: str, local_machine: Machine) -> Changes:
     """Return the changes when a control-plane machine starts.
 
     It adds itself if it is the first or its record was lost. After a restore it is the only one
     of its epoch: the others must rejoin, or are removed if it has their name or address.
     """
-    is_recorded = id in machines and machines[id].epoch >= own.epoch
-    if is_recorded or any(each.epoch > own.epoch for each in machines.values()):
+    is_recorded = id in machines and machines[id].epoch >= local_machine.epoch
+    if is_recorded or any(each.epoch > local_machine.epoch for each in machines.values()):
         return {}
-    changes = {id: own}
+    changes = {id: local_machine}
     for other, each in present(machines).items():
-        if other == id or each.epoch >= own.epoch:
+        if other == id or each.epoch >= local_machine.epoch:
             continue
-        is_same_address = each.report.address == own.report.address
+        is_same_address = each.report.address == local_machine.report.address
         is_server = each.is_control_plane and not is_same_address
         unfenced = f"{each.report.address}:{each.report.port}" if is_server else ""
-        if is_same_address or each.name == own.name:
+        if is_same_address or each.name == local_machine.name:
             changes[other] = Machine(name=each.name, state=REMOVED, unfenced=unfenced)
         elif is_server:
             changes[other] = replace(each, state=MUST_REJOIN, unfenced=unfenced)
@@ -111,7 +111,11 @@ def register(machines: Machines, id: str, own: Machine) -> Changes:
 
 def fenced(machines: Machines, reached: Container[str]) -> Changes:
     """Return the changes after the machines at some addresses have learned of this epoch."""
-    return {id: replace(it, unfenced="") for id, it in machines.items() if it.unfenced in reached}
+    return {
+        id: replace(machine, unfenced="")
+        for id, machine in machines.items()
+        if machine.unfenced in reached
+    }
 
 
 def servers(machines: Machines) -> list[Machine]:
@@ -163,8 +167,8 @@ def admit(
             f"the cluster already has a Node named {requested.name}; delete it if this machine"
             " replaces it, or use another --machine-name"
         )
-    taken = [subnet for name, subnet in nodes.items() if name != requested.name]
-    subnet = free_subnet(requested.subnet, others, taken)
+    used_subnets = [subnet for name, subnet in nodes.items() if name != requested.name]
+    subnet = free_subnet(requested.subnet, others, used_subnets)
     return replace(requested, state=JOINING, subnet=subnet)
 
 
@@ -210,10 +214,10 @@ def reported(machines: Machines, id: str, report: Report) -> Changes:
     return {} if changed == machine else {id: changed}
 
 
-def free_subnet(preferred: int, others: Iterable[Machine], taken: Iterable[int] = ()) -> int:
+def free_subnet(preferred: int, others: Iterable[Machine], used_subnets: Iterable[int] = ()) -> int:
     """Return a subnet for a machine. Higher ones are for nodes with a bootstrap kubeconfig."""
     used = (each.subnet + i for each in others for i in range(each.nodes))
-    free = set(range(1, NODES_MAX + 1)).difference(used, taken)
+    free = set(range(1, NODES_MAX + 1)).difference(used, used_subnets)
     if not free:
         raise Forbidden(f"the cluster is full: it can have {NODES_MAX} machines")
     return preferred if preferred in free else min(free)

@@ -75,10 +75,10 @@ class Fence:
             if reply.epoch.number == self._spec.epoch:
                 reached.add(server)
 
-        gone = set(removed)
+        removed_ids = set(removed)
         async with asyncio.TaskGroup() as tasks:
-            for server in {*servers, *gone} - {local.own_server(self._spec)}:
-                tasks.create_task(call(server, is_removed=server in gone))
+            for server in {*servers, *removed_ids} - {local.own_server(self._spec)}:
+                tasks.create_task(call(server, is_removed=server in removed_ids))
         return reached
 
     def _learn(self, epoch: pb.Epoch, *, is_removed: bool) -> None:

@@ -53,8 +53,8 @@ class JoinOptions:
         return f"{self.host}:{self.port}"
 
 
-def join(spec: ClusterSpec, options: JoinOptions, given: frozenset[str]) -> None:
-    """Register, and save the files that `up` needs. The fields in `given` override the cluster's.
+def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str]) -> None:
+    """Register, and save the files that `up` needs. The fields in `explicit_fields` override the cluster's.
 
     Raises ClusterError, OSError.
     """
@@ -71,7 +71,7 @@ def join(spec: ClusterSpec, options: JoinOptions, given: frozenset[str]) -> None
             ca = Path(scratch, calls.CA)
             ca.write_bytes(pinned)
         try:
-            asyncio.run(_join(spec, options, given, _tls(spec, options, ca), cluster_id))
+            asyncio.run(_join(spec, options, explicit_fields, _tls(spec, options, ca), cluster_id))
         except ApiError as error:
             raise ClusterError(f"{target}: {error.message}") from error
 
@@ -123,7 +123,7 @@ def _pinned_ca(options: JoinOptions, token: Token) -> bytes:
 async def _join(
     spec: ClusterSpec,
     options: JoinOptions,
-    given: frozenset[str],
+    explicit_fields: frozenset[str],
     tls: TlsFiles | Path,
     cluster_id: str,
 ) -> None:
@@ -146,7 +146,7 @@ async def _join(
             raise RefusedError(f"{target}: {error.message}") from error
         if not is_new:
             spec = _leave_epoch(spec, orjson.loads(reply.settings)["epoch"], target)
-        spec = _install(spec, reply, given)
+        spec = _install(spec, reply, explicit_fields)
         calls.save_servers(spec, reply.servers)
         if spec.worker:
             keys = {
@@ -182,8 +182,14 @@ def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
     return replace(spec, fenced_by="", fenced_epoch=0, store_peers="")
 
 
-def _install(spec: ClusterSpec, reply: pb.JoinReply, given: frozenset[str]) -> ClusterSpec:
-    settings = {name: it for name, it in orjson.loads(reply.settings).items() if name not in given}
+def _install(
+    spec: ClusterSpec, reply: pb.JoinReply, explicit_fields: frozenset[str]
+) -> ClusterSpec:
+    settings = {
+        name: value
+        for name, value in orjson.loads(reply.settings).items()
+        if name not in explicit_fields
+    }
     shared = control_plane_files.Shared(settings, dict(reply.environment), dict(reply.files))
     installed = control_plane_files.install(spec, shared)
     environment = spec.environment

@@ -39,16 +39,16 @@ def observe(spec: ClusterSpec) -> Json:
     return {"machines": [{**each.pop("report"), **each} for each in tree["machines"]]}
 
 
-def is_healthy(found: Json) -> bool:
+def is_healthy(listing: Json) -> bool:
     """Return whether all machines in the result of `observe` are Ready."""
-    return "machines" in found and all(each["state"] == "Ready" for each in found["machines"])
+    return "machines" in listing and all(each["state"] == "Ready" for each in listing["machines"])
 
 
-def lines(found: Json) -> Iterator[str]:
+def lines(listing: Json) -> Iterator[str]:
     """Yield the result of `observe` as a table, followed by advice."""
-    if "machines_error" in found:
-        yield found["machines_error"]
-        if "fenced_by" not in found:
+    if "machines_error" in listing:
+        yield listing["machines_error"]
+        if "fenced_by" not in listing:
             yield 'If most control-plane machines are lost, see "Quorum loss" in docs/backup.md.'
         return
     rows = (
@@ -58,11 +58,11 @@ def lines(found: Json) -> Iterator[str]:
             *(each[key] or "-" for key in ("state", "address", "version")),
             *(each[key] or "-" for key in ("certificates_expire", "last_backup")),
         )
-        for each in found["machines"]
+        for each in listing["machines"]
     )
     yield from table(HEAD, rows)
-    former = [each for each in found["machines"] if each["state"] == MUST_REJOIN]
-    current = [each for each in found["machines"] if each not in former]
+    former = [each for each in listing["machines"] if each["state"] == MUST_REJOIN]
+    current = [each for each in listing["machines"] if each not in former]
     for server in [each for each in current if each["port"]][: bool(former)]:
         command = local.rejoin_command(f"{server['address']}:{server['port']}")
         yield f"On each machine that must rejoin, run `{command}`; or `pybernetes remove` it here."

@@ -56,12 +56,12 @@ def own_server(spec: ClusterSpec) -> str:
 
 def save_servers(spec: ClusterSpec, servers: Iterable[tuple[str, str]]) -> None:
     """Save each server's API and Machines address, this machine's first. Raises OSError."""
-    own = "" if spec.worker else own_server(spec)
+    local_server = "" if spec.worker else own_server(spec)
     # Workers start at different servers, which spreads the load.
     ordered = sorted(servers)
     first = spec.first_subnet % max(1, len(ordered))
-    ordered = sorted(ordered[first:] + ordered[:first], key=lambda each: each[1] != own)
-    api = [each for each, machines in ordered if machines != own]
+    ordered = sorted(ordered[first:] + ordered[:first], key=lambda each: each[1] != local_server)
+    api = [each for each, machines in ordered if machines != local_server]
     if not spec.worker:
         api.insert(0, f"{LOOPBACK}:{spec.ports['apiserver-grpc']}")
     _save(spec.api_servers_file, api)

@@ -24,12 +24,12 @@ def servers(spec: ClusterSpec, *rosters: Machines) -> dict[str, str]:
     }
 
 
-def describe(found: Mapping[str, str]) -> str:
+def describe(servers: Mapping[str, str]) -> str:
     """Format a result of `servers` as text."""
-    return ", ".join(f"{name} ({server.partition(':')[0]})" for server, name in found.items())
+    return ", ".join(f"{name} ({server.partition(':')[0]})" for server, name in servers.items())
 
 
-def responding(found: Mapping[str, str]) -> dict[str, str]:
+def responding(servers: Mapping[str, str]) -> dict[str, str]:
     """Return the servers that accept a connection.
 
     No TLS: their CA may be newer than the backup's.
@@ -45,10 +45,10 @@ def responding(found: Mapping[str, str]) -> dict[str, str]:
         writer.close()
         return True
 
-    return asyncio.run(_matching(found, responds))
+    return asyncio.run(_matching(servers, responds))
 
 
-def with_quorum(spec: ClusterSpec, found: Mapping[str, str]) -> dict[str, str]:
+def with_quorum(spec: ClusterSpec, servers: Mapping[str, str]) -> dict[str, str]:
     """Return the servers whose store member serves a linearizable read, and so has caught up."""
 
     async def has_quorum(server: str) -> bool:
@@ -61,15 +61,15 @@ def with_quorum(spec: ClusterSpec, found: Mapping[str, str]) -> dict[str, str]:
                 return not isinstance(error, Unavailable | Timeout)
         return True
 
-    return asyncio.run(_matching(responding(found), has_quorum))
+    return asyncio.run(_matching(responding(servers), has_quorum))
 
 
 async def _matching(
-    found: Mapping[str, str], test: Callable[[str], Awaitable[bool]]
+    servers: Mapping[str, str], test: Callable[[str], Awaitable[bool]]
 ) -> dict[str, str]:
     async def run(server: str) -> bool:
         return await test(server)
 
     async with asyncio.TaskGroup() as tasks:
-        results = {server: tasks.create_task(run(server)) for server in found}
-    return {server: name for server, name in found.items() if results[server].result()}
+        results = {server: tasks.create_task(run(server)) for server in servers}
+    return {server: name for server, name in servers.items() if results[server].result()}

@@ -11,21 +11,21 @@ MEMBERS_MIN: Final = 3
 """With fewer, every restart pauses the API."""
 
 
-def would_lose_quorum(own: str, is_healthy: Mapping[str, bool]) -> bool:
-    """Return whether stopping the healthy member `own` would lose the store's quorum."""
+def would_lose_quorum(local_server: str, is_healthy: Mapping[str, bool]) -> bool:
+    """Return whether stopping the healthy member `local_server` would lose the store's quorum."""
     quorum = len(is_healthy) // 2 + 1
-    is_needed = is_healthy.get(own, False) and sum(is_healthy.values()) <= quorum
+    is_needed = is_healthy.get(local_server, False) and sum(is_healthy.values()) <= quorum
     return len(is_healthy) >= MEMBERS_MIN and is_needed
 
 
 def require_spare_member(spec: ClusterSpec) -> None:
     """Raise ClusterError if stopping this machine's store member would lose quorum."""
-    servers, own = local.read_servers(local.servers_file(spec)), local.own_server(spec)
+    servers, local_server = local.read_servers(local.servers_file(spec)), local.own_server(spec)
     if len(servers) < MEMBERS_MIN:
         return
     healthy = peers.with_quorum(spec, dict.fromkeys(servers, ""))
     is_healthy = {each: each in healthy for each in servers}
-    if would_lose_quorum(own, is_healthy):
+    if would_lose_quorum(local_server, is_healthy):
         down = sorted(each.rpartition(":")[0] for each in servers if not is_healthy[each])
         raise ClusterError(
             f"restarting this machine would lose the store's quorum: {len(down)} of"

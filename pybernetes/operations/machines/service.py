@@ -58,7 +58,7 @@ class Service(MachinesServicer):
     async def register(self) -> None:
         """Prepare to serve; see `core.register`."""
         spec, id = self._spec, core.id_of(local.secret(self._spec))
-        own = Machine(
+        local_machine = Machine(
             name=spec.machine,
             state=core.MEMBER,
             is_control_plane=True,
@@ -68,13 +68,17 @@ class Service(MachinesServicer):
             epoch=spec.epoch,
         )
         if self._store is not None:
-            await self._store.advertise(own.peer)
+            await self._store.advertise(local_machine.peer)
         before = await roster.read(self._client)
-        for other, after in core.register(before, id, own).items():
+        for other, after in core.register(before, id, local_machine).items():
             if after is not None and after.state == core.REMOVED:
-                nodes = [name for name in before[other].node_names if name not in own.node_names]
+                nodes = [
+                    name
+                    for name in before[other].node_names
+                    if name not in local_machine.node_names
+                ]
                 await removal.revoke(self._client, other, nodes)
-        await roster.change(self._client, lambda found: core.register(found, id, own))
+        await roster.change(self._client, lambda found: core.register(found, id, local_machine))
         self._is_registered = True
 
     async def keep_fencing(self) -> None:
@@ -131,7 +135,7 @@ class Service(MachinesServicer):
                 " only control-plane machine, which deletes that cluster"
             )
         report = _report(request.report)
-        wanted = Machine(
+        requested = Machine(
             name=request.name,
             state=core.JOINING,
             is_control_plane=request.control_plane,
@@ -139,13 +143,13 @@ class Service(MachinesServicer):
             report=report if self._store else msgspec.structs.replace(report, peer_port=0),
             epoch=spec.epoch,
         )
-        listed = await client.list(Node)
-        nodes = {each.metadata.name: _subnet(spec, each.spec.pod_cidr) for each in listed.items}
+        node_list = await client.list(Node)
+        nodes = {each.metadata.name: _subnet(spec, each.spec.pod_cidr) for each in node_list.items}
         is_node = peer_identity(context) == Identity(
-            f"system:node:{wanted.name}", ("system:nodes",)
+            f"system:node:{requested.name}", ("system:nodes",)
         )
         machines = await roster.change(
-            client, lambda it: {id: core.admit(it, id, wanted, nodes, is_node=is_node)}
+            client, lambda current: {id: core.admit(current, id, requested, nodes, is_node=is_node)}
         )
         machine = machines[id]
         log.info("machine joins", name=machine.name, role=machine.role, address=report.address)
@@ -175,7 +179,9 @@ class Service(MachinesServicer):
         if machines[id].state == core.JOINING and self._store and machines[id].peer:
             await self._store.promote(machines[id].peer)
         if core.reported(machines, id, report):
-            machines = await roster.change(self._client, lambda it: core.reported(it, id, report))
+            machines = await roster.change(
+                self._client, lambda current: core.reported(current, id, report)
+            )
         changed, reply = self._changed, self._sync_reply(id, machines, request)
         if reply == pb.SyncReply(servers=request.servers) and request.wait_seconds > 0:
             with suppress(TimeoutError):
@@ -230,10 +236,17 @@ class Service(MachinesServicer):
 
     def _servers_of(self, machines: Machines) -> list[pb.Server]:
         """Return this epoch's servers. After a restore, the cached roster may have older ones."""
-        reports = (it.report for it in core.servers(machines) if it.epoch == self._spec.epoch)
+        reports = (
+            machine.report
+            for machine in core.servers(machines)
+            if machine.epoch == self._spec.epoch
+        )
         return [
-            pb.Server(api=f"{it.address}:{it.api_port}", machines=f"{it.address}:{it.port}")
-            for it in reports
+            pb.Server(
+                api=f"{machine.address}:{machine.api_port}",
+                machines=f"{machine.address}:{machine.port}",
+            )
+            for machine in reports
         ]
 
     def _require_registered(self) -> None:

@@ -66,11 +66,13 @@ class StoreMembers:
 
     async def advertise(self, peer: str) -> None:
         """Set the address of this machine's member, which was on loopback in a local cluster."""
-        own = (await _call(self._maintenance.Status, pb.StatusRequest())).header.member_id
-        if own not in (
+        local_member_id = (
+            await _call(self._maintenance.Status, pb.StatusRequest())
+        ).header.member_id
+        if local_member_id not in (
             each.ID for address, each in (await self._members()).items() if address == peer
         ):
-            request = pb.MemberUpdateRequest(ID=own, peerURLs=[SCHEME + peer])
+            request = pb.MemberUpdateRequest(ID=local_member_id, peerURLs=[SCHEME + peer])
             await _call(self._cluster.MemberUpdate, request)
 
     async def leader(self) -> str:

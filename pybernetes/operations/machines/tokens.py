@@ -99,8 +99,8 @@ async def check(
 
 
 async def _all(client: ObjectsClient) -> list[Stored]:
-    listed = await client.list(Secret, NAMESPACE, field_selector=f"type={TYPE}")
-    return [_stored(each) for each in listed.items]
+    secret_list = await client.list(Secret, NAMESPACE, field_selector=f"type={TYPE}")
+    return [_stored(each) for each in secret_list.items]
 
 
 def _stored(secret: Secret) -> Stored:

@@ -40,13 +40,13 @@ def files(directory: Path, apiserver: Target, port: int, cluster_flag: str) -> d
         f"{PROVISIONING}/datasources/pybernetes.yaml": _datasource(port),
         f"{PROVISIONING}/dashboards/pybernetes.yaml": _provider(directory),
     }
-    found = {
+    contents = {
         name: (HEADER + yaml.safe_dump(tree, sort_keys=False, width=LINE_MAX)).encode()
         for name, tree in trees.items()
     }
     for each in (resources.files(__package__) / "dashboards").iterdir():
-        found[f"{DASHBOARDS}/{each.name}"] = each.read_bytes()
-    return found
+        contents[f"{DASHBOARDS}/{each.name}"] = each.read_bytes()
+    return contents
 
 
 def _prometheus(apiserver: Target) -> Json:

@@ -46,10 +46,12 @@ class Directory:
         """Raise ClusterError if writing these files would overwrite one of the user's."""
         new = [name for name in names if name not in self._digests]
         # `replace_file` writes to NAME.partial first.
-        wanted = (self._path / f"{name}{suffix}" for name in new for suffix in ("", ".partial"))
-        if found := [str(each) for each in wanted if os.path.lexists(each)]:
+        target_paths = (
+            self._path / f"{name}{suffix}" for name in new for suffix in ("", ".partial")
+        )
+        if conflicts := [str(each) for each in target_paths if os.path.lexists(each)]:
             raise ClusterError(
-                f"not overwriting what `pybernetes monitoring` did not write: {', '.join(found)};"
+                f"not overwriting what `pybernetes monitoring` did not write: {', '.join(conflicts)};"
                 " move it away, or use another DIR"
             )
 

@@ -21,10 +21,10 @@ TOKEN_RELOAD: Final = timedelta(minutes=2)
 NAMES_MAX: Final = 10
 
 
-def names(found: Sequence[str]) -> str:
+def names(object_names: Sequence[str]) -> str:
     """Return a list of names that fits into a message."""
-    more = f" and {len(found) - NAMES_MAX} more" if len(found) > NAMES_MAX else ""
-    return ", ".join(sorted(found)[:NAMES_MAX]) + more
+    more = f" and {len(object_names) - NAMES_MAX} more" if len(object_names) > NAMES_MAX else ""
+    return ", ".join(sorted(object_names)[:NAMES_MAX]) + more
 
 
 def key_id(state: State) -> str:
@@ -74,49 +74,55 @@ def find(
     assert state.phase == SIGN
     since = timestamps.parse(state.since)
     if CA in state.keys:
-        if found := _joined_with_old_ca(state, set(own_nodes), nodes):
+        if object_names := _joined_with_old_ca(state, set(own_nodes), nodes):
             yield (
                 "Nodes that joined with a bootstrap kubeconfig, whose agent and proxy have the old"
-                f" CA: {names(found)}. Join them again with a new `pybernetes token`."
+                f" CA: {names(object_names)}. Join them again with a new `pybernetes token`."
             )
-        if found := [_name(it) for it in pods if _mounts_ca(it) and _started_by(it, since)]:
+        if object_names := [
+            _name(pod) for pod in pods if _mounts_ca(pod) and _started_by(pod, since)
+        ]:
             yield (
                 f"Pods that started before {state.since}, and may have read ca.crt only once:"
-                f" {names(found)}. Restart those that call the API."
+                f" {names(object_names)}. Restart those that call the API."
             )
     if TOKEN_KEY in state.keys:
         new = key_id(state)
-        if found := [node.metadata.name for node in with_old_tokens(nodes, new)]:
+        if object_names := [node.metadata.name for node in with_old_tokens(nodes, new)]:
             yield (
-                f"Nodes that have not replaced their pods' tokens: {names(found)}. Start or upgrade"
+                f"Nodes that have not replaced their pods' tokens: {names(object_names)}. Start or upgrade"
                 " their agents, or delete the Nodes."
             )
-        if found := [_name(each) for each in secrets if has_old_token(each, new)]:
-            yield f"Immutable Secrets with an old token: {names(found)}. Create them again."
-        found = [_name(it) for it in pods if _mounts_token(it) and _started_by(it, since)]
-        if found and now < since + TOKEN_RELOAD:
+        if object_names := [_name(each) for each in secrets if has_old_token(each, new)]:
+            yield f"Immutable Secrets with an old token: {names(object_names)}. Create them again."
+        object_names = [
+            _name(pod) for pod in pods if _mounts_token(pod) and _started_by(pod, since)
+        ]
+        if object_names and now < since + TOKEN_RELOAD:
             yield (
-                f"Pods that may not have read their new token yet: {names(found)}. Wait until"
+                f"Pods that may not have read their new token yet: {names(object_names)}. Wait until"
                 f" {timestamps.format(since + TOKEN_RELOAD)}."
             )
 
 
-def _joined_with_old_ca(state: State, own: set[str], nodes: Iterable[Node]) -> list[str]:
+def _joined_with_old_ca(state: State, local_nodes: set[str], nodes: Iterable[Node]) -> list[str]:
     ca = x509.load_pem_x509_certificate(state.files["ca.crt"].encode())
     name = ca.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)[0].value
     return [
         node.metadata.name
         for node in nodes
         if has_agent(node)
-        and node.metadata.name not in own
+        and node.metadata.name not in local_nodes
         and node.metadata.annotations.get(node_agents.CA) != name
     ]
 
 
 def _mounts_ca(pod: Pod) -> bool:
     volumes = pod.spec.volumes
-    sources = [it for volume in volumes if volume.projected for it in volume.projected.sources]
-    maps = [*(it.config_map for it in sources), *(volume.config_map for volume in volumes)]
+    sources = [
+        source for volume in volumes if volume.projected for source in volume.projected.sources
+    ]
+    maps = [*(source.config_map for source in sources), *(volume.config_map for volume in volumes)]
     return any(each is not None and each.name == ROOT_CA for each in maps)
 
 
@@ -125,11 +131,11 @@ def _mounts_token(pod: Pod) -> bool:
     return any(source.service_account_token for each in projected for source in each.sources)
 
 
-def _started_by(pod: Pod, moment: datetime) -> bool:
+def _started_by(pod: Pod, cutoff: datetime) -> bool:
     statuses = (*pod.status.init_container_statuses, *pod.status.container_statuses)
     running = (each.state.running for each in statuses if each.state and each.state.running)
-    return any(it.started_at and it.started_at < moment for it in running)
+    return any(state.started_at and state.started_at < cutoff for state in running)
 
 
-def _name(found: Pod | Secret) -> str:
-    return f"{found.metadata.namespace}/{found.metadata.name}"
+def _name(obj: Pod | Secret) -> str:
+    return f"{obj.metadata.namespace}/{obj.metadata.name}"

@@ -30,20 +30,31 @@ class Peers:
 
         That is `proposed` or this machine's own, unless another machine has published one first.
         """
-        own = await asyncio.to_thread(keys.install, self._spec)
-        state = proposed if proposed is not None and proposed.serial > own.serial else own
+        local_state = await asyncio.to_thread(keys.install, self._spec)
+        state = (
+            proposed
+            if proposed is not None and proposed.serial > local_state.serial
+            else local_state
+        )
         if self._spec.machine:
             state = await self._publish(state)
         return await asyncio.to_thread(keys.install, self._spec, state)
 
     async def behind(self, state: State) -> list[str]:
         """Return the names of the machines that have not installed a phase."""
-        return [it.name for it in await self._machines() if it.report.rotation != state.serial]
+        return [
+            machine.name
+            for machine in await self._machines()
+            if machine.report.rotation != state.serial
+        ]
 
     async def node_names(self) -> set[str]:
         """Return the Nodes whose certificates the cluster's machines hold."""
-        own = (self._spec.node_name(number + 1) for number in range(self._spec.nodes))
-        return {*own, *(name for each in await self._machines() for name in each.node_names)}
+        local_nodes = (self._spec.node_name(number + 1) for number in range(self._spec.nodes))
+        return {
+            *local_nodes,
+            *(name for each in await self._machines() for name in each.node_names),
+        }
 
     async def _machines(self) -> list[core.Machine]:
         machines = await roster.read(self._client) if self._spec.machine else {}

@@ -52,14 +52,16 @@ class Procedure:
         self._timeout_s = timeout_s
         self._state = State()
 
-    async def start(self, wanted: tuple[str, ...], default: tuple[str, ...]) -> State:
+    async def start(self, requested_keys: tuple[str, ...], default: tuple[str, ...]) -> State:
         """Begin or continue a rotation, until everything is signed by the new keys."""
         await self._until(self._synchronize)
         if self._state.phase == DONE:
-            first = await asyncio.to_thread(keys.begin, self._spec, self._state, wanted or default)
+            first = await asyncio.to_thread(
+                keys.begin, self._spec, self._state, requested_keys or default
+            )
             await self._enter(first)
         state = self._state
-        if state.phase == DROP or set(wanted or state.keys) != set(state.keys):
+        if state.phase == DROP or set(requested_keys or state.keys) != set(state.keys):
             raise ClusterError(f"finish the current rotation first. {phases.describe(state)}")
         if state.phase == TRUST:
             if CA in state.keys:
@@ -80,10 +82,10 @@ class Procedure:
         if self._state.phase == DROP:
             return []
         await self._reissue_tokens()
-        client, own = self._client, await self._peers.node_names()
+        client, local_nodes = self._client, await self._peers.node_names()
         nodes, pods = (await client.list(Node)).items, (await client.list(Pod)).items
         secrets, now = await self.token_secrets(), SystemClock().now()
-        return list(dependents.find(self._state, own, nodes, pods, secrets, now))
+        return list(dependents.find(self._state, local_nodes, nodes, pods, secrets, now))
 
     async def finish(self) -> State:
         """Drop the old keys; to be called after `dependents`."""
@@ -97,8 +99,8 @@ class Procedure:
 
     async def token_secrets(self) -> list[Secret]:
         """Return the Secrets that hold a service account token."""
-        listed = await self._client.list(Secret, field_selector=f"type={account_tokens.TYPE}")
-        return list(listed.items)
+        secret_list = await self._client.list(Secret, field_selector=f"type={account_tokens.TYPE}")
+        return list(secret_list.items)
 
     async def _advance(self) -> None:
         await self._enter(phases.advance(self._state, timestamps.format(SystemClock().now())))
@@ -118,11 +120,23 @@ class Procedure:
         selector = f"metadata.name={dependents.ROOT_CA}"
         published = await self._client.list(ConfigMap, field_selector=selector)
         namespaces = (await self._client.list(Namespace)).items
-        active = {it.metadata.name for it in namespaces if not it.metadata.deletion_timestamp}
+        active = {
+            namespace.metadata.name
+            for namespace in namespaces
+            if not namespace.metadata.deletion_timestamp
+        }
         bundle = self._state.files["ca.crt"]
-        old = [it.metadata.namespace for it in published.items if it.data.get("ca.crt") != bundle]
-        found = sorted(active.intersection(old))
-        return f"the controller to update {dependents.ROOT_CA} in {names(found)}" if found else ""
+        old = [
+            namespace.metadata.namespace
+            for namespace in published.items
+            if namespace.data.get("ca.crt") != bundle
+        ]
+        stale_namespaces = sorted(active.intersection(old))
+        return (
+            f"the controller to update {dependents.ROOT_CA} in {names(stale_namespaces)}"
+            if stale_namespaces
+            else ""
+        )
 
     async def _reissue_tokens(self) -> None:
         if TOKEN_KEY in self._state.keys:
@@ -161,27 +175,32 @@ class Procedure:
             if meta.annotations.get(node_agents.REFRESH_TOKENS) != new:
                 with suppress(errors.NotFound):
                     await self._client.patch(Node, meta.name, request)
-        own = await self._peers.node_names()  # others may run a version that never reports
-        found = [it.metadata.name for it in behind if is_ready(it)]
-        found = sorted(own.intersection(found))
-        return f"nodes to replace their pods' tokens: {names(found)}" if found else ""
+        local_nodes = await self._peers.node_names()  # others may run a version that never reports
+        pending_nodes = [it.metadata.name for it in behind if is_ready(it)]
+        pending_nodes = sorted(local_nodes.intersection(pending_nodes))
+        return (
+            f"nodes to replace their pods' tokens: {names(pending_nodes)}" if pending_nodes else ""
+        )
 
     async def _remove_extension_trust(self) -> str:
         """API servers only add CAs to this ConfigMap: each may have its own."""
         name, namespace = EXTENSION_TRUST
         dropped = set(map(ssl.PEM_cert_to_DER_cert, phases.blocks(self._state.dropped)))
         with suppress(errors.NotFound):
-            found = await self._client.get(ConfigMap, name, namespace)
+            config_map = await self._client.get(ConfigMap, name, namespace)
             data = {
                 key: "".join(
                     each
                     for each in phases.blocks(bundle)
                     if ssl.PEM_cert_to_DER_cert(each) not in dropped
                 )
-                for key, bundle in found.data.items()
+                for key, bundle in config_map.data.items()
                 if key.endswith("ca-file")
             }
-            patch = {"metadata": {"resourceVersion": found.metadata.resource_version}, "data": data}
+            patch = {
+                "metadata": {"resourceVersion": config_map.metadata.resource_version},
+                "data": data,
+            }
             await self._client.patch(ConfigMap, name, patch, namespace)
         return ""
 

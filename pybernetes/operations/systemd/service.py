@@ -52,9 +52,9 @@ def writable_by_others(directory: Path) -> Path | None:
     """Return a directory through which a user other than root can replace this one's files."""
     for each in (directory, *directory.parents):
         if each.exists():
-            found = each.stat()
-            is_sticky = each != directory and found.st_mode & stat.S_ISVTX
-            if found.st_uid != 0 or (found.st_mode & 0o022 and not is_sticky):
+            file_stat = each.stat()
+            is_sticky = each != directory and file_stat.st_mode & stat.S_ISVTX
+            if file_stat.st_uid != 0 or (file_stat.st_mode & 0o022 and not is_sticky):
                 return each
     return None
 

@@ -100,9 +100,9 @@ async def _ensure_removed(
 async def _ensure_added(
     target: FaultTarget, others: Sequence[Endpoint], victim: Member, *, as_learner: bool
 ) -> pb.Member | None:
-    listed = await _find_member(target, others, victim)
-    if listed is not None:
-        return listed
+    member = await _find_member(target, others, victim)
+    if member is not None:
+        return member
     stub = pb_grpc.ClusterStub(target.rng.choice(others).channel)
     request = pb.MemberAddRequest(peerURLs=[f"http://{victim.peer}"], isLearner=as_learner)
     response = await stub.MemberAdd(request, timeout=CALL_S)
@@ -129,9 +129,9 @@ async def move(target: FaultTarget) -> None:
                 status = await endpoint.maintenance.Status(pb.StatusRequest(), timeout=1)
                 if status.leader != status.header.member_id:
                     continue
-                listed = await _find_member(target, [endpoint], new_leader)
-                if listed is not None:
-                    request = pb.MoveLeaderRequest(targetID=listed.ID)
+                member = await _find_member(target, [endpoint], new_leader)
+                if member is not None:
+                    request = pb.MoveLeaderRequest(targetID=member.ID)
                     await endpoint.maintenance.MoveLeader(request, timeout=CALL_S)
             except grpc.aio.AioRpcError as error:
                 target.note(f"the lead was not moved: {error.details()}")

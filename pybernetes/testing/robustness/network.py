@@ -116,9 +116,9 @@ class MemberNetwork:
 def remove_leaked_networks() -> None:
     """Remove networks leaked by killed processes."""
     for line in _run("ip", "netns", "list").stdout.splitlines():
-        found = re.match(r"(rb(\d+)x[0-9a-f]{2})-", line)
-        if found and not Path(f"/proc/{found[2]}").exists():
-            _run("ip", "link", "del", f"{found[1]}h")
+        match = re.match(r"(rb(\d+)x[0-9a-f]{2})-", line)
+        if match and not Path(f"/proc/{match[2]}").exists():
+            _run("ip", "link", "del", f"{match[1]}h")
             _run("ip", "netns", "del", line.split()[0])
 
 

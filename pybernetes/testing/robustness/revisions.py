@@ -213,5 +213,5 @@ def _returned_s(call: Call) -> float:
 
 
 def _brief(events: tuple[Event, ...]) -> str:
-    shown = " ".join(" ".join(str(event).split()) for event in events[:EVENTS_SHOWN])
-    return shown + (" …" if len(events) > EVENTS_SHOWN else "")
+    excerpt = " ".join(" ".join(str(event).split()) for event in events[:EVENTS_SHOWN])
+    return excerpt + (" …" if len(events) > EVENTS_SHOWN else "")

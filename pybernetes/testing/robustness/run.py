@@ -334,7 +334,7 @@ def _tail(member: Member) -> str:
 
 
 def _texts(errors: BaseExceptionGroup[Exception]) -> list[str]:
-    found = []
+    texts = []
     for error in errors.exceptions:
-        found += _texts(error) if isinstance(error, BaseExceptionGroup) else [str(error)]
-    return found
+        texts += _texts(error) if isinstance(error, BaseExceptionGroup) else [str(error)]
+    return texts

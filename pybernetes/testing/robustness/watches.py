@@ -30,13 +30,13 @@ class Record:
     def add(self, at_s: float, response: pb.WatchResponse, watcher: str) -> None:
         """Add a response of a full-range watch."""
         for revision, events in by_revision(response.events):
-            bare = tuple(_without_previous(event) for event in events)
-            existing = self.events.setdefault(revision, bare)
+            stripped_events = tuple(_without_previous(event) for event in events)
+            existing = self.events.setdefault(revision, stripped_events)
             self.first_seen_s.setdefault(revision, at_s)
-            if existing != bare:
+            if existing != stripped_events:
                 self.violations.append(
                     f"watches disagree about revision {revision}: {watcher} saw"
-                    f" {_brief(bare)}, another {_brief(existing)}"
+                    f" {_brief(stripped_events)}, another {_brief(existing)}"
                 )
         while self.complete_to + 1 in self.events:
             self.complete_to += 1
@@ -49,12 +49,12 @@ def is_full_range(request: pb.WatchCreateRequest) -> bool:
 
 def record(watches: Iterable[WatchLog]) -> Record:
     """Combine the events of all full-range watches."""
-    found = Record()
+    watch_record = Record()
     for watch in watches:
         if is_full_range(watch.request):
             for at_s, response in watch.responses:
-                found.add(at_s, response, str(watch))
-    return found
+                watch_record.add(at_s, response, str(watch))
+    return watch_record
 
 
 def by_revision(events: Iterable[Event]) -> list[tuple[int, list[Event]]]:

@@ -77,7 +77,7 @@ class Http1Reply:
             await self._write_slices(body)
 
     async def respond_in_pieces(
-        self, status: int, headers: Fields, size: int, pieces: Iterable[bytes | memoryview]
+        self, status: int, headers: Fields, size: int, chunks: Iterable[bytes | memoryview]
     ) -> None:
         connection = self._connection
         head = self._head(status, headers, b"Content-Length: %d\r\n" % size)
@@ -87,7 +87,7 @@ class Http1Reply:
         connection.transport.write(head)
         if not self._has_body:
             return
-        for chunk in pieces:
+        for chunk in chunks:
             await self._write_slices(chunk)
             size -= len(chunk)
         if size:

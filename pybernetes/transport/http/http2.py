@@ -170,7 +170,7 @@ class Http2Exchange:
             await self._send(body, end=True)
 
     async def respond_in_pieces(
-        self, status: int, headers: Fields, size: int, pieces: Iterable[bytes | memoryview]
+        self, status: int, headers: Fields, size: int, chunks: Iterable[bytes | memoryview]
     ) -> None:
         head = self._head(status, headers)
         head.append((b"content-length", b"%d" % size))
@@ -178,7 +178,7 @@ class Http2Exchange:
         self.is_ended = self._is_head
         if self._is_head:
             return
-        for chunk in pieces:
+        for chunk in chunks:
             await self._send(chunk, end=False)
             size -= len(chunk)
         if size:

@@ -119,13 +119,13 @@ class RequestParser:
         start = data.find(b"\r\n") + 2
         if data[start:] != self._last_head or len(self.requests) >= self._limits.pipelined_max:
             return False
-        found = _LINES.get(data[:start])
-        if found is None:
+        cached = _LINES.get(data[:start])
+        if cached is None:
             return False
         self.requests.append(
             Request(
-                method=found[0],
-                target=found[1],
+                method=cached[0],
+                target=cached[1],
                 version="1.1",
                 headers=self._last_headers,
                 peer=self._peer,
@@ -157,18 +157,18 @@ class RequestParser:
 
     def resume(self) -> None:
         """Resume parsing as HTTP after an upgrade was declined."""
-        held, self.held = self.held, None
-        if held is not None:
-            self.unread_bytes -= len(held)
+        buffered, self.held = self.held, None
+        if buffered is not None:
+            self.unread_bytes -= len(buffered)
             self._parser = httptools.HttpRequestParser(self)
-            if held:
-                self.feed(bytes(held))
+            if buffered:
+                self.feed(bytes(buffered))
 
     def take_held(self) -> bytes:
         """Return the buffered bytes of the upgraded protocol, and stop parsing HTTP."""
-        held = bytes(self.held or b"")
+        buffered = bytes(self.held or b"")
         self.held = bytearray()
-        return held
+        return buffered
 
     def close(self, error: HttpError) -> None:
         """Stop parsing; an incomplete body fails with `error`."""

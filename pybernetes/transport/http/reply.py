@@ -50,7 +50,7 @@ class Reply(Protocol):
         ...
 
     async def respond_in_pieces(
-        self, status: int, headers: Fields, size: int, pieces: Iterable[bytes | memoryview]
+        self, status: int, headers: Fields, size: int, chunks: Iterable[bytes | memoryview]
     ) -> None:
         """Send a complete response of `size` bytes, pulling each chunk when it can be written."""
         ...

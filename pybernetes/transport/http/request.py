@@ -49,10 +49,10 @@ class Headers(Mapping[str, str]):
 
         The requests of one connection may share their headers, and so this cache.
         """
-        found: T | None = self._derived.get(derive)
-        if found is None:
-            found = self._derived[derive] = derive(self)
-        return found
+        cached: T | None = self._derived.get(derive)
+        if cached is None:
+            cached = self._derived[derive] = derive(self)
+        return cached
 
     @property
     def fields(self) -> Mapping[bytes, bytes]:
@@ -62,7 +62,9 @@ class Headers(Mapping[str, str]):
     def all(self, name: str) -> list[str]:
         """Return the value of every line of that name."""
         lowered = name.lower().encode()
-        return [value.decode("latin-1") for found, value in self._pairs if found == lowered]
+        return [
+            value.decode("latin-1") for header_name, value in self._pairs if header_name == lowered
+        ]
 
     @overload
     def get(self, name: str, /) -> str | None: ...

@@ -184,8 +184,8 @@ class Connection:
                 return self._headers(stream & ID_MASK, frame, headers)
             case frames.RST_STREAM:
                 stream, status = frames.numbers(payload, 2)
-                found = self._streams.pop(stream & ID_MASK, None)
-                return StreamReset(stream & ID_MASK, status) if found is not None else None
+                removed_stream = self._streams.pop(stream & ID_MASK, None)
+                return StreamReset(stream & ID_MASK, status) if removed_stream is not None else None
             case frames.PING:
                 (number,) = frames.numbers(payload, 1)
                 if number % 2 == self._parity:  # else it is the reply to our own ping

@@ -74,10 +74,10 @@ class FrameReader:
     def feed(self, data: bytes) -> list[Control | Data]:
         """Add data and return the frames that can be parsed. Raises SpdyError."""
         self._buffer += data
-        found: list[Control | Data] = []
+        frames: list[Control | Data] = []
         while (frame := self._next()) is not None:
-            found.append(frame)
-        return found
+            frames.append(frame)
+        return frames
 
     def _next(self) -> Control | Data | None:
         buffer = self._buffer
@@ -123,12 +123,12 @@ class HeaderReader:
     def read(self, block: bytes) -> dict[str, str]:
         """Return the headers of a block. Raises SpdyError."""
         try:
-            plain = self._zlib.decompress(block, HEADER_BYTES_MAX)
+            uncompressed = self._zlib.decompress(block, HEADER_BYTES_MAX)
         except zlib.error as error:
             raise SpdyError(f"malformed headers: {error}") from None
         if self._zlib.unconsumed_tail:
             raise SpdyError("headers too large")
-        return parse_headers(plain)
+        return parse_headers(uncompressed)
 
 
 class HeaderWriter:
@@ -139,27 +139,27 @@ class HeaderWriter:
 
     def write(self, headers: Headers) -> bytes:
         """Return the compressed block for some headers."""
-        plain = format_headers(headers)
-        return self._zlib.compress(plain) + self._zlib.flush(zlib.Z_SYNC_FLUSH)
+        uncompressed = format_headers(headers)
+        return self._zlib.compress(uncompressed) + self._zlib.flush(zlib.Z_SYNC_FLUSH)
 
 
-def parse_headers(plain: bytes) -> dict[str, str]:
+def parse_headers(uncompressed: bytes) -> dict[str, str]:
     """Parse a decompressed block, keeping each header's first value. Raises SpdyError."""
-    found: dict[str, str] = {}
+    headers: dict[str, str] = {}
     try:
-        (count,) = _U32.unpack_from(plain)
+        (count,) = _U32.unpack_from(uncompressed)
         if count > HEADERS_MAX:
             raise SpdyError("too many headers")
         at = _U32.size
         for _ in range(count):
-            name, at = _text(plain, at)
-            value, at = _text(plain, at)
-            if not name or name in found:
+            name, at = _text(uncompressed, at)
+            value, at = _text(uncompressed, at)
+            if not name or name in headers:
                 raise SpdyError("empty or duplicate header name")
-            found[name] = value.partition("\0")[0]
+            headers[name] = value.partition("\0")[0]
     except struct.error:
         raise SpdyError("truncated headers") from None
-    return found
+    return headers
 
 
 def format_headers(headers: Headers) -> bytes:
@@ -171,12 +171,12 @@ def format_headers(headers: Headers) -> bytes:
     return b"".join(parts)
 
 
-def _text(plain: bytes, at: int) -> tuple[str, int]:
-    (size,) = _U32.unpack_from(plain, at)
+def _text(uncompressed: bytes, at: int) -> tuple[str, int]:
+    (size,) = _U32.unpack_from(uncompressed, at)
     end = at + _U32.size + size
-    if end > len(plain):
+    if end > len(uncompressed):
         raise SpdyError("truncated headers")
-    return plain[at + _U32.size : end].decode("latin-1"), end
+    return uncompressed[at + _U32.size : end].decode("latin-1"), end
 
 
 def control(kind: int, payload: bytes, flags: int = 0) -> bytes:

@@ -13,8 +13,8 @@ class AlwaysDeny:
         return True
 
     async def validate(self, attributes: Attributes) -> None:
-        why = "admission control is denying all modifications"
-        raise errors.forbidden(attributes.resource, attributes.shown_name, why)
+        reason = "admission control is denying all modifications"
+        raise errors.forbidden(attributes.resource, attributes.shown_name, reason)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable; every write is rejected."""

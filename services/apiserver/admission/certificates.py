@@ -47,8 +47,8 @@ class _Signer:
             access = Access(verb=self.verb, group=GROUP, resource="signers", name=name)
             if (await self._authorizers.authorize(user, access)).allowed:
                 return
-        why = f'user not permitted to {self.verb} requests with signerName "{signer}"'
-        raise errors.forbidden(attributes.resource, attributes.name, why)
+        reason = f'user not permitted to {self.verb} requests with signerName "{signer}"'
+        raise errors.forbidden(attributes.resource, attributes.name, reason)
 
     def concerns(self, attributes: Attributes) -> bool:
         """Return whether the update requires authorization."""
@@ -80,16 +80,16 @@ class CertificateSubjectRestriction:
     name = "CertificateSubjectRestriction"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (verb, resource.group, resource.plural, subresource)
-        return place == ("create", GROUP, "certificatesigningrequests", "")
+        target = (verb, resource.group, resource.plural, subresource)
+        return target == ("create", GROUP, "certificatesigningrequests", "")
 
     async def validate(self, attributes: Attributes) -> None:
         if trees.text(attributes.new, "spec.signerName") != CLIENT_SIGNER:
             return
         pem = base64.b64decode(trees.text(attributes.new, "spec.request"))
         if MASTERS in certificate_rules.organizations(pem):
-            why = f"use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
-            raise errors.forbidden(attributes.resource, attributes.name, why)
+            reason = f"use of {CLIENT_SIGNER} signer with {MASTERS} group is not allowed"
+            raise errors.forbidden(attributes.resource, attributes.name, reason)
 
     def basis(self, attributes: Attributes) -> None:
         """Not cacheable: every CSR is checked."""

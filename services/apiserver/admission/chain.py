@@ -119,8 +119,8 @@ class Stages:
     def basis(self, attributes: Attributes) -> Hashable:
         """Return the combined cache key of all plugins, or None if any is not cacheable."""
         plugins: tuple[Mutating | Validating, ...] = (*self.mutating, *self.validating)
-        found = tuple(plugin.basis(attributes) for plugin in plugins)
-        return None if None in found else found
+        bases = tuple(plugin.basis(attributes) for plugin in plugins)
+        return None if None in bases else bases
 
     async def validate(self, attributes: Attributes) -> None:
         """Run the validating plugins. Raises the first rejection."""
@@ -145,13 +145,13 @@ class Chain:
     def of(self, verb: str, resource: Resource, subresource: str = "") -> Stages:
         """Return the plugins that handle such a write."""
         key = (verb, resource, subresource)
-        found = self._stages.get(key)
-        if found is None:
-            found = self._stages[key] = Stages(
+        stages = self._stages.get(key)
+        if stages is None:
+            stages = self._stages[key] = Stages(
                 [each for each in self._mutating if each.handles(*key)],
                 [each for each in self._validating if each.handles(*key)],
             )
-        return found
+        return stages
 
     def forget(self) -> None:
         """Clear the cached `handles` results after a plugin's configuration changed."""

@@ -37,8 +37,8 @@ class DeviceAdmins:
         if path is None:
             return
         await self._caches.fresh()  # the label may have been set or removed just now
-        found = await namespace_of(self._caches, attributes.namespace)
-        if trees.labels_of(found or {}).get(LABEL) != "true":
+        namespace = await namespace_of(self._caches, attributes.namespace)
+        if trees.labels_of(namespace or {}).get(LABEL) != "true":
             suffix = "label on the containing namespace"
             detail = f"admin access to devices requires the `{LABEL}: true` {suffix}"
             cause = checks.forbidden(f"{path}.adminAccess", detail)

@@ -14,15 +14,15 @@ class EventRateLimit:
     def __init__(self, configuration: Json, clock: Clock) -> None:
         """Raises ValueError for an invalid configuration."""
         limits = configuration.get("limits") or ()
-        if found := event_limits.faults(limits):
-            messages = ", ".join(f"{cause.field}: {cause.message}" for cause in found)
-            raise ValueError(f"EventRateLimit: {messages if len(found) == 1 else f'[{messages}]'}")
+        if faults := event_limits.faults(limits):
+            messages = ", ".join(f"{cause.field}: {cause.message}" for cause in faults)
+            raise ValueError(f"EventRateLimit: {messages if len(faults) == 1 else f'[{messages}]'}")
         self._limits = [event_limits.Limit(limit) for limit in limits]
         self._clock = clock
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (resource.group, resource.plural, subresource)
-        return verb in ("create", "update") and place == ("", "events", "")
+        target = (resource.group, resource.plural, subresource)
+        return verb in ("create", "update") and target == ("", "events", "")
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise TooManyRequests if any limit is exceeded. The Event counts against all limits."""

@@ -50,9 +50,9 @@ class ImagePolicyWebhook:
         self._cache: dict[bytes, tuple[float, Json]] = {}
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (resource.group, resource.plural)
+        target = (resource.group, resource.plural)
         is_handled = subresource in ("", "ephemeralcontainers")
-        return verb in ("create", "update") and place == ("", "pods") and is_handled
+        return verb in ("create", "update") and target == ("", "pods") and is_handled
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if an image is denied, or the webhook fails without `defaultAllow`."""
@@ -69,9 +69,9 @@ class ImagePolicyWebhook:
             request_notes.annotate(f"{_ANNOTATION_PREFIX}{key}", str(text))
         if status.get("allowed") is not True:
             reason = trees.text(status, "reason")
-            why = f"image policy webhook backend denied one or more images: {reason}"
+            detail = f"image policy webhook backend denied one or more images: {reason}"
             default = "one or more images rejected by webhook backend"
-            raise _forbidden(attributes, why if reason else default)
+            raise _forbidden(attributes, detail if reason else default)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the webhook's decision may change."""

@@ -19,8 +19,8 @@ class AlwaysPullImages:
     name = "AlwaysPullImages"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (resource.group, resource.plural, subresource)
-        return verb in ("create", "update") and place == ("", "pods", "")
+        target = (resource.group, resource.plural, subresource)
+        return verb in ("create", "update") and target == ("", "pods", "")
 
     async def admit(self, attributes: Attributes) -> None:
         """Set every pull policy to Always, unless an update adds no new image."""
@@ -35,8 +35,8 @@ class AlwaysPullImages:
         for path, holder, key in _policies(attributes.new):
             if holder.get(key) != _ALWAYS:
                 cause = checks.not_supported(path, holder.get(key) or "", (_ALWAYS,))
-                why = f"{cause.field}: {cause.message}"
-                raise errors.forbidden(attributes.resource, attributes.shown_name, why)
+                reason = f"{cause.field}: {cause.message}"
+                raise errors.forbidden(attributes.resource, attributes.shown_name, reason)
 
     def basis(self, attributes: Attributes) -> str:
         """The result depends only on the pod."""
@@ -59,5 +59,5 @@ def _has_new_images(attributes: Attributes) -> bool:
 
 def _images(pod: Json | None) -> set[str]:
     parts = ("initContainers", "containers", "ephemeralContainers")
-    found = (each for part in parts for each in trees.items(pod, f"spec.{part}"))
-    return {container.get("image") or "" for container in found}
+    containers = (each for part in parts for each in trees.items(pod, f"spec.{part}"))
+    return {container.get("image") or "" for container in containers}

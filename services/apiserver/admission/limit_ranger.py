@@ -44,20 +44,20 @@ class LimitRanger:
         """Raise Forbidden for a LimitRange violation. Terminating objects are skipped."""
         if attributes.new is None or trees.at(attributes.old, "metadata.deletionTimestamp"):
             return
-        found = limits.problems(
+        problems = limits.problems(
             _group_resource(attributes), attributes.new, self._ranges(attributes.namespace)
         )
-        if found:
+        if problems:
             name = trees.name_of(attributes.new) or attributes.shown_name
-            text = found[0] if len(found) == 1 else f"[{', '.join(found)}]"
+            text = problems[0] if len(problems) == 1 else f"[{', '.join(problems)}]"
             raise errors.forbidden(attributes.resource, name, text)
 
     def basis(self, attributes: Attributes) -> tuple[tuple[str, int], ...]:
         """Return the key and revision of each LimitRange in the namespace."""
-        return tuple((found.key, found.revision) for found in self._entries(attributes.namespace))
+        return tuple((entry.key, entry.revision) for entry in self._entries(attributes.namespace))
 
     def _ranges(self, namespace: str) -> Iterator[Json]:
-        return (found.tree() for found in self._entries(namespace))
+        return (entry.tree() for entry in self._entries(namespace))
 
     def _entries(self, namespace: str) -> Iterator[Entry]:
         cache = self._caches.of(RANGES)

@@ -45,13 +45,20 @@ class LoopbackEndpoints:
         if user is None or user.name in _UNRESTRICTED:
             return
         follows_pods = user.name in _POD_CONTROLLERS
-        found = [
+        loopback_addresses = [
             (path, address)
             for path, address in _addresses(attributes.new)
             if ips.is_loopback(address) and (not follows_pods or ips.parse(address) in _HOST)
         ]
-        before = {address for _, address in _addresses(attributes.old)} if found else set()
-        causes = [c for path, ip in found if ip not in before for c in ips.reachable(path, ip)]
+        before = (
+            {address for _, address in _addresses(attributes.old)} if loopback_addresses else set()
+        )
+        causes = [
+            c
+            for path, ip in loopback_addresses
+            if ip not in before
+            for c in ips.reachable(path, ip)
+        ]
         if causes:
             raise errors.invalid(attributes.resource, attributes.shown_name, causes)
 

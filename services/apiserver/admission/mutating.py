@@ -43,8 +43,8 @@ def mutating(caches: Caches, settings: Settings) -> Iterator[Mutating]:
     if "PodTolerationRestriction" in enabled:
         from .tolerations import PodTolerationRestriction
 
-        found = settings.configurations.get("PodTolerationRestriction") or {}
-        yield PodTolerationRestriction(caches, found)
+        toleration_config = settings.configurations.get("PodTolerationRestriction") or {}
+        yield PodTolerationRestriction(caches, toleration_config)
     if "ExtendedResourceToleration" in enabled:
         from .tolerations import ExtendedResourceToleration
 

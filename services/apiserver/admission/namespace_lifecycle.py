@@ -15,11 +15,11 @@ from .summary import Objects
 async def namespace_of(objects: Objects, name: str) -> Json | None:
     """Return a namespace, or None. A cache miss is retried on an up-to-date cache."""
     cache, key = objects.of(NAMESPACES), paths.key(NAMESPACES, "", name)
-    found = cache.get(key)
-    if found is None:
+    entry = cache.get(key)
+    if entry is None:
         await objects.fresh()
-        found = cache.get(key)
-    return found.tree() if found is not None else None
+        entry = cache.get(key)
+    return entry.tree() if entry is not None else None
 
 
 class OpenNamespaces:
@@ -35,8 +35,8 @@ class OpenNamespaces:
 
     async def admit(self, attributes: Attributes) -> None:
         """Raise unless the object's namespace exists and is not terminating."""
-        found = self._caches.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
-        if found is not None and is_certainly_active(found.raw):
+        entry = self._caches.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
+        if entry is not None and is_certainly_active(entry.raw):
             return
         tree = await namespace_of(self._caches, attributes.namespace)
         check_open(attributes.resource, attributes.shown_name, attributes.namespace, tree)
@@ -52,8 +52,8 @@ class ImmortalNamespaces:
     name = "NamespaceLifecycle"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (verb, resource.group, resource.plural, subresource)
-        return place == ("delete", "", "namespaces", "")
+        target = (verb, resource.group, resource.plural, subresource)
+        return target == ("delete", "", "namespaces", "")
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for the deletion of a system namespace."""

@@ -31,8 +31,8 @@ class DefaultIngressClass:
         self._controllers = Summary(objects, CLASSES, _controllers)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (resource.group, resource.plural, subresource)
-        return verb in ("create", "update") and place == ("networking.k8s.io", "ingresses", "")
+        target = (resource.group, resource.plural, subresource)
+        return verb in ("create", "update") and target == ("networking.k8s.io", "ingresses", "")
 
     async def admit(self, attributes: Attributes) -> None:
         """Give a new Ingress the default class, if there is one."""
@@ -40,8 +40,8 @@ class DefaultIngressClass:
         assert ingress is not None
         spec, annotations = trees.ensure(ingress, "spec"), trees.annotations_of(ingress)
         has_class = spec.get("ingressClassName") is not None or _OLD_CLASS in annotations
-        if attributes.verb == "create" and not has_class and (found := self._default.get()):
-            spec["ingressClassName"] = found
+        if attributes.verb == "create" and not has_class and (default_class := self._default.get()):
+            spec["ingressClassName"] = default_class
         name = spec.get("ingressClassName") or annotations.get(_OLD_CLASS) or self._default.get()
         controller = self._controllers.get().get(name)
         if controller == ingress_annotations.CONTROLLER:
@@ -79,8 +79,8 @@ class DenyServiceExternalIPs:
     name = "DenyServiceExternalIPs"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (resource.group, resource.plural, subresource)
-        return verb in ("create", "update") and place == ("", "services", "")
+        target = (resource.group, resource.plural, subresource)
+        return verb in ("create", "update") and target == ("", "services", "")
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for an address that the service did not have before."""
@@ -88,8 +88,8 @@ class DenyServiceExternalIPs:
             set(trees.items(tree, "spec.externalIPs")) for tree in (attributes.new, attributes.old)
         )
         if not new <= old:
-            why = "Use of external IPs is denied by admission control"
-            raise errors.forbidden(attributes.resource, attributes.shown_name, why)
+            reason = "Use of external IPs is denied by admission control"
+            raise errors.forbidden(attributes.resource, attributes.shown_name, reason)
 
     def basis(self, attributes: Attributes) -> str:
         """The result depends only on the Service."""

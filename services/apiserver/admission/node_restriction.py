@@ -69,11 +69,11 @@ class NodeRestriction:
 
     async def _object(self, resource: Resource, namespace: str, name: str) -> Json | None:
         cache, key = self._caches.of(resource), paths.key(resource, namespace, name)
-        found = cache.get(key)
-        if found is None:
+        entry = cache.get(key)
+        if entry is None:
             await self._caches.fresh()
-            found = cache.get(key)
-        return found.tree() if found is not None else None
+            entry = cache.get(key)
+        return entry.tree() if entry is not None else None
 
     async def _audience_violation(self, user: Requester, write: NodeWrite) -> str | None:
         try:
@@ -96,5 +96,5 @@ class NodeRestriction:
         )
 
 
-def _forbidden(attributes: Attributes, why: str) -> Exception:
-    return errors.forbidden(attributes.resource, attributes.shown_name, why)
+def _forbidden(attributes: Attributes, reason: str) -> Exception:
+    return errors.forbidden(attributes.resource, attributes.shown_name, reason)

@@ -30,8 +30,8 @@ class OwnerReferencesPermissionEnforcement:
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         """All creates and updates, except pods/status, which cannot change ownerReferences."""
-        place = (resource.group, resource.plural, subresource)
-        return verb in ("create", "update") and place != ("", "pods", "status")
+        target = (resource.group, resource.plural, subresource)
+        return verb in ("create", "update") and target != ("", "pods", "status")
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for ownerReferences that the user may not set."""
@@ -52,8 +52,8 @@ class OwnerReferencesPermissionEnforcement:
             )
             verdict = await self._authorizers.authorize(user, access)
             if not verdict.allowed:
-                why = "cannot set an ownerRef on a resource you can't delete"
-                raise _forbidden(attributes, f"{why}: {verdict.reason}, <nil>")
+                reason = "cannot set an ownerRef on a resource you can't delete"
+                raise _forbidden(attributes, f"{reason}: {verdict.reason}, <nil>")
         blocked = {each.get("uid") for each in before if each.get("blockOwnerDeletion")}
         blocking = [
             each
@@ -83,15 +83,15 @@ class OwnerReferencesPermissionEnforcement:
     def _finalizers_access(self, owner: Json, attributes: Attributes) -> Access:
         """Return the access required to set blockOwnerDeletion on an owner."""
         group, _, version = owner["apiVersion"].rpartition("/")
-        served = self._resources.scheme.by_kind(group, version, owner["kind"])
-        if served is None:
+        owner_type = self._resources.scheme.by_kind(group, version, owner["kind"])
+        if owner_type is None:
             kind = f'no matches for kind "{owner["kind"]}" in version "{owner["apiVersion"]}"'
             raise _forbidden(
                 attributes,
                 "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for "
                 f"APIVersion {owner['apiVersion']} Kind {owner['kind']}: {kind}",
             )
-        resource = served.resource
+        resource = owner_type.resource
         return Access(
             verb="update",
             group=resource.group,
@@ -103,5 +103,5 @@ class OwnerReferencesPermissionEnforcement:
         )
 
 
-def _forbidden(attributes: Attributes, why: str) -> Exception:
-    return errors.forbidden(attributes.resource, attributes.shown_name, why)
+def _forbidden(attributes: Attributes, reason: str) -> Exception:
+    return errors.forbidden(attributes.resource, attributes.shown_name, reason)

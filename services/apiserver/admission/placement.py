@@ -51,8 +51,8 @@ class PodTopologyLabels:
         self._objects = objects
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (verb, resource.group, resource.plural)
-        return place == ("create", "", "pods") and subresource in ("", "binding")
+        target = (verb, resource.group, resource.plural)
+        return target == ("create", "", "pods") and subresource in ("", "binding")
 
     async def admit(self, attributes: Attributes) -> None:
         new = attributes.new
@@ -61,10 +61,10 @@ class PodTopologyLabels:
             node = trees.text(new, "target.name") if is_node else ""
         else:
             node = trees.text(new, "spec.nodeName")
-        found = self._objects.of(NODES).get(paths.key(NODES, "", node)) if node else None
-        if found is None or new is None:
+        node_entry = self._objects.of(NODES).get(paths.key(NODES, "", node)) if node else None
+        if node_entry is None or new is None:
             return
-        if copied := {key: found.labels[key] for key in _TOPOLOGY if key in found.labels}:
+        if copied := {key: node_entry.labels[key] for key in _TOPOLOGY if key in node_entry.labels}:
             trees.ensure(trees.ensure(new, "metadata"), "labels").update(copied)
 
     def basis(self, attributes: Attributes) -> str | None:
@@ -97,12 +97,12 @@ class PodNodeSelector:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for a selector that the namespace does not allow."""
-        found = trees.members(attributes.new, "spec.nodeSelector")
-        _check(attributes, await self._namespace_selector(attributes), found)
+        node_selector = trees.members(attributes.new, "spec.nodeSelector")
+        _check(attributes, await self._namespace_selector(attributes), node_selector)
         allowed = selector_of(self._selectors.get(attributes.namespace) or "")
-        if allowed and not found.items() <= allowed.items():
-            why = "pod node label selector labels conflict with its namespace whitelist"
-            raise errors.forbidden(attributes.resource, attributes.name, why)
+        if allowed and not node_selector.items() <= allowed.items():
+            reason = "pod node label selector labels conflict with its namespace whitelist"
+            raise errors.forbidden(attributes.resource, attributes.name, reason)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the namespace's selector may change."""
@@ -117,15 +117,17 @@ class PodNodeSelector:
         )
 
 
-def _check(attributes: Attributes, required: Mapping[str, str], found: Mapping[str, str]) -> None:
-    if any(found.get(key, value) != value for key, value in required.items()):
-        why = "pod node label selector conflicts with its namespace node label selector"
-        raise errors.forbidden(attributes.resource, attributes.name, why)
+def _check(
+    attributes: Attributes, required: Mapping[str, str], node_selector: Mapping[str, str]
+) -> None:
+    if any(node_selector.get(key, value) != value for key, value in required.items()):
+        reason = "pod node label selector conflicts with its namespace node label selector"
+        raise errors.forbidden(attributes.resource, attributes.name, reason)
 
 
 def selector_of(text: str) -> dict[str, str]:
     """Parse `key=value,key=value` into labels. Raises Unexplained."""
-    found = {}
+    selector = {}
     for part in text.split(",") if text else ():
         pair = part.split("=")
         if len(pair) != 2:
@@ -135,8 +137,8 @@ def selector_of(text: str) -> dict[str, str]:
             raise Unexplained(f'<nil>: Invalid value: "{key}": {"; ".join(problems)}')
         if problems := names.label_value(value):
             raise Unexplained(f'{key}: Invalid value: "{value}": {"; ".join(problems)}')
-        found[key] = value
-    return found
+        selector[key] = value
+    return selector
 
 
 class LimitPodHardAntiAffinityTopology:
@@ -145,18 +147,18 @@ class LimitPodHardAntiAffinityTopology:
     name = "LimitPodHardAntiAffinityTopology"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (resource.group, resource.plural, subresource)
-        return verb in ("create", "update") and place == ("", "pods", "")
+        target = (resource.group, resource.plural, subresource)
+        return verb in ("create", "update") and target == ("", "pods", "")
 
     async def validate(self, attributes: Attributes) -> None:
         path = "spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution"
         for term in trees.items(attributes.new, path):
             if (key := term.get("topologyKey")) != _HOSTNAME:
-                why = (
+                reason = (
                     "affinity.PodAntiAffinity.RequiredDuringScheduling has TopologyKey "
                     f"{key} but only key {_HOSTNAME} is allowed"
                 )
-                raise errors.forbidden(attributes.resource, attributes.name, why)
+                raise errors.forbidden(attributes.resource, attributes.name, reason)
 
     def basis(self, attributes: Attributes) -> str:
         """The result depends only on the pod."""

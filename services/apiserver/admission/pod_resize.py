@@ -23,8 +23,8 @@ class PodResizeValidator:
         self._objects = objects
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (verb, resource.group, resource.plural, subresource)
-        return place == ("update", "", "pods", "resize")
+        target = (verb, resource.group, resource.plural, subresource)
+        return target == ("update", "", "pods", "resize")
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if requests exceed the node's allocatable or the node cannot resize."""
@@ -37,13 +37,13 @@ class PodResizeValidator:
             raise _forbidden(attributes, f'node "{name}" not found', "")
         system = node.labels.get("kubernetes.io/os", "linux")
         if system != "linux":
-            why = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
-            raise _forbidden(attributes, why, "UnsupportedPlatform")
+            detail = f'pod resize is only supported on linux nodes, node "{name}" is "{system}"'
+            raise _forbidden(attributes, detail, "UnsupportedPlatform")
         if shortages := "; ".join(
             _shortages(pod, trees.members(node.tree(), "status.allocatable"))
         ):
-            why = f"node didn't have enough allocatable resources: {shortages}"
-            raise _forbidden(attributes, why, "NodeCapacity")
+            detail = f"node didn't have enough allocatable resources: {shortages}"
+            raise _forbidden(attributes, detail, "NodeCapacity")
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the node may change."""
@@ -57,8 +57,8 @@ def _shortages(pod: Json, allocatable: Json) -> Iterator[str]:
             yield f"{name}, requested: {requested}, allocatable: {available}"
 
 
-def _forbidden(attributes: Attributes, why: str, reason: str) -> Forbidden:
-    error = errors.forbidden(attributes.resource, attributes.shown_name, why)
+def _forbidden(attributes: Attributes, detail: str, reason: str) -> Forbidden:
+    error = errors.forbidden(attributes.resource, attributes.shown_name, detail)
     if reason:
         error.details["causes"] = [{"reason": reason}]
     return error

@@ -98,10 +98,10 @@ class PodSecurity:
 
         The audit annotation is added here because a cache hit skips `validate`.
         """
-        found = self._objects.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
-        if found is None:
+        entry = self._objects.of(NAMESPACES).get(paths.key(NAMESPACES, "", attributes.namespace))
+        if entry is None:
             return None
-        policy, faults = levels.policy_of(found.labels, self._default)
+        policy, faults = levels.policy_of(entry.labels, self._default)
         if faults or not policy.is_privileged:
             return None
         if not self._is_exempt(attributes):
@@ -112,12 +112,12 @@ class PodSecurity:
         """Return whether the user or namespace is exempt, and add the audit annotation."""
         user = attributes.user
         if attributes.namespace in self._namespaces:
-            why = "namespace"
+            exemption = "namespace"
         elif user is not None and user.name in self._users:
-            why = "user"
+            exemption = "user"
         else:
             return False
-        request_notes.annotate(f"{PREFIX}exempt", why)
+        request_notes.annotate(f"{PREFIX}exempt", exemption)
         return True
 
     async def _validate_namespace(self, attributes: Attributes) -> None:

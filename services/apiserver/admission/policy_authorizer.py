@@ -45,10 +45,10 @@ class AuthorizerChecks:
         }
 
     def _decide(self, check: AccessCheck) -> Decision:
-        found = self._decisions.get(check)
-        if found is None:
+        decision = self._decisions.get(check)
+        if decision is None:
             raise _PendingCheck(self, check)
-        return found
+        return decision
 
     async def resolve(self, check: AccessCheck) -> None:
         """Run an authorization check and cache the decision."""

@@ -42,11 +42,11 @@ class PolicyEvaluator(Cases[ValidatingPolicy]):
             if common is None:
                 common = await self.common(attributes, checks)
             values, policy = await self.variables(case, attributes, common), case.hook.policy
-            found = await run_decision(partial(policy.evaluate, values))
-            for denial in found.denials:
+            result = await run_decision(partial(policy.evaluate, values))
+            for denial in result.denials:
                 denied += self._apply_actions(case, denial)
-            denied += [(case, fault) for fault in found.faults]
-            for key, value in found.annotations:
+            denied += [(case, fault) for fault in result.faults]
+            for key, value in result.annotations:
                 annotations.setdefault(f"{case.hook.name}/{key}", {})[value] = None
         for key, texts in annotations.items():
             request_notes.annotate(key, ", ".join(texts))

@@ -68,59 +68,61 @@ class Cases(Generic[P]):
         """Drop the cached matches, because the served versions of a resource may have changed."""
         self._hooks = None
 
-    def handles(self, place: RequestTarget) -> bool:
+    def handles(self, target: RequestTarget) -> bool:
         """Return whether any policy matches the verb, resource and subresource."""
-        return bool(self._invocations(place))
+        return bool(self._invocations(target))
 
-    def _invocations(self, place: RequestTarget) -> Sequence[Invocation[Hook[P]]]:
+    def _invocations(self, target: RequestTarget) -> Sequence[Invocation[Hook[P]]]:
         generation = (self._policies.changes, self._bindings.changes)
         if self._hooks is None or generation != self._generation:
             self._hooks = Hooks(self._policies.get(), self._bindings.get(), self._make)
             self._generation = generation
-        return self._hooks.invocations(place, self.views.equivalents)
+        return self._hooks.invocations(target, self.views.equivalents)
 
     async def of(self, attributes: Attributes) -> AsyncIterator[Case[P]]:
         """Yield every (policy, binding, param) combination that matches a request."""
-        place = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
-        for invocation in self._invocations(place):
+        target = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
+        for invocation in self._invocations(target):
             hook = invocation.hook
-            if not await self._matches(hook.matcher, place, attributes):
+            if not await self._matches(hook.matcher, target, attributes):
                 continue
             kind = self._param_kind(hook.param_kind)
             if kind is None and hook.param_kind is not None:
                 group_version = hook.param_kind.get("apiVersion")
                 kind_text = f"{group_version}, Kind={hook.param_kind.get('kind')}"
-                why = f"failed to find resource referenced by paramKind: '{kind_text}'"
-                yield Case(hook, None, invocation.resource, fault=why)
+                reason = f"failed to find resource referenced by paramKind: '{kind_text}'"
+                yield Case(hook, None, invocation.resource, fault=reason)
                 continue
             for binding in hook.bindings:
                 if binding.matcher is not None and not (
-                    binding.matcher.matched(place, self.views.equivalents(place), _name(attributes))
-                    and await self._matches(binding.matcher, place, attributes)
+                    binding.matcher.matched(
+                        target, self.views.equivalents(target), _name(attributes)
+                    )
+                    and await self._matches(binding.matcher, target, attributes)
                 ):
                     continue
                 namespace = _namespace(attributes)
                 find = partial(params_of, kind, binding.param_ref, namespace, self._objects)
                 try:
-                    found = await run_decision(find)
+                    result = await run_decision(find)
                 except ParamFault as error:
                     yield Case(hook, binding, invocation.resource, fault=str(error))
                     continue
-                for param in found:
+                for param in result:
                     yield Case(hook, binding, invocation.resource, param)
 
     async def _matches(
-        self, matcher: Matcher, place: RequestTarget, attributes: Attributes
+        self, matcher: Matcher, target: RequestTarget, attributes: Attributes
     ) -> bool:
         """Return whether the request also matches the resource names and selectors."""
         if matcher.has_names and not matcher.matched(
-            place, self.views.equivalents(place), _name(attributes)
+            target, self.views.equivalents(target), _name(attributes)
         ):
             return False
-        if not matcher.namespaces.is_everything and in_namespace(place):
+        if not matcher.namespaces.is_everything and in_namespace(target):
             name = attributes.namespace or attributes.name
             namespace = await namespace_of(self.settings.objects, name)
-            if not matcher.namespaces.matches(namespace_labels(place, attributes.new, namespace)):
+            if not matcher.namespaces.matches(namespace_labels(target, attributes.new, namespace)):
                 return False
         return matcher.selects(attributes.new, attributes.old)
 
@@ -128,15 +130,15 @@ class Cases(Generic[P]):
         if kind is None:
             return None
         group, _, version = (kind.get("apiVersion") or "").rpartition("/")
-        found = self.views.by_kind(group, version, kind.get("kind") or "")
-        return found.resource if found is not None else None
+        param_resource = self.views.by_kind(group, version, kind.get("kind") or "")
+        return param_resource.resource if param_resource is not None else None
 
     def _objects(self, resource: Resource, namespace: str, name: str) -> Iterator[Json]:
-        served = self.views.served(resource)
-        cache = self.settings.objects.of(versions.stored_as(served))
-        prefix = paths.collection(versions.stored_as(served), namespace)
+        resource_type = self.views.served(resource)
+        cache = self.settings.objects.of(versions.stored_as(resource_type))
+        prefix = paths.collection(versions.stored_as(resource_type), namespace)
         for entry in cache.select(prefix, Selection(namespace, name)):
-            yield versions.from_storage(entry.tree(), served)
+            yield versions.from_storage(entry.tree(), resource_type)
 
     async def common(self, attributes: Attributes, checks: AuthorizerChecks) -> Json:
         """Return the variables that are the same for all policies."""
@@ -183,8 +185,8 @@ class Cases(Generic[P]):
 
 def unconfigured(case: Case[Any]) -> str:
     """Return the error message for a misconfigured policy or binding."""
-    what = "policy" if case.binding is None else "binding"
-    return f"failed to configure {what}: {case.fault}"
+    subject = "policy" if case.binding is None else "binding"
+    return f"failed to configure {subject}: {case.fault}"
 
 
 def refusal(

@@ -102,13 +102,13 @@ class PolicyMutator(Cases[MutatingPolicy]):
         except ApiError as error:
             raise Fault(error.message) from None
         conversion_args = (tree, attributes.subresource, resource, attributes.resource)
-        found = await run_decision(partial(self.views.converted, *conversion_args))
-        assert found is not None
+        converted = await run_decision(partial(self.views.converted, *conversion_args))
+        assert converted is not None
         assert attributes.new is not None
         if attributes.subresource != "scale":
-            strategies.of(self.views.served(attributes.resource)).default(found)
+            strategies.of(self.views.served(attributes.resource)).default(converted)
         attributes.new.clear()
-        attributes.new.update(found)
+        attributes.new.update(converted)
 
 
 def _param_key(param: Json | None) -> str:

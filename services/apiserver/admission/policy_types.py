@@ -28,8 +28,8 @@ class PolicyTypes:
         self._views = Views(resources)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (resource.group, resource.plural, subresource)
-        return verb in ("create", "update") and place == (VALIDATING.group, VALIDATING.plural, "")
+        target = (resource.group, resource.plural, subresource)
+        return verb in ("create", "update") and target == (VALIDATING.group, VALIDATING.plural, "")
 
     async def validate(self, attributes: Attributes) -> None:
         """Write the warnings to the status, once per generation. Never rejects."""
@@ -40,8 +40,8 @@ class PolicyTypes:
             return
         kinds = {}
         for resource in type_checking.named_kinds(policy, self._at):
-            if (found := self._type_of(resource)) is not None:
-                kinds[f"{resource.api_version}, Kind={resource.kind}"] = found
+            if (object_type := self._type_of(resource)) is not None:
+                kinds[f"{resource.api_version}, Kind={resource.kind}"] = object_type
         warnings = type_checking.warnings(policy, kinds, self._params(policy))
         policy["status"] = type_checking.status(policy, warnings)
 
@@ -49,23 +49,23 @@ class PolicyTypes:
         """Not cacheable: the served kinds may change."""
 
     def _at(self, group: str, version: str, plural: str) -> Resource | None:
-        found = self._resources.at(group, version, plural)
-        return found.resource if found is not None else None
+        resolved = self._resources.at(group, version, plural)
+        return resolved.resource if resolved is not None else None
 
     def _params(self, policy: Json) -> "CelType | None":
         kind = trees.members(policy, "spec.paramKind")
         group, _, version = trees.text(kind, "apiVersion").rpartition("/")
-        found = self._views.by_kind(group, version, trees.text(kind, "kind"))
-        return self._type_of(found.resource) if found is not None else None
+        resolved = self._views.by_kind(group, version, trees.text(kind, "kind"))
+        return self._type_of(resolved.resource) if resolved is not None else None
 
     def _type_of(self, resource: Resource) -> "CelType | None":
         from pybernetes.schema import cel_types
 
         from ..core.custom import rule_types
 
-        served = self._views.served(resource)
-        if not isinstance(served, CustomResource):
-            return cel_types.declare(served.type)
-        schema = served.definition.schema(resource.version)
-        found = rule_types.declare(schema, is_resource=True)
-        return found.type if found is not None else None
+        resource_type = self._views.served(resource)
+        if not isinstance(resource_type, CustomResource):
+            return cel_types.declare(resource_type.type)
+        schema = resource_type.definition.schema(resource.version)
+        declared_type = rule_types.declare(schema, is_resource=True)
+        return declared_type.type if declared_type is not None else None

@@ -36,15 +36,17 @@ class Priority:
             return
         spec = trees.ensure(attributes.new, "spec")
         name = spec.get("priorityClassName") or ""
-        found = self._classes.get()
-        if name and name not in found.by_name:
+        classes = self._classes.get()
+        if name and name not in classes.by_name:
             await self._objects.fresh()
-            found = self._classes.get()
-        chosen = found.by_name.get(name) if name else found.default or priorities.PriorityClass()
-        if chosen is None:
+            classes = self._classes.get()
+        priority_class = (
+            classes.by_name.get(name) if name else classes.default or priorities.PriorityClass()
+        )
+        if priority_class is None:
             raise _forbidden(attributes, f"no PriorityClass with name {name} was found")
-        if why := priorities.set_priority(spec, chosen):
-            raise _forbidden(attributes, why)
+        if reason := priorities.set_priority(spec, priority_class):
+            raise _forbidden(attributes, reason)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden for a second default class or the deletion of a system class."""
@@ -60,13 +62,13 @@ class Priority:
         if not attributes.new.get("globalDefault") or default is None:
             return
         if attributes.verb == "create" or default.name != trees.name_of(attributes.new):
-            why = f"PriorityClass {default.name} is already marked as default. "
-            raise _forbidden(attributes, f"{why}Only one default can exist")
+            reason = f"PriorityClass {default.name} is already marked as default. "
+            raise _forbidden(attributes, f"{reason}Only one default can exist")
 
     def basis(self, attributes: Attributes) -> int:
         """Return the PriorityClass change counter."""
         return self._classes.changes
 
 
-def _forbidden(attributes: Attributes, why: str) -> errors.Forbidden:
-    return errors.forbidden(attributes.resource, attributes.shown_name, why)
+def _forbidden(attributes: Attributes, reason: str) -> errors.Forbidden:
+    return errors.forbidden(attributes.resource, attributes.shown_name, reason)

@@ -71,10 +71,10 @@ class ResourceQuota:
     def _charge(self, namespace: str, attributes: Attributes) -> None:
         """Add the updated quotas to the write's transaction. Raises RefusedError."""
         assert attributes.new is not None
-        found = {trees.name_of(tree): (key, tree) for key, tree in self._quotas(namespace)}
+        quotas_by_name = {trees.name_of(tree): (key, tree) for key, tree in self._quotas(namespace)}
         group_resource = (attributes.resource.group, attributes.resource.plural)
         changed = charging.charge(
-            [tree for _, tree in found.values()],
+            [tree for _, tree in quotas_by_name.values()],
             group_resource,
             attributes.new,
             attributes.old,
@@ -86,7 +86,7 @@ class ResourceQuota:
         )
         attributes.charge.updates = {}
         for tree in changed:
-            key, before = found[trees.name_of(tree)]
+            key, before = quotas_by_name[trees.name_of(tree)]
             revision = int(trees.text(before, "metadata.resourceVersion"))
             attributes.charge.updates[key] = KeyValue(key, value_of(tree), revision)
 

@@ -43,12 +43,12 @@ class RoleEscalation:
         access = _binding(attributes, new) if is_binding else _escalation(attributes)
         if (await self._authorizers.authorize(user, access)).allowed:
             return
-        refusal = self._refusal(user, attributes, new, old)
-        if refusal is not None:
+        denial = self._refusal(user, attributes, new, old)
+        if denial is not None:
             await self._rbac.refresh()
-            refusal = self._refusal(user, attributes, new, old)
-        if refusal is not None:
-            raise refusal
+            denial = self._refusal(user, attributes, new, old)
+        if denial is not None:
+            raise denial
 
     def basis(self, attributes: Attributes) -> None:
         """Not cacheable: every write is checked."""
@@ -66,21 +66,21 @@ class RoleEscalation:
                 return errors.not_found(KINDS["roles" if is_local else "clusterroles"], role[1])
         else:
             requested = tuple(grants.of_rules(new.get("rules") or ()))
-        held = list(policy.grants(user, attributes.namespace))
-        if missing := _uncovered(held, requested):
-            why = escalation.refusal(user.name, user.groups, missing)
-            return errors.forbidden(attributes.resource, attributes.name, why)
+        held_grants = list(policy.grants(user, attributes.namespace))
+        if missing := _uncovered(held_grants, requested):
+            reason = escalation.refusal(user.name, user.groups, missing)
+            return errors.forbidden(attributes.resource, attributes.name, reason)
         aggregates = any(
             trees.items(tree, "aggregationRule.clusterRoleSelectors") for tree in (new, old)
         )
-        if aggregates and _uncovered(held, _EVERYTHING):
-            why = "must have cluster-admin privileges to use the aggregationRule"
-            return errors.forbidden(attributes.resource, attributes.name, why)
+        if aggregates and _uncovered(held_grants, _EVERYTHING):
+            reason = "must have cluster-admin privileges to use the aggregationRule"
+            return errors.forbidden(attributes.resource, attributes.name, reason)
         return None
 
 
-def _uncovered(held: list[Grant], requested: tuple[Grant, ...]) -> list[Grant]:
-    return list(escalation.uncovered(held, requested))
+def _uncovered(held_grants: list[Grant], requested: tuple[Grant, ...]) -> list[Grant]:
+    return list(escalation.uncovered(held_grants, requested))
 
 
 def _escalation(attributes: Attributes) -> Access:

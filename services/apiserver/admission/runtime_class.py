@@ -29,38 +29,38 @@ class RuntimeClass:
         """Apply the RuntimeClass to the pod. Raises Forbidden if it is missing or conflicts."""
         spec = trees.members(attributes.new, "spec")
         runtime = await self._class(attributes, spec)
-        if runtime is not None and (why := runtime_classes.complete(spec, runtime)):
-            raise _forbidden(attributes, why)
+        if runtime is not None and (reason := runtime_classes.complete(spec, runtime)):
+            raise _forbidden(attributes, reason)
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Forbidden if the pod's overhead differs from the RuntimeClass's."""
         spec = trees.members(attributes.new, "spec")
         if "runtimeClassName" not in spec and "overhead" not in spec:
             return
-        if why := runtime_classes.fault(spec, await self._class(attributes, spec)):
-            raise _forbidden(attributes, why)
+        if reason := runtime_classes.fault(spec, await self._class(attributes, spec)):
+            raise _forbidden(attributes, reason)
 
     def basis(self, attributes: Attributes) -> int | None:
         """Return the revision of the pod's class; 0 without one."""
         name = trees.text(attributes.new, "spec.runtimeClassName")
         if not name:
             return 0
-        found = self._objects.of(CLASSES).get(paths.key(CLASSES, "", name))
-        return found.revision if found is not None else None
+        entry = self._objects.of(CLASSES).get(paths.key(CLASSES, "", name))
+        return entry.revision if entry is not None else None
 
     async def _class(self, attributes: Attributes, spec: Json) -> Json | None:
         name = spec.get("runtimeClassName")
         if name is None:
             return None
         cache, key = self._objects.of(CLASSES), paths.key(CLASSES, "", name)
-        found = cache.get(key)
-        if found is None:
+        entry = cache.get(key)
+        if entry is None:
             await self._objects.fresh()
-            found = cache.get(key)
-        if found is None:
+            entry = cache.get(key)
+        if entry is None:
             raise _forbidden(attributes, f'pod rejected: RuntimeClass "{name}" not found')
-        return found.tree()
+        return entry.tree()
 
 
-def _forbidden(attributes: Attributes, why: str) -> errors.Forbidden:
-    return errors.forbidden(attributes.resource, attributes.shown_name, why)
+def _forbidden(attributes: Attributes, reason: str) -> errors.Forbidden:
+    return errors.forbidden(attributes.resource, attributes.shown_name, reason)

@@ -52,16 +52,16 @@ class ServiceAccount:
         key = paths.key(
             ACCOUNTS, attributes.namespace, _name(trees.members(attributes.new, "spec"))
         )
-        found = self._caches.of(ACCOUNTS).get(key)
-        return found.revision if found is not None else None
+        entry = self._caches.of(ACCOUNTS).get(key)
+        return entry.revision if entry is not None else None
 
     async def _account(self, namespace: str, name: str) -> Json | None:
         cache, key = self._caches.of(ACCOUNTS), paths.key(ACCOUNTS, namespace, name)
-        found = cache.get(key)
-        if found is None:
+        entry = cache.get(key)
+        if entry is None:
             await self._caches.fresh()
-            found = cache.get(key)
-        if found is None and name == DEFAULT:
+            entry = cache.get(key)
+        if entry is None and name == DEFAULT:
             changed = asyncio.Event()
             watcher = cache.watch(Selection(namespace, name), cache.revision, changed.set)
             try:
@@ -71,8 +71,8 @@ class ServiceAccount:
                 return None
             finally:
                 cache.unwatch(watcher)
-            found = cache.get(key)
-        return found.tree() if found is not None else None
+            entry = cache.get(key)
+        return entry.tree() if entry is not None else None
 
 
 def _name(spec: Json) -> str:

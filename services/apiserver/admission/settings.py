@@ -48,13 +48,13 @@ def read_configurations(path: Path | None) -> dict[str, Json]:
     tree = _load(path)
     if tree.get("kind") != _KIND or tree.get("apiVersion") not in _VERSIONS:
         raise ValueError(f"{path}: expected an {_KIND} of {_VERSIONS[0]}")
-    found = {}
+    configurations = {}
     for plugin in tree.get("plugins") or ():
         name, configuration = plugin.get("name") or "", plugin.get("configuration")
         if configuration is None and plugin.get("path"):
             configuration = _load(path.parent / plugin["path"])
-        found[name] = configuration or {}
-    return found
+        configurations[name] = configuration or {}
+    return configurations
 
 
 def _load(path: Path) -> Json:

@@ -40,15 +40,15 @@ class DefaultStorageClass:
         return verb == "create" and (resource.group, resource.plural) == _PVCS and not subresource
 
     async def admit(self, attributes: Attributes) -> None:
-        claim = attributes.new
-        assert claim is not None
-        spec = trees.ensure(claim, "spec")
+        pvc = attributes.new
+        assert pvc is not None
+        spec = trees.ensure(pvc, "spec")
         if spec.get(
             "storageClassName"
-        ) is not None or BETA_CLASS_ANNOTATION in trees.annotations_of(claim):
+        ) is not None or BETA_CLASS_ANNOTATION in trees.annotations_of(pvc):
             return
-        if found := volumes.default_class(self._classes()):
-            spec["storageClassName"] = found
+        if default_class := volumes.default_class(self._classes()):
+            spec["storageClassName"] = default_class
 
     def basis(self, attributes: Attributes) -> str:
         """Return the default class."""
@@ -67,8 +67,8 @@ class StorageObjectInUseProtection:
     name = "StorageObjectInUseProtection"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        place = (resource.group, resource.plural)
-        return verb == "create" and place in _FINALIZERS and not subresource
+        target = (resource.group, resource.plural)
+        return verb == "create" and target in _FINALIZERS and not subresource
 
     async def admit(self, attributes: Attributes) -> None:
         resource = attributes.resource
@@ -103,20 +103,20 @@ class PersistentVolumeClaimResize:
         if trees.text(old, "status.phase") != "Bound":
             raise self._forbidden(attributes, "Only bound persistent volume claims can be expanded")
         name = _class_of(new)
-        found = self._caches.of(CLASSES).get(paths.key(CLASSES, "", name)) if name else None
-        may_grow = found is not None and found.tree().get("allowVolumeExpansion")
+        class_entry = self._caches.of(CLASSES).get(paths.key(CLASSES, "", name)) if name else None
+        may_grow = class_entry is not None and class_entry.tree().get("allowVolumeExpansion")
         if name != _class_of(old) or not may_grow:
-            why = (
+            reason = (
                 "only dynamically provisioned pvc can be resized and the storageclass that "
                 "provisions the pvc must support resize"
             )
-            raise self._forbidden(attributes, why)
+            raise self._forbidden(attributes, reason)
 
     def basis(self, _: Attributes) -> None:
         """Not cacheable: the result depends on the old PVC."""
 
-    def _forbidden(self, attributes: Attributes, why: str) -> errors.Forbidden:
-        return errors.forbidden(attributes.resource, attributes.name, why)
+    def _forbidden(self, attributes: Attributes, reason: str) -> errors.Forbidden:
+        return errors.forbidden(attributes.resource, attributes.name, reason)
 
 
 def _grows(new: Json, old: Json) -> bool:
@@ -124,6 +124,6 @@ def _grows(new: Json, old: Json) -> bool:
     return new_size != old_size and quantity.parse(new_size or 0) > quantity.parse(old_size or 0)
 
 
-def _class_of(claim: Json) -> str:
-    old = trees.annotations_of(claim).get(BETA_CLASS_ANNOTATION)
-    return trees.text(claim, "spec.storageClassName") if old is None else old
+def _class_of(pvc: Json) -> str:
+    old = trees.annotations_of(pvc).get(BETA_CLASS_ANNOTATION)
+    return trees.text(pvc, "spec.storageClassName") if old is None else old

@@ -41,8 +41,8 @@ class Summary(Generic[T]):
     def get(self) -> T:
         """Return the current value, computing it if needed."""
         if not self._cached:
-            found = self._cache.select(self._prefix, Selection())
-            self._cached.append(self._compute(entry.tree() for entry in found))
+            entries = self._cache.select(self._prefix, Selection())
+            self._cached.append(self._compute(entry.tree() for entry in entries))
         return self._cached[0]
 
     def forget(self) -> None:

@@ -20,8 +20,8 @@ _ALLOWED: Final = "scheduler.alpha.kubernetes.io/tolerationsWhitelist"
 
 
 def _handles_pods(verb: str, resource: Resource, subresource: str) -> bool:
-    place = (resource.group, resource.plural, subresource)
-    return verb in ("create", "update") and place == ("", "pods", "")
+    target = (resource.group, resource.plural, subresource)
+    return verb in ("create", "update") and target == ("", "pods", "")
 
 
 class DefaultTolerationSeconds:
@@ -39,12 +39,12 @@ class DefaultTolerationSeconds:
 
     async def admit(self, attributes: Attributes) -> None:
         spec = trees.members(attributes.new, "spec")
-        present = trees.items(spec, "tolerations")
+        existing_tolerations = trees.items(spec, "tolerations")
         owners = trees.items(attributes.new, "metadata.ownerReferences")
         is_controlled = any(each.get("controller") for each in owners)
         seconds = self._controlled_seconds if is_controlled else self._seconds
-        if added := tolerations.missing(present, seconds):
-            spec["tolerations"] = [*present, *added]
+        if added := tolerations.missing(existing_tolerations, seconds):
+            spec["tolerations"] = [*existing_tolerations, *added]
 
     def basis(self, attributes: Attributes) -> str:
         """The result depends only on the pod."""
@@ -61,8 +61,8 @@ class ExtendedResourceToleration:
 
     async def admit(self, attributes: Attributes) -> None:
         spec = trees.members(attributes.new, "spec")
-        if found := tolerations.for_extended_resources(spec):
-            spec["tolerations"] = found
+        if extra_tolerations := tolerations.for_extended_resources(spec):
+            spec["tolerations"] = extra_tolerations
 
     def basis(self, attributes: Attributes) -> str:
         """The result depends only on the pod."""
@@ -100,12 +100,14 @@ class PodTolerationRestriction:
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise Unexplained if the namespace's allowlist, or else the cluster's, is violated."""
-        found = trees.items(attributes.new, "spec.tolerations")
-        annotated = await self._namespace_tolerations(attributes, _ALLOWED) if found else ()
+        pod_tolerations = trees.items(attributes.new, "spec.tolerations")
+        annotated = (
+            await self._namespace_tolerations(attributes, _ALLOWED) if pod_tolerations else ()
+        )
         allowed, scope = (
             (self._allowed, "cluster") if annotated is None else (annotated, "namespace")
         )
-        if not tolerations.are_allowed(found, allowed):
+        if not tolerations.are_allowed(pod_tolerations, allowed):
             raise Unexplained(
                 "pod tolerations (possibly merged with namespace default tolerations) conflict "
                 f"with its {scope} whitelist"
@@ -119,7 +121,7 @@ class PodTolerationRestriction:
         if key not in annotations:
             return None
         try:
-            found: list[Json] = orjson.loads(annotations[key]) if annotations[key] else []
+            parsed: list[Json] = orjson.loads(annotations[key]) if annotations[key] else []
         except orjson.JSONDecodeError as error:
             raise Internal(str(error)) from None
-        return found
+        return parsed

@@ -44,11 +44,11 @@ class VerticalScaling:
         """Set the recommended resources on the pod's containers."""
         pod = attributes.new
         assert pod is not None
-        found = self._all(AUTOSCALERS, attributes.namespace)
-        if not found or MIRROR in trees.annotations_of(pod):
+        autoscalers = self._all(AUTOSCALERS, attributes.namespace)
+        if not autoscalers or MIRROR in trees.annotations_of(pod):
             return
         owners = set(self._owners(pod, attributes.namespace))
-        for vpa in sorted((entry.tree() for entry in found), key=_age):
+        for vpa in sorted((entry.tree() for entry in autoscalers), key=_age):
             target = _group_kind_name(trees.members(vpa, "spec.targetRef"))
             if target in owners and vertical_scaling.mode_of(vpa) != "Off":
                 ranges = [entry.tree() for entry in self._all(RANGES, attributes.namespace)]
@@ -76,8 +76,8 @@ class VerticalScaling:
             resource = _INTERMEDIATE_OWNERS.get(identity[:2])
             if resource is None:
                 return
-            found = self._cache_of(resource).get(paths.key(resource, namespace, identity[2]))
-            obj = found.tree() if found is not None else None
+            entry = self._cache_of(resource).get(paths.key(resource, namespace, identity[2]))
+            obj = entry.tree() if entry is not None else None
 
 
 def _scale(pod: Json, vpa: Json, ranges: Sequence[Json]) -> None:

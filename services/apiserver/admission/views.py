@@ -24,9 +24,9 @@ class Views:
 
     def by_kind(self, group: str, version: str, kind: str) -> ResourceType | None:
         """Return the resource type of a kind, or None."""
-        found = self._resources.scheme.by_kind(group, version, kind)
-        if found is not None:
-            return found
+        resource_type = self._resources.scheme.by_kind(group, version, kind)
+        if resource_type is not None:
+            return resource_type
         target = (group, version, kind)
         for each in self._resources.all():
             resource = each.resource
@@ -34,20 +34,20 @@ class Views:
                 return each
         return None
 
-    def equivalents(self, place: RequestTarget) -> Sequence[Resource]:
+    def equivalents(self, target: RequestTarget) -> Sequence[Resource]:
         """Return the other versions and groups in which the same objects are served."""
-        found = self._resources.at(
-            place.resource.group, place.resource.version, place.resource.plural
+        resource_type = self._resources.at(
+            target.resource.group, target.resource.version, target.resource.plural
         )
-        if found is None:
+        if resource_type is None:
             return ()
-        stored = versions.stored_as(found)
+        stored = versions.stored_as(resource_type)
         return [
             each.resource
             for each in self._resources.all()
-            if each.resource != place.resource
+            if each.resource != target.resource
             and versions.stored_as(each) == stored
-            and (not place.subresource or place.subresource in each.subresources)
+            and (not target.subresource or target.subresource in each.subresources)
         ]
 
     def kind_of(self, resource: Resource, subresource: str) -> Kind:
@@ -62,9 +62,9 @@ class Views:
         kind = self.kind_of(resource, subresource)
         if kind.kind == resource.kind:
             return self.served(resource).type
-        found = self._resources.scheme.kind(kind.group, kind.version, kind.kind)
-        assert found is not None
-        return found
+        kind_type = self._resources.scheme.kind(kind.group, kind.version, kind.kind)
+        assert kind_type is not None
+        return kind_type
 
     def converted(
         self, obj: Json | None, subresource: str, source: Resource, target: Resource

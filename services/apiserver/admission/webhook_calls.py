@@ -56,10 +56,10 @@ class WebhookCalls:
 
     async def matches_request(self, invocation: Invocation[Hook], attributes: Attributes) -> bool:
         """Return whether the selectors and matchConditions match. Raises NotFound, Forbidden."""
-        hook, place = invocation.hook, place_of(attributes)
-        if not hook.matcher.namespaces.is_everything and in_namespace(place):
-            found = namespace_labels(place, attributes.new, await self._namespace(attributes))
-            if not hook.matcher.namespaces.matches(found):
+        hook, target = invocation.hook, place_of(attributes)
+        if not hook.matcher.namespaces.is_everything and in_namespace(target):
+            ns_labels = namespace_labels(target, attributes.new, await self._namespace(attributes))
+            if not hook.matcher.namespaces.matches(ns_labels):
                 return False
         if not hook.matcher.selects(attributes.new, attributes.old):
             return False
@@ -77,10 +77,10 @@ class WebhookCalls:
             conditions = Conditions(hook.config)
             self._conditions[hook.id] = hook, conditions
         request = await self._request(invocation, attributes)
-        found = await conditions.are_met(request, attributes, self._settings.authorizers())
-        if not found:
+        outcome = await conditions.are_met(request, attributes, self._settings.authorizers())
+        if not outcome:
             self._settings.metrics.excluded((hook.name, self._stage, attributes.verb.upper()))
-        return found
+        return outcome
 
     async def invoke(
         self, invocation: Invocation[Hook], attributes: Attributes, index: int
@@ -96,10 +96,10 @@ class WebhookCalls:
         try:
             verdict = await self._send_review(invocation, attributes)
             if not verdict.is_allowed:
-                refusal = reviews.refusal(hook.name, verdict.status)
-                code = refusal.http_code
+                denial = reviews.refusal(hook.name, verdict.status)
+                code = denial.http_code
                 metrics.rejected(labels, "no_error", code)
-                raise refusal
+                raise denial
             code, is_rejected = 200, False
             return verdict
         except _CallError as failure:
@@ -192,13 +192,13 @@ class WebhookCalls:
             return None
         key = paths.key(NAMESPACES, "", name)
         objects = self._settings.objects
-        found = objects.of(NAMESPACES).get(key)
-        if found is None:
+        entry = objects.of(NAMESPACES).get(key)
+        if entry is None:
             await objects.fresh()
-            found = objects.of(NAMESPACES).get(key)
-        if found is None:
+            entry = objects.of(NAMESPACES).get(key)
+        if entry is None:
             raise errors.not_found(NAMESPACES, name)
-        return {"metadata": {"labels": found.labels}}
+        return {"metadata": {"labels": entry.labels}}
 
 
 def place_of(attributes: Attributes) -> RequestTarget:

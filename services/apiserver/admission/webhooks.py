@@ -68,9 +68,9 @@ class _Webhooks:
 
         return WebhookCalls(self._settings, self._stage)
 
-    def _invocations(self, place: RequestTarget) -> "Sequence[Invocation[Hook]]":
+    def _invocations(self, target: RequestTarget) -> "Sequence[Invocation[Hook]]":
         hooks = self._hooks.get()
-        return () if hooks is None else hooks.invocations(place, self._calls.views.equivalents)
+        return () if hooks is None else hooks.invocations(target, self._calls.views.equivalents)
 
 
 class MutatingWebhooks(_Webhooks):
@@ -156,10 +156,10 @@ class ValidatingWebhooks(_Webhooks):
 
     async def validate(self, attributes: Attributes) -> None:
         """Raise the ApiError of a webhook that rejects the request or fails."""
-        place = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
+        target = RequestTarget(attributes.verb, attributes.resource, attributes.subresource)
         matching = [
             invocation
-            for invocation in self._invocations(place)
+            for invocation in self._invocations(target)
             if await self._calls.matches_request(invocation, attributes)
         ]
         if not matching:
@@ -173,8 +173,8 @@ class ValidatingWebhooks(_Webhooks):
                     for index, invocation in enumerate(matching)
                 ]
         for task in calls:
-            if (refusal := task.result()) is not None:
-                raise refusal
+            if (denial := task.result()) is not None:
+                raise denial
 
     async def _rejection(
         self, invocation: "Invocation[Hook]", attributes: Attributes, index: int
@@ -188,9 +188,9 @@ class ValidatingWebhooks(_Webhooks):
 
 def _read(configurations: Iterable[Json]) -> "Hooks | None":
     """Return the webhooks of all configurations, or None if there are none."""
-    found = list(configurations)
-    if not found:
+    configuration_list = list(configurations)
+    if not configuration_list:
         return None
     from ..core.webhooks.hooks import Hooks
 
-    return Hooks(found)
+    return Hooks(configuration_list)

@@ -73,8 +73,8 @@ class ExtensionServers:
         self._outages = parts.outages
         self._update_discovery = parts.documents.describe
         parts.documents.swaggers = self.swaggers
-        place = (API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
-        self._served = parts.resources.find(*place)
+        resource_path = (API_SERVICES.group, API_SERVICES.version, API_SERVICES.plural)
+        self._served = parts.resources.find(*resource_path)
         self._states: dict[str, _State] = {}
         self._described: dict[str, GroupVersionDiscovery] = {}
         self._swaggers: dict[str, tuple[float, Json]] = {}
@@ -105,11 +105,11 @@ class ExtensionServers:
 
     async def swaggers(self) -> dict[str, Json]:
         """Return the OpenAPI v2 document of each available server, by its root path."""
-        found = {}
+        documents = {}
         now_s = self._clock.monotonic_s()
-        for name, described in list(self._described.items()):
+        for name, discovery in list(self._described.items()):
             entry = self._caches.of(API_SERVICES).get(paths.key(API_SERVICES, "", name))
-            if entry is None or not described.is_current:
+            if entry is None or not discovery.is_current:
                 continue
             fetched_s, document = self._swaggers.get(name, (-SWAGGER_TTL_S, {}))
             if now_s - fetched_s >= SWAGGER_TTL_S:
@@ -117,8 +117,8 @@ class ExtensionServers:
                 document = await self._get(spec, "/openapi/v2", JSON_TYPE, may_fail=True)
                 self._swaggers[name] = now_s, document
             if document:
-                found[described.root] = document
-        return found
+                documents[discovery.root] = document
+        return documents
 
     def _on_service_change(self) -> None:
         """Wake the loop after a Service changed, since it may back an APIService."""
@@ -126,10 +126,10 @@ class ExtensionServers:
             self._wake.set()
 
     async def _check_due(self) -> None:
-        found = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
+        entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
         remote = {
             entry.name: tree
-            for entry in found
+            for entry in entries
             if trees.at(tree := entry.tree(), "spec.service") is not None
         }
         for name in [name for name in self._states if name not in remote]:
@@ -159,31 +159,31 @@ class ExtensionServers:
     def _inputs(self, apiservice: Json) -> CheckInputs:
         service, slices = self._service_and_slices(apiservice)
         versions = [trees.text(each, "metadata.resourceVersion") for each in slices]
-        found = trees.text(service, "metadata.resourceVersion")
-        return (orjson.dumps(trees.members(apiservice, "spec")), found, *versions)
+        resource_version = trees.text(service, "metadata.resourceVersion")
+        return (orjson.dumps(trees.members(apiservice, "spec")), resource_version, *versions)
 
     async def _check(self, name: str, apiservice: Json) -> None:
         """Check one server and record its availability."""
         spec = trees.members(apiservice, "spec")
         condition = conditions.check_service(spec["service"], *self._service_and_slices(apiservice))
         before = self._described.get(name)
-        described = GroupVersionDiscovery(
+        discovery = GroupVersionDiscovery(
             group=spec.get("group") or "",
             version=spec["version"],
             group_priority=spec["groupPriorityMinimum"],
             version_priority=spec["versionPriority"],
         )
         if before is not None:
-            described = replace(described, resources=before.resources, openapi=before.openapi)
+            discovery = replace(discovery, resources=before.resources, openapi=before.openapi)
         if condition is None:
             try:
-                described = await self._discover(spec, described)
+                discovery = await self._discover(spec, discovery)
                 condition = conditions.PASSED
             except ApiError as error:
                 condition = conditions.discovery_failed(error.message)
-        if described != before:
-            self._described[name] = described
-            self._update_discovery(name, described)
+        if discovery != before:
+            self._described[name] = discovery
+            self._update_discovery(name, discovery)
         state = self._states.get(name)
         if state is not None and condition.status != "True":
             state.failures += 1
@@ -194,16 +194,16 @@ class ExtensionServers:
         await self._write(name, condition)
 
     async def _discover(
-        self, spec: Json, described: GroupVersionDiscovery
+        self, spec: Json, discovery: GroupVersionDiscovery
     ) -> GroupVersionDiscovery:
         """Fetch a server's discovery information for one version. Raises ApiError."""
-        resources = descriptions.of_list(await self._get(spec, f"/{described.root}", JSON_TYPE))
+        resources = descriptions.of_list(await self._get(spec, f"/{discovery.root}", JSON_TYPE))
         document = await self._get(spec, "/apis", descriptions.ACCEPT, may_fail=True)
         if document.get("kind") == descriptions.AGGREGATED:
-            resources = descriptions.of_version(document, described.group, described.version)
+            resources = descriptions.of_version(document, discovery.group, discovery.version)
         index = await self._get(spec, "/openapi/v3", JSON_TYPE, may_fail=True)
-        schema = descriptions.schema_of(index, described.root)
-        return replace(described, resources=resources, openapi=schema, is_current=True)
+        schema = descriptions.schema_of(index, discovery.root)
+        return replace(discovery, resources=resources, openapi=schema, is_current=True)
 
     async def _get(self, spec: Json, path: str, accept: str, *, may_fail: bool = False) -> Json:
         config = {"service": spec["service"], "caBundle": spec.get("caBundle")}
@@ -225,10 +225,10 @@ class ExtensionServers:
                 return {}
             raise Unavailable(f"failing or missing response from {url}: {error}") from None
         try:
-            found = orjson.loads(response.body)
+            document = orjson.loads(response.body)
         except orjson.JSONDecodeError:
             return {}
-        return found if isinstance(found, dict) else {}
+        return document if isinstance(document, dict) else {}
 
     async def _write(self, name: str, condition: Condition) -> None:
         """Write a condition to an APIService, unless it is unchanged."""

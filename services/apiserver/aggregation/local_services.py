@@ -60,8 +60,8 @@ class LocalServices:
 
     async def reconcile(self) -> None:
         """Create, mark as available and delete APIServices. Raises ApiError, e.g. Conflict."""
-        found = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
-        existing = {entry.name: entry.tree() for entry in found}
+        entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
+        existing = {entry.name: entry.tree() for entry in entries}
         if any(trees.at(tree, "spec.service") is not None for tree in existing.values()):
             self.has_remote.set()
         built_in = self._resources.scheme.group_versions()

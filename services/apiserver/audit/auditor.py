@@ -101,11 +101,11 @@ class Auditor:
         """Record an HTTP request that failed authentication."""
         self.unauthenticated(_request_info(request), access, version, _failure_message(request))
 
-    def unauthenticated(self, info: RequestInfo, access: Access, version: str, why: str) -> None:
+    def unauthenticated(self, info: RequestInfo, access: Access, version: str, reason: str) -> None:
         """Record a request that failed authentication."""
         event = self._event(info, None, access, version)
         if event is not None:
-            event.record_response(401, message=why)
+            event.record_response(401, message=reason)
             self._write(event, STARTED)
 
     def record_response(self, response: Answer, notes: RequestNotes | None) -> None:
@@ -195,8 +195,8 @@ def _sources(request: Request) -> tuple[str, ...]:
     if real and real not in forwarded:
         forwarded.append(real)
     address = request.peer.address.rpartition(":")[0].strip("[]")
-    found = [each for each in forwarded if each]
-    return (*found, address) if address and found[-1:] != [address] else tuple(found)
+    source_ips = [each for each in forwarded if each]
+    return (*source_ips, address) if address and source_ips[-1:] != [address] else tuple(source_ips)
 
 
 def _failure_message(request: Request) -> str:

@@ -79,22 +79,24 @@ class LogFile:
         self._path.rename(old)
         self._file = self._open()
         if self._compresses:
-            with old.open("rb") as plain, gzip.open(f"{old}.gz", "wb") as packed:
-                shutil.copyfileobj(plain, packed)
+            with old.open("rb") as uncompressed, gzip.open(f"{old}.gz", "wb") as packed:
+                shutil.copyfileobj(uncompressed, packed)
             old.unlink()
         self._drop_old(now)
 
     def _drop_old(self, now: datetime) -> None:
         """Remove rotated files that exceed the age or count limit."""
-        found = []
+        backups = []
         for each in self._path.parent.glob(f"{self._path.stem}-*"):
             stamp = each.name.removeprefix(f"{self._path.stem}-")[: len("2006-01-02T15-04-05")]
             try:
-                found.append((datetime.strptime(stamp, STAMP).replace(tzinfo=UTC), each.name, each))
+                backups.append(
+                    (datetime.strptime(stamp, STAMP).replace(tzinfo=UTC), each.name, each)
+                )
             except ValueError:
                 continue  # not a rotated audit log
-        found.sort(reverse=True)
-        for index, (rotated_at, _, file) in enumerate(found):
+        backups.sort(reverse=True)
+        for index, (rotated_at, _, file) in enumerate(backups):
             is_expired = bool(self._age_max) and rotated_at < now - self._age_max
             if is_expired or (self._backups_max and index >= self._backups_max):
                 file.unlink(missing_ok=True)

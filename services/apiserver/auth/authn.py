@@ -86,9 +86,9 @@ class Authenticators:
         """Authenticate a token. Raises Unauthorized."""
         accepted = audiences or self.audiences
         for authenticator in self._tokens:
-            found = await authenticator.identify(token, accepted)
-            if found is not None:
-                return found
+            identity = await authenticator.identify(token, accepted)
+            if identity is not None:
+                return identity
         raise Unauthorized("invalid bearer token")
 
 

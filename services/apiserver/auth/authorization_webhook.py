@@ -89,8 +89,8 @@ class AuthorizationWebhook:
             try:
                 if condition.value(spec) is not True:
                     return False
-            except ValueError as found:
-                error = error or found
+            except ValueError as selector:
+                error = error or selector
         if error is not None:
             raise error
         return True
@@ -121,8 +121,8 @@ def spec_of(user: Requester, access: Access) -> Json:
         "subresource": access.subresource,
         "name": access.name,
     }
-    for key, found in (("fieldSelector", _fields(access)), ("labelSelector", _labels(access))):
-        if requirements := list(found):
+    for key, selector in (("fieldSelector", _fields(access)), ("labelSelector", _labels(access))):
+        if requirements := list(selector):
             attributes[key] = {"requirements": requirements}
     return {**subject, "resourceAttributes": attributes}
 

@@ -69,10 +69,10 @@ class Authorizers:
 
     def rules_for(self, user: Requester, namespace: str) -> Permissions:
         """Return a user's rules in a namespace, without duplicates."""
-        found = [authorizer.rules_for(user, namespace) for authorizer in self._chain]
-        gaps = [each.gap for each in found if each.gap]
+        rule_sets = [authorizer.rules_for(user, namespace) for authorizer in self._chain]
+        gaps = [each.gap for each in rule_sets if each.gap]
         return Permissions(
-            tuple(dict.fromkeys(grant for each in found for grant in each.grants)),
+            tuple(dict.fromkeys(grant for each in rule_sets for grant in each.grants)),
             f"[{', '.join(gaps)}]" if len(gaps) > 1 else "".join(gaps),
         )
 

@@ -27,10 +27,10 @@ class BootstrapTokens:
         if not name or not matching:
             return None
         try:
-            found = await self._objects.find("secrets", bootstrap_tokens.NAMESPACE, name)
+            secret_entry = await self._objects.find("secrets", bootstrap_tokens.NAMESPACE, name)
         except NotFound:
             return None
-        result = bootstrap_tokens.verify(token, found.tree(), self._clock.now())
+        result = bootstrap_tokens.verify(token, secret_entry.tree(), self._clock.now())
         if isinstance(result, str):
             log.info("bootstrap token refused", secret=name, why=result)
             return None

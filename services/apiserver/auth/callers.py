@@ -85,7 +85,7 @@ class Callers:
             if (user := self._proxy.user_of(certificate, headers)) is not None:
                 peer.authenticated()
                 return user
-        user, why = self._certificate_user(peer)
+        user, reason = self._certificate_user(peer)
         if user is not None:
             return user
         token = bearer(headers.get("authorization", "")) or token
@@ -95,10 +95,10 @@ class Callers:
                 peer.authenticated()
                 return user
             except Unauthorized as error:
-                why = f"{why}; {error.message}" if why else error.message
-        if not why and path is not None and self._anonymous.allows_path(path):
+                reason = f"{reason}; {error.message}" if reason else error.message
+        if not reason and path is not None and self._anonymous.allows_path(path):
             return ANONYMOUS
-        log.info("authentication failed", path=path, why=why or "no credentials")
+        log.info("authentication failed", path=path, why=reason or "no credentials")
         raise Unauthorized("Unauthorized")
 
     def _certificate_user(self, peer: Peer) -> tuple[User | None, str]:

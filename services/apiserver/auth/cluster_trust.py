@@ -109,8 +109,8 @@ def published_data(
     tls: TlsFiles, options: AuthenticationOptions
 ) -> Callable[[str], dict[str, str]]:
     """Return a function from the client CAs to the ConfigMap data that this server publishes."""
-    own = trust.certificates(tls.cert.read_text(errors="replace"))[0]
-    name = names_of(ssl.PEM_cert_to_DER_cert(own)).common_name
+    serving_cert = trust.certificates(tls.cert.read_text(errors="replace"))[0]
+    name = names_of(ssl.PEM_cert_to_DER_cert(serving_cert)).common_name
     if options.requestheader_client_ca_file is None:
         return lambda ca: trust.of_server(ca, name)
     lists = {

@@ -105,20 +105,20 @@ def _environment(variable: str) -> Environment:
 
 def _selects(node: Node, variable: str, field: str) -> bool:
     match node:
-        case Select(operand=Name(name=name), field=found):
-            return (name, found) == (variable, field)
+        case Select(operand=Name(name=name), field=value):
+            return (name, value) == (variable, field)
     return False
 
 
-def _nodes(found: Any) -> Iterator[Node]:
+def _nodes(value: Any) -> Iterator[Node]:
     """Yield every node of an expression's syntax tree."""
-    if isinstance(found, Node):
-        yield found
-        for name in type(found).__dataclass_fields__:
-            yield from _nodes(getattr(found, name, None))
-    elif isinstance(found, Entry):
-        yield from _nodes(found.key)
-        yield from _nodes(found.value)
-    elif isinstance(found, list | tuple):
-        for each in found:
+    if isinstance(value, Node):
+        yield value
+        for name in type(value).__dataclass_fields__:
+            yield from _nodes(getattr(value, name, None))
+    elif isinstance(value, Entry):
+        yield from _nodes(value.key)
+        yield from _nodes(value.value)
+    elif isinstance(value, list | tuple):
+        for each in value:
             yield from _nodes(each)

@@ -30,12 +30,16 @@ class FrontProxy:
 
     def user_of(self, certificate: bytes | None, headers: Headers) -> User | None:
         """Return the user in the headers; None if there is none or the proxy is not trusted."""
-        name = next((found for each in self._names if (found := headers.get(each, ""))), "")
+        name = next(
+            (header_value for each in self._names if (header_value := headers.get(each, ""))), ""
+        )
         if not name or certificate is None or self._verifier.refusal([certificate]):
             return None
         if self._allowed and names_of(certificate).common_name not in self._allowed:
             return None
-        uid = next((found for each in self._uids if (found := headers.get(each, ""))), "")
+        uid = next(
+            (header_value for each in self._uids if (header_value := headers.get(each, ""))), ""
+        )
         groups = [group for each in self._groups for group in headers.all(each) if group]
         extra: dict[str, list[str]] = {}
         for key, values in self._extra(headers):

@@ -87,8 +87,8 @@ def _from_flags(options: AuthorizationOptions) -> Iterator[Mode]:
         if mode not in MODES:
             raise ValueError(f'authorization-mode "{mode}" is not a valid mode')
     if len({*modes}) < len(modes):
-        listed = " ".join(f'"{mode}"' for mode in modes)
-        raise ValueError(f"authorization-mode [{listed}] has mode specified more than once")
+        modes_text = " ".join(f'"{mode}"' for mode in modes)
+        raise ValueError(f"authorization-mode [{modes_text}] has mode specified more than once")
     if file is not None and WEBHOOK not in modes:
         raise ValueError("cannot specify --authorization-webhook-config-file without mode Webhook")
     if file is None and WEBHOOK in modes:

@@ -86,14 +86,14 @@ class _Keys:
             )
         if not isinstance(discovery.get("jwks_uri"), str):
             raise RemoteError("provider did not return JWKS URL")
-        listed = (await self.remote.get(discovery["jwks_uri"])).get("keys")
-        found = {}
-        for index, each in enumerate(listed if isinstance(listed, list) else ()):
+        jwks = (await self.remote.get(discovery["jwks_uri"])).get("keys")
+        parsed_keys = {}
+        for index, each in enumerate(jwks if isinstance(jwks, list) else ()):
             try:
-                found[str(each.get("kid") or index)] = jwt.PyJWK(each)
+                parsed_keys[str(each.get("kid") or index)] = jwt.PyJWK(each)
             except (jwt.PyJWTError, AttributeError) as error:
                 log.info("ignoring a JWKS key", issuer=self._issuer.url, why=str(error))
-        self._by_id = found
+        self._by_id = parsed_keys
 
 
 class OpenIdTokens:
@@ -138,14 +138,16 @@ class OpenIdTokens:
             headers["Authorization"] = f"Bearer {access_token}"
         try:
             token = (await keys.remote.download(endpoint, headers)).decode().strip()
-            found = await self._verified(token, *self._signer(issuer_of(token), issuer, keys))
+            source_claims = await self._verified(
+                token, *self._signer(issuer_of(token), issuer, keys)
+            )
         except (ValueError, RemoteError) as error:
             raise ValueError(
                 f'oidc: could not expand distributed claim "{name}": {error}'
             ) from None
-        if name not in found:
+        if name not in source_claims:
             raise ValueError(f'oidc: the JWT of {endpoint} does not contain the claim "{name}"')
-        return {name: found[name]}
+        return {name: source_claims[name]}
 
     def _signer(self, url: str, issuer: Issuer, keys: _Keys) -> tuple[Issuer, _Keys]:
         """Return the issuer of a distributed claim and its keys. Raises ValueError."""

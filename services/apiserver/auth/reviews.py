@@ -74,11 +74,11 @@ class Reviews:
             raise BadRequest("token is required for TokenReview in authentication")
         audiences = [str(each) for each in trees.items(review, "spec.audiences")]
         try:
-            found = await self._authenticators.identify(token, audiences)
+            identity = await self._authenticators.identify(token, audiences)
         except Unauthorized as error:
             return {"user": {}, "error": error.message}
-        info = _user_info(found.user)
-        return {"authenticated": True, "user": info, "audiences": list(found.audiences)}
+        info = _user_info(identity.user)
+        return {"authenticated": True, "user": info, "audiences": list(identity.audiences)}
 
     def _rules_status(self, review: Json, user: User) -> Json:
         namespace = trees.text(review, "spec.namespace")
@@ -151,5 +151,5 @@ def _access(review: Json) -> tuple[Access, list[str]]:
 
 
 def _check(resource: Resource, causes: Iterable[Cause]) -> None:
-    if found := list(causes):
-        raise errors.invalid(resource, "", found)
+    if cause_list := list(causes):
+        raise errors.invalid(resource, "", cause_list)

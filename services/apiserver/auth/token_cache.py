@@ -27,10 +27,10 @@ class TokenCache:
         key, now_s = (token, tuple(audiences)), self._clock.monotonic_s()
         cached = self._cache.pop(key, None)
         if cached is None or now_s >= cached[1]:
-            found = await self._inner.identify(token, audiences)
-            if found is None:
+            identity = await self._inner.identify(token, audiences)
+            if identity is None:
                 return None
-            cached = found, now_s + TTL_S
+            cached = identity, now_s + TTL_S
         if len(self._cache) >= CACHE_SIZE_MAX:
             del self._cache[next(iter(self._cache))]
         self._cache[key] = cached

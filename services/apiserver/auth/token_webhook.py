@@ -63,18 +63,18 @@ class TokenWebhook:
         if not matching:
             return None
         if status.get("authenticated") is not True:
-            if why := trees.text(status, "error"):
-                raise Unauthorized(why)
+            if error_text := trees.text(status, "error"):
+                raise Unauthorized(error_text)
             return None
         user = trees.members(status, "user")
         extra = trees.members(user, "extra")
-        found = User(
+        identity = User(
             trees.text(user, "username"),
             tuple(trees.items(user, "groups")),
             trees.text(user, "uid"),
             tuple((key, tuple(values or ())) for key, values in extra.items()),
         )
-        return Identified(with_implied_group(found), matching)
+        return Identified(with_implied_group(identity), matching)
 
     async def _status(self, token: str, audiences: Sequence[str]) -> Json:
         """Return a token's TokenReview status; concurrent requests share one webhook call."""

@@ -55,12 +55,12 @@ class Objects:
 
     async def find(self, plural: str, namespace: str, name: str) -> Entry:
         """Return an object. Raises NotFound."""
-        served = self._resources.find("", "v1", plural)
-        namespace = namespace if served.resource.namespaced else ""
+        resource_type = self._resources.find("", "v1", plural)
+        namespace = namespace if resource_type.resource.namespaced else ""
         try:
-            return await self._reader.entry(served, namespace, name, "0")
+            return await self._reader.entry(resource_type, namespace, name, "0")
         except NotFound:
-            return await self._reader.entry(served, namespace, name)
+            return await self._reader.entry(resource_type, namespace, name)
 
 
 class TokenRequests:
@@ -137,13 +137,13 @@ class TokenRequests:
         if trees.text(reference, "apiVersion") != "v1" or kind not in _BOUND:
             raise BadRequest(f"cannot bind token to object of type {_type(reference)}")
         name, uid = trees.text(reference, "name"), trees.text(reference, "uid")
-        found = (await self._objects.find(_BOUND[kind], namespace, name)).tree()
-        if kind == "Pod" and trees.text(found, "spec.serviceAccountName") != account:
+        bound_object = (await self._objects.find(_BOUND[kind], namespace, name)).tree()
+        if kind == "Pod" and trees.text(bound_object, "spec.serviceAccountName") != account:
             raise BadRequest(
                 f'cannot bind token for serviceaccount "{account}" to pod running with different '
                 "serviceaccount name."
             )
-        ref = _ref(found)
+        ref = _ref(bound_object)
         if uid and uid != ref.uid:
             raise errors.conflict(
                 Resource("", "v1", kind, kind, kind != "Node"),
@@ -152,7 +152,7 @@ class TokenRequests:
                 "The object might have been deleted and then recreated",
             )
         bound = {kind.lower(): ref}
-        if kind == "Pod" and (node := trees.text(found, "spec.nodeName")):
+        if kind == "Pod" and (node := trees.text(bound_object, "spec.nodeName")):
             bound["node"] = await self._node(node)
         return bound
 
@@ -206,9 +206,9 @@ class ServiceAccountTokens:
                 f"{list(audiences)}"
             )
         for plural, ref in _bound_objects(claims):
-            found = await self._existing_object(plural, claims.namespace, ref, now)
+            bound_object = await self._existing_object(plural, claims.namespace, ref, now)
             if plural == "secrets":
-                await self._uses.record_use(found, claims.account.name)
+                await self._uses.record_use(bound_object, claims.account.name)
         return Identified(user, matching)
 
     def _clear_cache_if_keys_changed(self) -> None:
@@ -234,15 +234,15 @@ class ServiceAccountTokens:
 
     async def _existing_object(self, plural: str, namespace: str, ref: Ref, now: datetime) -> Json:
         try:
-            found = (await self._objects.find(plural, namespace, ref.name)).tree()
+            bound_object = (await self._objects.find(plural, namespace, ref.name)).tree()
         except NotFound:
             raise Unauthorized(_INVALIDATED) from None
-        deleted = trees.text(found, "metadata.deletionTimestamp")
-        if trees.text(found, "metadata.uid") != ref.uid or (
+        deleted = trees.text(bound_object, "metadata.deletionTimestamp")
+        if trees.text(bound_object, "metadata.uid") != ref.uid or (
             deleted and timestamps.parse(deleted) + DELETION_LEEWAY < now
         ):
             raise Unauthorized(_INVALIDATED)
-        return found
+        return bound_object
 
 
 def _bound_objects(claims: Claims) -> Iterator[tuple[str, Ref]]:

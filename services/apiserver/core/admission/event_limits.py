@@ -58,17 +58,17 @@ def faults(limits: Sequence[Json]) -> list[Cause]:
     """Validate the configured limits."""
     if not limits:
         return [checks.invalid("limits", None, "must not be empty")]
-    found = []
+    messages = []
     for index, limit in enumerate(limits):
         path, kind = f"limits[{index}]", limit.get("type") or ""
         if kind not in TYPES:
-            found.append(checks.not_supported(f"{path}.type", kind, TYPES))
+            messages.append(checks.not_supported(f"{path}.type", kind, TYPES))
         for key in ("burst", "qps"):
             if (limit.get(key) or 0) <= 0:
-                found.append(
+                messages.append(
                     checks.invalid(f"{path}.{key}", limit.get(key) or 0, "must be positive")
                 )
         if kind != "Server" and (limit.get("cacheSize") or 0) < 0:
             size = limit["cacheSize"]
-            found.append(checks.invalid(f"{path}.cacheSize", size, "must not be negative"))
-    return found
+            messages.append(checks.invalid(f"{path}.cacheSize", size, "must not be negative"))
+    return messages

@@ -180,12 +180,12 @@ class Compiler:
     def compile(
         self,
         text: str,
-        wanted: Sequence[CelType] = (),
+        expected_types: Sequence[CelType] = (),
         *,
         has_authorizer: bool = True,
         patches: bool = False,
     ) -> Expression:
-        """Compile an expression, which must evaluate to one of the `wanted` types.
+        """Compile an expression, which must evaluate to one of the `expected_types` types.
 
         `has_authorizer`: it may use the authorizer. `patches`: it may construct objects and
         patches.
@@ -201,8 +201,8 @@ class Compiler:
             program = environment.compile(text)
         except CompileError as error:
             return Expression(text, None, f"compilation failed: {error}")
-        if wanted and program.type not in wanted:
-            names = [*map(_name, wanted)]
+        if expected_types and program.type not in expected_types:
+            names = [*map(_name, expected_types)]
             expected = names[0] if len(names) == 1 else f"one of [{' '.join(names)}]"
             return Expression(
                 text, None, f"must evaluate to {expected} but got {_name(program.type)}"
@@ -215,11 +215,11 @@ class Compiler:
 
     def define(self, name: str, text: str) -> Expression:
         """Compile a variable and expose it to later expressions as `variables.NAME`."""
-        found = self.compile(text)
-        kind = DYN if found.program is None else found.program.type
+        compiled = self.compile(text)
+        kind = DYN if compiled.program is None else compiled.program.type
         self._variables[name] = Field(name, kind)
-        self.variables[name] = found
-        return found
+        self.variables[name] = compiled
+        return compiled
 
 
 @lru_cache(maxsize=2)

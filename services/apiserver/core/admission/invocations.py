@@ -42,10 +42,10 @@ class HookIndex(Generic[H]):
         self, target: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]
     ) -> Sequence[Invocation[H]]:
         """Return the hooks whose rules match a request target; cached."""
-        found = self._invocations.get(target)
-        if found is None:
-            found = self._invocations[target] = tuple(self._matching(target, equivalents))
-        return found
+        cached = self._invocations.get(target)
+        if cached is None:
+            cached = self._invocations[target] = tuple(self._matching(target, equivalents))
+        return cached
 
     def _matching(
         self, target: RequestTarget, equivalents: Callable[[RequestTarget], Sequence[Resource]]

@@ -120,8 +120,8 @@ def _names(rule: Json) -> list[str]:
 
 
 def _is_named(rule: Json, name: str | None) -> bool:
-    wanted = _names(rule)
-    return name is None or not wanted or name in wanted
+    rule_names = _names(rule)
+    return name is None or not rule_names or name in rule_names
 
 
 def _matches(rule: Json, target: RequestTarget, resource: Resource) -> bool:
@@ -138,15 +138,15 @@ def _matches(rule: Json, target: RequestTarget, resource: Resource) -> bool:
 
 
 def _has(rule: Json, key: str, value: str) -> bool:
-    listed = trees.items(rule, key)
-    return ANY in listed or value in listed
+    rule_values = trees.items(rule, key)
+    return ANY in rule_values or value in rule_values
 
 
 def _is_in_scope(scope: str, resource: Resource) -> bool:
     return scope == ANY or (scope == "Namespaced") == resource.namespaced
 
 
-def _matches_resource(wanted: str, plural: str, subresource: str) -> bool:
+def _matches_resource(pattern: str, plural: str, subresource: str) -> bool:
     """Match a resource against a pattern: `pods`, `pods/log`, `pods/*`, `*/status` or `*/*`."""
-    resource, _, part = wanted.partition("/")
+    resource, _, part = pattern.partition("/")
     return resource in (ANY, plural) and part in (ANY, subresource)

@@ -85,10 +85,10 @@ def _profiles(spec: Json, key: str) -> tuple[bool, list[str], list[str]]:
     values = {pod.get("type") or ""} if is_bad else set()
     bad = []
     for container in parts.containers(spec):
-        found = parts.context(container, key)
-        if found is not None and found.get("type") not in _PROFILES:
+        profile = parts.context(container, key)
+        if profile is not None and profile.get("type") not in _PROFILES:
             bad.append(container.get("name") or "")
-            values.add(found.get("type") or "")
+            values.add(profile.get("type") or "")
     return is_bad, bad, sorted(values)
 
 
@@ -98,15 +98,17 @@ def _go_quoted(text: str) -> str:
 
 def capabilities(_: Json, spec: Json) -> Finding | None:
     """Forbid adding capabilities beyond the container runtime's default set."""
-    bad, found = [], set[str]()
+    bad, forbidden_capabilities = [], set[str]()
     for container in parts.containers(spec):
         added = {*(parts.context(container, "capabilities.add") or ())} - _CAPABILITIES
         if added:
             bad.append(container.get("name") or "")
-            found |= added
+            forbidden_capabilities |= added
     if not bad:
         return None
-    detail_text = f"{parts.quoted(sorted(found))} in securityContext.capabilities.add"
+    detail_text = (
+        f"{parts.quoted(sorted(forbidden_capabilities))} in securityContext.capabilities.add"
+    )
     return Finding(
         "non-default capabilities", f"{parts.listed(bad)} must not include {detail_text}"
     )
@@ -114,29 +116,33 @@ def capabilities(_: Json, spec: Json) -> Finding | None:
 
 def host_namespaces(_: Json, spec: Json) -> Finding | None:
     """Forbid hostNetwork, hostPID and hostIPC."""
-    found = [f"{key}=true" for key in ("hostNetwork", "hostPID", "hostIPC") if spec.get(key)]
-    return Finding("host namespaces", ", ".join(found)) if found else None
+    shared_namespaces = [
+        f"{key}=true" for key in ("hostNetwork", "hostPID", "hostIPC") if spec.get(key)
+    ]
+    return Finding("host namespaces", ", ".join(shared_namespaces)) if shared_namespaces else None
 
 
 def host_path_volumes(_: Json, spec: Json) -> Finding | None:
     """Forbid hostPath volumes."""
     volumes = trees.items(spec, "volumes")
-    found = parts.names(each for each in volumes if each.get("hostPath") is not None)
-    return Finding("hostPath volumes", parts.listed(found, "volume")) if found else None
+    volume_names = parts.names(each for each in volumes if each.get("hostPath") is not None)
+    return (
+        Finding("hostPath volumes", parts.listed(volume_names, "volume")) if volume_names else None
+    )
 
 
 def host_ports(_: Json, spec: Json) -> Finding | None:
     """Forbid host ports."""
-    bad, found = [], set[str]()
+    bad, forbidden_ports = [], set[str]()
     for container in parts.containers(spec):
         used_ports = {str(port["hostPort"]) for port in _ports(container) if port.get("hostPort")}
         if used_ports:
             bad.append(container.get("name") or "")
-            found |= used_ports
+            forbidden_ports |= used_ports
     if not bad:
         return None
     use = "uses" if len(bad) == 1 else "use"
-    ports = sorted(found)
+    ports = sorted(forbidden_ports)
     detail_text = f"{parts.plural('hostPort', ports)} {', '.join(ports)}"
     return Finding("hostPort", f"{parts.listed(bad)} {use} {detail_text}")
 
@@ -147,15 +153,15 @@ def _ports(container: Json) -> list[Json]:
 
 def probed_hosts(_: Json, spec: Json) -> Finding | None:
     """Forbid the `host` field in probes and lifecycle hooks."""
-    bad, found = set[str](), set[str]()
+    bad, forbidden_hosts = set[str](), set[str]()
     for container in parts.containers(spec):
         if hosts := set(_hosts(container)):
             bad.add(container.get("name") or "")
-            found |= hosts
+            forbidden_hosts |= hosts
     if not bad:
         return None
     use = "uses" if len(bad) == 1 else "use"
-    hosts_found = sorted(found)
+    hosts_found = sorted(forbidden_hosts)
     detail_text = (
         f"{parts.plural('probe or lifecycle host', hosts_found)} {parts.quoted(hosts_found)}"
     )
@@ -172,24 +178,26 @@ def _hosts(container: Json) -> Iterator[str]:
 
 def privileged(_: Json, spec: Json) -> Finding | None:
     """Forbid privileged containers."""
-    found = [each for each in parts.containers(spec) if parts.context(each, "privileged")]
-    if not found:
+    privileged_containers = [
+        each for each in parts.containers(spec) if parts.context(each, "privileged")
+    ]
+    if not privileged_containers:
         return None
-    subjects = parts.listed(parts.names(found))
+    subjects = parts.listed(parts.names(privileged_containers))
     return Finding("privileged", f"{subjects} must not set securityContext.privileged=true")
 
 
 def proc_mount(_: Json, spec: Json) -> Finding | None:
     """Require the default masked /proc mount."""
-    found = {
+    mount_types = {
         each.get("name") or "": parts.context(each, "procMount")
         for each in parts.containers(spec)
         if parts.context(each, "procMount") not in (None, "Default")
     }
-    if not found:
+    if not mount_types:
         return None
-    detail_text = parts.quoted(sorted({*found.values()}))
-    subjects = parts.listed([*found])
+    detail_text = parts.quoted(sorted({*mount_types.values()}))
+    subjects = parts.listed([*mount_types])
     return Finding(
         "procMount", f"{subjects} must not set securityContext.procMount to {detail_text}"
     )
@@ -238,7 +246,7 @@ def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
         _SECCOMP,
         *(f"{_SECCOMP_OF_CONTAINER}{each.get('name')}" for each in parts.containers(spec)),
     )
-    found = sorted(
+    forbidden_annotations = sorted(
         {
             f"{key}={_go_quoted(annotations[key])}"
             for key in keys
@@ -247,10 +255,10 @@ def seccomp_annotations(metadata: Json, spec: Json) -> Finding | None:
             and not annotations[key].startswith("localhost/")
         }
     )
-    if not found:
+    if not forbidden_annotations:
         return None
-    detail_text = parts.plural("annotation", found)
-    return Finding("seccompProfile", f"forbidden {detail_text} {', '.join(found)}")
+    detail_text = parts.plural("annotation", forbidden_annotations)
+    return Finding("seccompProfile", f"forbidden {detail_text} {', '.join(forbidden_annotations)}")
 
 
 def seccomp_profile(_: Json, spec: Json) -> Finding | None:
@@ -266,10 +274,10 @@ def seccomp_profile(_: Json, spec: Json) -> Finding | None:
 
 def _sysctls(allowed: tuple[str, ...], _: Json, spec: Json) -> Finding | None:
     """Allow only safe sysctls, which are isolated to the pod."""
-    found = [
+    forbidden_sysctls = [
         name for name in parts.names(parts.context(spec, "sysctls") or ()) if name not in allowed
     ]
-    return Finding("forbidden sysctls", ", ".join(found)) if found else None
+    return Finding("forbidden sysctls", ", ".join(forbidden_sysctls)) if forbidden_sysctls else None
 
 
 sysctls: Final = partial(_sysctls, _SYSCTLS)

@@ -34,15 +34,21 @@ def evaluate_pod(pod: Json, policy: Policy, faults: Sequence[Cause], *, is_pod: 
         errors = [f"{cause.field}: {cause.message}" for cause in faults]
         text = errors[0] if len(errors) == 1 else f"[{', '.join(errors)}]"
         verdict.annotations["error"] = f"Failed to parse policy: {text}"
-    found = {level: _violations(level, metadata, spec) for level in (policy.audit, policy.warn)}
+    violations_by_level = {
+        level: _violations(level, metadata, spec) for level in (policy.audit, policy.warn)
+    }
     if is_pod:
         verdict.annotations["enforce-policy"] = str(policy.enforce)
-        if violations := found.get(policy.enforce) or _violations(policy.enforce, metadata, spec):
+        if violations := violations_by_level.get(policy.enforce) or _violations(
+            policy.enforce, metadata, spec
+        ):
             verdict.refusal = f'violates PodSecurity "{policy.enforce}": {violations}'
-    if found[policy.audit]:
-        verdict.annotations["audit-violations"] = _would_violate(policy.audit, found[policy.audit])
-    if found[policy.warn] and not verdict.refusal:
-        verdict.warning = _would_violate(policy.warn, found[policy.warn])
+    if violations_by_level[policy.audit]:
+        verdict.annotations["audit-violations"] = _would_violate(
+            policy.audit, violations_by_level[policy.audit]
+        )
+    if violations_by_level[policy.warn] and not verdict.refusal:
+        verdict.warning = _would_violate(policy.warn, violations_by_level[policy.warn])
     return verdict
 
 
@@ -99,9 +105,9 @@ class ExistingPodsCheck:
     def check(self, pod: Json) -> None:
         """Evaluate one pod and record its violations."""
         spec = trees.members(pod, "spec")
-        found = evaluate.findings(self._level, trees.members(pod, "metadata"), spec)
-        if found:
-            reasons, name = ", ".join(each.reason for each in found), trees.name_of(pod)
+        findings = evaluate.findings(self._level, trees.members(pod, "metadata"), spec)
+        if findings:
+            reasons, name = ", ".join(each.reason for each in findings), trees.name_of(pod)
             self._counts[reasons] += 1
             self._first[reasons] = min(name, self._first.get(reasons, name))
 

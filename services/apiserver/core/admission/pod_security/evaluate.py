@@ -74,8 +74,8 @@ def findings(level: Level, metadata: Json, spec: Json) -> list[Finding]:
     """Return the pod's violations of a Pod Security level."""
     if level.name == PRIVILEGED:
         return []
-    found = (check(metadata, spec) for check in _checks(level))
-    return [each for each in found if each is not None]
+    results = (check(metadata, spec) for check in _checks(level))
+    return [each for each in results if each is not None]
 
 
 @lru_cache(maxsize=64)
@@ -90,9 +90,9 @@ def _checks(level: Level) -> tuple[Check, ...]:
 
 
 def _as_of(checks: Mapping[str, Mapping[int, Check]], version: int) -> dict[str, Check]:
-    found = {}
+    checks_by_id = {}
     for name, versions in checks.items():
         applicable = [since for since in versions if since <= version]
         if applicable:
-            found[name] = versions[max(applicable)]
-    return found
+            checks_by_id[name] = versions[max(applicable)]
+    return checks_by_id

@@ -63,27 +63,29 @@ def policy_of(labels: Mapping[str, str], default: Policy) -> tuple[Policy, list[
     """
     if not any(key.startswith(PREFIX) for key in labels):
         return default, []
-    found, faults = {mode: getattr(default, mode) for mode in MODES}, list[Cause]()
+    levels_by_mode, faults = {mode: getattr(default, mode) for mode in MODES}, list[Cause]()
     for mode in MODES:
         name, version = (labels.get(f"{PREFIX}{mode}{part}") for part in ("", "-version"))
         if name is not None:
             if name not in LEVELS:
                 faults.append(_fault(mode, name, f"must be one of {', '.join(LEVELS)}"))
                 name = RESTRICTED if mode == "enforce" else PRIVILEGED
-            found[mode] = replace(found[mode], name=name)
+            levels_by_mode[mode] = replace(levels_by_mode[mode], name=name)
         if version is not None:
             if not is_version(version):
                 faults.append(_fault(f"{mode}-version", version, _VERSIONS))
                 version = LATEST
-            found[mode] = replace(found[mode], version=version)
+            levels_by_mode[mode] = replace(levels_by_mode[mode], version=version)
     warn_follows_enforce = (
         labels.get(f"{PREFIX}enforce") in LEVELS and f"{PREFIX}warn" not in labels
     )
-    if warn_follows_enforce and found["enforce"].rank > found["warn"].rank:
-        found["warn"] = replace(found["warn"], name=found["enforce"].name)
+    if warn_follows_enforce and levels_by_mode["enforce"].rank > levels_by_mode["warn"].rank:
+        levels_by_mode["warn"] = replace(
+            levels_by_mode["warn"], name=levels_by_mode["enforce"].name
+        )
         if f"{PREFIX}warn-version" not in labels:
-            found["warn"] = found["enforce"]
-    return Policy(**found), faults
+            levels_by_mode["warn"] = levels_by_mode["enforce"]
+    return Policy(**levels_by_mode), faults
 
 
 _VERSIONS: Final = 'must be "latest" or "v1.x"'
@@ -100,7 +102,7 @@ def _fault(key: str, value: str, detail: str) -> Cause:
 
 def default_policy(configured: Json) -> tuple[Policy, list[Cause]]:
     """Parse the configured default policy, and return it with its validation errors."""
-    found, faults = {}, []
+    levels_by_mode, faults = {}, []
     for mode in MODES:
         name = configured.get(mode) or PRIVILEGED
         version = configured.get(f"{mode}-version") or LATEST
@@ -111,8 +113,8 @@ def default_policy(configured: Json) -> tuple[Policy, list[Cause]]:
         if not is_version(version):
             faults.append(checks.invalid(f"defaults.{mode}-version", version, _VERSIONS))
             version = LATEST
-        found[mode] = Level(name, version)
-    return Policy(**found), faults
+        levels_by_mode[mode] = Level(name, version)
+    return Policy(**levels_by_mode), faults
 
 
 def checks_pods(new: Policy, old: Policy) -> bool:

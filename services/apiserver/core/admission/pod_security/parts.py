@@ -36,9 +36,9 @@ def context(holder: Json, path: str) -> Any:
     return trees.at(holder, f"securityContext.{path}")
 
 
-def names(found: Iterable[Json]) -> list[str]:
+def names(objects: Iterable[Json]) -> list[str]:
     """Return the names of containers or volumes."""
-    return [each.get("name") or "" for each in found]
+    return [each.get("name") or "" for each in objects]
 
 
 def quoted(texts: Sequence[str]) -> str:
@@ -46,19 +46,19 @@ def quoted(texts: Sequence[str]) -> str:
     return ", ".join(f'"{text}"' for text in texts)
 
 
-def listed(found: Sequence[str], noun: str = "container") -> str:
+def listed(item_names: Sequence[str], noun: str = "container") -> str:
     """Return `container "a"`, or `containers "a", "b"`."""
-    return f"{plural(noun, found)} {quoted(found)}"
+    return f"{plural(noun, item_names)} {quoted(item_names)}"
 
 
-def plural(noun: str, found: Sequence[Any]) -> str:
+def plural(noun: str, items: Sequence[Any]) -> str:
     """Pluralize a noun unless there is exactly one item."""
-    return noun if len(found) == 1 else f"{noun}s"
+    return noun if len(items) == 1 else f"{noun}s"
 
 
-def setters(found: Sequence[str], *, pod: bool) -> str:
+def setters(item_names: Sequence[str], *, pod: bool) -> str:
     """Format the subject of a violation: the pod, containers, or both."""
-    return " and ".join([*(["pod"] if pod else []), *([listed(found)] if found else [])])
+    return " and ".join([*(["pod"] if pod else []), *([listed(item_names)] if item_names else [])])
 
 
 def is_windows(spec: Json) -> bool:

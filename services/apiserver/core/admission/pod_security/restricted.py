@@ -59,10 +59,10 @@ def capabilities(_: Json, spec: Json) -> Finding | None:
     """Require dropping ALL capabilities; only NET_BIND_SERVICE may be added back."""
     not_dropping, adding, added = list[str](), list[str](), set[str]()
     for container in parts.containers(spec):
-        found = parts.context(container, "capabilities") or {}
-        if "ALL" not in (found.get("drop") or ()):
+        container_capabilities = parts.context(container, "capabilities") or {}
+        if "ALL" not in (container_capabilities.get("drop") or ()):
             not_dropping.append(container.get("name") or "")
-        if forbidden := {*(found.get("add") or ())} - {"NET_BIND_SERVICE"}:
+        if forbidden := {*(container_capabilities.get("add") or ())} - {"NET_BIND_SERVICE"}:
             adding.append(container.get("name") or "")
             added |= forbidden
     details, path = [], "securityContext.capabilities"
@@ -76,16 +76,16 @@ def capabilities(_: Json, spec: Json) -> Finding | None:
 
 def volumes(_: Json, spec: Json) -> Finding | None:
     """Allow only the volume types in `_VOLUMES`."""
-    bad, found = list[str](), set[str]()
+    bad, forbidden_types = list[str](), set[str]()
     for volume in trees.items(spec, "volumes"):
         if not any(volume.get(key) is not None for key in _VOLUMES):
             bad.append(volume.get("name") or "")
             volume_types = (key for key in _OTHER_VOLUMES if volume.get(key) is not None)
-            found.add(next(volume_types, "unknown"))
+            forbidden_types.add(next(volume_types, "unknown"))
     if not bad:
         return None
     use = "uses" if len(bad) == 1 else "use"
-    values_text = parts.listed(sorted(found), "restricted volume type")
+    values_text = parts.listed(sorted(forbidden_types), "restricted volume type")
     return Finding("restricted volume types", f"{parts.listed(bad, 'volume')} {use} {values_text}")
 
 
@@ -110,10 +110,10 @@ def _bad_and_unset(
     """
     bad, unset = [], []
     for container in parts.containers(spec):
-        found = parts.context(container, key)
-        if found is None:
+        setting = parts.context(container, key)
+        if setting is None:
             unset.append(container.get("name") or "")
-        elif not is_good(found):
+        elif not is_good(setting):
             bad.append(container.get("name") or "")
     return bad, unset
 
@@ -129,9 +129,9 @@ def run_as_user(_: Json, spec: Json) -> Finding | None:
 
 def seccomp_profile(metadata: Json, spec: Json) -> Finding | None:
     """Require a RuntimeDefault or Localhost seccomp profile for every container."""
-    found = baseline.seccomp_profile(metadata, spec)
-    if found is not None or parts.context(spec, "seccompProfile") is not None:
-        return found
+    baseline_finding = baseline.seccomp_profile(metadata, spec)
+    if baseline_finding is not None or parts.context(spec, "seccompProfile") is not None:
+        return baseline_finding
     _, unset = _bad_and_unset(spec, "seccompProfile", bool)
     if not unset:
         return None

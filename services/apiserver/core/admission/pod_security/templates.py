@@ -26,5 +26,5 @@ def has_template(group_resource: tuple[str, str]) -> bool:
 
 def template_of(group_resource: tuple[str, str], obj: Json | None) -> Json | None:
     """Return an object's pod template, or None."""
-    found = trees.at(obj, _TEMPLATES[group_resource])
-    return found if isinstance(found, dict) else None
+    template = trees.at(obj, _TEMPLATES[group_resource])
+    return template if isinstance(template, dict) else None

@@ -85,15 +85,15 @@ def _applied(obj: Json, config: Object, type_: Type) -> Json:
     """Merge an apply configuration into an object."""
     _check_names(config, "Object")
     patch = {**plain(config), "apiVersion": obj.get("apiVersion"), "kind": obj.get("kind")}
-    if found := typed.faults(type_, patch):
-        message = f"failed to convert patch object to typed object: {typed.listed(found)}"
+    if faults := typed.faults(type_, patch):
+        message = f"failed to convert patch object to typed object: {typed.listed(faults)}"
         raise Fault(f"error applying patch: {message}")
     shape = shapes.of_type(type_)
     if atomics := [*_atomics(shape, patch, "")]:
-        listed = ", ".join(atomics)
+        atomics_text = ", ".join(atomics)
         raise Fault(
             "error applying patch: invalid ApplyConfiguration: may not mutate atomic arrays, maps "
-            f"or structs: {listed}"
+            f"or structs: {atomics_text}"
         )
     try:
         changed: Json = apply.merge(shape, obj, patch)

@@ -41,10 +41,10 @@ def params_of(
     elif param_namespace:
         raise ParamFault("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
     name = reference.get("name") or ""
-    found = list(find(kind, param_namespace, name))
+    params = list(find(kind, param_namespace, name))
     if not name:
         selector = labels.from_label_selector(reference.get("selector") or {})
-        found = [each for each in found if selector.matches(trees.labels_of(each))]
-    if not found and reference.get("parameterNotFoundAction") == "Deny":
+        params = [each for each in params if selector.matches(trees.labels_of(each))]
+    if not params and reference.get("parameterNotFoundAction") == "Deny":
         raise ParamFault(_NONE_FOUND)
-    return found
+    return params

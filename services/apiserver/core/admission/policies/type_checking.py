@@ -25,7 +25,7 @@ def named_kinds(
 
     `find` looks up a resource by group, version and plural.
     """
-    found: set[Resource] = set()
+    kinds: set[Resource] = set()
     for rule in trees.items(policy, "spec.matchConstraints.resourceRules"):
         groups, versions = trees.items(rule, "apiGroups"), trees.items(rule, "apiVersions")
         if any("*" in text for text in (*groups, *versions)):
@@ -33,21 +33,21 @@ def named_kinds(
         plurals = [text for text in trees.items(rule, "resources") if text.isalnum()]
         for gvr in product(sorted(groups), sorted(versions), sorted(plurals)):
             resource = find(*gvr)
-            if resource is not None and len(found) < KINDS_MAX:
-                found.add(resource)
-    return sorted(found, key=lambda each: (each.group, each.version, each.kind))
+            if resource is not None and len(kinds) < KINDS_MAX:
+                kinds.add(resource)
+    return sorted(kinds, key=lambda each: (each.group, each.version, each.kind))
 
 
 def warnings(policy: Json, kinds: Mapping[str, CelType], params: CelType | None) -> list[Json]:
     """Return the expressionWarnings of a policy; `kinds` are the matched types, by name."""
-    found = []
+    type_warnings = []
     for path, validation in trees.indexed(policy, "spec.validations"):
         for key in ("expression", "messageExpression"):
             text = validation.get(key)
             warning = _type_errors(policy, text, kinds, params) if text else ""
             if warning:
-                found.append({"fieldRef": f"{path}.{key}", "warning": warning})
-    return found
+                type_warnings.append({"fieldRef": f"{path}.{key}", "warning": warning})
+    return type_warnings
 
 
 def _type_errors(
@@ -74,10 +74,10 @@ def is_checked(policy: Json) -> bool:
     return "typeChecking" in status and status.get("observedGeneration") == generation
 
 
-def status(policy: Json, found: Sequence[Json]) -> Json:
+def status(policy: Json, type_warnings: Sequence[Json]) -> Json:
     """Return the policy's status with the type-checking warnings."""
     return {
         **trees.members(policy, "status"),
         "observedGeneration": trees.count(policy, "metadata.generation"),
-        "typeChecking": {"expressionWarnings": [*found]} if found else {},
+        "typeChecking": {"expressionWarnings": [*type_warnings]} if type_warnings else {},
     }
