@@ -24,7 +24,7 @@ def test_admin_access_needs_a_label_on_the_namespace(api: ApiSession, namespace:
     api.post(claims, claim(adminAccess=True))
 
 
-def test_allocating_and_reporting_on_devices_need_their_own_permissions(
+def test_device_allocation_and_status_updates_need_separate_permissions(
     api: ApiSession, kube: ApiServerProcess, namespace: str
 ) -> None:
     claims = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims"

@@ -63,7 +63,7 @@ def test_watches_from_any_resource_version_see_the_same_order(
         assert follow(versions[index], total - index - 1) == first[index + 1 :]
 
 
-def test_leaving_a_selector_sends_deleted_with_the_previous_state(
+def test_object_that_stops_matching_a_selector_emits_a_deleted_event(
     api: ApiSession, kube: ApiServerProcess, maps: str
 ) -> None:
     path = f"{maps}/moving"

@@ -143,7 +143,7 @@ async def test_status_details_arrive_unchanged(pairing: Pairing, details: str) -
         assert custom_metadata(error.initial_metadata()) == []
 
 
-async def test_whitespace_around_details_survives_except_from_grpcio_to_h2(
+async def test_status_details_keep_whitespace_except_from_grpcio_to_h2(
     pairing: Pairing,
 ) -> None:
     async def fail(request: bytes, context: Any) -> bytes:

@@ -49,7 +49,7 @@ def run(vm):
     return lambda script: vm.root(CHECKS + script)
 
 
-def test_ufw(run):
+def test_cluster_networking_works_with_ufw(run):
     run("""
         all_is_reached
         host_is_closed
@@ -63,7 +63,7 @@ def test_ufw(run):
     """)
 
 
-def test_nftables_service(run):
+def test_cluster_networking_works_with_the_nftables_service(run):
     run("""
         cat >/etc/nftables.conf <<-'END'
             flush ruleset
@@ -86,7 +86,7 @@ END
     """)
 
 
-def test_systemd_networkd(run):
+def test_cluster_networking_works_with_systemd_networkd(run):
     run("""
         printf '[Match]\\nName=lan\\n[Network]\\nAddress=192.0.2.1/24\\n' \
             >/etc/systemd/network/lan.network
@@ -97,7 +97,7 @@ def test_systemd_networkd(run):
     """)
 
 
-def test_firewalld_reloads_are_survived_and_down_leaves_no_rules(run):
+def test_rules_survive_a_firewalld_reload_and_are_removed_by_down(run):
     run("""
         systemctl start firewalld
         firewall-cmd --state
@@ -115,7 +115,7 @@ def test_firewalld_reloads_are_survived_and_down_leaves_no_rules(run):
     """)
 
 
-def test_firewalld_with_the_docker_runtime(run):
+def test_docker_runtime_works_with_firewalld(run):
     run("""
         systemctl start firewalld docker
         start docker

@@ -50,7 +50,7 @@ def configure_logind(vm, setting):
     vm.root(f"echo {setting} >>/etc/systemd/logind.conf; systemctl restart systemd-logind")
 
 
-def test_rootless_memory_is_limited_and_an_event_explains_cpu_delegation(vm):
+def test_rootless_enforces_memory_limits_and_reports_missing_cpu_delegation(vm):
     configure_logind(vm, "UserStopDelaySec=0")
     vm.root("""
         mkdir /etc/systemd/system/user@.service.d; cd /etc/systemd/system/user@.service.d
@@ -71,7 +71,7 @@ def test_without_lingering_the_cluster_survives_logout_by_default(vm):
     assert restriction(vm, "linger") == "None"
 
 
-def test_a_new_supervisor_finds_the_cgroups_and_down_removes_them(vm):
+def test_restarted_supervisor_adopts_cgroups_and_down_removes_them(vm):
     scope = vm.root(SCOPES)
     output = vm.user(f"""
         kill -9 {SUPERVISOR}; {UP}; cat ~/.pybernetes/logs/supervisor.log
@@ -86,7 +86,7 @@ def test_a_new_supervisor_finds_the_cgroups_and_down_removes_them(vm):
     vm.root("eventually sh -c '! loginctl show-user dev'")
 
 
-def test_the_suggested_fixes_enable_cpu_limits_and_survival_of_logout(vm):
+def test_suggested_fixes_enable_cpu_limits_and_lingering(vm):
     vm.root(NOT_DELEGATED.fix)  # the user's systemd is not running, as after a reboot
     configure_logind(vm, "KillUserProcesses=yes")
     vm.root("USER=dev; " + restriction(vm, "linger").partition("Fix: ")[2])
@@ -114,7 +114,7 @@ def on_ubuntu(vm, script):
     return vm.user(f"export -f eventually; aa-exec -p ubuntu -- bash -ec {shlex.quote(script)}")
 
 
-def test_under_apparmor_the_demo_finishes_and_why_names_the_restriction(vm):
+def test_demo_runs_under_apparmor_and_why_command_reports_the_restriction(vm):
     vm.user("pybernetes down --purge")  # after a failed test
     vm.root(f"apparmor_parser --replace <<<{shlex.quote(UBUNTU)}")
     on_ubuntu(vm, "unshare --user true; if unshare -Ur true; then exit 1; fi")
@@ -132,7 +132,7 @@ def test_under_apparmor_the_demo_finishes_and_why_names_the_restriction(vm):
     assert f"On the node's host: {APPARMOR.fix}" in why
 
 
-def test_the_github_action_lifts_the_restriction_for_pybernetes_only(vm):
+def test_github_action_lifts_the_apparmor_restriction_only_for_pybernetes(vm):
     steps = yaml.safe_load((ROOT / "action.yml").read_text())["runs"]["steps"]
     (step,) = (each["run"] for each in steps if each["name"] == "Allow user namespaces")
     allow = f"RUNNER_TEMP=~ bash -eo pipefail -c {shlex.quote(step)}"

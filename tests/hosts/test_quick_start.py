@@ -36,12 +36,12 @@ def quick_start(vm, up):
     assert passed_checks(vm) >= {"pod-to-pod", "service", "dns", "api"}
 
 
-def test_without_the_docker_group_the_message_names_the_fix(vm):
+def test_missing_docker_group_error_suggests_a_fix(vm):
     vm.root("ufw --force enable; systemctl start docker")
     assert "usermod -aG docker" in vm.user("! pybernetes up --in-docker")
 
 
-def test_an_image_serves_a_page(vm):
+def test_pod_from_an_image_serves_http(vm):
     vm.root("usermod -aG docker dev")
     vm.user(STAND_IN)
     assert "pod" not in passed_checks(vm)
@@ -49,7 +49,7 @@ def test_an_image_serves_a_page(vm):
     vm.user(f"{DOWN} --purge")
 
 
-def test_an_image_serves_a_page_in_docker_on_the_loopback_only(vm):
+def test_in_docker_pod_serves_http_only_on_loopback(vm):
     vm.user("pybernetes down --purge; docker import /opt/images/python.tar python:3.11-slim")
     quick_start(vm, UP.replace("--full", "--in-docker"))
     vm.user("kubectl create ingress web --rule 'web.localhost/*=web:80'")

@@ -372,7 +372,7 @@ def test_impersonation_matches_rest(harness: Harness) -> None:
         (Call(TENANT, "create", "v1", "namespaces", name=NAMESPACE), 405),
     ],
 )
-def test_ref_without_an_equivalent_rest_path_is_rejected(
+def test_object_ref_without_an_equivalent_rest_path_is_rejected(
     harness: Harness, call: Call, code: int
 ) -> None:
     assert harness.send("grpc", call)[1:] == (code, [])

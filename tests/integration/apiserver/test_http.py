@@ -89,7 +89,7 @@ def test_cluster_ips_and_node_ports_are_allocated_uniquely(api: ApiServerProcess
     assert len({spec["ports"][0]["nodePort"] for spec in specs}) == 32
 
 
-def test_generated_names_differ(api: ApiServerProcess) -> None:
+def test_generate_name_yields_unique_names(api: ApiServerProcess) -> None:
     body = {"metadata": {"generateName": "made-"}}
     names = {api.request("POST", MAPS, body)[1]["metadata"]["name"] for _ in range(5)}
     assert len(names) == 5

@@ -139,7 +139,7 @@ async def test_the_sli_excludes_the_time_of_admission_webhooks(
     assert 0 < sli_s <= metrics.sum(f"{SECONDS}_sum", **labels) - 4 * WEBHOOK_S
 
 
-def test_each_request_reports_the_lifetime_of_its_certificate(kube: ApiServerProcess) -> None:
+def test_requests_record_the_client_certificate_expiration_metric(kube: ApiServerProcess) -> None:
     name = "apiserver_client_certificate_expiration_seconds"
     before = scrape(kube)
     kube.request("GET", "/version", user=None)
@@ -150,7 +150,7 @@ def test_each_request_reports_the_lifetime_of_its_certificate(kube: ApiServerPro
     assert after.sum(f"{name}_bucket", le="604800.0") == 0  # none expires within a week
 
 
-def test_a_crd_passes_through_the_work_queue(kube: ApiServerProcess) -> None:
+def test_crd_creation_updates_workqueue_metrics(kube: ApiServerProcess) -> None:
     version = {"name": "v1", "served": True, "storage": True}
     version |= {"schema": {"openAPIV3Schema": {"type": "object"}}}
     names = {"kind": "Note", "plural": "notes"}

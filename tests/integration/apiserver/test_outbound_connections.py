@@ -187,7 +187,7 @@ async def test_any_certificate_of_the_chain_may_be_the_trust_anchor(
 
 
 @pytest.mark.parametrize("pair", Pair)
-async def test_only_our_own_servers_get_keepalive_pings(
+async def test_keepalive_pings_are_sent_only_to_pybernetes_servers(
     pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     limits = replace(rpc_channel.CLIENT_LIMITS, keepalive_s=0.1, keepalive_timeout_s=0.1)

@@ -88,7 +88,7 @@ async def test_list_larger_than_one_grpc_message_is_paginated(server: ApiServerP
 
 
 @pytest.mark.quick
-async def test_objects_at_and_beyond_each_limit(server: ApiServerProcess) -> None:
+async def test_object_size_limits_are_enforced_at_the_boundary(server: ApiServerProcess) -> None:
     def annotated(name: str, data_bytes: int, annotation_bytes: int) -> dict[str, object]:
         metadata = {"name": name, "annotations": {"a": "x" * (annotation_bytes - 1)}}
         return {**secret(name, data_bytes), "metadata": metadata}
@@ -119,7 +119,7 @@ async def test_objects_at_and_beyond_each_limit(server: ApiServerProcess) -> Non
             assert (failure.http_code if failure else 201, text in str(failure)) == (code, True)
 
 
-def test_nesting_and_patch_operations_at_and_beyond_their_limits(kube: ApiServerProcess) -> None:
+def test_nesting_depth_and_patch_operation_limits_are_enforced(kube: ApiServerProcess) -> None:
     path = "/api/v1/namespaces/default/configmaps"
 
     def nested(media_type: str, depth: int) -> int:

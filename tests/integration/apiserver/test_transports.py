@@ -81,7 +81,7 @@ def test_the_pytest_plugin_uses_the_cluster(
 
 
 @on_grpcio
-def test_the_cluster_keeps_its_transport(
+def test_transport_setting_persists_across_restarts(
     transport_cluster: LocalCluster, without_ngh2: dict[str, str]
 ) -> None:
     data_dir_flag = f"--data-dir={transport_cluster.data_dir}"

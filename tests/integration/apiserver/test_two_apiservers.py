@@ -66,7 +66,7 @@ def list_by_name(api: ApiServerProcess, path: str) -> dict[str, dict[str, Any]]:
 
 
 @pytest.mark.quick
-def test_no_update_is_lost(pair: Pair) -> None:
+def test_concurrent_updates_are_not_lost(pair: Pair) -> None:
     status, _ = pair[0].request("POST", MAPS, config_map("counter", count="0"))
     assert status == 201
 

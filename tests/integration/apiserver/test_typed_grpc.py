@@ -180,7 +180,7 @@ def test_update_status_scale_and_conflicts(harness: Harness) -> None:
     assert list(terminating.metadata.finalizers) == ["foregroundDeletion"]
 
 
-def test_subresources_with_their_own_kinds(harness: Harness) -> None:
+def test_subresources_such_as_binding_and_eviction_are_served(harness: Harness) -> None:
     ref = {**SCOPE, "name": "bound"}
     spec = {"containers": [{"name": "c", "image": "i"}], "terminationGracePeriodSeconds": 0}
     harness.admin("core.v1.Pods/Create", {"metadata": ref, "spec": spec})
@@ -264,7 +264,7 @@ def test_custom_resources_are_json_with_exact_integers(harness: Harness) -> None
         (f"{CUSTOM}/List", {}, {}, "resource.version and resource.resource are required"),
     ],
 )
-def test_bad_requests_name_their_cause(
+def test_bad_request_errors_include_the_cause(
     harness: Harness, method: str, sent: Any, metadata: dict[str, str], message: str
 ) -> None:
     code, text = rpc_error(harness.admin, method, sent, **metadata)
@@ -310,7 +310,7 @@ def test_sctp_gives_a_warning_and_ipv6_an_error_over_both_protocols(harness: Har
     assert "this cluster is not configured for dual-stack services" in message
 
 
-def test_size_limits(harness: Harness) -> None:
+def test_request_size_limits_are_enforced(harness: Harness) -> None:
     def sized(size: int) -> Any:
         return {"metadata": {**SCOPE, "generateName": "large-"}, "data": {"a": "x" * size}}
 
@@ -332,14 +332,14 @@ def test_size_limits(harness: Harness) -> None:
     )
 
 
-def test_nothing_is_served_without_credentials(harness: Harness) -> None:
+def test_unauthenticated_requests_are_rejected(harness: Harness) -> None:
     for path in ("grpc.health.v1.Health/Check", "pybernetes.objects.v1.Objects/Discover"):
         call = harness.plain.channel.unary_unary(f"/{path}")
         assert rpc_error(call, b"", 60)[0] == "UNAUTHENTICATED"
         assert isinstance(call(b"", 60, [("authorization", f"Bearer {BOB_TOKEN}")]), bytes)
 
 
-def test_token_lookup_without_the_store_does_not_stop_the_server(tmp_path: Path) -> None:
+def test_token_lookup_during_a_store_outage_does_not_crash_the_server(tmp_path: Path) -> None:
     with running_apiserver(tmp_path, "pybernetes") as server:
         target = (f"127.0.0.1:{server.port}", server.certificates[ADMIN])
         server.kill("store")
@@ -443,7 +443,7 @@ def audit_records(harness: Harness, ids: list[str]) -> list[Any]:
     return [(events[each]["responseStatus"]["code"], *map(events[each].get, keys)) for each in ids]
 
 
-def test_rest_and_grpc_agree(harness: Harness) -> None:
+def test_rest_and_grpc_responses_match(harness: Harness) -> None:
     harness.server.add_namespace("parity")
     robot = token_of(harness, "parity", "cluster-admin")
     bind(harness, "view", {"kind": "User", "name": "ada"})

@@ -91,7 +91,7 @@ def test_streams_carry_data_in_both_directions(admin: TypedClient) -> None:
     assert echoed == (large * 4).upper()
 
 
-def test_bad_requests_name_their_cause(admin: TypedClient) -> None:
+def test_bad_request_errors_include_the_cause(admin: TypedClient) -> None:
     sleep = {"start": {**POD, "command": ["sleep", "60"]}}
     for method, request, code, message in (
         ("Logs", {**POD, "name": "none"}, "NOT_FOUND", 'pods "none" not found'),

@@ -88,7 +88,7 @@ def config_maps(server: ApiServerProcess, namespace: str, *names: str) -> str:
         ("encrypted", b"k8s:enc:aesgcm:v1:lost:1234"),
     ],
 )
-def test_an_unreadable_object_is_named_and_never_looks_deleted(
+def test_corrupt_object_is_reported_and_not_treated_as_deleted(
     kube: ApiServerProcess, name: str, value: bytes
 ) -> None:
     path, key = config_maps(kube, name, "bad", "good"), f"/registry/configmaps/{name}/bad"
@@ -250,7 +250,9 @@ def encrypt_with(server: ApiServerProcess, *keys: str) -> None:
     )
 
 
-def test_key_rotation_and_a_key_that_was_removed_too_early(server: ApiServerProcess) -> None:
+def test_encryption_key_rotation_handles_a_prematurely_removed_key(
+    server: ApiServerProcess,
+) -> None:
     path = "/api/v1/namespaces/default/secrets"
     encrypt_with(server, "k1")
     restart(server)

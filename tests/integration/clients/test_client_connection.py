@@ -126,7 +126,9 @@ async def test_files_in_kubeconfig_env_var_are_merged(admin, tmp_path, monkeypat
             await client.list(ConfigMap)
 
 
-async def test_only_connect_ignores_impersonation_beside_a_certificate(admin, tmp_path) -> None:
+async def test_only_connect_ignores_impersonation_with_a_client_certificate(
+    admin, tmp_path
+) -> None:
     user = yaml.safe_load(admin.read_text())["users"][0]["user"] | {"as": "eve"}
     path = modified_kubeconfig(admin, tmp_path, user)
     async with connect(path) as client:
@@ -136,7 +138,7 @@ async def test_only_connect_ignores_impersonation_beside_a_certificate(admin, tm
             pass
 
 
-async def test_rest_writes_streams_and_reports_warnings(admin) -> None:
+async def test_rest_client_supports_writes_streaming_and_warnings(admin) -> None:
     async with open_connection(admin) as connection, asyncio.timeout(60):
         rest, large = connection.rest, {"a": "x" * 900_000}
         body = {"metadata": {"name": "large"}, "data": large, "typo": 1}
@@ -148,7 +150,7 @@ async def test_rest_writes_streams_and_reports_warnings(admin) -> None:
         assert json.loads(b"".join(chunks))["data"] == large
 
 
-async def test_a_server_that_is_down_is_unavailable(admin, tmp_path) -> None:
+async def test_unreachable_server_raises_unavailable(admin, tmp_path) -> None:
     path = modified_kubeconfig(admin, tmp_path, server=f"https://127.0.0.1:{free_port()}")
     async with open_connection(path) as connection:
         with pytest.raises(errors.Unavailable):

@@ -65,7 +65,7 @@ def annotation(server: ApiServerProcess, path: str, key: str) -> Callable[[], An
     return lambda: server.request("GET", path)[1]["metadata"].get("annotations", {}).get(key)
 
 
-def test_a_new_object_is_handled_once_and_held_by_a_finalizer(
+def test_create_handler_runs_once_and_a_finalizer_is_added(
     with_operator: ApiServerProcess,
 ) -> None:
     create(with_operator, MAPS, "ConfigMap", "one", data={"colour": "red"})

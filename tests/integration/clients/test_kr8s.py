@@ -65,7 +65,7 @@ async def test_objects_are_created_patched_labelled_and_deleted(api: kr8s.asynci
         await ConfigMap.get("one", api=api)
 
 
-async def test_a_deployment_is_scaled_and_owns_what_it_adopts(api: kr8s.asyncio.Api) -> None:
+async def test_deployment_is_scaled_and_adopt_sets_owner_references(api: kr8s.asyncio.Api) -> None:
     pod = {"containers": [{"name": "main", "image": "nginx:1"}]}
     web = await Deployment(
         {
@@ -103,7 +103,7 @@ async def test_watch_yields_current_objects(api: kr8s.asyncio.Api) -> None:
     assert received == [("ADDED", "one", "1"), ("MODIFIED", "one", "2"), ("DELETED", "one", "2")]
 
 
-async def test_nodes_are_cordoned_tainted_and_pods_tolerate(api: kr8s.asyncio.Api) -> None:
+async def test_cordon_taint_and_tolerate_work(api: kr8s.asyncio.Api) -> None:
     node = await Node({"metadata": {"name": "a-node"}}, api=api)
     await node.create()
     await node.cordon()

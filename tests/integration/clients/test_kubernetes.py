@@ -140,7 +140,9 @@ def test_paginated_list_is_a_consistent_snapshot(api: client.ApiClient, namespac
     assert names == [f"map-{number}" for number in range(5)]
 
 
-def test_a_watch_resumes_where_another_one_stopped(api: client.ApiClient, namespace: str) -> None:
+def test_watch_resumes_from_the_last_resource_version(
+    api: client.ApiClient, namespace: str
+) -> None:
     core = client.CoreV1Api(api)
     since = core.list_namespaced_config_map(namespace).metadata.resource_version
     core.create_namespaced_config_map(namespace, config_map("one", a="1"))
@@ -201,7 +203,7 @@ def test_dynamic_client_discovers_and_manages_resources(
         maps.get(name="one", namespace=namespace)
 
 
-def test_an_informer_keeps_a_cache(api: client.ApiClient, namespace: str) -> None:
+def test_informer_maintains_its_cache(api: client.ApiClient, namespace: str) -> None:
     core = client.CoreV1Api(api)
     core.create_namespaced_config_map(namespace, config_map("before"))
     events: Queue[str] = Queue()
@@ -227,7 +229,7 @@ def test_an_informer_keeps_a_cache(api: client.ApiClient, namespace: str) -> Non
         stopper.join(EVENT_TIMEOUT_S)
 
 
-def test_a_lease_has_one_leader_at_a_time(
+def test_leader_election_has_one_leader_at_a_time(
     kube: ApiServerProcess, api: client.ApiClient, namespace: str
 ) -> None:
     lock = LeaseLock("leader", namespace, "me")

@@ -78,7 +78,7 @@ async def test_pod_binding_status_patch_and_eviction(api: client.ApiClient, name
     assert terminating.metadata.deletion_grace_period_seconds == 30
 
 
-async def test_a_watch_sees_writes_as_they_happen(api: client.ApiClient, namespace: str) -> None:
+async def test_watch_streams_live_events(api: client.ApiClient, namespace: str) -> None:
     core = client.CoreV1Api(api)
     since = (await core.list_namespaced_config_map(namespace)).metadata.resource_version
     received: list[Any] = []

@@ -140,7 +140,7 @@ def healthy(targets: Any) -> set[tuple[str, str]]:
     return {(each["job"], each["instance"]) for each in labels}
 
 
-def test_prometheus_reads_our_metrics(kube: ApiServerProcess, tmp_path: Path) -> None:
+def test_prometheus_scrapes_pybernetes_metrics(kube: ApiServerProcess, tmp_path: Path) -> None:
     server = f"127.0.0.1:{kube.port}"
     job = {"job_name": "apiserver", "scheme": "https", "tls_config": tls(kube)}
     job |= {"static_configs": [{"targets": [server]}]}

@@ -63,7 +63,7 @@ def test_a_wrong_type_in_cluster_json_is_reported(
     assert "is damaged (nodes has the wrong type)" in capsys.readouterr().err
 
 
-def test_list_separates_a_long_name_from_the_state(
+def test_list_output_separates_a_long_cluster_name_from_its_state(
     home: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     name = "a-name-that-is-longer-than-the-header"

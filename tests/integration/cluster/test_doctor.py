@@ -77,7 +77,7 @@ def as_user(lab, home):
 
 @pytest.mark.quick
 @pytest.mark.needs("setpriv")
-def test_without_a_cluster_each_restriction_has_a_fix(home):
+def test_doctor_without_a_cluster_suggests_a_fix_for_each_restriction(home):
     limits = 'ulimit -n 256; echo 1 >/proc/sys/user/max_inotify_instances; exec "$@"'
     unshare, drop_capabilities = NO_USER_NAMESPACES[:3], NO_USER_NAMESPACES[3:]
     restricted = (*unshare, "sh", "-c", limits, "sh", *drop_capabilities)
@@ -130,7 +130,7 @@ def test_a_healthy_cluster_passes_and_no_objects_are_left(cluster):
 
 
 @pytest.mark.needs("root", "nft")
-def test_up_why_and_doctor_print_the_rule_that_a_firewall_needs(lab):
+def test_missing_firewall_rule_is_printed_by_up_why_and_doctor_commands(lab):
     machine, outside = lab.add("laptop"), lab.add("outside")
     machine.run("nft", "-f", "-", stdin=KILL_SWITCH)
     output = machine.pybernetes("up", "--runtime=process", "--images=never")
@@ -150,7 +150,7 @@ def test_up_why_and_doctor_print_the_rule_that_a_firewall_needs(lab):
 
 
 @pytest.mark.needs("root", "setpriv", "busybox", "curl", "kubectl")
-def test_the_quick_start_pulls_an_image_and_serves_a_page_without_root(as_user):
+def test_rootless_quick_start_pulls_an_image_and_serves_http(as_user):
     *start, fetch, stop = (each.command for each in steps(README.read_text(), "quick start"))
     server = ["/bin/busybox", "httpd", "-f", "-h", "/www"]
     web = image(busybox(), layer(Entry("www/index.html", b"hello")), Entrypoint=server)
@@ -166,7 +166,7 @@ def test_the_quick_start_pulls_an_image_and_serves_a_page_without_root(as_user):
 
 
 @pytest.mark.needs("root", "setpriv", "kubectl")
-def test_up_why_and_doctor_suggest_full_only_if_it_would_help(as_user):
+def test_full_flag_is_suggested_only_for_failures_it_would_fix(as_user):
     scripts = {
         "dns": "echo could not resolve host: db; exit 1",
         "files": "/app/server",

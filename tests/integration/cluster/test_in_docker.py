@@ -53,7 +53,7 @@ items:
 
 
 @pytest.mark.quick
-def test_without_linux_and_docker_each_command_names_the_fix(tmp_path):
+def test_commands_suggest_a_fix_without_linux_and_docker(tmp_path):
     def error(*arguments):
         environment = {"PATH": "", "PYBERNETES_DATA_DIR": str(tmp_path)}
         command = (*WITHOUT_LINUX, "pybernetes", *arguments)
@@ -96,7 +96,7 @@ class Host:
 
 @pytest.mark.timeout(1800)
 @pytest.mark.needs("dockerd", "iptables", "systemd", "kubectl", "curl")
-def test_a_cluster_in_docker_works_like_any_other(lab):
+def test_cluster_in_docker_behaves_like_a_native_cluster(lab):
     host = Host(machine := lab.add_with_systemd("host"))
     failed = host.attempt("up", "--in-docker", "--base-image=Invalid")
     assert "cannot build the image" in failed.stderr

@@ -130,7 +130,7 @@ def without_privileges() -> tuple[str, ...]:
     return ("setpriv", "--inh-caps=-all", "--bounding-set=-all", "--no-new-privs")
 
 
-def test_the_fixtures_work_without_root(pytester: pytest.Pytester) -> None:
+def test_fixtures_work_rootless(pytester: pytest.Pytester) -> None:
     (pytester.path / "pytest.ini").write_text(SETTINGS)
     (pytester.path / "test_it.py").write_text(WEB + RUN)
     run = pytester.run(*without_privileges(), sys.executable, "-m", "pytest", "--pyb-failures=left")
@@ -148,7 +148,7 @@ def test_the_fixtures_work_without_root(pytester: pytest.Pytester) -> None:
     assert {"events.txt", "objects.yaml"} < {each.name for each in failure_dir.iterdir()}
 
 
-def test_a_killed_run_leaves_no_process(pytester: pytest.Pytester) -> None:
+def test_killed_pytest_run_leaks_no_processes(pytester: pytest.Pytester) -> None:
     (pytester.path / "test_it.py").write_text(
         "def test_it(pyb_cluster):\n    print(pyb_cluster.spec.run, flush=True)\n    input()\n"
     )

@@ -57,7 +57,7 @@ def restarts_of(cluster):
     return {each["name"]: each["restarts"] for each in status["processes"]}
 
 
-def test_a_frozen_service_is_restarted_and_a_paused_one_is_left_alone(shared):
+def test_frozen_service_is_restarted_but_a_paused_service_is_not(shared):
     restarts = restarts_of(shared)["proxy"] + 1
     paused = faults.pause(shared.spec, "scheduler")
     faults.freeze(shared.spec, "proxy")
@@ -209,7 +209,7 @@ def shell(cluster, script):
 
 
 @pytest.mark.needs("etcdctl")
-def test_lost_store_data_is_refused_and_the_documented_remedies_work(tmp_path):
+def test_startup_fails_after_store_data_loss_and_documented_recovery_works(tmp_path):
     with running(LocalCluster(tmp_path / "c", stores=3)) as cluster:
         data_dir_flag = f"--data-dir={cluster.data_dir}"
         cluster.kubectl("create", "configmap", "kept")
@@ -229,7 +229,7 @@ def test_lost_store_data_is_refused_and_the_documented_remedies_work(tmp_path):
         cluster.kubectl("get", "configmap", "kept")
 
 
-def test_a_stopped_cluster_keeps_its_networks_and_never_starts_empty(tmp_path):
+def test_stopped_cluster_keeps_its_cidrs_and_rejects_an_empty_store(tmp_path):
     with running(LocalCluster(tmp_path / "c")) as cluster:
         cluster.down()
         with running(LocalCluster(tmp_path / "other")) as other:

@@ -33,7 +33,7 @@ def pids_of(cluster: LocalCluster) -> dict[str, int]:
 
 
 @pytest.mark.needs("ip")
-def test_a_second_up_keeps_the_objects_and_down_leaves_nothing(tmp_path: Path) -> None:
+def test_second_up_preserves_objects_and_down_cleans_up(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     cluster.up()
     try:
@@ -196,7 +196,7 @@ def test_a_port_in_use_is_reported(tmp_path: Path) -> None:
     assert f"cannot listen on 127.0.0.1:{port}: Address already in use" in message
 
 
-def test_damaged_data_is_refused_with_an_explanation(tmp_path: Path) -> None:
+def test_corrupt_data_fails_startup_with_an_explanation(tmp_path: Path) -> None:
     (tmp_path / "cluster.json").write_text('{"format": 1, "stores"')
     assert "is damaged" in failing("up", f"--data-dir={tmp_path}")
     (tmp_path / "cluster.json").write_text(json.dumps({"format": 7}))

@@ -101,7 +101,7 @@ async def test_a_workload_is_rolled_back_and_restarted(cluster, page, kind: str)
     await page.call("delete", **ref)
 
 
-async def test_actions_that_do_not_apply_are_refused(cluster, page) -> None:
+async def test_inapplicable_actions_are_rejected(cluster, page) -> None:
     ref = workload(cluster, "Deployment", "paused", nodeSelector={"no": "node"})
     cluster.kubectl("rollout", "pause", "deployment/paused")
     for call, params, message in [

@@ -109,9 +109,7 @@ def test_a_page_from_kubectl_proxy_cannot_use_the_session(
     assert profile.request.get(path).status == 404
 
 
-def test_the_keyboard_alone_finds_and_scales_a_deployment(
-    page: Page, cluster: LocalCluster
-) -> None:
+def test_deployment_can_be_found_and_scaled_by_keyboard(page: Page, cluster: LocalCluster) -> None:
     def tab_to(target: Locator) -> None:
         expect(target).to_be_visible()
         while not target.evaluate("it => it === document.activeElement"):
@@ -133,7 +131,7 @@ def test_the_keyboard_alone_finds_and_scales_a_deployment(
     assert cluster.kubectl_json("get", "deployment", "web")["spec"]["replicas"] == 4
 
 
-def test_a_url_restores_the_search_and_the_order(page: Page, profile: BrowserContext) -> None:
+def test_url_restores_the_search_and_sort_order(page: Page, profile: BrowserContext) -> None:
     page.goto("#/list/nodes")
     page.get_by_label("Search names").fill("simulated-3")
     expect(page.get_by_text(f"11 matching, {NODES} in total")).to_be_visible()
@@ -263,7 +261,7 @@ def test_the_page_reports_a_frozen_api_server_and_recovers(
     expect(page.get_by_role("link", name="afterwards")).to_be_visible()
 
 
-def test_a_tab_of_a_restarted_console_recovers_when_another_signs_in(
+def test_tab_recovers_after_a_console_restart_when_another_tab_signs_in(
     browser: Browser, cluster: LocalCluster
 ) -> None:
     data_dir_flag = f"--data-dir={cluster.data_dir}"

@@ -100,7 +100,7 @@ async def test_the_host_must_be_loopback_and_the_origin_must_equal_it(console, h
         assert (await ws.receive_json())["session"] == console.hello["session"]
 
 
-async def test_a_socket_needs_a_session_or_an_unused_code(console, http) -> None:
+async def test_websocket_requires_a_session_or_an_unused_login_code(console, http) -> None:
     used = console.link.partition("login=")[2]
     request = {"id": 1, "open": "kinds", "params": {}}
     for hello in ({"login": used}, {"session": used}, {"session": "é"}, {}, [], "{", request):
@@ -110,7 +110,7 @@ async def test_a_socket_needs_a_session_or_an_unused_code(console, http) -> None
     assert await close_code(http, console.origin) == server.NOT_LOGGED_IN  # after the deadline
 
 
-async def test_a_page_that_breaks_the_protocol_is_disconnected(console, http) -> None:
+async def test_client_is_disconnected_on_a_protocol_violation(console, http) -> None:
     view = {"id": 1, "open": "namespaces", "params": {}}
     for messages in (["{"], [{"open": "kinds"}], [{"id": "1"}], [view, view]):
         async with console.page() as page:
@@ -121,7 +121,9 @@ async def test_a_page_that_breaks_the_protocol_is_disconnected(console, http) ->
             assert page.ws.close_code == aiohttp.WSCloseCode.POLICY_VIOLATION
 
 
-async def test_parameters_are_validated_and_names_address_only_their_object(api, console) -> None:
+async def test_parameters_are_validated_and_names_cannot_address_other_objects(
+    api, console
+) -> None:
     roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles"
     odd_name = "view?dryRun=All#a,b=c\\"
     assert api.request("POST", roles, {"metadata": {"name": odd_name}})[0] == 201
@@ -255,7 +257,7 @@ def test_on_a_terminal_a_browser_opens_and_enter_prints_a_new_link(kubeconfig, t
         asyncio.run(interrupt())
 
 
-def test_startup_errors_name_their_cause(console, kubeconfig, tmp_path) -> None:
+def test_startup_errors_include_the_cause(console, kubeconfig, tmp_path) -> None:
     def error_of(*arguments: object) -> str:
         return failing("console", "--no-browser", *map(str, arguments))
 

@@ -129,7 +129,7 @@ def test_a_view_is_accessible_and_fits_the_screen(page: Page, view: str, look: s
     assert page.evaluate("document.documentElement.scrollWidth") <= width
 
 
-def test_read_why_a_pod_crashes(page: Page) -> None:
+def test_user_can_diagnose_a_crashing_pod(page: Page) -> None:
     crash = finding(page, "crash-loop")
     expect(crash).to_contain_text(shop.CRASH_LOG[1])
     crash.get_by_role("link", name="Pod checkout-").click()
@@ -198,7 +198,7 @@ def test_create_a_missing_secret_and_check_its_value(page: Page, broken: LocalCl
     expect(page.get_by_text("hunter2")).to_have_count(0)
 
 
-def test_raise_a_quota_found_in_the_list_of_its_kind(page: Page, broken: LocalCluster) -> None:
+def test_user_can_find_and_raise_a_resource_quota(page: Page, broken: LocalCluster) -> None:
     page.get_by_label("Namespace").select_option(shop.ANALYTICS)
     expect(page.get_by_role("article")).to_have_count(1)
     expect(page.get_by_role("article")).to_contain_text("team-budget")

@@ -42,7 +42,7 @@ def output(step: Step, pyb: Pyb, directory: Path) -> list[str]:
 @pytest.mark.needs("root", "curl")
 @pytest.mark.usefixtures("kubectl")
 @pytest.mark.parametrize("page", PAGES)
-def test_the_examples_of_a_page_work(page: str, pyb: Pyb, tmp_path: Path) -> None:
+def test_topic_page_examples_run_successfully(page: str, pyb: Pyb, tmp_path: Path) -> None:
     """A manifest that no command applies gets a dry run, so that it disturbs no other test."""
     text = (DOCS / f"{page}.md").read_text()
     manifests, commands = dict(MANIFEST.findall(text)), steps(text, "cluster")

@@ -74,7 +74,7 @@ def back_up(machine):
     return machine.directory / "backup.tar.gz"
 
 
-def test_a_restore_on_a_spare_fences_the_old_machine_which_can_rejoin(lab):
+def test_restore_on_a_spare_machine_fences_the_old_one_until_it_rejoins(lab):
     old, spare = lab.add("old"), lab.add("spare")
     form_cluster([old], [], NO_IMAGES)
     start_pod(old, old)
@@ -212,7 +212,7 @@ async def test_only_restore_replace_can_fence_a_running_cluster(lab):
 
 
 @pytest.mark.needs("etcd")
-def test_a_cluster_moves_to_etcd_and_back_while_a_workers_pod_runs(lab):
+def test_migration_to_etcd_and_back_keeps_worker_pods_running(lab):
     a, b, worker, host = lab.add("a"), lab.add("b"), lab.add("worker"), lab.add("host")
     url = f"http://{host.address}:2379"
     host.start("etcd", f"--listen-client-urls={url}", f"--advertise-client-urls={url}")

@@ -148,7 +148,7 @@ def test_a_joined_machine_renews_its_certificates(machines: tuple[Machine, Machi
 
 
 @pytest.mark.quick
-def test_without_an_api_address_nothing_is_reachable_from_a_neighbor(
+def test_cluster_is_unreachable_from_other_hosts_without_an_api_address(
     machines: tuple[Machine, Machine],
 ) -> None:
     one, neighbor = machines

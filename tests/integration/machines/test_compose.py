@@ -44,7 +44,7 @@ spec: {{selector: {{app: web}}, ports: [{{port: 80}}]}}
 
 
 @pytest.mark.quick
-def test_the_compose_file_names_valid_commands_and_the_build_has_its_files() -> None:
+def test_compose_file_has_valid_commands_and_a_complete_build_context() -> None:
     services = yaml.safe_load((ROOT / "deploy/compose.yaml").read_text())["services"]
     first, *others = (build_parser().parse_args(each["command"]) for each in services.values())
     address = services["server-1"]["networks"]["default"]["ipv4_address"]

@@ -22,7 +22,7 @@ def gateway(name, port):
     return gateway_object("Gateway", name, gatewayClassName="pybernetes", listeners=listeners)
 
 
-def test_every_control_plane_machine_serves_ingress_and_any_one_may_fail(lab):
+def test_ingress_is_served_by_every_control_plane_machine_and_fails_over(lab):
     servers = [lab.add("one"), lab.add("two"), lab.add("three", subnet=1)]
     one, worker, outside = servers[0], lab.add("worker"), Endpoint.of_machine(lab.add("outside"))
     form_cluster(servers, [worker], "--images=never", "--vxlan=always")

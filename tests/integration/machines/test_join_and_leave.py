@@ -199,7 +199,7 @@ def test_invalid_join_and_leave_commands_change_neither_cluster(lab):
     assert not (two.data_dir / "backup-credentials.json").exists()
 
 
-def test_a_worker_recovers_from_certificates_that_expired_while_off(lab):
+def test_worker_recovers_from_certificates_that_expired_during_downtime(lab):
     server, worker = lab.add("server"), lab.add("worker")
     form_cluster([server], [worker], "--certificate-lifetime=10s")
     worker.power_off()

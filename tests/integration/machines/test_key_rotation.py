@@ -35,7 +35,7 @@ def count(machine: Machine, pod: str) -> int:
 
 
 @pytest.mark.parametrize("transport", ["h2", "grpcio"])
-def test_no_request_fails_while_every_machine_gets_new_keys(lab: Lab, transport: str) -> None:
+def test_key_rotation_on_all_machines_fails_no_requests(lab: Lab, transport: str) -> None:
     a, b, c, worker, late = machines = [lab.add(name) for name in ("a", "b", "c", "w", "late")]
     for machine in machines:
         machine.env["PYBERNETES_TRANSPORT"] = transport

@@ -43,7 +43,7 @@ def directions(machines: list[Machine], expected: int) -> set[str]:
         return found
 
 
-def test_cuts_drop_packets_within_a_subnet_and_across_the_router(lab: Lab) -> None:
+def test_partitions_drop_packets_within_a_subnet_and_across_the_router(lab: Lab) -> None:
     a, b, c = machines = [lab.add("a"), lab.add("b"), lab.add("c", subnet=1)]
     lab.cut(a, b, one_way=True)
     lab.cut(c, a, one_way=True)
@@ -57,7 +57,7 @@ def test_cuts_drop_packets_within_a_subnet_and_across_the_router(lab: Lab) -> No
     assert "default" not in lab.router.run("ip", "route")
 
 
-def test_power_off_is_silent_and_keeps_only_the_disk(lab: Lab) -> None:
+def test_power_off_silently_drops_connections_and_preserves_only_the_disk(lab: Lab) -> None:
     one, two = lab.add("one"), lab.add("two", subnet=1)
     identity = ("cat", "/proc/sys/kernel/hostname", "/proc/sys/kernel/random/boot_id")
     name, boot_id = one.run(*identity).split()

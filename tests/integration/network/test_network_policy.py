@@ -145,7 +145,7 @@ def world(tmp_path_factory):
 
 
 @pytest.mark.quick
-def test_only_allowed_clients_reach_a_pod_on_any_of_its_addresses(world):
+def test_policy_admits_only_allowed_clients_on_every_pod_address(world):
     node = world.spec.node_ip(1)
     balancer = world.kubectl("get", "svc/vault", "-o=jsonpath={.status.loadBalancer.ingress[0].ip}")
     for target in (("vault",), ("svc/vault",), (balancer,), (node, NODE_PORT), (node, HOST_PORT)):
@@ -227,7 +227,7 @@ def test_egress_rules_cover_dns_the_api_server_and_the_gateway(world):
     world.settle()
 
 
-def test_the_table_is_restored_after_a_flush(world):
+def test_nftables_table_is_restored_after_a_flush(world):
     run("nft", "flush", "ruleset")
     while "policy" not in run("nft", "list", "tables"):
         pass

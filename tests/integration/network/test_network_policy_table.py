@@ -168,12 +168,12 @@ async def compare(wire, seed):
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("POLICY_SEEDS", "2"))))
-def test_the_kernel_agrees_with_the_verdicts_after_every_change(wire, seed, capfd):
+def test_kernel_filtering_matches_policy_verdicts_after_every_change(wire, seed, capfd):
     asyncio.run(compare(wire, seed))
     assert "cannot update" not in "".join(capfd.readouterr())
 
 
-def test_a_pod_reaches_the_gateway_only_if_its_egress_policy_names_it(wire):
+def test_pod_reaches_the_gateway_only_if_its_egress_policy_allows_it(wire):
     gateway = {
         "namespaceSelector": {},
         "podSelector": {"matchLabels": {"k8s-app": "pybernetes-gateway"}},
@@ -193,7 +193,7 @@ def test_a_pod_reaches_the_gateway_only_if_its_egress_policy_names_it(wire):
     assert found == [True, True, False]
 
 
-def test_a_service_with_too_many_backends_is_left_to_the_proxy(wire):
+def test_service_with_too_many_backends_falls_back_to_the_userspace_proxy(wire):
     state = given.state()
     closed = given.policy("closed", {}, egress=[])
     state.apply(Update([closed], pods=[given.pod("a", ADDRESSES[0])]))

@@ -298,7 +298,7 @@ async def test_host_port_follows_its_pod_and_a_conflict_emits_a_pod_event(
 
 
 @pytest.mark.needs("root")
-def test_the_service_network_is_local_until_cleanup() -> None:
+def test_service_cidr_is_routed_locally_until_cleanup() -> None:
     cidr = "10.199.77.0/24"
 
     def is_local() -> bool:

@@ -202,7 +202,7 @@ async def test_a_reset_of_an_idle_connection_reaches_the_client(proxy: Proxy) ->
     await asyncio.to_thread(scenario)
 
 
-async def test_a_slow_reader_gets_every_byte(proxy: Proxy) -> None:
+async def test_slow_reader_receives_all_data(proxy: Proxy) -> None:
     sent = os.urandom(1 << 20) * 24
     pause = threading.Event()
 

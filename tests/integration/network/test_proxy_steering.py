@@ -32,7 +32,7 @@ def assert_reaches(listener: socket.socket, address: str) -> None:
         assert accepted.getsockname() == (address, 80)
 
 
-def test_a_host_server_starts_after_a_service_on_its_port(steering: Steering) -> None:
+def test_host_server_can_bind_a_port_already_used_by_a_service(steering: Steering) -> None:
     with steering.listen(WEB, 80) as service:
         assert_reaches(service, WEB)
         with socket.create_server(("", 80)) as host:
@@ -40,7 +40,7 @@ def test_a_host_server_starts_after_a_service_on_its_port(steering: Steering) ->
             assert_reaches(host, "127.0.0.1")
 
 
-def test_a_service_starts_after_a_host_server_on_its_port(steering: Steering) -> None:
+def test_service_can_listen_on_a_port_already_used_by_a_host_server(steering: Steering) -> None:
     with socket.create_server(("", 80)), steering.listen(WEB, 80) as service:
         assert_reaches(service, WEB)
 

@@ -97,7 +97,7 @@ async def test_flows_are_closed_when_idle_or_over_the_limit(
         assert await world.exchange(a, b"3") == b"one 3"
 
 
-async def test_client_of_a_refusing_backend_is_moved_on_a_later_datagram(
+async def test_udp_client_fails_over_after_its_backend_refuses_a_datagram(
     world: World,
 ) -> None:
     with bound() as closed:

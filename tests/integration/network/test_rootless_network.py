@@ -287,7 +287,7 @@ def test_down_leaves_no_process_in_the_namespaces(rootless: Rootless) -> None:
     assert [*rootless.spec.run.glob("network*"), *rootless.spec.data_dir.rglob("netns")] == []
 
 
-def test_without_user_namespaces_an_event_names_the_cause(rootless: Rootless) -> None:
+def test_missing_user_namespaces_are_reported_in_an_event(rootless: Rootless) -> None:
     cause = str(NAMESPACE_LIMIT)
     rootless.wrapper = NO_USER_NAMESPACES
     assert cause in rootless.run("up", f"--owner={os.getpid()}")

@@ -203,7 +203,7 @@ async def test_followed_logs_do_not_block_other_calls(nodes):
         assert await runtime.pods() == {uid}
 
 
-async def test_the_network_gets_the_gateway_mode_once_no_node_uses_it(nodes):
+async def test_docker_network_gateway_mode_is_set_once_the_network_is_unused(nodes):
     """Docker before version 28 stores the option but ignores it."""
     config = replace(
         nodes[0][0], bridge=f"{nodes[0][0].bridge}g", cluster_cidr=f"{OTHER_NETWORK}.0.0/16"

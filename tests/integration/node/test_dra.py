@@ -240,7 +240,7 @@ def test_extended_resource_is_backed_by_a_dra_device(pyb: Pyb) -> None:
         assert pyb.logs(name) == f"{claim_status.resource_claim_name}\n"
 
 
-def test_a_quota_counts_each_device_once_under_all_its_names(pyb: Pyb) -> None:
+def test_quota_counts_each_device_once_under_every_resource_name(pyb: Pyb) -> None:
     name = pyb.namespace
     explicit, implicit = f"example.com/{name}", f"deviceclass.resource.kubernetes.io/{name}"
     limited = (

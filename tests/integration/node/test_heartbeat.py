@@ -90,7 +90,7 @@ async def test_first_heartbeat_registers_the_node_and_its_lease(bench: Bench) ->
     assert bench.lease().spec.renew_time == bench.clock.now()
 
 
-async def test_a_netlink_error_keeps_the_neighbors(
+async def test_netlink_error_preserves_the_neighbors_annotation(
     bench: Bench, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     bench.heartbeat = bench.new_agent(tmp_path, external_ip="192.0.2.1")

@@ -113,7 +113,7 @@ def test_archives_of_every_kind_are_loaded(
     assert [sorted(os.listdir(each)) for each in layers] == [["other"], ["motd"]]
 
 
-def test_load_errors_name_the_cause(
+def test_load_errors_include_the_cause(
     cluster: ClusterSpec, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     broken = docker_archive(tmp_path / "broken", SAMPLE_IMAGE, "app")

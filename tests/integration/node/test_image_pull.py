@@ -113,7 +113,7 @@ async def test_token_response_in_several_chunks_is_read_completely(
     assert (await pull(store, name, Login("a", "b"))).configuration.command == ("run",)
 
 
-async def test_an_index_may_list_another_index(store: Store, registry_: ImageRegistry) -> None:
+async def test_nested_image_index_is_supported(store: Store, registry_: ImageRegistry) -> None:
     def nest() -> None:
         inner = describe(registry_.content[registry_.tags["app:1"]], f"{OCI}.index.v1+json")
         outer = json.dumps({"mediaType": inner["mediaType"], "manifests": [inner]}).encode()

@@ -123,7 +123,7 @@ async def test_a_container_that_exits_at_once_is_never_ready(node: PodBench) -> 
     node.delete("exits")
 
 
-async def test_a_container_that_never_blocks_becomes_ready(node: PodBench) -> None:
+async def test_busy_looping_container_becomes_ready(node: PodBench) -> None:
     node.run("busy", "trap exit TERM; while :; do :; done")
     await node.watch_until(
         lambda: any(each.ready for each in node.pod("busy").status.container_statuses)

@@ -254,7 +254,7 @@ async def test_container_and_exec_get_the_oom_score_adj(confined: Bench) -> None
     assert await confined.command(script) == ["1000", "1000"]
 
 
-async def test_a_container_sees_only_one_version_of_cgroups(confined: Bench) -> None:
+async def test_container_sees_only_one_cgroup_version(confined: Bench) -> None:
     if confined.kind != "process":
         pytest.skip("runc sets up the cgroup mounts")
     await confined.sandbox()

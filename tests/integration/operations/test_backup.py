@@ -113,7 +113,7 @@ def test_a_restore_that_fills_the_disk_blocks_startup_until_repeated(tmp_path):
         assert len(list(cluster.data_dir.glob("replaced.*/store-3/member.json"))) == 1
 
 
-def test_recovery_keeps_the_survivors_last_write_and_the_pods(tmp_path):
+def test_recovery_preserves_pods_and_the_surviving_members_last_write(tmp_path):
     with running(LocalCluster(tmp_path / "c", stores=3)) as cluster:
         cluster.kubectl("run", "bare", "--image=none", "--command", "--", "sleep", "900")
         cluster.kubectl("wait", "pod/bare", "--for=condition=Ready", "--timeout=60s")

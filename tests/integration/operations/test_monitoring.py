@@ -52,7 +52,7 @@ def status(directory: Path, url: str, token: str | None = None, method: str = "G
 
 
 @pytest.mark.needs("prometheus")
-def test_the_printed_commands_work_in_a_directory_with_odd_characters(
+def test_printed_commands_work_in_a_directory_with_special_characters(
     small_cluster: LocalCluster, tmp_path: Path
 ) -> None:
     directory = tmp_path / ODD_NAME
@@ -81,7 +81,7 @@ def test_the_printed_commands_work_in_a_directory_with_odd_characters(
 
 
 @pytest.mark.quick
-def test_the_token_reads_metrics_and_nothing_else(
+def test_monitoring_token_can_only_read_metrics(
     small_cluster: LocalCluster, tmp_path: Path
 ) -> None:
     monitoring(small_cluster, tmp_path)

@@ -79,7 +79,7 @@ FILLER_BYTES = 500_000
 CONFIGMAPS = f"/api/v1/namespaces/{shop.NAMESPACE}/configmaps"
 
 
-def test_every_alert_has_a_test_of_its_cause() -> None:
+def test_every_alert_is_covered_by_a_test() -> None:
     tested = [
         *OBJECT_ALERTS,
         *RESTART_ALERTS,
@@ -224,7 +224,7 @@ def test_no_alert_is_pending_or_firing_on_a_healthy_cluster(baseline_rules: list
     )
 
 
-def test_alerts_name_only_broken_objects_and_a_working_command(broken: Shop) -> None:
+def test_alerts_report_only_unhealthy_objects_and_suggest_a_valid_command(broken: Shop) -> None:
     alerts: dict[str, Any] = {}
 
     def unsettled() -> list[Any]:

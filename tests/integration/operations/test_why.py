@@ -118,7 +118,7 @@ def rollout(cluster) -> list[dict]:
 
 @pytest.mark.usefixtures("rollout")
 class TestHealthy:
-    def test_there_are_no_findings_at_any_time_of_a_rollout(self, rollout):
+    def test_healthy_rollout_produces_no_findings(self, rollout):
         assert [each for each in rollout if each != EMPTY_REPORT] == []
         assert run(PYBERNETES, "why") == "No problems found in the cluster.\n"
 
@@ -160,7 +160,7 @@ class TestHealthy:
             ("--name other", "there is no cluster in"),
         ],
     )
-    def test_bad_input_is_an_error_that_names_the_cause(self, cluster, arguments, message):
+    def test_invalid_input_error_includes_the_cause(self, cluster, arguments, message):
         assert message in error(*shlex.split(arguments))
 
 
@@ -204,7 +204,7 @@ class TestBroken:
         assert [fact for _, fact in CAUSES.values() if fact not in text] == []
 
     @pytest.mark.parametrize("name", FAULTS)
-    def test_the_affected_object_leads_to_the_cause(self, broken, name):
+    def test_diagnosing_the_affected_object_reports_the_root_cause(self, broken, name):
         fault, (reason, fact) = FAULTS[name], CAUSES[name]
         arguments = (f"{fault.kind}/{fault.name}", "-n", fault.namespace)
         (finding,) = report(*arguments)["findings"]
@@ -234,7 +234,7 @@ class TestBroken:
         assert {each.partition("/")[0] for each in asyncio.run(services("shop"))} == {"shop"}
         assert asyncio.run(services("sho")) == []
 
-    def test_a_namespace_limits_the_findings(self, broken):
+    def test_findings_are_filtered_by_namespace(self, broken):
         assert [item["reason"] for item in report("-n", shop.ANALYTICS)["findings"]] == [
             CAUSES["quota"][0]
         ]
@@ -267,7 +267,7 @@ class TestBroken:
         for name in ("reports", "absent"):
             assert "is forbidden" in error(flag, "-n", shop.ANALYTICS, "deploy", name)
 
-    def test_a_user_without_pods_log_sees_no_log(self, broken):
+    def test_logs_are_omitted_without_the_pods_log_permission(self, broken):
         broken.kubectl("create", "clusterrole", "pods", "--verb=get,list", "--resource=pods")
         flag = user(broken, "operator", "clusterrolebinding", "pods")
         pod = pod_of(broken, "checkout")
@@ -279,7 +279,7 @@ class TestBroken:
     def test_a_user_without_permissions_gets_an_error_not_an_empty_report(self, broken):
         assert "is forbidden" in error(user(broken, "nobody"))
 
-    def test_a_token_is_enough_and_no_local_cluster_is_needed(self, broken, tmp_path):
+    def test_command_works_with_only_a_token_and_no_local_cluster(self, broken, tmp_path):
         flag = user(broken, "robot", "clusterrolebinding", "cluster-admin", has_certificate=False)
         found = report(flag)
         assert causes(found) == causes(report())

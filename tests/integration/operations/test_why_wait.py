@@ -31,7 +31,7 @@ def is_backing_off(pod: dict) -> bool:
     return any(item["restartCount"] and "waiting" in item["state"] for item in statuses)
 
 
-def test_the_cause_and_the_log_follow_the_timeout(pyb):
+def test_wait_timeout_error_includes_the_cause_and_the_log(pyb):
     pyb.apply(CRASHING)
     pyb.wait("pod", "web", is_backing_off)
     with pytest.raises(AssertionError) as failed:
@@ -43,7 +43,7 @@ def test_the_cause_and_the_log_follow_the_timeout(pyb):
 
 
 @pytest.mark.parametrize("name", ["kube-root-ca.crt", "absent"])
-def test_without_findings_the_state_follows_the_timeout(pyb, name):
+def test_wait_timeout_error_shows_the_object_state_if_there_are_no_findings(pyb, name):
     expected = f"^ConfigMap {name} in namespace .*\n\n(Last observed|The object does not exist)"
     timeout = pytest.raises(AssertionError, match=expected)
     with pyb.cluster.namespace() as healthy, timeout:

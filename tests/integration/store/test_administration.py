@@ -114,7 +114,7 @@ def test_move_leader_transfers_leadership(compare: Compare) -> None:
     compare(scenario)
 
 
-def test_lock_and_elect(compare: Compare) -> None:
+def test_etcdctl_lock_and_elect_work(compare: Compare) -> None:
     def scenario(ctl: Transcript) -> None:
         with ctl.background("lock", "mine") as holder:
             ctl.name_key(holder.line(), "the lock's key")
@@ -139,7 +139,7 @@ def test_lock_and_elect(compare: Compare) -> None:
     compare(scenario)
 
 
-def test_snapshot_save(compare: Compare) -> None:
+def test_etcdctl_saves_a_snapshot(compare: Compare) -> None:
     def scenario(ctl: Transcript) -> None:
         ctl.run("snapshot", "save", str(ctl.directory / "backup"))
         assert (ctl.directory / "backup").stat().st_size % 512 == 32

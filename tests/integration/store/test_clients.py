@@ -33,7 +33,7 @@ def address(
 
 
 @pytest.mark.parametrize("library", ["aetcd", "pyetcd", "etcd_client"])
-def test_a_client_from_pypi_works(address: str, library: str) -> None:
+def test_third_party_etcd_client_works(address: str, library: str) -> None:
     result = subprocess.run(
         (sys.executable, PROGRAMS / f"with_{library}.py", *address.split(":")),
         capture_output=True,

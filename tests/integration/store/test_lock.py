@@ -261,7 +261,7 @@ def etcdctl(store: LocalStore, *arguments: str) -> subprocess.Popen[str]:
 
 
 @pytest.mark.needs("etcdctl")
-def test_etcdctl_locks(store: LocalStore) -> None:
+def test_etcdctl_lock_acquires_a_lock(store: LocalStore) -> None:
     with etcdctl(store, "lock", "ctl") as holder:
         assert holder.stdout is not None
         assert holder.stdout.readline().startswith("ctl/")
@@ -272,7 +272,7 @@ def test_etcdctl_locks(store: LocalStore) -> None:
 
 
 @pytest.mark.needs("etcdctl")
-def test_etcdctl_elects(store: LocalStore) -> None:
+def test_etcdctl_elect_elects_a_leader(store: LocalStore) -> None:
     with etcdctl(store, "elect", "office", "me") as leader:
         assert leader.stdout is not None
         key = leader.stdout.readline()

@@ -207,7 +207,7 @@ def test_broken_rollout_stalls_without_downtime_and_is_rolled_back(guestbook: Lo
     assert "REVISION" in history
 
 
-def test_scaling_to_twenty_and_back(guestbook: LocalCluster) -> None:
+def test_deployment_scales_to_twenty_replicas_and_back(guestbook: LocalCluster) -> None:
     guestbook.kubectl("scale", "deployment/guestbook", "--replicas=20")
     wait_for_rollout(guestbook)
     guestbook.settle("controller", "proxy")
@@ -373,7 +373,7 @@ def create_with_retries(cluster: LocalCluster, name: str, *flags: str) -> None:
         assert time.monotonic() < deadline_s, result.stderr
 
 
-def test_pods_fail_over_from_a_dead_node_which_adopts_the_rest_on_return(
+def test_pods_fail_over_from_a_dead_node_and_remaining_pods_are_readopted(
     guestbook: LocalCluster,
 ) -> None:
     guestbook.kubectl("apply", "-f", str(MANIFEST.with_name("sleeper.yaml")))

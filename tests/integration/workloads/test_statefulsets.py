@@ -138,7 +138,7 @@ while :; do sleep 0.1; done
 """A script that records whether another pod with its name is still running, and exits slowly."""
 
 
-def test_no_ordinal_runs_twice_while_the_controller_is_killed(
+def test_statefulset_ordinals_stay_unique_across_controller_kills(
     pyb: Pyb, pyb_cluster: Cluster, tmp_path: Path
 ) -> None:
     assert pyb_cluster.spec is not None

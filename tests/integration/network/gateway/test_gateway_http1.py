@@ -121,7 +121,7 @@ async def test_malformed_later_chunk_closes_the_backend_connection(lab: Lab) -> 
     assert await wire.rest() == b"1\r\na\r\n"
 
 
-async def test_bad_responses_are_502_or_visibly_incomplete(lab: Lab) -> None:
+async def test_malformed_backend_responses_return_502_or_are_aborted(lab: Lab) -> None:
     backend = await lab.backend()
     client = await lab.client()
     for response in (b"SSH-2.0\r\n", OK.replace(b"\r\n\r\n", b"\r\n" + CHUNKED), SWITCHED):
@@ -139,7 +139,7 @@ async def test_bad_responses_are_502_or_visibly_incomplete(lab: Lab) -> None:
     assert (await client.rest()).endswith(b"\r\n\r\n2\r\nhi\r\n")
 
 
-async def test_expect_continue_and_the_body_limit(lab: Lab) -> None:
+async def test_expect_100_continue_is_handled_and_the_body_limit_is_enforced(lab: Lab) -> None:
     lab.serve(rule(body_bytes_max=4))
     backend = await lab.backend()
     client = await lab.client(POST + b"Expect: 100-continue\r\nContent-Length: 4\r\n\r\n")
@@ -213,7 +213,7 @@ async def test_a_websocket_is_tunnelled_but_an_upgrade_to_http2_is_not(lab: Lab)
     assert await client.rest() == b"hello, bye"
 
 
-async def test_filters_and_fixed_responses(lab: Lab) -> None:
+async def test_route_filters_and_fixed_responses_are_applied(lab: Lab) -> None:
     changes = HeaderChanges(set=(("A", "2"),), add=(("B", "2"),), remove=("c",))
     lab.serve(
         rule("/moved", redirect=Redirect(status=308, scheme="https")),

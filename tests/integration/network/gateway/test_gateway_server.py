@@ -74,7 +74,7 @@ async def test_open_connections_use_new_rules_and_drain_on_port_removal(lab: Lab
     assert await busy.rest() == OK.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n")
 
 
-async def test_a_route_with_an_invalid_regex_fails_alone(lab: Lab) -> None:
+async def test_invalid_regex_does_not_affect_other_routes(lab: Lab) -> None:
     broken = rule(match=Match(path="/(", path_type="regex"))
     hosts = VirtualHost(hostname="shop", rules=(broken,)), VirtualHost(hostname="")
     lab.listen(Listener(hosts=hosts))
