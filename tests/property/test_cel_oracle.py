@@ -43,9 +43,9 @@ class ExpressionGenerator:
             return self.random.choice(names)
         return str(getattr(self, kind)(depth - 1))
 
-    def within(self, name: str, kind: str, wanted: str, depth: int) -> str:
+    def within(self, name: str, kind: str, result_type: str, depth: int) -> str:
         self.locals.append((name, kind))
-        body = self.of(wanted, depth)
+        body = self.of(result_type, depth)
         self.locals.pop()
         return body
 
@@ -159,17 +159,17 @@ def test_random_expressions_match_the_reference_implementation(block: int) -> No
         text = generator.of(generator.pick("int", "bool", "string", "double", "ints"), 4)
         try:
             expected = oracle.compile(text).eval(data=values)
-            wanted = (
+            expected_value = (
                 "error"
                 if expected.type() == cel.Type.ERROR
                 else to_oracle_value(expected.plain_value())
             )
         except Exception:  # the oracle has no exception classes of its own
-            wanted = "error"
+            expected_value = "error"
         try:
-            found = to_oracle_value(environment.compile(text).evaluate(values, 10_000_000)[0])
+            actual = to_oracle_value(environment.compile(text).evaluate(values, 10_000_000)[0])
         except (CompileError, EvaluationError, CostExceeded):
-            found = "error"
-        assert (type(found), found) == (type(wanted), wanted), text
-        compared += found != "error"
+            actual = "error"
+        assert (type(actual), actual) == (type(expected_value), expected_value), text
+        compared += actual != "error"
     assert compared > 40

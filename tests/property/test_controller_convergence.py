@@ -62,7 +62,7 @@ def final_state(world: World) -> Any:
     status = msgspec.structs.replace(web.status, conditions=())
     sizes = sorted((rs.metadata.name, rs.spec.replicas) for rs in world.all(ReplicaSet))
     images = sorted(pod.spec.containers[0].image for pod in world.all(Pod))
-    conditions = sorted((found.type, found.status) for found in web.status.conditions)
+    conditions = sorted((condition.type, condition.status) for condition in web.status.conditions)
     return sizes, images, msgspec.structs.replace(status, observed_generation=0), conditions
 
 
@@ -137,8 +137,8 @@ def test_rolling_update_respects_max_surge_and_max_unavailable(
         owner = world.one(Deployment, "web")
         all_pods = world.all(Pod)
         minimum = rollout.replicas(owner) - rollout.max_unavailable(owner)
-        wanted = [each.spec.replicas or 0 for each in world.all(ReplicaSet)]
-        assert sum(wanted) <= rollout.max_replicas(owner)  # pod counts follow the ReplicaSet sizes
+        desired = [each.spec.replicas or 0 for each in world.all(ReplicaSet)]
+        assert sum(desired) <= rollout.max_replicas(owner)  # pod counts follow the ReplicaSet sizes
         assert sum(map(pods.is_ready, filter(pods.is_active, all_pods))) >= minimum
         if writes + world.nodes(world) == 0:
             break
@@ -173,4 +173,4 @@ def test_rollout_that_never_becomes_ready_stalls_and_rolls_back(
 def reason(world: World, type_: str) -> str:
     owner: Deployment = world.one(Deployment, "web")
     conditions = owner.status.conditions
-    return next(found.reason for found in conditions if found.type == type_)
+    return next(condition.reason for condition in conditions if condition.type == type_)

@@ -118,13 +118,13 @@ def test_fields_declared_in_the_schema_are_preserved(found: tuple[Json, Any]) ->
     assert contains(tree["spec"], value)
 
 
-def contains(whole: Any, part: Any) -> bool:
-    """Return whether `whole` equals `part`, ignoring extra object members in `whole`."""
+def contains(container: Any, part: Any) -> bool:
+    """Return whether `container` equals `part`, ignoring extra object members in `container`."""
     if isinstance(part, dict):
-        return all(name in whole and contains(whole[name], part[name]) for name in part)
+        return all(name in container and contains(container[name], part[name]) for name in part)
     if isinstance(part, list):
-        return len(whole) == len(part) and all(map(contains, whole, part))
-    return bool(whole == part)
+        return len(container) == len(part) and all(map(contains, container, part))
+    return bool(container == part)
 
 
 @EXAMPLES

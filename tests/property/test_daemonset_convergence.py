@@ -114,18 +114,18 @@ FAULTS = st.builds(Faults, CRASHES, st.lists(st.integers(0, 6), max_size=30))
 
 def final_state(world: World) -> Any:
     """Return the state that must be equal with and without faults; tainted nodes are ignored."""
-    wanted = {
+    eligible = {
         node.metadata.name
         for node in world.all(Node)
         if not TAINTS & {taint.effect for taint in node.spec.taints}
     }
     running = sorted((target_node(pod), pod.spec.containers[0].image) for pod in world.all(Pod))
     status = world.one(DaemonSet, "agent").status
-    assert status.number_available == status.desired_number_scheduled == len(wanted)
-    assert status.updated_number_scheduled == len(wanted)
-    assert {name for name, _ in running} >= wanted
+    assert status.number_available == status.desired_number_scheduled == len(eligible)
+    assert status.updated_number_scheduled == len(eligible)
+    assert {name for name, _ in running} >= eligible
     assert len({name for name, _ in running}) == len(running)
-    return [found for found in running if found[0] in wanted]
+    return [each for each in running if each[0] in eligible]
 
 
 @settings(max_examples=120, deadline=None)
@@ -146,8 +146,7 @@ def test_daemonset_converges_despite_faults(
         assert history.template_of(current) == owner.spec.template
         in_use = {pod.metadata.labels[history.POD_HASH] for pod in world.all(Pod)}
         assert (
-            len([found for found in old if found.metadata.labels[history.POD_HASH] not in in_use])
-            <= 1
+            len([each for each in old if each.metadata.labels[history.POD_HASH] not in in_use]) <= 1
         )
     assert final_state(baseline) == final_state(faulty)
 

@@ -77,10 +77,10 @@ def allocations(free: list[Gpu], requests: list[Request]) -> Iterator[list[Gpu]]
         return
     (size, count), *others = requests
     fitting = [number for number, gpu in enumerate(free) if gpu[0] >= size]
-    for chosen in combinations(fitting, count):
-        left = [gpu for number, gpu in enumerate(free) if number not in chosen]
+    for combination in combinations(fitting, count):
+        left = [gpu for number, gpu in enumerate(free) if number not in combination]
         for rest in allocations(left, others):
-            yield [free[number] for number in chosen] + rest
+            yield [free[number] for number in combination] + rest
 
 
 def fits(free: list[Gpu], claim_spec: Claim, memory: int) -> bool:
@@ -111,9 +111,9 @@ def test_allocator_is_complete_and_never_allocates_a_device_twice(
         assert not isinstance(needs, str)
         free = [gpu for index, gpu in enumerate(gpus) if index not in allocated]
         left = MEMORY - sum(gpus[index][2] for index in allocated)
-        found = devices.find(needs, node_info)
-        assert isinstance(found, str) != fits(free, claim_spec, left)
-        if not isinstance(found, str):
+        allocation = devices.find(needs, node_info)
+        assert isinstance(allocation, str) != fits(free, claim_spec, left)
+        if not isinstance(allocation, str):
             devices.assume(pod, node_info)
             promised = devices.assumed_allocation(name)
             assert promised is not None

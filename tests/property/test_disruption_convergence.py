@@ -30,11 +30,11 @@ def reconcile_replicaset(view: View, rs: ReplicaSet) -> Iterator[Action]:
 
 def reconcile_pdb(view: View, budget: PodDisruptionBudget) -> Iterator[Action]:
     matching = labels.from_label_selector(budget.spec.selector)
-    found = tuple(pod for pod in view.all(Pod) if matching.matches(pod.metadata.labels))
+    matching_pods = tuple(pod for pod in view.all(Pod) if matching.matches(pod.metadata.labels))
     scales: dict[str, int | str] = {
         rs.metadata.uid: rs.spec.replicas or 0 for rs in view.all(ReplicaSet)
     }
-    return disruption.reconcile(disruption.Observed(budget, found, scales, view.now))
+    return disruption.reconcile(disruption.Observed(budget, matching_pods, scales, view.now))
 
 
 def reset_stale_condition(view: View, pod: Pod) -> Iterator[Action]:
@@ -133,7 +133,7 @@ def test_stale_disruption_target_condition_is_reset(faults: Faults) -> None:
     assert disruption.stale_at(world.one(Pod, pod.metadata.name)) is not None
     world.now += disruption.STALE_AFTER
     world.settle(faults)
-    found = pods.condition(world.one(Pod, pod.metadata.name), disruption.TARGET)
-    assert found is not None
-    assert (found.status, found.reason) == ("False", "")
+    condition = pods.condition(world.one(Pod, pod.metadata.name), disruption.TARGET)
+    assert condition is not None
+    assert (condition.status, condition.reason) == ("False", "")
     assert controller_of(world.one(Pod, pod.metadata.name).metadata) is not None

@@ -23,8 +23,8 @@ def reconcile_slices(view: View, service: Service) -> Iterator[Action]:
 
 
 def reconcile_endpoints(view: View, service: Service) -> Iterator[Action]:
-    present = view.get(Endpoints, service.metadata.name)
-    return endpoints.reconcile(endpoints.Observed(service, present, tuple(view.all(Pod))))
+    existing = view.get(Endpoints, service.metadata.name)
+    return endpoints.reconcile(endpoints.Observed(service, existing, tuple(view.all(Pod))))
 
 
 def no_nodes(_: World) -> int:

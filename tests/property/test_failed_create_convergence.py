@@ -66,7 +66,7 @@ def test_replicas_fill_the_quota_and_report_failed_create(
         world.round()
     conditions = world.one(kind, "web").status.conditions
     assert len(world.all(Pod)) == min(replicas, room)
-    assert [found.reason for found in conditions] == ["FailedCreate"] * (room < replicas)
+    assert [condition.reason for condition in conditions] == ["FailedCreate"] * (room < replicas)
     world.room = replicas
     world.settle(faults)
     status = world.one(kind, "web").status

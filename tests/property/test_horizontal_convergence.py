@@ -122,6 +122,6 @@ def test_replica_count_follows_the_load(
         assert world.round() == 0
         replicas = world.one(Deployment, "web").spec.replicas
         assert len(world.all(Pod)) == replicas
-        wanted = min(8, max(min_replicas, math.ceil(load / TARGET_MILLI)))
+        desired = min(8, max(min_replicas, math.ceil(load / TARGET_MILLI)))
         is_within_tolerance = 0.9 <= load / TARGET_MILLI / replicas <= 1.1
-        assert replicas == wanted or (is_within_tolerance and min_replicas <= replicas <= 8)
+        assert replicas == desired or (is_within_tolerance and min_replicas <= replicas <= 8)

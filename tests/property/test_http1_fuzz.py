@@ -209,8 +209,8 @@ async def test_request_framing_agrees_with_h11(seed: int) -> None:
     rng = random.Random(1_000 + seed)
     for _ in range(CASES):
         data = mutated(rng)
-        served, _ = await serve(data, rng)
+        parsed, _ = await serve(data, rng)
         expected, is_refused = parse_with_h11(data)
-        common = min(len(served), len(expected))
-        assert served[:common] == expected[:common], data
-        assert is_refused or len(served) <= len(expected), data
+        common = min(len(parsed), len(expected))
+        assert parsed[:common] == expected[:common], data
+        assert is_refused or len(parsed) <= len(expected), data

@@ -81,12 +81,12 @@ def parser_state(request_parser: RequestParser) -> list[object]:
 def test_parsing_is_independent_of_chunk_boundaries(
     pieces: list[tuple[bytes, bytes]],
 ) -> None:
-    whole, bytewise = parser(), parser()
+    one_shot, bytewise = parser(), parser()
     for line, head in pieces:
-        whole.feed(line + head)
+        one_shot.feed(line + head)
         for byte in line + head:  # byte by byte, so the head cache never hits
             bytewise.feed(bytes([byte]))
-    assert parser_state(whole) == parser_state(bytewise)
+    assert parser_state(one_shot) == parser_state(bytewise)
 
 
 def test_repeated_head_shares_headers_and_derived_values() -> None:

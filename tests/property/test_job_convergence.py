@@ -113,8 +113,8 @@ class Batch:
             self.world.settle(faults)
             later = [when for when in self.rechecks if when > self.world.now]
             if not later:
-                found: Job = self.world.one(Job, "a")
-                return found
+                current_job: Job = self.world.one(Job, "a")
+                return current_job
             self.world.now = min(later)
 
 

@@ -15,8 +15,8 @@ from tests.support.controller_world import Faults, Loop, View, World
 
 def mirror(view: View, service: Service) -> Iterator[Action]:
     slices = tuple(view.all(EndpointSlice))
-    found = view.get(Endpoints, service.metadata.name)
-    return mirroring.reconcile(mirroring.Observed(service, found, slices))
+    source = view.get(Endpoints, service.metadata.name)
+    return mirroring.reconcile(mirroring.Observed(service, source, slices))
 
 
 def world_of(subsets: list[Any]) -> World:
@@ -28,8 +28,12 @@ def world_of(subsets: list[Any]) -> World:
 
 def final_state(world: World) -> list[Any]:
     return sorted(
-        (found.address_type, [port.port for port in found.ports], found.endpoints[0].addresses)
-        for found in world.all(EndpointSlice)
+        (
+            endpoint_slice.address_type,
+            [port.port for port in endpoint_slice.ports],
+            endpoint_slice.endpoints[0].addresses,
+        )
+        for endpoint_slice in world.all(EndpointSlice)
     )
 
 

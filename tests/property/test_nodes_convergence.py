@@ -49,8 +49,8 @@ class Cluster:
                 self.world.set_pod_status(pod, phase="Running", ready=True)
 
 
-def stamp(moment: datetime) -> str:
-    return timestamps.format(moment)
+def stamp(when: datetime) -> str:
+    return timestamps.format(when)
 
 
 @settings(max_examples=100, deadline=None)

@@ -33,23 +33,25 @@ class QuotaController:
         self.world.create(ResourceQuota, {"metadata": {"name": "small"}, "spec": spec})
         self.world.settle()
 
-    def count(self, view: View, found: ResourceQuota) -> Iterator[Action]:
+    def count(self, view: View, resource_quota: ResourceQuota) -> Iterator[Action]:
         if self._listed_revision != self.world.relisted_at:
             self._listed_revision, self._cached = self.world.relisted_at, None
             self._charges = resourcequota.Charges()
-        self._replay(found)
-        if view.revision_of(Pod) < self._charges.last(found, quota.PODS):
+        self._replay(resource_quota)
+        if view.revision_of(Pod) < self._charges.last(resource_quota, quota.PODS):
             return
         trees = (msgspec.to_builtins(pod) for pod in view.all(Pod))
         usages = [quota.usage(quota.PODS, tree, view.now) for tree in trees]
-        yield from resourcequota.reconcile(resourcequota.Observed(found, {quota.PODS: usages}))
+        yield from resourcequota.reconcile(
+            resourcequota.Observed(resource_quota, {quota.PODS: usages})
+        )
 
-    def _replay(self, found: ResourceQuota) -> None:
-        """Replay each change of the quota up to `found`, as an informer does."""
-        revision = int(found.metadata.resource_version)
+    def _replay(self, resource_quota: ResourceQuota) -> None:
+        """Replay each change of the quota up to `resource_quota`, as an informer does."""
+        revision = int(resource_quota.metadata.resource_version)
         since = int(self._cached.metadata.resource_version) + 1 if self._cached else revision
-        for moment in range(since, revision + 1):
-            new = msgspec.convert(self.world.snapshots[moment][QUOTA], ResourceQuota)
+        for past_revision in range(since, revision + 1):
+            new = msgspec.convert(self.world.snapshots[past_revision][QUOTA], ResourceQuota)
             self._charges.change(self._cached, new)
             self._cached = new
 

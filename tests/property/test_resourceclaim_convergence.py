@@ -84,12 +84,12 @@ def world_of(*, remembers: bool) -> World:
         uid = claim.metadata.uid
         if claim.status.allocation is not None and remembers:
             allocated.add(uid)
-        gone = (each.uid for each in claim.status.reserved_for if not needs(each.uid))
+        stale_uids = (each.uid for each in claim.status.reserved_for if not needs(each.uid))
         owner = device_claims.owner_uid(claim)
         ended = {pod.metadata.uid for pod in view.all(Pod) if not claims.needs_claims(pod)}
         is_freed = uid in allocated and claim.status.allocation is None
         return claims.reconcile(
-            claims.Observed(claim, frozenset(gone), owner in ended, was_deallocated=is_freed)
+            claims.Observed(claim, frozenset(stale_uids), owner in ended, was_deallocated=is_freed)
         )
 
     def collect(view: View, claim: ResourceClaim) -> Iterator[Action]:

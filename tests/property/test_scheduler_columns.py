@@ -188,11 +188,11 @@ def random_pod(name: str, rng: random.Random) -> PodInfo:
         "memory": rng.choice(["1Gi", "1Gi", "1Gi", "100E"]),
         GPU: "1",
     }
-    wanted = rng.sample(list(requests), rng.choice([0, 1, 1, 2, 2, 3]))
+    requested = rng.sample(list(requests), rng.choice([0, 1, 1, 2, 2, 3]))
     obj = pod(
         name,
         labels={"app": rng.choice("xyz")},
-        requests={key: requests[key] for key in wanted},
+        requests={key: requests[key] for key in requested},
         priority=rng.randrange(3),
         **spec,
     )
@@ -216,9 +216,9 @@ def add_volumes(cluster: Cluster) -> None:
         metadata = {"name": name, "namespace": "default", "labels": labels, "uid": name}
         volume = {"metadata": metadata, "spec": {"nodeAffinity": affinity}}
         bound = {"annotations": {"pv.kubernetes.io/bind-completed": "yes"}}
-        claim = {"metadata": metadata | bound, "spec": {"volumeName": name}}
+        pvc = {"metadata": metadata | bound, "spec": {"volumeName": name}}
         cluster.volumes.set_volume(msgspec.convert(volume, PersistentVolume))
-        cluster.volumes.set_claim(msgspec.convert(claim, PersistentVolumeClaim))
+        cluster.volumes.set_claim(msgspec.convert(pvc, PersistentVolumeClaim))
 
 
 def add_devices(cluster: Cluster) -> None:

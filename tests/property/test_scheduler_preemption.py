@@ -72,12 +72,12 @@ class World:
             lower = [each for each in node.pods.values() if each.priority < pod.priority]
             expected = self.simulate_victims(pod, node, lower)
             victims = Victims(pod, self.profile, self.cluster, self.nominations)
-            found = victims.find_excesses(node, lower)
-            if isinstance(found, Rejection):
+            excesses = victims.find_excesses(node, lower)
+            if isinstance(excesses, Rejection):
                 assert isinstance(expected, Rejection)
-                assert found.reasons == expected.reasons
+                assert excesses.reasons == expected.reasons
             else:
-                assert {each.uid for each in victims.select(node, lower, found)} == expected
+                assert {each.uid for each in victims.select(node, lower, excesses)} == expected
 
 
 @pytest.mark.parametrize("seed", range(8))
@@ -86,26 +86,26 @@ def test_computed_victims_match_simulated_victims(seed: int) -> None:
     for number in range(50):
         pod = world.pod(f"pod-{number}")
         nodes = world.cluster.snapshot()
-        found = schedule(pod, nodes, world.profile, world.rng, world.nominations.rejection)
-        if isinstance(found, Assigned):
-            world.cluster.assume(pod, found.node)
+        decision = schedule(pod, nodes, world.profile, world.rng, world.nominations.rejection)
+        if isinstance(decision, Assigned):
+            world.cluster.assume(pod, decision.node)
             continue
         world.assert_victims_agree(pod)
-        candidates = world.preempting.candidates(pod, found, world.profile)
+        candidates = world.preempting.candidates(pod, decision, world.profile)
         if isinstance(candidates, Declined):
             continue
         preemptions += 1
-        chosen = best(candidates)
-        assert chosen.violations == min(each.violations for each in candidates)
+        candidate = best(candidates)
+        assert candidate.violations == min(each.violations for each in candidates)
         if world.rng.random() < 0.3:  # the victims are still terminating
-            world.nominations.set(pod, chosen.node)
+            world.nominations.set(pod, candidate.node)
             continue
-        for victim in chosen.victims:
+        for victim in candidate.victims:
             world.cluster.remove_pod(victim.uid)
-        node = world.cluster.node(chosen.node)
+        node = world.cluster.node(candidate.node)
         assert node is not None
         assert world.nominations.rejection(pod, node, world.profile) is None
-        world.cluster.assume(pod, chosen.node)
+        world.cluster.assume(pod, candidate.node)
     assert preemptions > 3
 
 
@@ -115,35 +115,35 @@ def test_preemption_in_a_large_cluster_finds_a_node_if_one_exists() -> None:
     declined = preemptions = 0
     for number in range(600):
         pod = world.pod(f"pod-{number}")
-        found = decide(pod, world.profile, world.cluster, world.nominations, world.rng)
-        if isinstance(found, Assigned):
-            node = world.cluster.node(found.node)
+        decision = decide(pod, world.profile, world.cluster, world.nominations, world.rng)
+        if isinstance(decision, Assigned):
+            node = world.cluster.node(decision.node)
             assert node is not None
             assert world.nominations.rejection(pod, node, world.profile) is None
-            world.cluster.assume(pod, found.node)
+            world.cluster.assume(pod, decision.node)
             continue
         if world.rng.random() < 0.9:
             continue
-        chosen = world.preempting.choose(pod, found, world.profile)
+        candidate = world.preempting.choose(pod, decision, world.profile)
         victims = Victims(pod, world.profile, world.cluster, world.nominations)
         candidates = set()
         for each in world.cluster.snapshot():
             lower = [other for other in each.pods.values() if other.priority < pod.priority]
             if lower and not isinstance(victims.find_excesses(each, lower), Rejection):
                 candidates.add(each.name)
-        if isinstance(chosen, Declined):
+        if isinstance(candidate, Declined):
             declined += 1
             assert not candidates
-            assert chosen.message.startswith(f"0/{COLUMNS_MIN} nodes are available: ")
+            assert candidate.message.startswith(f"0/{COLUMNS_MIN} nodes are available: ")
             continue
         preemptions += 1
-        assert chosen.node in candidates
-        node = world.cluster.node(chosen.node)
+        assert candidate.node in candidates
+        node = world.cluster.node(candidate.node)
         assert node is not None
         terminating = [each for each in node.pods.values() if world.preempting.is_terminating(each)]
-        with world.cluster.without_pods([*chosen.victims, *terminating], node.name):
+        with world.cluster.without_pods([*candidate.victims, *terminating], node.name):
             assert world.nominations.rejection(pod, node, world.profile) is None
-        world.nominations.set(pod, chosen.node)
-        world.preempting.evicted.update(each.uid for each in chosen.victims)
+        world.nominations.set(pod, candidate.node)
+        world.preempting.evicted.update(each.uid for each in candidate.victims)
     assert declined
     assert preemptions

@@ -57,13 +57,13 @@ class World:
     def schedule(self) -> None:
         while (queued := self.queue.pop(self.now_s)) is not None:
             pod = queued.pod
-            found = decide(pod, self.profile, self.cluster, self.nominations, self.rng)
-            if not isinstance(found, Assigned):
-                self.queue.mark_unschedulable(pod.uid, found.plugins, self.now_s)
+            decision = decide(pod, self.profile, self.cluster, self.nominations, self.rng)
+            if not isinstance(decision, Assigned):
+                self.queue.mark_unschedulable(pod.uid, decision.plugins, self.now_s)
                 continue
-            self.cluster.assume(pod, found.node)
+            self.cluster.assume(pod, decision.node)
             self.queue.remove(pod.uid)
-            self.pods[pod.uid]["spec"]["nodeName"] = found.node
+            self.pods[pod.uid]["spec"]["nodeName"] = decision.node
             self.wake(self.cluster.set_pod(msgspec.convert(self.pods[pod.uid], Pod)))
 
     def wake(self, changes: frozenset[Change]) -> None:
@@ -144,6 +144,6 @@ def test_no_schedulable_pod_stays_pending(seed: int) -> None:
         for uid, tree in world.pods.items():
             if not tree["spec"].get("nodeName"):
                 pod = PodInfo.of(msgspec.convert(tree, Pod))
-                found = decide(pod, world.profile, world.cluster, world.nominations, world.rng)
-                assert not isinstance(found, Assigned), (world.now_s, uid, tree["spec"])
+                decision = decide(pod, world.profile, world.cluster, world.nominations, world.rng)
+                assert not isinstance(decision, Assigned), (world.now_s, uid, tree["spec"])
     assert world.now_s < UNSCHEDULABLE_MAX_S

@@ -19,14 +19,14 @@ from tests.support.controller_world import Faults, Loop, View, World
 
 
 def reconcile_statefulset(view: View, owner: StatefulSet) -> Iterator[Action]:
-    claims = {claim.metadata.name: claim for claim in view.all(PersistentVolumeClaim)}
+    pvcs = {pvc.metadata.name: pvc for pvc in view.all(PersistentVolumeClaim)}
     return statefulset.reconcile(
         statefulset.Observed(
             owner=owner,
             pods=tuple(view.all(Pod)),
             revisions=tuple(view.all(ControllerRevision)),
             colliding_revision=view.get(ControllerRevision, history.name_of(owner)),
-            claims=claims,
+            claims=pvcs,
             now=view.now,
         )
     )
@@ -79,13 +79,13 @@ def final_state(world: World) -> Any:
     """Return the state that must be equal with and without faults."""
     owner = world.one(StatefulSet, "db")
     images = sorted((pod.metadata.name, pod.spec.containers[0].image) for pod in world.all(Pod))
-    claims = sorted(claim.metadata.name for claim in world.all(PersistentVolumeClaim))
+    pvcs = sorted(pvc.metadata.name for pvc in world.all(PersistentVolumeClaim))
     templates = {
-        found.metadata.name: history.template_of(found).spec.containers[0].image
-        for found in world.all(ControllerRevision)
+        revision.metadata.name: history.template_of(revision).spec.containers[0].image
+        for revision in world.all(ControllerRevision)
     }
     status = msgspec.structs.replace(owner.status, observed_generation=0)
-    return images, claims, templates, status
+    return images, pvcs, templates, status
 
 
 EDITS_IN_PLACE = st.one_of(

@@ -101,11 +101,11 @@ def is_up(pod: Pod | None) -> bool:
 
 
 def pods_at(world: World, revision: int) -> Pods:
-    found = {}
+    by_ordinal = {}
     for (plural, name), tree in world.snapshots[revision].items():
         if plural == "pods":
-            found[int(name.rpartition("-")[2])] = msgspec.convert(tree, Pod)
-    return found
+            by_ordinal[int(name.rpartition("-")[2])] = msgspec.convert(tree, Pod)
+    return by_ordinal
 
 
 def checked_round(world: World) -> int:
@@ -113,13 +113,13 @@ def checked_round(world: World) -> int:
     first = world.revision
     before = world.one(StatefulSet, "db")
     current = world.get(ControllerRevision, before.status.current_revision)
-    found = world.round()
+    action_count = world.round()
     owner = world.one(StatefulSet, "db")
     checker = OrderChecker(
         owner, image_of(history.template_of(current)) if current else image_of(owner.spec)
     )
     steps = [pods_at(world, revision) for revision in range(first, world.revision + 1)]
-    gone = {
+    deleted = {
         ordinal
         for ordinal, pod in steps[0].items()
         if not is_terminating(pod)
@@ -128,10 +128,10 @@ def checked_round(world: World) -> int:
     for earlier, later in pairwise(steps):
         for ordinal in later.keys() - earlier.keys():
             checker.check_creation(ordinal, earlier, later[ordinal])
-    updated = {each for each in gone & set(checker.ordinals) if pods.is_active(steps[0][each])}
-    for ordinal in gone:
+    updated = {each for each in deleted & set(checker.ordinals) if pods.is_active(steps[0][each])}
+    for ordinal in deleted:
         checker.check_deletion(ordinal, steps[0], updated)
-    return found
+    return action_count
 
 
 def is_terminating(pod: Pod) -> bool:

@@ -45,13 +45,13 @@ def world_of(*, reclaim: str = "Delete") -> World:
 
     def bind(view: View, claim: PersistentVolumeClaim) -> Iterator[Action]:
         all_pvs = tuple(view.all(PersistentVolume))
-        named = view.get(PersistentVolume, claim.spec.volume_name)
-        if named is None and claim.spec.volume_name:
+        named_pv = view.get(PersistentVolume, claim.spec.volume_name)
+        if named_pv is None and claim.spec.volume_name:
             # live lookup, as in the controller
-            named = world.get(PersistentVolume, claim.spec.volume_name)
+            named_pv = world.get(PersistentVolume, claim.spec.volume_name)
         observed = claims.Observed(
             claim,
-            named,
+            named_pv,
             candidates=tuple(
                 each
                 for each in all_pvs
@@ -136,7 +136,7 @@ def volume(name: str, size: int) -> dict[str, Any]:
 
 def bindings(world: World) -> dict[str, str]:
     """Return the PV of each bound PVC, asserting that both sides of the binding agree."""
-    found = {}
+    by_name = {}
     for each in world.all(PersistentVolumeClaim):
         if each.status.phase != "Bound":
             assert not each.spec.volume_name
@@ -145,9 +145,9 @@ def bindings(world: World) -> dict[str, str]:
         assert pv.spec.claim_ref.uid == each.metadata.uid
         assert pv.status.phase == "Bound"
         assert volumes.capacity(pv) >= volumes.requested(each)
-        found[each.metadata.name] = pv.metadata.name
-    assert len(set(found.values())) == len(found)
-    return found
+        by_name[each.metadata.name] = pv.metadata.name
+    assert len(set(by_name.values())) == len(by_name)
+    return by_name
 
 
 SIZES = st.lists(st.integers(1, 4), min_size=1, max_size=4)
@@ -195,9 +195,9 @@ def test_local_volumes_are_provisioned_once_and_follow_the_reclaim_policy(
     world.settle(faults)
     world.settle()
     assert world.round() == 0
-    gone = before.pop("claim-0")
+    deleted = before.pop("claim-0")
     assert bindings(world) == before
-    released = world.get(PersistentVolume, gone)
+    released = world.get(PersistentVolume, deleted)
     if reclaim == "Delete":
         assert released is None
     else:

@@ -53,17 +53,19 @@ def clean(view: View, csr: CertificateSigningRequest) -> Iterator[Action]:
 
 
 def sign_cluster_info(view: View, info: ConfigMap) -> Iterator[Action]:
-    tokens = tuple(found for found in view.all(Secret) if found.type == bootstrap.TYPE)
+    tokens = tuple(each for each in view.all(Secret) if each.type == bootstrap.TYPE)
     return bootstrap.sign(bootstrap.Signatures(info, tokens, view.now))
 
 
-def reconcile_token(view: View, found: Secret) -> Iterator[Action]:
-    if found.type == bootstrap.TYPE:
-        yield from bootstrap.clean(bootstrap.Token(found, view.now))
+def reconcile_token(view: View, token_secret: Secret) -> Iterator[Action]:
+    if token_secret.type == bootstrap.TYPE:
+        yield from bootstrap.clean(bootstrap.Token(token_secret, view.now))
         return
     account = view.get(ServiceAccount, "bot")
-    token = "t" if account_tokens.needs_token(found) else ""
-    yield from account_tokens.reconcile(account_tokens.Observed(found, account, token, "PEM"))
+    token = "t" if account_tokens.needs_token(token_secret) else ""
+    yield from account_tokens.reconcile(
+        account_tokens.Observed(token_secret, account, token, "PEM")
+    )
 
 
 def aggregate(view: View, role: ClusterRole) -> Iterator[Action]:
@@ -112,8 +114,8 @@ def _base64(text: str) -> str:
 def final_state(world: World) -> Any:
     node = world.get(CertificateSigningRequest, "n")
     return (
-        node and ([found.type for found in node.status.conditions], bool(node.status.certificate)),
-        sorted((found.metadata.name, sorted(found.data)) for found in world.all(Secret)),
+        node and ([each.type for each in node.status.conditions], bool(node.status.certificate)),
+        sorted((each.metadata.name, sorted(each.data)) for each in world.all(Secret)),
         sorted(world.one(ConfigMap, "cluster-info").data),
         world.one(ClusterRole, "whole").rules,
     )
@@ -138,4 +140,4 @@ def test_csrs_tokens_and_cluster_roles_converge_despite_faults(
             assert world.round() == 0
         assert final_state(baseline) == final_state(faulty)
     assert baseline.get(CertificateSigningRequest, "n") is None
-    assert "bootstrap-token-aaaaaa" not in [found.metadata.name for found in baseline.all(Secret)]
+    assert "bootstrap-token-aaaaaa" not in [each.metadata.name for each in baseline.all(Secret)]

@@ -39,8 +39,8 @@ class WorldWithAdmission(World):
         vpa = self.objects.get((VerticalPodAutoscaler.resource.plural, "web"))
         if kind is Pod and vpa is not None:
             (container,) = tree["spec"]["containers"]
-            found = vertical_scaling.resources_of(container, vpa)
-            container = {**container, "resources": found or container["resources"]}
+            recommended = vertical_scaling.resources_of(container, vpa)
+            container = {**container, "resources": recommended or container["resources"]}
             tree = {**tree, "spec": {**tree["spec"], "containers": [container]}}
         super().create(kind, tree)
 
@@ -49,7 +49,7 @@ def reconcile_vpa(view: View, vpa: VerticalPodAutoscaler) -> Iterator[Action]:
     idle = Usage()
     for day in range(30):  # a long usage history narrows the recommendation bounds
         idle = idle.with_cpu(0.0, view.now + timedelta(days=day))
-    found = [pod for pod in view.all(Pod) if pods.is_active(pod)]
+    active_pods = [pod for pod in view.all(Pod) if pods.is_active(pod)]
     checkpoints = {
         each.spec.container_name: each for each in view.all(VerticalPodAutoscalerCheckpoint)
     }
@@ -57,7 +57,7 @@ def reconcile_vpa(view: View, vpa: VerticalPodAutoscaler) -> Iterator[Action]:
         vertical.Observed(
             vpa=vpa,
             error="",
-            pods=found,
+            pods=active_pods,
             replicas=view.one(ReplicaSet, "web").spec.replicas,
             usage={"c": Usage(idle.cpu, idle.memory, idle.first, idle.last, 30 * 24 * 60)},
             checkpoints=StoredCheckpoints(checkpoints, timedelta(days=1)),
@@ -108,7 +108,9 @@ def test_vpa_applies_its_recommendation_and_keeps_enough_pods_ready(
             break
     world.settle()
     assert world.round() == 0
-    found = world.all(Pod)
-    assert [pod.spec.containers[0].resources.requests for pod in found] == [RECOMMENDED] * replicas
+    all_pods = world.all(Pod)
+    assert [pod.spec.containers[0].resources.requests for pod in all_pods] == [
+        RECOMMENDED
+    ] * replicas
     is_in_place = mode == "InPlaceOrRecreate"
-    assert ({pod.metadata.uid for pod in found} == before) == is_in_place
+    assert ({pod.metadata.uid for pod in all_pods} == before) == is_in_place

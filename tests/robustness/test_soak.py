@@ -13,8 +13,8 @@ from tests.support.soak.run import run
 def test_a_short_soak_run_passes(tmp_path: Path) -> None:
     result = run(1, tmp_path, lambda text: None)
     assert result.problems == []
-    measured = {subject for subject, measure in result.samples if measure == MEMORY}
-    assert measured == {
+    subjects = {subject for subject, measure in result.samples if measure == MEMORY}
+    assert subjects == {
         *("store-1", "apiserver", "scheduler", "controller", "proxy", "node-1", "supervisor")
     }
-    assert len(result.durations_s["restart"]) > len(measured)
+    assert len(result.durations_s["restart"]) > len(subjects)

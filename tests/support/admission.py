@@ -46,9 +46,9 @@ class Objects:
 def resource_of(api_version: str, kind: str) -> Resource:
     """Return the resource of a built-in kind."""
     group, _, version = api_version.rpartition("/")
-    served = scheme.load().by_kind(group, version, kind)
-    assert served is not None, f"{api_version} {kind}"
-    return served.resource
+    resource_type = scheme.load().by_kind(group, version, kind)
+    assert resource_type is not None, f"{api_version} {kind}"
+    return resource_type.resource
 
 
 def admission_attributes(

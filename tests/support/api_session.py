@@ -35,8 +35,8 @@ class Response:
     @property
     def causes(self) -> list[tuple[str, str, str]]:
         """The field, reason and message of each cause in the Status."""
-        found = self.body.get("details", {}).get("causes", [])
-        return [(each.get("field", ""), each["reason"], each["message"]) for each in found]
+        status_causes = self.body.get("details", {}).get("causes", [])
+        return [(each.get("field", ""), each["reason"], each["message"]) for each in status_causes]
 
 
 @dataclass
@@ -67,11 +67,11 @@ class ApiSession:
         self._connection.request(method, path, raw, headers)
         response = self._connection.getresponse()
         text = response.read()
-        found = response.getheader("content-type") or ""
-        is_json = "json" in found.split(";")[0] and bool(text)
+        response_type = response.getheader("content-type") or ""
+        is_json = "json" in response_type.split(";")[0] and bool(text)
         warnings = tuple(_warning(each) for each in response.headers.get_all("warning") or ())
         parsed = orjson.loads(text) if is_json else text.decode()
-        return Response(response.status, parsed, warnings, found)
+        return Response(response.status, parsed, warnings, response_type)
 
     def get(self, path: str, accept: str = JSON) -> Any:
         """GET and assert success."""
@@ -91,14 +91,16 @@ class ApiSession:
 
     def get_settled(self, path: str) -> Any:
         """Return an object, waiting for the server's own condition if its kind has one."""
-        wanted = SERVER_CONDITIONS.get(path.split("/")[-2])
+        expected = SERVER_CONDITIONS.get(path.split("/")[-2])
 
         def read() -> Any:
-            found = self.get(path)
-            conditions = found.get("status", {}).get("conditions", ()) if wanted else ()
-            return (wanted is None or any(each["type"] == wanted for each in conditions)) and found
+            obj = self.get(path)
+            conditions = obj.get("status", {}).get("conditions", ()) if expected else ()
+            return (
+                expected is None or any(each["type"] == expected for each in conditions)
+            ) and obj
 
-        return until(read, what=f"the condition {wanted} of {path}")
+        return until(read, what=f"the condition {expected} of {path}")
 
     def put(self, path: str, body: Any) -> Any:
         """PUT and assert success."""

@@ -305,10 +305,10 @@ def _events(response: HTTPResponse) -> Iterator[tuple[str, Any]]:
 
 def engines() -> list[str]:
     """Return the store engines available on this machine."""
-    found = ["etcd"] if shutil.which("etcd") else []
+    available = ["etcd"] if shutil.which("etcd") else []
     if (ROOT / "services" / "store" / "app.py").exists():
-        found.append("pybernetes")
-    return found
+        available.append("pybernetes")
+    return available
 
 
 @contextmanager

@@ -102,19 +102,19 @@ def _find(library: str) -> Path:
 
 def _with_dependencies(names: Iterable[str]) -> list[Distribution]:
     """Return installed packages and their dependencies, except Pybernetes itself."""
-    found: dict[str, Distribution] = {}
+    distributions: dict[str, Distribution] = {}
     pending = [Requirement(name) for name in names]
     while pending:
         requirement = pending.pop()
         package = distribution(requirement.name)
-        found[package.name] = package
+        distributions[package.name] = package
         pending += [
             each
             for each in map(Requirement, package.requires or ())
             for extra in requirement.extras or [""]
             if each.marker is None or each.marker.evaluate({"extra": extra})
         ]
-    return [package for name, package in found.items() if name != "pybernetes"]
+    return [package for name, package in distributions.items() if name != "pybernetes"]
 
 
 def _files(package: Distribution) -> dict[str, Path]:

@@ -62,8 +62,8 @@ class View:
         plural = kind.resource.plural
         return [
             msgspec.convert(tree, kind)
-            for (found, _), tree in self.objects_of(plural).items()
-            if found == plural
+            for (stored_namespace, _), tree in self.objects_of(plural).items()
+            if stored_namespace == plural
         ]
 
     def get(self, kind: type[Any], name: str) -> Any:
@@ -74,9 +74,9 @@ class View:
 
     def one(self, kind: type[Any], name: str) -> Any:
         """Return an object that must exist."""
-        found = self.get(kind, name)
-        assert found is not None, f"{kind.resource.plural} {name!r} is gone"
-        return found
+        obj = self.get(kind, name)
+        assert obj is not None, f"{kind.resource.plural} {name!r} is gone"
+        return obj
 
 
 class Caches(View):
@@ -256,11 +256,11 @@ class World(View):
     def round(self, faults: Faults | None = None) -> int:
         """Reconcile every object of every controller once; return the amount of work found."""
         faults = faults or Faults()
-        found = 0
+        action_count = 0
         for number, loop in enumerate(self.loops):
             for name in [obj.metadata.name for obj in self.all(loop.kind)]:
-                found += self._reconcile(loop, (number, name), faults)
-        return found
+                action_count += self._reconcile(loop, (number, name), faults)
+        return action_count
 
     def settle(self, faults: Faults | None = None) -> None:
         """Run rounds, one simulated second apart, until no work is left."""
@@ -276,7 +276,7 @@ class World(View):
         obj = caches.get(loop.kind, key[1])
         if obj is None:
             return int(caches.is_stale)
-        found = 0
+        action_count = 0
         writes_left = next(faults.crashes, None)
         try:
             for action in _flatten(loop.reconcile(caches, obj)):
@@ -284,13 +284,13 @@ class World(View):
                     self.relisted_at = self.revision
                     return 1
                 before = self.revision
-                found += self.perform(action)
+                action_count += self.perform(action)
                 if self.revision > before:
                     min_revisions[_kind(action).resource.plural] = self.revision
                     writes_left = None if writes_left is None else writes_left - 1
         except Conflict:
             return 1
-        return found + caches.is_stale  # a stale cache causes another reconcile
+        return action_count + caches.is_stale  # a stale cache causes another reconcile
 
     def _put(self, key: ObjectKey, tree: Json | None) -> None:
         """Write, or remove, one object."""

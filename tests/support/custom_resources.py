@@ -41,14 +41,14 @@ def resource(
     return {"apiVersion": group_version, "kind": kind, "metadata": metadata, "spec": spec}
 
 
-def condition(server: ApiServerProcess, name: str, wanted: str) -> Any:
+def condition(server: ApiServerProcess, name: str, condition_type: str) -> Any:
     """Wait until a CRD has the given condition, and return it."""
 
     def read() -> Any:
-        _, found = server.request("GET", f"{DEFINITIONS}/{name}")
-        return conditions.get(found.get("status", {}).get("conditions"), wanted)
+        _, crd = server.request("GET", f"{DEFINITIONS}/{name}")
+        return conditions.get(crd.get("status", {}).get("conditions"), condition_type)
 
-    return until(read, what=f"the condition {wanted} of {name}")
+    return until(read, what=f"the condition {condition_type} of {name}")
 
 
 def define(server: ApiServerProcess, plural: str, *versions: Any, **more: Any) -> str:

@@ -100,8 +100,8 @@ class _Inode:
         self.durable += bytes(max(0, size - len(self.durable)))
         for sector in sectors:
             offset = sector * SECTOR_BYTES
-            piece = self.data[offset : min(offset + SECTOR_BYTES, size)]
-            self.durable[offset : offset + len(piece)] = piece
+            sector_data = self.data[offset : min(offset + SECTOR_BYTES, size)]
+            self.durable[offset : offset + len(sector_data)] = sector_data
 
 
 @dataclass(slots=True)

@@ -27,15 +27,15 @@ class Step:
 
 def steps(text: str, name: str) -> list[Step]:
     """Return the commands of all blocks with the given name, in order."""
-    found: list[Step] = []
+    parsed: list[Step] = []
     for block in (block for block_name, block in BLOCK.findall(text) if block_name == name):
         is_continuation = False
         for line in block.splitlines():
             if is_continuation:
-                found[-1].command += "\n" + line
+                parsed[-1].command += "\n" + line
             elif prompt := PROMPT.fullmatch(line):
-                found.append(Step(prompt[2], [], prompt[1] or ""))
+                parsed.append(Step(prompt[2], [], prompt[1] or ""))
             else:
-                found[-1].wanted.append(line)
+                parsed[-1].wanted.append(line)
             is_continuation = line.endswith("\\")
-    return found
+    return parsed

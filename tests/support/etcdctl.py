@@ -51,9 +51,9 @@ class Background:
 
     def lines(self, count: int) -> list[str]:
         """Wait for `count` more lines and record them."""
-        found = [self._lines.get(timeout=LINE_S) for _ in range(count)]
-        self._transcript.note("".join(found))
-        return found
+        received = [self._lines.get(timeout=LINE_S) for _ in range(count)]
+        self._transcript.note("".join(received))
+        return received
 
     def line(self) -> str:
         """Wait for a line without recording it."""

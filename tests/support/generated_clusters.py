@@ -106,23 +106,23 @@ def pod(rng: Random, name: str) -> Json:
 
 def _toleration(rng: Random) -> Json:
     key = rng.choice(("gpu", "old", "hot"))
-    found: Json = {"key": key, "operator": "Exists"}
+    toleration: Json = {"key": key, "operator": "Exists"}
     if rng.random() < 0.5:
-        found = {"key": key, "operator": "Equal", "value": rng.choice(("yes", "no"))}
+        toleration = {"key": key, "operator": "Equal", "value": rng.choice(("yes", "no"))}
     if rng.random() < 0.5:
-        found["effect"] = rng.choice(("NoSchedule", "PreferNoSchedule"))
-    return found
+        toleration["effect"] = rng.choice(("NoSchedule", "PreferNoSchedule"))
+    return toleration
 
 
 def _affinity(rng: Random) -> Json:
-    found: Json = {}
+    affinity: Json = {}
     if rng.random() < 0.2:
-        found["nodeAffinity"] = _required_or_preferred(rng, _node_affinity)
+        affinity["nodeAffinity"] = _required_or_preferred(rng, _node_affinity)
     if rng.random() < 0.2:
-        found["podAffinity"] = _required_or_preferred(rng, _pod_affinity)
+        affinity["podAffinity"] = _required_or_preferred(rng, _pod_affinity)
     if rng.random() < 0.2:
-        found["podAntiAffinity"] = _required_or_preferred(rng, _pod_affinity)
-    return found
+        affinity["podAntiAffinity"] = _required_or_preferred(rng, _pod_affinity)
+    return affinity
 
 
 def _required_or_preferred(rng: Random, make: Any) -> Json:
@@ -168,7 +168,7 @@ def _selector(rng: Random) -> Json:
 
 
 def _constraints(rng: Random) -> list[Json]:
-    found = []
+    constraints = []
     for key in rng.sample((ZONE, HOST, DISK), rng.randrange(1, 3)):
         constraint: Json = {
             "maxSkew": rng.randrange(1, 4),
@@ -184,5 +184,5 @@ def _constraints(rng: Random) -> list[Json]:
             constraint["nodeTaintsPolicy"] = rng.choice(("Ignore", "Honor"))
         if rng.random() < 0.2:
             constraint["matchLabelKeys"] = ["tier"]
-        found.append(constraint)
-    return found
+        constraints.append(constraint)
+    return constraints

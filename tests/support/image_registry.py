@@ -81,15 +81,15 @@ class _Handler(Handler):
             self._send_token(request)
         elif not self._is_allowed(request):
             self._send_error(401, "UNAUTHORIZED", "authentication required")
-        elif (found := PATH.fullmatch(self.path.removesuffix(SIGNED))) is None:
+        elif (match := PATH.fullmatch(self.path.removesuffix(SIGNED))) is None:
             self._send(200, b"{}")
-        elif found[2] == "manifests":
-            digest = self.owner.tags.get(f"{found[1]}:{found[3]}", found[3])
+        elif match[2] == "manifests":
+            digest = self.owner.tags.get(f"{match[1]}:{match[3]}", match[3])
             self._send_content(digest, "manifest unknown")
         elif self.owner.blob_redirect_url:
             self._send(307, b"", Location=f"{self.owner.blob_redirect_url}{self.path}{SIGNED}")
         else:
-            self._send_content(found[3], "blob unknown")
+            self._send_content(match[3], "blob unknown")
 
     do_HEAD = do_GET
 
@@ -135,8 +135,8 @@ class _Handler(Handler):
         if b'"mediaType"' in data[:200]:
             headers["Content-Type"] = json.loads(data)["mediaType"]
         status = 200
-        if wanted := self.headers.get("Range"):
-            data, status = data[int(wanted.removeprefix("bytes=").rstrip("-")) :], 206
+        if byte_range := self.headers.get("Range"):
+            data, status = data[int(byte_range.removeprefix("bytes=").rstrip("-")) :], 206
         self._send(status, data, **headers)
 
     def _send_error(self, status: int, code: str, message: str) -> None:

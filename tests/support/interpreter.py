@@ -41,13 +41,13 @@ def machine() -> str:
 
 def main() -> None:
     """Print the properties that matter for creating a virtual environment."""
-    found = {
+    info = {
         "executable": sys.executable,
         "version": sys.version_info[:2],
         "is_optimised": is_optimised(),
         "makes_environments": all(map(find_spec, ("venv", "ensurepip"))),
     }
-    sys.stdout.write(json.dumps(found) + "\n")
+    sys.stdout.write(json.dumps(info) + "\n")
 
 
 if __name__ == "__main__":

@@ -70,11 +70,11 @@ def changes_of(
     pid = _forked(work, files, note)
     os.close(writer)
     with os.fdopen(reader) as pipe:
-        found = [Moment(*json.loads(line)) for line in pipe]
+        moments = [Moment(*json.loads(line)) for line in pipe]
     _, status = os.waitpid(pid, 0)
     if status:
         raise AssertionError("the work failed by itself; see its output")
-    return found
+    return moments
 
 
 def killed_at(moment: Moment, work: Callable[[], object]) -> int:

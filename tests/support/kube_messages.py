@@ -115,9 +115,9 @@ def _fill_value(message: Any, type_: Type, value: Any) -> None:
         case "":
             _fill(message, type_, value)
         case "time" | "microtime":
-            moment = timestamps.parse(value)
-            message.seconds = int(moment.timestamp() // 1)
-            message.nanos = moment.microsecond * 1000
+            timestamp = timestamps.parse(value)
+            message.seconds = int(timestamp.timestamp() // 1)
+            message.nanos = timestamp.microsecond * 1000
         case "quantity":
             message.string = value
         case "intorstring":

@@ -55,7 +55,7 @@ class KubeScheduler:
 
     def decision(self, pod: str) -> Decision:
         """Wait for the decision on a pod, given as namespace/name. Raises AssertionError."""
-        found = Decision()
+        result = Decision()
         while True:
             try:
                 line = self._lines.get(timeout=DECISION_TIMEOUT_S)
@@ -65,14 +65,14 @@ class KubeScheduler:
                 continue
             fields = {key: value.strip('"') for key, value in _FIELD.findall(line)}
             if _SCORED in line:
-                by_plugin = found.scores.setdefault(fields["node"], {})
+                by_plugin = result.scores.setdefault(fields["node"], {})
                 by_plugin[fields["plugin"]] = int(fields["score"])
             elif _BOUND in line:
-                found.node, found.feasible = fields["node"], int(fields["feasibleNodes"])
-                return found
+                result.node, result.feasible = fields["node"], int(fields["feasibleNodes"])
+                return result
             elif _UNSCHEDULABLE in line:
-                found.message = fields["err"].replace('\\"', '"')
-                return found
+                result.message = fields["err"].replace('\\"', '"')
+                return result
 
     def close(self) -> None:
         """Stop the process."""

@@ -86,11 +86,11 @@ class Session:
 
 
 def _exchanges(transcript: str) -> list[tuple[str, str]]:
-    found: list[tuple[str, str]] = []
+    exchanges: list[tuple[str, str]] = []
     for part in re.split(r"^\$ ", transcript.strip("\n"), flags=re.M)[1:]:
         command, _, expected = part.partition("\n")
-        found.append((command, expected.strip("\n")))
-    return found
+        exchanges.append((command, expected.strip("\n")))
+    return exchanges
 
 
 def _matches(expected: str, actual: str) -> bool:

@@ -32,13 +32,13 @@ class Pods:
         for event in self._waiting:
             event.set()
 
-    async def watch_until(self, name: str, wanted: Callable[[Pod | None], bool]) -> None:
+    async def watch_until(self, name: str, predicate: Callable[[Pod | None], bool]) -> None:
         """Wait until the predicate holds for a pod, which is None if it does not exist."""
         changed = asyncio.Event()
         self._waiting.add(changed)
         try:
             async with asyncio.timeout(CHANGED_S):
-                while not wanted(self.informer.get(NAMESPACE, name)):
+                while not predicate(self.informer.get(NAMESPACE, name)):
                     changed.clear()
                     await changed.wait()
         finally:

@@ -169,13 +169,13 @@ class Lines:
         if self._process.stdout:
             self._process.stdout.close()
 
-    def read_until(self, wanted: Callable[[str], bool]) -> list[str]:
-        """Return the lines up to and including the first that satisfies `wanted`."""
+    def read_until(self, predicate: Callable[[str], bool]) -> list[str]:
+        """Return the lines up to and including the first that satisfies `predicate`."""
         lines: list[str] = []
         assert self._process.stdout is not None
         for line in self._process.stdout:
             lines.append(line.rstrip("\n"))
-            if wanted(lines[-1]):
+            if predicate(lines[-1]):
                 return lines
         raise AssertionError(f"the command ended before the wanted line; output: {lines}")
 

@@ -52,8 +52,8 @@ class LocalContainerd:
         self._socket = directory / "containerd.sock"
         self.address = f"unix://{self._socket}"
         self.plugins, self.configurations = directory / "cni/bin", directory / "cni/net.d"
-        for folder in (self.plugins, self.configurations):
-            folder.mkdir(parents=True)
+        for path in (self.plugins, self.configurations):
+            path.mkdir(parents=True)
         (directory / "config.toml").write_text(CONFIG.format(root=directory, pause=PAUSE))
         self._process: subprocess.Popen[bytes] | None = None
 

@@ -89,19 +89,19 @@ class ObjectStore:
 
     def get(self, ref: ObjectRef) -> Json:
         """Return one object. Raises NotFound."""
-        found = self._objects.get(_identity(ref))
-        if found is None:
+        stored = self._objects.get(_identity(ref))
+        if stored is None:
             raise errors.NotFound(f'{ref.resource} "{ref.name}" not found')
-        return found
+        return stored
 
     def list(self, ref: ObjectRef, selection: Selection) -> list[Json]:
         """Return the matching objects, sorted by namespace and name."""
-        found = [
+        matches = [
             (other.namespace, other.name, tree)
             for other, tree in self._objects.items()
             if ref.covers(other) and selection.matches(tree)
         ]
-        return [tree for _, _, tree in sorted(found, key=lambda entry: entry[:2])]
+        return [tree for _, _, tree in sorted(matches, key=lambda entry: entry[:2])]
 
     def events(
         self, ref: ObjectRef, selection: Selection, after: int
@@ -174,16 +174,16 @@ class ObjectStore:
                 new = _strategic(old, changes)
             case _:
                 raise errors.MethodNotAllowed(f"patch type {kind!r} is not supported")
-        wanted = (changes.get("metadata") or {}) if isinstance(changes, dict) else {}
-        _check(ref, old, wanted.get("uid"), wanted.get("resourceVersion"))
+        patch_metadata = (changes.get("metadata") or {}) if isinstance(changes, dict) else {}
+        _check(ref, old, patch_metadata.get("uid"), patch_metadata.get("resourceVersion"))
         new["metadata"] = new["metadata"] | {"resourceVersion": old["metadata"]["resourceVersion"]}
         return self.update(ref, new, subresource)
 
     def delete(self, ref: ObjectRef, options: Json) -> Json:
         """Delete an object, or mark it terminating if it has finalizers or a grace period."""
         old = self.get(ref)
-        wanted = options.get("preconditions") or {}
-        _check(ref, old, wanted.get("uid"), wanted.get("resourceVersion"))
+        preconditions = options.get("preconditions") or {}
+        _check(ref, old, preconditions.get("uid"), preconditions.get("resourceVersion"))
         meta = dict(old["metadata"])
         grace_s = options.get("gracePeriodSeconds")
         if ref.resource == "pods" and (old.get("spec") or {}).get("nodeName"):

@@ -148,21 +148,21 @@ class _Servicer(pb_grpc.ObjectsServicer):
 
     async def List(self, request: pb.ListRequest, context: Any) -> pb.ListReply:
         target = self._fake.admit("List", request.ref)
-        found = self._store.list(target, _selection(request.selection))
+        result = self._store.list(target, _selection(request.selection))
         revision = self._store.revision
         token = getattr(request, "continue")
         if token:
             revision, start = map(int, token.split("/"))
             if revision < self._store.compacted:
                 raise errors.Gone("the continue token is too old")
-            found = found[start:]
+            result = result[start:]
         else:
             start = 0
         reply = pb.ListReply(resource_version=str(revision))
-        if request.limit and len(found) > request.limit:
-            found = found[: request.limit]
+        if request.limit and len(result) > request.limit:
+            result = result[: request.limit]
             setattr(reply, "continue", f"{revision}/{start + request.limit}")
-        reply.items.extend(orjson.dumps(tree) for tree in found)
+        reply.items.extend(orjson.dumps(tree) for tree in result)
         return reply
 
     async def Watch(self, request: pb.WatchRequest, context: Any) -> AsyncIterator[pb.WatchEvent]:

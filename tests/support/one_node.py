@@ -107,9 +107,9 @@ def leaked_resources(settings: Config) -> list[str]:
 
 def _cgroups(settings: Config) -> list[str]:
     groups = open_groups(settings, Settings())
-    found = [f"control group of {uid}" for uid in groups.uids()]
+    leaks = [f"control group of {uid}" for uid in groups.uids()]
     groups.release()  # `open_groups` creates the root cgroup
-    return found
+    return leaks
 
 
 def _interfaces(settings: Config) -> Iterator[str]:
@@ -127,8 +127,8 @@ def _files(settings: Config) -> Iterator[str]:
     for top in settings.data_dir.glob("*/*"):  # in the pod, volume and Docker directories
         if top.parent == logs:
             continue
-        for folder, _, files in os.walk(top):
-            yield from (f"file {folder}/{file}" for file in ("", *files))
+        for directory, _, files in os.walk(top):
+            yield from (f"file {directory}/{file}" for file in ("", *files))
 
 
 def _processes(settings: Config) -> Iterator[str]:

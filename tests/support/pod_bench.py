@@ -57,13 +57,13 @@ class PodBench:
         options = {} if grace_s is None else {"gracePeriodSeconds": grace_s}
         self.api.store.delete(ObjectRef("", "pods", "default", name), options)
 
-    async def watch_until(self, wanted: Callable[[], Any]) -> None:
+    async def watch_until(self, predicate: Callable[[], Any]) -> None:
         """Wait until a predicate on the API server's state holds."""
         changed = asyncio.Event()
         self.api.watchers.add(changed)
         try:
             async with asyncio.timeout(WITHIN_S):
-                while not wanted():
+                while not predicate():
                     changed.clear()
                     await changed.wait()
         except TimeoutError:
@@ -96,8 +96,8 @@ class PodBench:
 
     def events(self, name: str) -> list[tuple[str, str]]:
         """Return the reason and message of each event of a pod."""
-        found = [each for each in self.api.list(Event) if each.involved_object.name == name]
-        return [(each.reason, each.message) for each in found]
+        matching = [each for each in self.api.list(Event) if each.involved_object.name == name]
+        return [(each.reason, each.message) for each in matching]
 
 
 def container(name: str, script: str, **more: Any) -> Json:

@@ -188,11 +188,11 @@ async def _kill(cluster: LocalCluster, pods: Pods, churn: Churn, finished: async
         await _heartbeat_after(pods.client, SystemClock().now())
 
 
-async def _heartbeat_after(client: ObjectsClient, moment: datetime) -> None:
+async def _heartbeat_after(client: ObjectsClient, since: datetime) -> None:
     async with asyncio.timeout(CHANGED_S):
         while True:
             lease = await client.get(Lease, NODE, LEASE_NAMESPACE)
-            if lease.spec.renew_time is not None and lease.spec.renew_time > moment:
+            if lease.spec.renew_time is not None and lease.spec.renew_time > since:
                 return
             version = lease.metadata.resource_version
             changes = client.watch(Lease, LEASE_NAMESPACE, resource_version=version)

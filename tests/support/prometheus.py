@@ -54,8 +54,8 @@ class Prometheus:
 
     def alerts(self) -> list[Json]:
         """Return the pending and firing alerts, except those of latency."""
-        found = self.get("alerts")["alerts"]
-        return [each for each in found if each["labels"]["alertname"] not in LATENCY_ALERTS]
+        active_alerts = self.get("alerts")["alerts"]
+        return [each for each in active_alerts if each["labels"]["alertname"] not in LATENCY_ALERTS]
 
     def targets(self) -> list[tuple[str, str, str]]:
         """Return the job, the node or else the instance, and the health or error of each target."""
@@ -77,7 +77,9 @@ class Prometheus:
             for _ in range(3 if target[0] == "kubelet" else 1)
         )
         until_empty(
-            lambda: [] if (found := self.targets()) == expected_health else [found, expected_health]
+            lambda: (
+                [] if (health := self.targets()) == expected_health else [health, expected_health]
+            )
         )
 
 

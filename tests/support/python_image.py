@@ -26,10 +26,10 @@ SKIPPED = re.compile(
 
 def ensure_python_image() -> None:
     """Build the image from the running Python and busybox, unless Docker already has it."""
-    found = subprocess.run(
+    exit_code = subprocess.run(
         ["docker", "image", "inspect", IMAGE], capture_output=True, check=False
     ).returncode
-    if found == 0:
+    if exit_code == 0:
         return
     subprocess.run(
         [

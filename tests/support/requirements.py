@@ -49,8 +49,8 @@ def _output(*command: str) -> str | None:
 
 
 def _at_least(version: tuple[int, int], *command: str) -> bool:
-    found = re.search(r"v(\d+)\.(\d+)", _output(*command) or "")
-    return found is not None and (int(found[1]), int(found[2])) >= version
+    match = re.search(r"v(\d+)\.(\d+)", _output(*command) or "")
+    return match is not None and (int(match[1]), int(match[2])) >= version
 
 
 def _has_static_busybox() -> bool:
@@ -149,10 +149,10 @@ def _is_met(name: str) -> bool:
 
 def unmet(*names: str) -> list[str]:
     """Return the requirements, implied ones included, that this machine does not meet."""
-    found = {name for name in names if not _is_met(name)}
+    missing = {name for name in names if not _is_met(name)}
     for name in names:
-        found.update(unmet(*REQUIREMENTS[name].implies))
-    return sorted(found)
+        missing.update(unmet(*REQUIREMENTS[name].implies))
+    return sorted(missing)
 
 
 def require(*names: str) -> None:

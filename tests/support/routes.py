@@ -49,8 +49,8 @@ class FakeCluster:
 
     def grants(self, namespace: str) -> Iterable[Object]:
         """Return the ReferenceGrants of a namespace."""
-        found = [msgspec.convert(each, Object) for each in self.reference_grants]
-        return [each for each in found if each.metadata.namespace == namespace]
+        converted = [msgspec.convert(each, Object) for each in self.reference_grants]
+        return [each for each in converted if each.metadata.namespace == namespace]
 
 
 def ingress_path(path: str = "/", service: str = "web", type_: str = "Prefix") -> Json:
@@ -81,7 +81,7 @@ def gateway_crd(kind: str, version: str = "v1") -> Json:
     """Return a CRD for a Gateway API kind that accepts any spec."""
     plural = kind.lower() + ("es" if kind == "GatewayClass" else "s")
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    served = {"name": version, "served": True, "storage": True, "subresources": {"status": {}}}
+    crd_version = {"name": version, "served": True, "storage": True, "subresources": {"status": {}}}
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -93,6 +93,6 @@ def gateway_crd(kind: str, version: str = "v1") -> Json:
             "group": GROUP,
             "scope": "Cluster" if kind == "GatewayClass" else "Namespaced",
             "names": {"kind": kind, "plural": plural},
-            "versions": [served | {"schema": schema}],
+            "versions": [crd_version | {"schema": schema}],
         },
     }

@@ -99,12 +99,12 @@ def webhook(client_config: Json) -> Json:
 def _database() -> Json:
     mounts = {"volumeMounts": [{"name": "data", "mountPath": "/mnt"}]}
     database = _workload("orders-db", mounts) | {"kind": "StatefulSet"}
-    claim = {
+    pvc_spec = {
         "accessModes": ["ReadWriteOnce"],
         "storageClassName": "fast-ssd",
         "resources": {"requests": {"storage": "1Gi"}},
     }
-    database["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
+    database["spec"]["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": pvc_spec}]
     return database
 
 

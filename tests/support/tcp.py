@@ -242,9 +242,9 @@ class _Pipe:
     def _deliver(self, data: bytes) -> None:
         self.bytes -= len(data)
         cut = self._tcp.rng.randint(1, len(data)) if self._tcp.rng.random() < 0.2 else len(data)
-        for piece in (data[:cut], data[cut:]):
-            if piece:
-                self.receiver.take(piece)
+        for chunk in (data[:cut], data[cut:]):
+            if chunk:
+                self.receiver.take(chunk)
         self._sender.drained(self.bytes)
 
     def _arm(self, when_s: float) -> None:

@@ -31,8 +31,8 @@ class Progress:
 
     def next_poll_s(self, state: object, expected: object, what: str) -> float:
         """Return a delay that grows with the wait. Raises AssertionError after a stall."""
-        wanted = what or ("a true value" if expected is TRUTHY else repr(expected))
-        assert not self.has_stalled(state), f"waiting for {wanted}: still {state!r}"
+        expectation = what or ("a true value" if expected is TRUTHY else repr(expected))
+        assert not self.has_stalled(state), f"waiting for {expectation}: still {state!r}"
         return min(POLL_MAX_S, max(POLL_MIN_S, (time.monotonic() - self._started_s) / 10))
 
 

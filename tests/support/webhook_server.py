@@ -17,7 +17,7 @@ Responder = Callable[[str, dict[str, Any]], object]
 class WebhookServer(HttpServer):
     """Runs as a context manager, and records all requests in `requests`."""
 
-    def __init__(self, directory: Path, answer: Responder, *names: str) -> None:
+    def __init__(self, directory: Path, responder: Responder, *names: str) -> None:
         """Issue a certificate for 127.0.0.1 and `names`, stored in `directory`."""
         ca = make_ca(directory)
         names = ("127.0.0.1", *names)
@@ -25,7 +25,7 @@ class WebhookServer(HttpServer):
         super().__init__(_Handler, server_ssl_context(self.files))
         self.requests: list[tuple[str, dict[str, Any]]] = []
         self.connections = 0
-        self.answer = answer
+        self.answer = responder
 
     @property
     def url(self) -> str:

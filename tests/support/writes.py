@@ -24,18 +24,18 @@ CONTAINER = {"name": "c", "image": "nginx:1.25"}
 
 def create(kind: str, api_version: str = "v1", *, name: str = "web", **parts: Any) -> Json:
     """Return the new object as it would be stored. Raises Invalid."""
-    served = _served(kind, api_version)
-    resource = served.resource
+    resource_type = _served(kind, api_version)
+    resource = resource_type.resource
     metadata = {"name": name, **parts.pop("metadata", {})}
     obj: Json = {"apiVersion": api_version, "kind": kind, "metadata": metadata, **parts}
     obj = copy.deepcopy(obj)
-    assert normalise.normalise(served.type, obj) == []
+    assert normalise.normalise(resource_type.type, obj) == []
     strategy = strategies.for_resource(resource.group, resource.plural)
     strategy.default(obj)
     namespace = "default" if resource.namespaced else ""
     meta.prepare_metadata_for_create(obj, resource, namespace, NOW, SequentialIds())
     strategy.prepare_for_create(obj, Context(now=NOW))
-    validation.check_create(obj, resource, strategy, validate.validate(served.type, obj))
+    validation.check_create(obj, resource, strategy, validate.validate(resource_type.type, obj))
     obj["metadata"]["resourceVersion"] = "1"
     return obj
 
@@ -45,24 +45,24 @@ def update(old: Json, change: Callable[[Json], Any], *, subresource: str = "") -
     new = copy.deepcopy(old)
     change(new)
     new = copy.deepcopy(new)  # do not alias values that `change` inserted
-    served = _served(old["kind"], old["apiVersion"])
-    resource = served.resource
+    resource_type = _served(old["kind"], old["apiVersion"])
+    resource = resource_type.resource
     strategy = strategies.for_resource(resource.group, resource.plural)
-    normalise.normalise(served.type, new)
+    normalise.normalise(resource_type.type, new)
     strategy.default(new)
     namespace = old["metadata"].get("namespace", "")
     name = old["metadata"]["name"]
     meta.check_version_is_named(new, resource, strategy, name)
     meta.prepare_metadata_for_update(new, old, resource, name=name, namespace=namespace)
-    old = equality.aligned(served.type, old, new, is_status=subresource == "status")
+    old = equality.aligned(resource_type.type, old, new, is_status=subresource == "status")
     strategy.prepare_for_update(new, old, Context(now=NOW, subresource=subresource))
     validation.check_update(
         new,
         old,
         resource,
         strategy,
-        validate.validate(served.type, new),
-        validate.validate_update(served.type, new, old),
+        validate.validate(resource_type.type, new),
+        validate.validate_update(resource_type.type, new, old),
         subresource=subresource,
     )
     return new
@@ -102,6 +102,6 @@ def errors_of(write: Callable[[], Json]) -> list[str]:
 
 def _served(kind: str, api_version: str) -> scheme.ResourceType:
     group, _, version = api_version.rpartition("/")
-    served = scheme.load().by_kind(group, version, kind)
-    assert served is not None, f"no kind {kind} in {api_version}"
-    return served
+    resource_type = scheme.load().by_kind(group, version, kind)
+    assert resource_type is not None, f"no kind {kind} in {api_version}"
+    return resource_type

@@ -77,8 +77,8 @@ def test_adr_numbers_are_unique() -> None:
 
 def test_the_adr_index_lists_every_adr_by_its_title() -> None:
     index = (ROOT / "docs/adr/README.md").read_text()
-    listed = re.findall(r"^(\d+\.) \[(.+)\]\((.+\.md)\)", index, re.MULTILINE)
-    assert {name: f"{number} {title}" for number, title, name in listed} == {
+    entries = re.findall(r"^(\d+\.) \[(.+)\]\((.+\.md)\)", index, re.MULTILINE)
+    assert {name: f"{number} {title}" for number, title, name in entries} == {
         page.name: HEADING.findall(prose(page))[0] for page in files("docs/adr/0*.md")
     }
 

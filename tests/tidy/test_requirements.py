@@ -45,36 +45,36 @@ def first_word(node: ast.expr) -> str | None:
 
 
 def used(tree: ast.AST) -> set[str | None]:
-    found: set[str | None] = set()
+    programs: set[str | None] = set()
     for node in ast.walk(tree):
         match node:
             case ast.ImportFrom(str(module), names) if module.startswith(
                 ("tests.support", "pybernetes.testing")
             ):
-                found.update(*(IMPORTS.get(each.name, ()) for each in names))
+                programs.update(*(IMPORTS.get(each.name, ()) for each in names))
             case ast.Call(ast.Attribute(ast.Name("subprocess" | "asyncio"), name), [first, *_]):
                 if name in SUBPROCESS_FUNCTIONS:
-                    found.add(first_word(first))
+                    programs.add(first_word(first))
             case ast.Call(ast.Attribute(_, "etcdctl")):
-                found.add("etcdctl")
+                programs.add("etcdctl")
             case ast.Assign([ast.Name("command")], ast.List() | ast.Tuple() as command):
-                found |= {first_word(command)} & REQUIREMENTS.keys()
-    return found
+                programs |= {first_word(command)} & REQUIREMENTS.keys()
+    return programs
 
 
 def declared(tree: ast.AST) -> set[str]:
-    found: set[str] = set()
+    programs: set[str] = set()
     for node in ast.walk(tree):
         match node:
             case ast.Call(ast.Name("require") | ast.Attribute(_, "needs" | "usefixtures"), names):
-                found.update(filter(None, map(first_word, names)))
+                programs.update(filter(None, map(first_word, names)))
             case ast.Call(ast.Name("require_runtime")):
-                found.update(*RUNTIMES.values())
+                programs.update(*RUNTIMES.values())
             case ast.Attribute(ast.Attribute(_, "mark"), "docker"):
-                found.add("docker")
+                programs.add("docker")
             case ast.arg(name) if name in FIXTURES:
-                found.add(FIXTURES[name])
-    return found.union(*(REQUIREMENTS[name].implies for name in found & REQUIREMENTS.keys()))
+                programs.add(FIXTURES[name])
+    return programs.union(*(REQUIREMENTS[name].implies for name in programs & REQUIREMENTS.keys()))
 
 
 def undeclared(source: str) -> list[str]:
@@ -87,8 +87,10 @@ def undeclared(source: str) -> list[str]:
 
 def test_every_test_file_declares_the_programs_it_runs() -> None:
     files = [path for path in TESTS.rglob("test_*.py") if path != Path(__file__)]
-    found = {str(path.relative_to(TESTS)): undeclared(path.read_text()) for path in files}
-    assert {path: names for path, names in found.items() if names} == {}
+    undeclared_by_file = {
+        str(path.relative_to(TESTS)): undeclared(path.read_text()) for path in files
+    }
+    assert {path: names for path, names in undeclared_by_file.items() if names} == {}
 
 
 @pytest.mark.parametrize(

@@ -89,17 +89,17 @@ class Outline(NamedTuple):
 def outline(path: str) -> Outline:
     """Parse each file once, and skip expressions: they contain no statements."""
     tree = ast.parse((ROOT / path).read_text())
-    found = Outline(bool(ast.get_docstring(tree)), [], [])
+    result = Outline(bool(ast.get_docstring(tree)), [], [])
     nodes: list[ast.AST] = [tree]
     for node in nodes:
         for block in ("body", "orelse", "finalbody", "handlers", "cases"):
             nodes += getattr(node, block, ())
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
-            found.functions.append((node.lineno, node.name, node.end_lineno - node.lineno + 1))
+            result.functions.append((node.lineno, node.name, node.end_lineno - node.lineno + 1))
         elif isinstance(node, ast.ExceptHandler):
             caught = ast.unparse(node.type) if node.type else "everything"
-            found.handlers.append((node.lineno, caught))
-    return found
+            result.handlers.append((node.lineno, caught))
+    return result
 
 
 def test_no_file_exceeds_the_line_limit() -> None:
@@ -128,14 +128,14 @@ def test_every_module_has_a_docstring() -> None:
 
 
 def test_catch_all_handlers_appear_only_at_listed_boundaries() -> None:
-    found = [
+    offenders = [
         f"{path}:{line} catches {caught}"
         for path in source_files()
         if not path.startswith("tests/") and path not in CATCH_ALL_ALLOWED
         for line, caught in outline(path).handlers
         if caught in ("Exception", "BaseException", "everything")
     ]
-    assert found == []
+    assert offenders == []
 
 
 def test_services_are_imported_only_through_pybernetes_services() -> None:
@@ -171,7 +171,7 @@ def test_every_service_has_the_same_skeleton(service: str) -> None:
 
 def test_core_modules_do_not_iterate_over_set_literals() -> None:
     """Set order differs between runs, so it must not affect the output of a core module."""
-    found = []
+    offenders = []
     for path in source_files():
         if "/core/" not in path or path.startswith("tests/"):
             continue
@@ -179,15 +179,15 @@ def test_core_modules_do_not_iterate_over_set_literals() -> None:
             if isinstance(node, ast.For | ast.comprehension) and isinstance(
                 node.iter, ast.Set | ast.SetComp
             ):
-                found.append(f"{path}:{node.iter.lineno}")
-    assert found == []
+                offenders.append(f"{path}:{node.iter.lineno}")
+    assert offenders == []
 
 
 def test_product_code_does_not_use_ssl_create_default_context() -> None:
     """The flags of `ssl.create_default_context` depend on the version of Python."""
     product = [path for path in source_files() if path.startswith(("pybernetes/", "services/"))]
-    found = [path for path in product if "create_default_context(" in (ROOT / path).read_text()]
-    assert [path for path in found if not path.startswith("pybernetes/testing/")] == []
+    offenders = [path for path in product if "create_default_context(" in (ROOT / path).read_text()]
+    assert [path for path in offenders if not path.startswith("pybernetes/testing/")] == []
 
 
 def test_tzdata_is_a_dependency() -> None:

@@ -132,6 +132,8 @@ async def test_kr8s_execs_reads_logs_and_forwards(pod: Pod) -> None:
         assert (await pod.exec(FAILING, check=False)).returncode == 7
         assert "ready" in [line async for line in pod.logs()]
         async with pod.portforward(remote_port=8000, local_port=free_port()) as port:
-            found = await asyncio.to_thread(urlopen, f"http://127.0.0.1:{port}/", timeout=TIMEOUT_S)
-            with found:
-                assert found.status == 200
+            response = await asyncio.to_thread(
+                urlopen, f"http://127.0.0.1:{port}/", timeout=TIMEOUT_S
+            )
+            with response:
+                assert response.status == 200

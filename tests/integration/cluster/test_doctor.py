@@ -36,13 +36,13 @@ def run(*command, **options):
 def checks(result):
     """Return the checks by name. The exit code must be 1 exactly if one is an error."""
     assert result.stdout, result.stderr
-    found = {each["name"]: each for each in json.loads(result.stdout)["checks"]}
-    assert result.returncode == any(each["status"] == "error" for each in found.values())
-    return found
+    by_name = {each["name"]: each for each in json.loads(result.stdout)["checks"]}
+    assert result.returncode == any(each["status"] == "error" for each in by_name.values())
+    return by_name
 
 
-def failed(found):
-    return {name: each["message"] for name, each in found.items() if each["status"] == "error"}
+def failed(results):
+    return {name: each["message"] for name, each in results.items() if each["status"] == "error"}
 
 
 @pytest.fixture
@@ -116,9 +116,9 @@ def test_runtime_docker_without_root_is_refused_before_it_is_saved(home, monkeyp
 
 @pytest.mark.needs("root")
 def test_a_healthy_cluster_passes_and_no_objects_are_left(cluster):
-    found = checks(run(PYBERNETES, "doctor", "--json", f"--data-dir={cluster.data_dir}"))
-    assert failed(found) == {}
-    assert {found[name]["status"] for name in POD_CHECKS} == {"ok"}
+    results = checks(run(PYBERNETES, "doctor", "--json", f"--data-dir={cluster.data_dir}"))
+    assert failed(results) == {}
+    assert {results[name]["status"] for name in POD_CHECKS} == {"ok"}
     list_leftovers = (
         "get",
         "pods,services",

@@ -219,11 +219,11 @@ def check_second_cluster(host):
     assert f"--simulated-config: {config}" in failed.stderr
     config.write_text("{}\n")
     host.create(*arguments)
-    listed = [
+    clusters = [
         (each["name"], each["state"], each["api"])
         for each in json.loads(host.run("list", "--json"))
     ]
-    assert listed == [("default", "up", "127.0.0.1:6443"), ("two", "up", "127.0.0.1:6444")]
+    assert clusters == [("default", "up", "127.0.0.1:6443"), ("two", "up", "127.0.0.1:6444")]
     kubeconfig = machine.data_dir / "clusters/two/kubeconfig"
     machine.run("kubectl", f"--kubeconfig={kubeconfig}", "--context=pybernetes-two", "get", "nodes")
     host.run("down", "--purge", "--name=two")

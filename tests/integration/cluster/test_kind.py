@@ -103,8 +103,8 @@ def test_exit_codes_match_kind(user: User) -> None:
 
 def test_a_mirror_pod_shows_the_restarts_and_the_log_of_its_service(user: User) -> None:
     names = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-proxy", "kube-scheduler")
-    listed = user.kubectl("-n kube-system get pods -o name")
-    assert listed.split() == [f"pod/{name}-{NODE}" for name in names]
+    pod_names = user.kubectl("-n kube-system get pods -o name")
+    assert pod_names.split() == [f"pod/{name}-{NODE}" for name in names]
     pod = f"-n kube-system pod/kube-scheduler-{NODE}"
     user.kubectl("-n kube-system create role reader --verb=get --resource=pods")
     user.kubectl("-n kube-system create rolebinding reader --role=reader --user=bob")

@@ -27,14 +27,14 @@ def local(pyb_factory: Clusters) -> Iterator[LocalCluster]:
 
 @pytest.fixture
 async def client(local: LocalCluster) -> AsyncIterator[ObjectsClient]:
-    async with connect(local.kubeconfig) as found:
-        yield found
+    async with connect(local.kubeconfig) as api_client:
+        yield api_client
 
 
 @pytest.fixture
 async def cluster(local: LocalCluster) -> AsyncIterator[Components]:
-    async with local.components() as found:
-        yield found
+    async with local.components() as components:
+        yield components
 
 
 def deployment(name: str, replicas: int = 3, **spec: Any) -> Json:
@@ -50,13 +50,13 @@ def deployment(name: str, replicas: int = 3, **spec: Any) -> Json:
 async def endpoints(client: ObjectsClient, service: str) -> list[bool]:
     """Return the readiness of each endpoint of a Service."""
     selector = f"kubernetes.io/service-name={service}"
-    found = await client.list(EndpointSlice, "default", label_selector=selector)
-    return [bool(each.conditions.ready) for part in found.items for each in part.endpoints]
+    slices = await client.list(EndpointSlice, "default", label_selector=selector)
+    return [bool(each.conditions.ready) for part in slices.items for each in part.endpoints]
 
 
 async def phases(client: ObjectsClient, app: str) -> list[str]:
-    found = await client.list(Pod, "default", label_selector=f"app={app}")
-    return [pod.status.phase for pod in found.items]
+    pod_list = await client.list(Pod, "default", label_selector=f"app={app}")
+    return [pod.status.phase for pod in pod_list.items]
 
 
 async def test_settle_waits_for_deployment_creation_scaling_and_deletion(

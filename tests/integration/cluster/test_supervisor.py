@@ -26,9 +26,9 @@ def states_until(cluster, name, **expected):
     """Return the states that a process goes through until its status has these values."""
     states = []
     for status in control.statuses(cluster.spec, 90):
-        (found,) = (each for each in status["processes"] if each["name"] == name)
-        states.append(found["state"])
-        if found.items() >= expected.items():
+        (process,) = (each for each in status["processes"] if each["name"] == name)
+        states.append(process["state"])
+        if process.items() >= expected.items():
             return states
     raise AssertionError(f"the supervisor has exited; {name} was {states}")
 

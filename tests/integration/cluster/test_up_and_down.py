@@ -138,23 +138,27 @@ def test_several_named_clusters_run_concurrently(tmp_path: Path) -> None:
     run(PYBERNETES, "up", "--runtime=process", env=home)
     try:
         run(PYBERNETES, "up", "--runtime=process", "--name=ci-7", env=home)
-        listed = {
+        clusters = {
             each["name"]: each for each in json.loads(run(PYBERNETES, "list", "--json", env=home))
         }
-        assert [listed[name]["state"] for name in names] == ["up", "up"]
+        assert [clusters[name]["state"] for name in names] == ["up", "up"]
         for name in names:
             output = run(PYBERNETES, "env", f"--name={name}", env=home)
-            found = dict(line.removeprefix("export ").split("=", 1) for line in output.splitlines())
-            assert found["USE_EXISTING_CLUSTER"] == "true"
+            variables = dict(
+                line.removeprefix("export ").split("=", 1) for line in output.splitlines()
+            )
+            assert variables["USE_EXISTING_CLUSTER"] == "true"
             grpc = json.loads(run(PYBERNETES, "status", f"--name={name}", "--json", env=home))[
                 "grpc"
             ]
-            assert grpc["address"] == listed[name]["api"]
-            assert grpc == {key: found[f"PYBERNETES_GRPC_{key.upper()}"] for key in grpc}
-            run("kubectl", "create", "configmap", f"of-{name}", env={**home, **found})
-            configmaps = run("kubectl", "get", "configmaps", "-o", "name", env={**home, **found})
+            assert grpc["address"] == clusters[name]["api"]
+            assert grpc == {key: variables[f"PYBERNETES_GRPC_{key.upper()}"] for key in grpc}
+            run("kubectl", "create", "configmap", f"of-{name}", env={**home, **variables})
+            configmaps = run(
+                "kubectl", "get", "configmaps", "-o", "name", env={**home, **variables}
+            )
             assert configmaps.split() == ["configmap/kube-root-ca.crt", f"configmap/of-{name}"]
-        files = [f"{listed[name]['data_dir']}/kubeconfig" for name in names]
+        files = [f"{clusters[name]['data_dir']}/kubeconfig" for name in names]
         merged = {**home, "KUBECONFIG": ":".join(files)}
         for name, context in zip(names, ("pybernetes", "pybernetes-ci-7"), strict=True):
             run("kubectl", f"--context={context}", "get", "configmap", f"of-{name}", env=merged)
@@ -188,10 +192,10 @@ def test_a_cluster_stops_when_its_owner_process_exits(tmp_path: Path) -> None:
 
 
 def test_a_port_in_use_is_reported(tmp_path: Path) -> None:
-    with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))
-        taken.listen()
-        port = taken.getsockname()[1]
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        listener.listen()
+        port = listener.getsockname()[1]
         message = failing("up", f"--data-dir={tmp_path / 'c'}", f"--api-port={port}")
     assert f"cannot listen on 127.0.0.1:{port}: Address already in use" in message
 

@@ -85,8 +85,8 @@ async def test_a_workload_is_rolled_back_and_restarted(cluster, page, kind: str)
     rolled_out(cluster, ref)
 
     async def history() -> list[tuple]:
-        found = (await page.call("revisions", **ref))["revisions"]
-        return [(each["revision"], each["images"], each["current"]) for each in found]
+        revisions = (await page.call("revisions", **ref))["revisions"]
+        return [(each["revision"], each["images"], each["current"]) for each in revisions]
 
     assert await history() == [(2, ["app:2"], True), (1, ["app:1"], False)]
     with pytest.raises(errors.NotFound, match="revision 7"):

@@ -28,14 +28,14 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="module")
 def console(cluster: Cluster) -> Iterator[Console]:
-    with running_console("--kubeconfig", cluster.kubeconfig) as found:
-        yield found
+    with running_console("--kubeconfig", cluster.kubeconfig) as server:
+        yield server
 
 
 @pytest.fixture
 def pyb(cluster: Cluster) -> Iterator[AsyncPyb]:
-    with cluster.namespace() as found:
-        yield found.aio
+    with cluster.namespace() as namespaced:
+        yield namespaced.aio
 
 
 def manifest(api_version: str, kind: str, name: str = "web", **fields: Any) -> Json:
@@ -66,9 +66,11 @@ def crd(group: str, kind: str) -> Json:
         "names": {"kind": kind, "plural": plural},
         "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}],
     }
-    found = manifest("apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{plural}.{group}")
-    found["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved, for a test"}
-    return found | {"spec": spec}
+    definition = manifest(
+        "apiextensions.k8s.io/v1", "CustomResourceDefinition", f"{plural}.{group}"
+    )
+    definition["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved, for a test"}
+    return definition | {"spec": spec}
 
 
 def role(*rules: tuple[str, str]) -> Json:

@@ -75,8 +75,11 @@ async def test_only_the_static_files_are_served(http) -> None:
         body = await index.read()
     async with http.get("/", headers={"If-None-Match": index.headers["ETag"]}) as unchanged:
         assert unchanged.status == 304
-    async with http.get("/", headers={"Accept-Encoding": "identity"}) as plain:
-        assert ("Content-Encoding" in plain.headers, await plain.read()) == (False, body)
+    async with http.get("/", headers={"Accept-Encoding": "identity"}) as uncompressed:
+        assert ("Content-Encoding" in uncompressed.headers, await uncompressed.read()) == (
+            False,
+            body,
+        )
     for path in ("/protocol.d.ts", "/../server.py", "/%2e%2e/server.py", "/api/v1/pods", "/%00"):
         async with http.get(URL(path, encoded=True)) as response:
             assert (response.status, response.headers["X-Content-Type-Options"]) == (404, "nosniff")

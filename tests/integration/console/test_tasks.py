@@ -92,8 +92,8 @@ def link(within: Page | Locator, name: str) -> Locator:
 def edit(page: Page, old: str, new: str) -> None:
     press(page, "Edit YAML")
     editor = page.get_by_role("textbox", name="YAML")
-    head, found, tail = editor.input_value().rpartition(old)  # after the last-applied annotation
-    assert found
+    head, match, tail = editor.input_value().rpartition(old)  # after the last-applied annotation
+    assert match
     editor.fill(head + new + tail)
     press(page, "Preview changes")
     expect(page.locator("del", has_text=old.splitlines()[-1].strip()).first).to_be_visible()

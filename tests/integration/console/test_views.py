@@ -21,8 +21,8 @@ pytestmark = pytest.mark.needs("kubectl")
 
 
 def apply(cluster: LocalCluster, *objects: dict, verb: str = "apply") -> None:
-    listed = {"apiVersion": "v1", "kind": "List", "items": objects}
-    cluster.kubectl(verb, "-f", "-", stdin=json.dumps(listed))
+    object_list = {"apiVersion": "v1", "kind": "List", "items": objects}
+    cluster.kubectl(verb, "-f", "-", stdin=json.dumps(object_list))
 
 
 def core(kind: str, name: str, namespace: str = "default", **more: object) -> dict:

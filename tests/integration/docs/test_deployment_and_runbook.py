@@ -12,9 +12,9 @@ DOCS = ROOT / "docs"
 
 def run(lab, page, name):
     """Run a page's commands; $TOKEN is carried from one machine to the next, as a user would."""
-    found = steps((DOCS / page).read_text(), name)
-    assert found, name
-    for step in found:
+    doc_steps = steps((DOCS / page).read_text(), name)
+    assert doc_steps, name
+    for step in doc_steps:
         machine = lab.machines[step.machine]
         if step.command.startswith("TOKEN="):
             lab.env["TOKEN"] = machine.run("bash", "-ec", f'{step.command}; printf %s "$TOKEN"')
@@ -33,8 +33,8 @@ def deploy(lab):
 
 
 def states(machine):
-    listed = json.loads(machine.pybernetes("status", "--json"))["machines"]
-    return {each["name"]: each["state"] for each in listed}
+    machines = json.loads(machine.pybernetes("status", "--json"))["machines"]
+    return {each["name"]: each["state"] for each in machines}
 
 
 @pytest.mark.timeout(300)

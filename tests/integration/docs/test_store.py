@@ -126,10 +126,10 @@ async def wait_until_serving(address: str) -> None:
 async def test_blocks_print_the_documented_output(
     tmp_path: Path, name: str, min_steps: int
 ) -> None:
-    found = steps(DOCUMENT.read_text(), name)
-    assert len(found) >= min_steps, "the document has lost blocks, or their marks"
+    doc_steps = steps(DOCUMENT.read_text(), name)
+    assert len(doc_steps) >= min_steps, "the document has lost blocks, or their marks"
     async with shell(tmp_path) as terminal:
-        for step in found:
+        for step in doc_steps:
             await terminal.run(step)
 
 

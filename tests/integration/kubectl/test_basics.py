@@ -94,9 +94,9 @@ def _json_patch(path: str, value: Any) -> str:
 
 
 def test_api_resources_explain_and_version(api: ApiServerProcess) -> None:
-    listed = api.kubectl("api-resources", "--no-headers")
-    assert "deployments" in listed
-    assert "endpointslices" in listed
+    output = api.kubectl("api-resources", "--no-headers")
+    assert "deployments" in output
+    assert "endpointslices" in output
     explained = api.kubectl("explain", "deployment.spec.strategy")
     assert "RollingUpdateDeployment" in explained
     assert "v1.36.0" in api.kubectl("version", "-o", "json")

@@ -36,14 +36,14 @@ def served(kube: ApiServerProcess) -> dict[tuple[str, str], str]:
     metrics.k8s.io is omitted, because it needs running nodes.
     """
     lines = kube.kubectl("api-resources", "--verbs=list", "--no-headers").splitlines()
-    found = {}
+    resources = {}
     for line in lines:
         words = line.split()
         group = words[-3].rpartition("/")[0]
         if group == "metrics.k8s.io":
             continue
-        found[words[-3], words[-1]] = f"{words[0]}.{group}" if group else f"{words[0]}.v1."
-    return found
+        resources[words[-3], words[-1]] = f"{words[0]}.{group}" if group else f"{words[0]}.v1."
+    return resources
 
 
 @pytest.fixture(scope="module")
@@ -152,11 +152,11 @@ def test_every_kind_is_described(
     served: dict[tuple[str, str], str],
 ) -> None:
     resources = [name for name in served.values() if name.split(".")[0] not in UNKNOWN_TO_DESCRIBE]
-    described = kube.kubectl("describe", "-n", NAMESPACE, ",".join(resources))
+    description = kube.kubectl("describe", "-n", NAMESPACE, ",".join(resources))
     for tree in all_objects:
         name = tree["metadata"]["name"]
         if served[tree["apiVersion"], tree["kind"]] in resources:
-            assert re.search(rf"^Name: +{re.escape(name)}$", described, re.M), name
+            assert re.search(rf"^Name: +{re.escape(name)}$", description, re.M), name
 
 
 def test_kinds_of_every_group_are_explained_with_all_their_fields(

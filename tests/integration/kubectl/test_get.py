@@ -80,9 +80,9 @@ secret/c
 
 
 def test_json_of_a_list_is_a_list_of_objects(populated: Session) -> None:
-    found = json.loads(populated.run("kubectl get cm,secret -o json"))
-    assert (found["kind"], found["apiVersion"]) == ("List", "v1")
-    assert [item["metadata"]["name"] for item in found["items"]] == ["a", "b", "c"]
+    object_list = json.loads(populated.run("kubectl get cm,secret -o json"))
+    assert (object_list["kind"], object_list["apiVersion"]) == ("List", "v1")
+    assert [item["metadata"]["name"] for item in object_list["items"]] == ["a", "b", "c"]
     raw = json.loads(
         populated.run(f"kubectl get --raw /api/v1/namespaces/{populated.namespace}/configmaps")
     )

@@ -115,12 +115,12 @@ def test_update_takes_ownership_of_the_fields_it_changes(kube: ApiServerProcess)
     kube.kubectl("label", "deployment/updated", "tier=front")
     status, current = kube.request("GET", f"{DEPLOYMENTS}/updated")
     assert status == 200
-    found = managers(current)
-    assert found["kubectl", "Update", "scale"] == {"f:spec": {"f:replicas": {}}}
-    assert found["kubectl-label", "Update", ""] == {
+    owners = managers(current)
+    assert owners["kubectl", "Update", "scale"] == {"f:spec": {"f:replicas": {}}}
+    assert owners["kubectl-label", "Update", ""] == {
         "f:metadata": {"f:labels": {".": {}, "f:tier": {}}}
     }
-    assert "f:replicas" not in found["a", "Apply", ""]["f:spec"]
+    assert "f:replicas" not in owners["a", "Apply", ""]["f:spec"]
     status, error = apply(kube, deployment("updated", replicas=1), "a")
     assert status == 409
     assert error["message"] == (

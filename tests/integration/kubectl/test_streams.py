@@ -84,8 +84,8 @@ def kubectl(
 
 @pytest.fixture(params=[{}, SPDY_ENV], ids=["websocket", "spdy"])
 def env(request: pytest.FixtureRequest) -> dict[str, str]:
-    found: dict[str, str] = request.param
-    return found
+    variables: dict[str, str] = request.param
+    return variables
 
 
 @pytest.mark.quick

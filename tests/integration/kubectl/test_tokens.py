@@ -12,8 +12,8 @@ pytestmark = pytest.mark.quick
 
 def claims(token: str) -> dict[str, object]:
     body = token.split(".")[1]
-    found: dict[str, object] = json.loads(base64.urlsafe_b64decode(body + "=" * (-len(body) % 4)))
-    return found
+    payload: dict[str, object] = json.loads(base64.urlsafe_b64decode(body + "=" * (-len(body) % 4)))
+    return payload
 
 
 @pytest.fixture
@@ -23,10 +23,10 @@ def robot(session: Session) -> Session:
 
 
 def test_create_token_sets_subject_audience_and_expiry(robot: Session) -> None:
-    found = claims(robot.run("kubectl create token robot --duration=1h --audience=vault"))
-    assert found["aud"] == ["vault"]
-    assert found["sub"] == f"system:serviceaccount:{robot.namespace}:robot"
-    assert int(str(found["exp"])) - int(str(found["iat"])) == 3600
+    token_claims = claims(robot.run("kubectl create token robot --duration=1h --audience=vault"))
+    assert token_claims["aud"] == ["vault"]
+    assert token_claims["sub"] == f"system:serviceaccount:{robot.namespace}:robot"
+    assert int(str(token_claims["exp"])) - int(str(token_claims["iat"])) == 3600
     robot.play("""
 $ kubectl create token none
 error: failed to create token: serviceaccounts "none" not found

@@ -102,12 +102,12 @@ def configure(session: Session, server: WebhookServer) -> Iterator[Configure]:
 
 def last_request(server: WebhookServer, path: str) -> dict[str, Any]:
     """Return the last admission request that a webhook received."""
-    found: dict[str, Any] = next(
+    admission_request: dict[str, Any] = next(
         review["request"]
         for request_path, review in reversed(server.requests)
         if request_path.startswith(path)
     )
-    return found
+    return admission_request
 
 
 @pytest.mark.quick

@@ -31,8 +31,8 @@ def status(machine):
 
 
 def states(machine):
-    listed = status(machine)["machines"]
-    return {item["name"]: item["state"] + " unfenced" * item["is_unfenced"] for item in listed}
+    machines = status(machine)["machines"]
+    return {item["name"]: item["state"] + " unfenced" * item["is_unfenced"] for item in machines}
 
 
 def wait_until_fenced(*machines):
@@ -47,8 +47,8 @@ def rejoin(machine):
 
 
 def configmap_names(machine):
-    found = machine.kubectl_json("get", "configmaps")["items"]
-    return {each["metadata"]["name"] for each in found} - {"kube-root-ca.crt"}
+    configmaps = machine.kubectl_json("get", "configmaps")["items"]
+    return {each["metadata"]["name"] for each in configmaps} - {"kube-root-ca.crt"}
 
 
 def start_pod(control_plane, machine):
@@ -59,14 +59,14 @@ def start_pod(control_plane, machine):
 
 
 def sleep_pids(machine):
-    found = set()
+    pids = set()
     for pid in machine.pids():
         try:
             if machine.path(f"/proc/{pid}/cmdline").read_bytes().endswith(b"sleep\x00900\x00"):
-                found.add(pid)
+                pids.add(pid)
         except (FileNotFoundError, ProcessLookupError):
             continue  # it has just exited
-    return found
+    return pids
 
 
 def back_up(machine):

@@ -41,8 +41,8 @@ def error_of(machine, *arguments):
 
 
 def machine_states(machine):
-    listed = json.loads(machine.pybernetes("status", "--json"))["machines"]
-    return {each["name"]: each["state"] for each in listed}
+    machines = json.loads(machine.pybernetes("status", "--json"))["machines"]
+    return {each["name"]: each["state"] for each in machines}
 
 
 def call(machine, server, method, request):
@@ -189,8 +189,8 @@ def test_invalid_join_and_leave_commands_change_neither_cluster(lab):
     three.pybernetes("down")
     assert "run `pybernetes leave`" in error_of(three, "up", "--api-address=192.0.2.99")
     assert "remove the dead machine first" in error_of(two, "leave")
-    listed = json.loads(one.attempt("pybernetes", "status", "--json").stdout)["machines"]
-    assert [each["state"] for each in listed if each["name"] == "two"] == ["Ready"]
+    machines = json.loads(one.attempt("pybernetes", "status", "--json").stdout)["machines"]
+    assert [each["state"] for each in machines if each["name"] == "two"] == ["Ready"]
     assert not one.kubectl_json("get", "node/two")["spec"].get("unschedulable")
     one.pybernetes("remove", "three")
     (two.data_dir / "backup-credentials.json").touch()

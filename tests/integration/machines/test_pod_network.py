@@ -76,8 +76,8 @@ def start_pod(stack, control, machine, node, agent_directory):
 
 def balancer_address(control, name):
     address = "--for=jsonpath={.status.loadBalancer.ingress[0].ip}"
-    found = control.kubectl_json("wait", name, address, "--timeout=90s")
-    return found["status"]["loadBalancer"]["ingress"][0]["ip"]
+    service = control.kubectl_json("wait", name, address, "--timeout=90s")
+    return service["status"]["loadBalancer"]["ingress"][0]["ip"]
 
 
 def route_devices(machine):

@@ -54,13 +54,13 @@ def wait_for_service(machine: SystemdMachine, other_than: int = 0) -> int:
 
 def pod_processes(machine: Machine) -> dict[int, list[str]]:
     """Return the pods' processes, each with the cgroups that limit it."""
-    found = {}
+    processes = {}
     for pid in machine.pids():
         with suppress(FileNotFoundError, ProcessLookupError):
             if machine.path(f"/proc/{pid}/cmdline").read_text().split("\0")[:-1] == list(SLEEP):
                 groups = machine.path(f"/proc/{pid}/cgroup").read_text().split()
-                found[pid] = [each for each in groups if "/kubepods/" in each]
-    return found
+                processes[pid] = [each for each in groups if "/kubepods/" in each]
+    return processes
 
 
 def start_pod(control_plane: Machine, machine: Machine, node: str) -> dict[int, list[str]]:

@@ -187,7 +187,7 @@ def test_responses_match_coredns(dns_cluster: LocalCluster, tmp_path: Path) -> N
             )
         for name, qtype in queries:
             for tcp in (False, True):
-                found = [
+                responses = [
                     content(lookup(each, name, qtype, tcp=tcp)) for each in (cluster_dns, COREDNS)
                 ]
-                assert found[0] == found[1], (name, qtype, tcp)
+                assert responses[0] == responses[1], (name, qtype, tcp)

@@ -202,8 +202,8 @@ def test_cluster_coexists_with_a_vpn_networkd_and_a_loopback_resolver(lab):
                 host.run("ip", "rule", "delete", "priority", str(rule["priority"]))
         pods.wait()
 
-        found = host.kubectl("exec", "client", "--", "cat", "/etc/resolv.conf")
-        assert found == "nameserver 10.96.0.10\n"
+        resolv_conf = host.kubectl("exec", "client", "--", "cat", "/etc/resolv.conf")
+        assert resolv_conf == "nameserver 10.96.0.10\n"
         resolver.bind(("127.0.1.1", 53))
         resolver.settimeout(60)
         query = wire.build_query(b"id", wire.encode_name("example.test"), 1)

@@ -99,15 +99,15 @@ def certificate_at(port: int, host: str) -> bytes:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     with (
-        socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as plain,
-        context.wrap_socket(plain, server_hostname=host) as tls,
+        socket.create_connection(("127.0.0.1", port), TIMEOUT_S) as tcp_socket,
+        context.wrap_socket(tcp_socket, server_hostname=host) as tls,
     ):
         return ssl.DER_cert_to_PEM_cert(tls.getpeercert(binary_form=True)).encode()
 
 
 def events(pyb: Pyb, name: str) -> dict[str, str]:
-    found = (each for each in pyb.list("events") if each["involvedObject"]["name"] == name)
-    return {each["reason"]: each["message"] for each in found}
+    matching = (each for each in pyb.list("events") if each["involvedObject"]["name"] == name)
+    return {each["reason"]: each["message"] for each in matching}
 
 
 def is_free(port: int) -> bool:
@@ -183,15 +183,15 @@ def test_ingress_claimed_by_another_controller_is_released(shop: Pyb) -> None:
 
 def test_localhost_port_is_configurable_and_yields_to_a_node_port(shop: Pyb) -> None:
     shop.apply(ingress("shop", "shop"))
-    chosen = next(filter(is_free, NODE_PORTS))
-    annotations = {LOCALHOST_PORTS: f"80={chosen}"}
+    node_port = next(filter(is_free, NODE_PORTS))
+    annotations = {LOCALHOST_PORTS: f"80={node_port}"}
     patch(shop, controller_service(shop), {"metadata": {"annotations": annotations}})
-    assert localhost_ports(controller_service(shop))[80] == chosen
-    assert get(chosen, "shop") == (200, "/")
+    assert localhost_ports(controller_service(shop))[80] == node_port
+    assert get(node_port, "shop") == (200, "/")
     target = shop.get("endpoints", "web")["subsets"][0]["ports"][0]["port"]
-    shop.apply(*service("traefik", target, node_port=chosen))
+    shop.apply(*service("traefik", target, node_port=node_port))
     moved = localhost_ports(controller_service(shop))[80]
-    assert moved != chosen
+    assert moved != node_port
     assert get(moved, "shop") == (200, "/")
 
 

@@ -81,8 +81,8 @@ def wire():
 
 def selector(rng, key, values):
     operator = rng.choice(["In", "In", "NotIn", "Exists", "DoesNotExist", None])
-    chosen = rng.sample(values, rng.randint(1, 2)) if operator in ("In", "NotIn") else []
-    expressions = [{"key": key, "operator": operator, "values": chosen}] if operator else []
+    sampled = rng.sample(values, rng.randint(1, 2)) if operator in ("In", "NotIn") else []
+    expressions = [{"key": key, "operator": operator, "values": sampled}] if operator else []
     return {"matchExpressions": expressions}
 
 

@@ -180,8 +180,8 @@ async def test_service_is_reachable_by_cluster_ip_node_port_and_dns(
             ("127.0.0.1", node_port),
         ):
             assert await greeting(address, port) == b"pod-1"
-        found = await asyncio.to_thread(proxy.resolve, "web.shop.svc.cluster.local")
-        assert found == [CLUSTER_IP]
+        response = await asyncio.to_thread(proxy.resolve, "web.shop.svc.cluster.local")
+        assert response == [CLUSTER_IP]
 
         put_endpoints(fake, two)
         await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-2")
@@ -209,8 +209,8 @@ async def test_saved_table_is_served_while_the_api_server_is_down(
         await proxy.start()
         assert await proxy.health() == health_pb2.HealthCheckResponse.NOT_SERVING
         assert await greeting(CLUSTER_IP, proxy.port) == b"pod-1"
-        found = await asyncio.to_thread(proxy.resolve, "web.shop.svc.cluster.local")
-        assert found == [CLUSTER_IP]
+        response = await asyncio.to_thread(proxy.resolve, "web.shop.svc.cluster.local")
+        assert response == [CLUSTER_IP]
         put_endpoints(fake, two)
         await fake.start()
         await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-2")

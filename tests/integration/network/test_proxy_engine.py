@@ -408,7 +408,7 @@ async def test_listeners_follow_the_table_and_retry_a_port_in_use(proxy: Proxy) 
         lambda route, error: reports.append((route.service, route.front.port)),
     )
     holder = socket.create_server(("127.0.0.1", 0))
-    taken = Front(*holder.getsockname())
+    occupied = Front(*holder.getsockname())
     free = Front(*closed_backend())
 
     async def reachable(front: Front) -> bool:
@@ -423,17 +423,17 @@ async def test_listeners_follow_the_table_and_retry_a_port_in_use(proxy: Proxy) 
         backends = (Backend("127.0.0.1", port),)
         return {front: Route("shop/web", "http", front, backends) for front in fronts}
 
-    listeners.apply(routes(taken, free))
-    assert reports == [("shop/web", taken.port)]
+    listeners.apply(routes(occupied, free))
+    assert reports == [("shop/web", occupied.port)]
     assert await reachable(free)
-    listeners.apply(routes(taken, free, port=10))
+    listeners.apply(routes(occupied, free, port=10))
     assert len(reports) == 1
-    assert listeners.unbound == {taken}
+    assert listeners.unbound == {occupied}
     holder.close()
     listeners.apply({free: None})
     await eventually(lambda: listeners.unbound, set())  # a timer retries
-    assert await reachable(taken)
+    assert await reachable(occupied)
     assert not await reachable(free)
-    listeners.apply({taken: Route("shop/web", "http", taken, ())})
-    assert not await reachable(taken)
+    listeners.apply({occupied: Route("shop/web", "http", occupied, ())})
+    assert not await reachable(occupied)
     listeners.stop()

@@ -30,14 +30,14 @@ async def test_sockets_and_pending_clients_transfer_across_several_messages(tmp_
     with ExitStack() as stack, handover.listening(path) as listener:
         port = stack.enter_context(socket.create_server(("127.77.0.0", 0))).getsockname()[1]
         places = [Place(f"127.77.1.{n}", port) for n in range(handover.SOCKETS_MAX + 1)]
-        served = [stack.enter_context(old.listen(each)) for each in places]
+        listeners = [stack.enter_context(old.listen(each)) for each in places]
         client = stack.enter_context(socket.create_connection(places[-1][:2]))
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(handover.wait_for_successor(listener, old.bound, noop))
             predecessor = await asyncio.to_thread(handover.Predecessor, connect(path), new.bound)
             inherited = [stack.enter_context(new.listen(each)) for each in places]
             await predecessor.release(noop)
-        for each in served:
+        for each in listeners:
             each.close()
         assert [each.getsockname() for each in inherited] == [each[:2] for each in places]
         accepted, address = inherited[-1].accept()

@@ -18,12 +18,12 @@ SERVICES, WEB = "10.96.0.0/16", "10.96.0.20"
 
 @pytest.fixture
 def steering() -> Iterator[Steering]:
-    with own_network(), attached(IPv4Network(SERVICES)) as found:
-        if found is None:
+    with own_network(), attached(IPv4Network(SERVICES)) as program:
+        if program is None:
             pytest.skip("this kernel has no sk_lookup")
         run("ip", "link", "set", "lo", "up")
         anyip.install(SERVICES)
-        yield found
+        yield program
 
 
 def assert_reaches(listener: socket.socket, address: str) -> None:

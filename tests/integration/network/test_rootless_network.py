@@ -150,17 +150,17 @@ def rootless(pyb_factory: Clusters) -> Iterator[Rootless]:
     with tempfile.TemporaryDirectory(dir="/tmp") as home:
         if os.getuid() == 0:
             os.chown(home, NOBODY, NOBODY)
-        found = Rootless(Path(home))
+        environment = Rootless(Path(home))
         flags = ("--rootless-network=isolated", "--images=never", f"--api-port={free_port()}")
-        found.run("up", *flags, *NETWORKS, f"--owner={os.getpid()}")
+        environment.run("up", *flags, *NETWORKS, f"--owner={os.getpid()}")
         try:
-            with pyb_factory.existing(found.spec.kubeconfig) as cluster:
-                found.pyb = cluster.namespace()
-                found.pyb.apply(web("a", hostPort=found.host_port), web("b"), SERVICE)
-                found.wait_ready()
-                yield found
+            with pyb_factory.existing(environment.spec.kubeconfig) as cluster:
+                environment.pyb = cluster.namespace()
+                environment.pyb.apply(web("a", hostPort=environment.host_port), web("b"), SERVICE)
+                environment.wait_ready()
+                yield environment
         finally:
-            found.run("down")
+            environment.run("down")
 
 
 @pytest.mark.quick

@@ -29,4 +29,4 @@ def test_endpoints_are_mirrored_only_while_their_service_exists(pyb: Pyb) -> Non
     pyb.delete("service", "classic")
     pyb.settle()
     assert pyb.list(EndpointSlice, SLICES) == []
-    assert [found.metadata.name for found in pyb.list(Endpoints)] == ["alone"]
+    assert [each.metadata.name for each in pyb.list(Endpoints)] == ["alone"]

@@ -34,13 +34,13 @@ def cgroup_v2() -> Hierarchy:
 def hierarchy(request: pytest.FixtureRequest) -> Iterator[tuple[Hierarchy, str]]:
     root = f"/pybernetes-test-{uuid.uuid4().hex[:8]}"
     try:
-        found = find(MOUNTS.read_text()) if request.param == "usual" else cgroup_v2()
-        found.make(root, Values())
+        cgroup_hierarchy = find(MOUNTS.read_text()) if request.param == "usual" else cgroup_v2()
+        cgroup_hierarchy.make(root, Values())
     except (Unavailable, OSError) as error:
         pytest.skip(f"cgroups are not available: {error}")
-    yield found, root
-    found.remove(root)
-    assert found.children(root) == set()
+    yield cgroup_hierarchy, root
+    cgroup_hierarchy.remove(root)
+    assert cgroup_hierarchy.children(root) == set()
 
 
 def test_removing_a_cgroup_kills_its_processes_even_if_they_fork(

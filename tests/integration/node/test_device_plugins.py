@@ -106,12 +106,14 @@ def counts(node: PodBench) -> tuple[str | None, str | None]:
 
 
 def health(pod: Pod) -> dict[str, str]:
-    found = [
+    resource_statuses = [
         each
         for container_status in pod.status.container_statuses
         for each in container_status.allocated_resources_status
     ]
-    return {each.resource_id: each.health for status in found for each in status.resources}
+    return {
+        each.resource_id: each.health for status in resource_statuses for each in status.resources
+    }
 
 
 @pytest.mark.needs("root")
@@ -189,8 +191,8 @@ async def test_allocations_survive_a_restart_of_the_agent(tmp_path: Path) -> Non
     async with running(data_dir) as agent, registered(data_dir):
         await agent.wait_for_counts(3, 3)
         inits = [gpu_container(1, "sidecar", restartPolicy="Always"), gpu_container(1, "init")]
-        found = await agent.allocate("web", gpu_container(1), inits=inits)
-        assert found == {"sidecar": "c", "init": "b", "main": "b"}
+        edits = await agent.allocate("web", gpu_container(1), inits=inits)
+        assert edits == {"sidecar": "c", "init": "b", "main": "b"}
     async with running(data_dir) as agent:
         assert agent.socket.counts() == {GPU: (0, 0)}
         with pytest.raises(StartError, match=f"the device plugin of {GPU} is not registered"):
@@ -198,7 +200,7 @@ async def test_allocations_survive_a_restart_of_the_agent(tmp_path: Path) -> Non
         async with registered(data_dir):
             await agent.wait_for_counts(3, 3)
             assert await agent.allocate("db", gpu_container(1)) == {"main": "a"}
-            assert await agent.allocate("web", gpu_container(1), inits=inits) == found
+            assert await agent.allocate("web", gpu_container(1), inits=inits) == edits
 
 
 async def test_failed_allocate_releases_the_devices_of_the_pod(tmp_path: Path) -> None:

@@ -111,15 +111,15 @@ def allocate(pyb: Pyb, claim: str) -> None:
 
 
 def claim_of(pyb: Pyb, name: str) -> str:
-    found = pyb.wait(Pod, name, lambda pod: pod.status.resource_claim_statuses)
-    (claim_status,) = found.status.resource_claim_statuses
+    claiming_pod = pyb.wait(Pod, name, lambda pod: pod.status.resource_claim_statuses)
+    (claim_status,) = claiming_pod.status.resource_claim_statuses
     assert claim_status.name == "gpu"
     assert claim_status.resource_claim_name is not None
     return claim_status.resource_claim_name
 
 
-def unschedulable_message(found: Pod) -> str:
-    scheduled = (each for each in found.status.conditions if each.type == "PodScheduled")
+def unschedulable_message(pending_pod: Pod) -> str:
+    scheduled = (each for each in pending_pod.status.conditions if each.type == "PodScheduled")
     return next((each.message for each in scheduled if each.status == "False"), "")
 
 
@@ -206,13 +206,15 @@ def test_devices_are_allocated_exclusively_across_a_scheduler_kill(pyb: Pyb) -> 
     for name in ("a", "b"):
         pyb.wait(Pod, name, "Ready")
     pyb.apply(pod("c", "sleep", "900", resourceClaimTemplateName="one-gpu"))
-    pyb.wait(Pod, "c", lambda found: "1 cannot allocate all claims" in unschedulable_message(found))
+    pyb.wait(
+        Pod, "c", lambda result: "1 cannot allocate all claims" in unschedulable_message(result)
+    )
 
     LocalCluster.of(pyb.cluster.spec).kill("scheduler", signal.SIGKILL)
     pyb.delete("pod", "a")
     pyb.wait(Pod, "c", "Ready")
     allocations = [claim.status.allocation for claim in pyb.list(ResourceClaim)]
-    devices = [found.device for each in allocations if each for found in each.devices.results]
+    devices = [result.device for each in allocations if each for result in each.devices.results]
     assert sorted(devices) == ["gpu-1", "gpu-2"]
 
 

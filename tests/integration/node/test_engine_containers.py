@@ -238,10 +238,10 @@ async def test_image_volume_is_unpacked_if_docker_exposes_no_layers(
     async with connect() as docker:
         images = DockerImages(docker)
         pulled = await images.pull_image(ContainerConfig(name="files", attempt=0, image=name))
-        found = await images.unpack(pulled.id, tmp_path / "copies")
+        unpacked = await images.unpack(pulled.id, tmp_path / "copies")
         await images.remove(pulled.id)
-        assert await images.unpack(pulled.id, tmp_path / "copies") == found
-    volume = layers.mount(found, tmp_path / "volume")
+        assert await images.unpack(pulled.id, tmp_path / "copies") == unpacked
+    volume = layers.mount(unpacked, tmp_path / "volume")
     try:
         assert sorted(each.name for each in volume.iterdir()) == ["kept", "new"]
     finally:

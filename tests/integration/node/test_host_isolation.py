@@ -89,17 +89,17 @@ def run_observer(
     command = [*wrapper, *user, sys.executable, "-c", program]
     result = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
     assert result.returncode == 0, result.stderr
-    found = json.loads(result.stdout)
-    assert found["output"] == [f"hello {found['top']}/venv"]
-    return found["read"]
+    observations = json.loads(result.stdout)
+    assert observations["output"] == [f"hello {observations['top']}/venv"]
+    return observations["read"]
 
 
 def main(kind: str, has_volume: bool) -> None:
     with tempfile.TemporaryDirectory() as top, tempfile.TemporaryDirectory(dir="/var/tmp") as home:
         os.environ.update(HOME=home, XDG_STATE_HOME=f"{home}/.state")
         os.umask(0o022)
-        found = asyncio.run(observe(kind, Path(top), has_volume=has_volume))
-        print(json.dumps(found | {"top": top}))
+        observations = asyncio.run(observe(kind, Path(top), has_volume=has_volume))
+        print(json.dumps(observations | {"top": top}))
 
 
 def is_on_overlay() -> bool:

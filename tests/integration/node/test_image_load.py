@@ -107,9 +107,9 @@ def test_archives_of_every_kind_are_loaded(
         "localhost/app:latest",
         "localhost/other:2",
     ]
-    found = Store(cluster.image_store).find("localhost/other:2")
-    assert found is not None
-    layers = [Store(cluster.image_store).layer(each) for each in found.layers]
+    loaded = Store(cluster.image_store).find("localhost/other:2")
+    assert loaded is not None
+    layers = [Store(cluster.image_store).layer(each) for each in loaded.layers]
     assert [sorted(os.listdir(each)) for each in layers] == [["other"], ["motd"]]
 
 
@@ -151,9 +151,9 @@ def test_image_is_loaded_from_the_docker_engine(
     finally:
         subprocess.run(["docker", "image", "rm", name], check=True)
     assert capsys.readouterr().out.endswith(f"Loaded docker.io/{name}\n")
-    found = Store(cluster.image_store).find(f"docker.io/{name}")
-    assert found is not None
-    assert (Store(cluster.image_store).layer(found.layers[0]) / "bin/busybox").stat().st_size > 0
+    loaded = Store(cluster.image_store).find(f"docker.io/{name}")
+    assert loaded is not None
+    assert (Store(cluster.image_store).layer(loaded.layers[0]) / "bin/busybox").stat().st_size > 0
 
 
 @pytest.mark.parametrize("runtime", [pytest.param("docker", marks=pytest.mark.docker), "cri"])

@@ -373,5 +373,5 @@ async def test_image_removed_during_a_flush_is_not_restored(
 
 
 def waits_for_a_lock() -> bool:
-    found = (line.split() for line in Path("/proc/locks").read_text().splitlines())
-    return any(fields[1] == "->" and fields[5] == str(os.getpid()) for fields in found)
+    locks = (line.split() for line in Path("/proc/locks").read_text().splitlines())
+    return any(fields[1] == "->" and fields[5] == str(os.getpid()) for fields in locks)

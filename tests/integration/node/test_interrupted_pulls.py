@@ -42,8 +42,8 @@ def open_store(path: Path) -> Store:
 
 def stored_paths(path: Path) -> list[str]:
     """Return all paths in a store except its boot ID file."""
-    found = [str(each.relative_to(path)) for each in path.glob("*/**/*")]
-    return sorted(found)
+    paths = [str(each.relative_to(path)) for each in path.glob("*/**/*")]
+    return sorted(paths)
 
 
 def is_intact(store: Store, pulled: StoredImage) -> bool:

@@ -233,9 +233,9 @@ def over_spdy(
     """
     head = f"POST {path} HTTP/1.1\r\nHost: node\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
     head += f"X-Stream-Protocol-Version: {protocol}\r\n\r\n"
-    plain = socket.create_connection((node.host, node.port), timeout=WITHIN_S)
+    tcp_socket = socket.create_connection((node.host, node.port), timeout=WITHIN_S)
     context = node.context(with_client_cert=True)
-    with context.wrap_socket(plain, server_hostname=node.host) as peer:
+    with context.wrap_socket(tcp_socket, server_hostname=node.host) as peer:
         peer.sendall(head.encode())
         response = b""
         while not response.endswith(b"\r\n\r\n"):
@@ -262,8 +262,8 @@ def test_exec_and_port_forward_work_over_spdy(node: Node) -> None:
     assert (json.loads(error)["status"], stdout) == ("Success", b"hello\n")
     pair = {"port": "8000", "requestid": "0"}
     streams = [{"streamtype": kind, **pair} for kind in ("error", "data")]
-    found = over_spdy(node, f"/portForward/{POD}", "portforward.k8s.io", streams, b"hello")
-    assert found == [b"", b"HELLO"]
+    received = over_spdy(node, f"/portForward/{POD}", "portforward.k8s.io", streams, b"hello")
+    assert received == [b"", b"HELLO"]
 
 
 def test_api_server_proxies_to_the_kubelet_api(node: Node) -> None:
@@ -296,8 +296,8 @@ def test_standard_kubelet_and_cadvisor_metrics_are_exported(node: Node) -> None:
     assert 'kubelet_pod_worker_duration_seconds_count{operation_type="sync"}' in kubelet_metrics
     assert "\nkubelet_pod_start_duration_seconds_count " in kubelet_metrics
     assert "\nprocess_resident_memory_bytes " in kubelet_metrics
-    claim = '{namespace="default",persistentvolumeclaim="asked"}'
-    assert f"\nkubelet_volume_stats_available_bytes{claim} " in kubelet_metrics
+    pvc_labels = '{namespace="default",persistentvolumeclaim="asked"}'
+    assert f"\nkubelet_volume_stats_available_bytes{pvc_labels} " in kubelet_metrics
     probes = node.request("/metrics/probes")[1]
     selector = 'container="asked",namespace="default",pod="asked"'
     series = f'prober_probe_total{{{selector},pod_uid="{uid}",probe_type="Readiness"'

@@ -51,9 +51,11 @@ async def wait_for_phase(client: ObjectsClient, phase: str, *names: str) -> dict
     """Wait until all named pods are in `phase`, and return the pods by name."""
 
     async def pods() -> dict[str, Pod]:
-        found = {each.metadata.name: each for each in (await client.list(Pod, "kube-system")).items}
-        in_phase = {name for name, each in found.items() if each.status.phase == phase}
-        return found if in_phase.issuperset(names) else {}
+        by_name = {
+            each.metadata.name: each for each in (await client.list(Pod, "kube-system")).items
+        }
+        in_phase = {name for name, each in by_name.items() if each.status.phase == phase}
+        return by_name if in_phase.issuperset(names) else {}
 
     return await eventually(pods)
 
@@ -84,14 +86,14 @@ async def test_pods_terminate_on_node_shutdown_but_survive_an_agent_stop(
         await wait_for_phase(client, "Running", web, dns)
         stop.set()
         await agent
-        found = await wait_for_phase(client, "Failed" if mode == "always" else "Running", web, dns)
+        pods = await wait_for_phase(client, "Failed" if mode == "always" else "Running", web, dns)
         ready = (await client.get(Node, name)).status.conditions[-1]
     await cleanup(config, SystemClock())
     if mode == "auto":
         assert ready.status == "True"
         return
     assert (ready.status, ready.message) == ("False", "node is shutting down")
-    for each in (found[web], found[dns]):
+    for each in (pods[web], pods[dns]):
         assert each.status.reason == "Terminated"
         assert each.status.message == "Pod was terminated in response to imminent node shutdown."
         conditions = {condition.type: condition.reason for condition in each.status.conditions}

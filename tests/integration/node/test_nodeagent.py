@@ -243,8 +243,8 @@ async def test_missing_configmap_is_reported_until_it_is_created(agent: Agent) -
     agent.run("web", SLEEP, envFrom=[{"configMapRef": {"name": "settings"}}])
 
     def has_config_error() -> bool:
-        found = agent.pod().status.container_statuses
-        waiting = found[0].state.waiting if found else None
+        statuses = agent.pod().status.container_statuses
+        waiting = statuses[0].state.waiting if statuses else None
         return waiting is not None and waiting.reason == "CreateContainerConfigError"
 
     await eventually(has_config_error)

@@ -91,8 +91,8 @@ def waiting_message(pyb: Pyb, name: str, reason: str) -> str:
 
 def events(pyb: Pyb, name: str) -> list[tuple[str, str]]:
     pyb.settle()
-    found = [each for each in pyb.list(Event) if each.involved_object.name == name]
-    return [(each.reason, each.message) for each in found if each.reason != "Scheduled"]
+    matching = [each for each in pyb.list(Event) if each.involved_object.name == name]
+    return [(each.reason, each.message) for each in matching if each.reason != "Scheduled"]
 
 
 def test_image_config_is_applied_and_the_image_id_is_reported(
@@ -175,11 +175,11 @@ async def test_image_in_use_by_a_container_is_not_removed(
     name = f"{registry.host}/team/app:1"
     config = ContainerConfig(name="main", attempt=0, image=name, args=["exec sleep 1000"])
     await runtime.start_container("uid", config)
-    (found,) = await runtime.images()
-    await runtime.remove_image(found.id)
-    assert await runtime.images() == [found]
+    (remaining,) = await runtime.images()
+    await runtime.remove_image(remaining.id)
+    assert await runtime.images() == [remaining]
     await runtime.remove_sandbox("uid")
-    await runtime.remove_image(found.id)
+    await runtime.remove_image(remaining.id)
     assert await runtime.images() == []
     assert list((settings.data_dir / "images" / "layers").iterdir()) == []
     await runtime.close()

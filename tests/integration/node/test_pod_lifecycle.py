@@ -47,8 +47,8 @@ async def test_termination_message_comes_from_the_file_or_the_log(node: PodBench
     }
     for name, (script, more, _) in cases.items():
         node.run(name, containers=[container("main", script, **more)])
-    found = {name: (await node.ended(name)).message for name in cases}
-    assert found == {name: message for name, (_, _, message) in cases.items()}
+    messages = {name: (await node.ended(name)).message for name in cases}
+    assert messages == {name: message for name, (_, _, message) in cases.items()}
 
 
 async def test_container_gets_env_host_aliases_and_fqdn_from_the_pod_spec(node: PodBench) -> None:
@@ -271,8 +271,8 @@ async def test_static_pod_follows_its_manifest_file(node: PodBench) -> None:
 
     def started() -> Any:
         """Return the IDs of the mirror pod's ready containers."""
-        found = [each for each in node.api.list(Pod) if each.metadata.name == name]
-        statuses = [each for pod in found for each in pod.status.container_statuses]
+        matching = [each for each in node.api.list(Pod) if each.metadata.name == name]
+        statuses = [each for pod in matching for each in pod.status.container_statuses]
         return [each.container_id for each in statuses if each.ready]
 
     write(SLEEP)

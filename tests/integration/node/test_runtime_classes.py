@@ -20,8 +20,8 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 @pytest.fixture
 def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as found:
-        yield found
+    with cluster.namespace() as namespaced:
+        yield namespaced
 
 
 def runtime_class(name: str, handler: str) -> Json:

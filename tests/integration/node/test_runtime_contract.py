@@ -52,9 +52,9 @@ async def test_log_tail_is_exact_while_the_container_keeps_writing(bench: Bench)
         output = bench.runtime.logs(bench.uid, "main", 0, follow=False, tail=tail)
         assert len([line async for line in output]) == tail
     async with aclosing(bench.runtime.logs(bench.uid, "main", 0, follow=True, tail=2)) as lines:
-        found = [int((await anext(lines)).text) for _ in range(1000)]
-    assert found == list(range(found[0], found[0] + 1000))
-    assert found[0] > first
+        numbers = [int((await anext(lines)).text) for _ in range(1000)]
+    assert numbers == list(range(numbers[0], numbers[0] + 1000))
+    assert numbers[0] > first
 
 
 async def test_container_and_exec_run_as_the_configured_user(

@@ -84,10 +84,10 @@ async def test_image_is_pulled_and_its_config_is_applied(
     run = (await bench.until_ended()).newest("main")
     assert run is not None
     assert run.image.endswith(name)
-    (found,) = [each for each in await bench.runtime.images() if name in each.names]
+    (pulled_image,) = [each for each in await bench.runtime.images() if name in each.names]
     await bench.runtime.remove_sandbox(bench.uid)
-    await bench.runtime.remove_image(found.id)
-    assert found.id not in [each.id for each in await bench.runtime.images()]
+    await bench.runtime.remove_image(pulled_image.id)
+    assert pulled_image.id not in [each.id for each in await bench.runtime.images()]
 
 
 @pytest.mark.parametrize(

@@ -157,9 +157,9 @@ async def test_block_volume_appears_as_a_device(bench: Bench, root: Path, disk: 
     container = builders.pod(
         containers=[{"name": "main", "volumeDevices": [{"name": "disk", "devicePath": "/dev/xda"}]}]
     ).spec.containers[0]
-    found = devices(container, files.prepare(root, sources))
+    block_devices = devices(container, files.prepare(root, sources))
     write = "head -n 1 /dev/xda; printf second | dd of=/dev/xda conv=notrunc,fsync 2>/dev/null"
-    assert await bench.run(write, devices=found) == ["first"]
+    assert await bench.run(write, devices=block_devices) == ["first"]
     with open(disk, "rb") as device:
         assert device.read(6) == b"second"
 

@@ -37,8 +37,8 @@ def cluster(pyb_factory: Clusters, settings: Path) -> Iterator[Cluster]:
 
 @pytest.fixture
 def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as found:
-        yield found
+    with cluster.namespace() as namespaced:
+        yield namespaced
 
 
 def web(replicas: int) -> Json:

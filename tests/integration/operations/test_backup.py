@@ -42,8 +42,8 @@ def error_of(cluster, command, *arguments, env=None):
 
 
 def configmap_names(cluster):
-    found = cluster.kubectl_json("get", "configmaps")["items"]
-    return {each["metadata"]["name"] for each in found} - {"kube-root-ca.crt"}
+    configmaps = cluster.kubectl_json("get", "configmaps")["items"]
+    return {each["metadata"]["name"] for each in configmaps} - {"kube-root-ca.crt"}
 
 
 def revision(cluster, name):

@@ -34,16 +34,16 @@ async def test_keys_are_loaded_into_an_empty_etcd_and_read_at_one_revision(tmp_p
             await store.load("one", keys, {1: 600, 2: 9_000})
             with pytest.raises(ClusterError, match="not empty"):
                 await store.load("another", keys, {})
-        found = []
+        entries = []
         async with etcd.connect(servers) as store, dial(member.listen, None) as channel:
             async for page in store.pages(etcd.REGISTRY):
-                found += page
+                entries += page
                 everything = pb.DeleteRangeRequest(key=b"\0", range_end=b"\0")
                 await pb_grpc.KVStub(channel).DeleteRange(everything)
-            ttls = await store.time_to_live(each.lease for each in found[1:3])
-    assert [(item.key, item.value) for item in found] == [(item.key, item.value) for item in keys]
-    assert [bool(item.lease) for item in found] == [bool(item.lease) for item in keys]
-    assert 0 < ttls[found[1].lease] <= 600 < ttls[found[2].lease] <= 9_000
+            ttls = await store.time_to_live(each.lease for each in entries[1:3])
+    assert [(item.key, item.value) for item in entries] == [(item.key, item.value) for item in keys]
+    assert [bool(item.lease) for item in entries] == [bool(item.lease) for item in keys]
+    assert 0 < ttls[entries[1].lease] <= 600 < ttls[entries[2].lease] <= 9_000
 
 
 @contextmanager

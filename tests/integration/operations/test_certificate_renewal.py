@@ -91,8 +91,10 @@ def test_the_documented_ca_replacement_revokes_old_credentials(tmp_path: Path) -
             assert b"You must be logged in" in result.stderr
 
         def published(namespace: str, name: str, key: str) -> str:
-            found = cluster.kubectl_json("get", "configmaps", "-n", namespace)["items"]
-            return "".join(item["data"][key] for item in found if item["metadata"]["name"] == name)
+            configmaps = cluster.kubectl_json("get", "configmaps", "-n", namespace)["items"]
+            return "".join(
+                item["data"][key] for item in configmaps if item["metadata"]["name"] == name
+            )
 
         until(lambda: published("default", "kube-root-ca.crt", "ca.crt") == ca)
         trust = ("kube-system", "extension-apiserver-authentication", "client-ca-file")

@@ -280,7 +280,7 @@ def test_every_query_of_a_dashboard_returns_data(broken: Shop, name: str) -> Non
 def has_data(prometheus: Prometheus, expr: str, legend: str) -> bool:
     """Return whether a query has a series with all the labels of its legend."""
     labels = set(re.findall(r"{{(\w+)}}", legend))
-    return any(labels <= found.keys() for found, _ in prometheus.query(expr))
+    return any(labels <= series_labels.keys() for series_labels, _ in prometheus.query(expr))
 
 
 def test_a_component_that_keeps_restarting_raises_an_alert(broken: Shop) -> None:

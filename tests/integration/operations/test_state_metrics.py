@@ -122,8 +122,8 @@ def test_state_metrics_require_the_role_and_survive_a_restart(
     assert get(populated_cluster, monitor, "/metrics")[0] == 200
     assert get(populated_cluster, reader, "/metrics")[0] == 403
     user = "system:serviceaccount:state:monitor"
-    refusal = f'forbidden: User "{user}" cannot get path "/metrics/state"\n'
-    assert get(populated_cluster, monitor) == (403, refusal)
+    forbidden_message = f'forbidden: User "{user}" cannot get path "/metrics/state"\n'
+    assert get(populated_cluster, monitor) == (403, forbidden_message)
 
     status, text = get(populated_cluster, reader)
     assert status == 200

@@ -75,17 +75,17 @@ def error(*arguments: str) -> str:
     return output
 
 
-def findings_about(found: dict, name: str) -> list[dict]:
+def findings_about(diagnosis: dict, name: str) -> list[dict]:
     fault = FAULTS[name]
     return [
         each
-        for each in found["findings"]
+        for each in diagnosis["findings"]
         if any((item["kind"], item["name"]) == fault[:2] for item in each["chain"])
     ]
 
 
-def causes(found: dict) -> dict[str, list[str]]:
-    return {name: [item["reason"] for item in findings_about(found, name)] for name in FAULTS}
+def causes(diagnosis: dict) -> dict[str, list[str]]:
+    return {name: [item["reason"] for item in findings_about(diagnosis, name)] for name in FAULTS}
 
 
 def pod_of(cluster: LocalCluster, app: str) -> str:
@@ -195,10 +195,10 @@ def user(cluster, name: str, *binding: str, has_certificate: bool = True) -> str
 
 class TestBroken:
     def test_each_fault_is_one_finding_and_errors_come_first(self, broken):
-        found = report()
-        assert causes(found) == {name: [reason] for name, (reason, _) in CAUSES.items()}
-        assert (len(found["findings"]), found["unchecked"]) == (len(FAULTS), [])
-        severities = [each["severity"] for each in found["findings"]]
+        diagnosis = report()
+        assert causes(diagnosis) == {name: [reason] for name, (reason, _) in CAUSES.items()}
+        assert (len(diagnosis["findings"]), diagnosis["unchecked"]) == (len(FAULTS), [])
+        severities = [each["severity"] for each in diagnosis["findings"]]
         assert severities == sorted(severities)
         text = why()
         assert [fact for _, fact in CAUSES.values() if fact not in text] == []
@@ -252,10 +252,10 @@ class TestBroken:
 
     def test_a_namespace_scoped_user_sees_nothing_of_other_namespaces(self, broken):
         flag = user(broken, "developer", "rolebinding", "view")
-        found = report(flag)
-        assert [name for name, reasons in causes(found).items() if not reasons] == ["quota"]
-        assert shop.ANALYTICS not in json.dumps(found)
-        unchecked = {each["what"]: each["reason"] for each in found["unchecked"]}
+        diagnosis = report(flag)
+        assert [name for name, reasons in causes(diagnosis).items() if not reasons] == ["quota"]
+        assert shop.ANALYTICS not in json.dumps(diagnosis)
+        unchecked = {each["what"]: each["reason"] for each in diagnosis["unchecked"]}
         assert unchecked["pods"] == "only read in namespace shop"
         assert [unchecked[each] for each in ("nodes", "controller", "proxy")] == ["forbidden"] * 3
         pod = pod_of(broken, "forecast")
@@ -309,11 +309,11 @@ class TestBroken:
         monkeypatch.setattr(evidence, "TIMEOUT_S", 0.5)
         faults.pause(broken.spec, "proxy")
         try:
-            found = report("-n", shop.ANALYTICS)
+            diagnosis = report("-n", shop.ANALYTICS)
         finally:
             faults.resume(broken.spec, "proxy")
-        assert "proxy" in [each["what"] for each in found["unchecked"]]
-        assert findings_about(found, "quota")
+        assert "proxy" in [each["what"] for each in diagnosis["unchecked"]]
+        assert findings_about(diagnosis, "quota")
 
     def test_the_command_retries_during_an_api_server_restart(self, broken):
         before = causes(report())

@@ -95,7 +95,7 @@ async def test_logs_are_bounded_in_number_and_length(cluster):
             r"seq 100; yes same | head -3; printf '\377\n'; printf '%010000d\n' 0",
         )
     )
-    pyb.wait(Pod, "noisy", lambda found: found.status.phase == "Succeeded")
+    pyb.wait(Pod, "noisy", lambda with_logs: with_logs.status.phase == "Succeeded")
     pods = ["noisy", *["absent"] * evidence.LOGS_MAX]
     requests = [
         LogRequest(pyb.namespace, item, f"c{index}", False) for index, item in enumerate(pods)
@@ -104,8 +104,8 @@ async def test_logs_are_bounded_in_number_and_length(cluster):
     chain = (Ref.to(Pod.resource, pyb.namespace, "noisy"),)
     findings = [Finding(ERROR, "Test", "", chain, wants_log=each) for each in requests]
     async with open_connection(cluster.kubeconfig) as connection:
-        found, gaps = await evidence.with_logs(connection.rest, findings)
-    assert found[0].log == (
+        with_logs, gaps = await evidence.with_logs(connection.rest, findings)
+    assert with_logs[0].log == (
         *map(str, range(96, 101)),
         "same [3 times]",
         "\ufffd",

@@ -180,8 +180,8 @@ def test_leases_locks_and_elections_use_the_callers_permissions(channel: grpc.Ch
     pb_grpc.KVStub(channel).Put(put, timeout=TIMEOUT_S, metadata=root)
     assert rpc_error(leases.LeaseRevoke, pb.LeaseRevokeRequest(ID=lease), ann) == denied
     assert rpc_error(leases.LeaseLeases, pb.LeaseLeasesRequest(), ann) == denied
-    found = leases.LeaseLeases(pb.LeaseLeasesRequest(), timeout=TIMEOUT_S, metadata=root)
-    assert lease in {one.ID for one in found.leases}
+    response = leases.LeaseLeases(pb.LeaseLeasesRequest(), timeout=TIMEOUT_S, metadata=root)
+    assert lease in {one.ID for one in response.leases}
 
 
 def test_maintenance_and_auth_rpcs_require_root(channel: grpc.Channel) -> None:

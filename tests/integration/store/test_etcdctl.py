@@ -85,11 +85,11 @@ def test_etcdctl_watches_from_a_revision_and_live(store: LocalStore) -> None:
         assert watch.stdout is not None
         assert [watch.stdout.readline() for _ in range(3)] == ["PUT\n", "w\n", "before\n"]
         store.etcdctl("put", "w", "after")
-        found = [watch.stdout.readline() for _ in range(5)]
-        assert found == ["PUT\n", "w\n", "before\n", "w\n", "after\n"]
+        lines = [watch.stdout.readline() for _ in range(5)]
+        assert lines == ["PUT\n", "w\n", "before\n", "w\n", "after\n"]
         store.etcdctl("del", "w")
-        found = [watch.stdout.readline() for _ in range(4)]
-        assert found == ["DELETE\n", "w\n", "after\n", "w\n"]
+        lines = [watch.stdout.readline() for _ in range(4)]
+        assert lines == ["DELETE\n", "w\n", "after\n", "w\n"]
         watch.terminate()
 
 

@@ -66,12 +66,12 @@ class Writer:
             stop.wait(0.05)
 
     def write_one(self, kv: pb_grpc.KVStub) -> None:
-        found = kv.Range(pb.RangeRequest(key=self.key), timeout=TIMEOUT_S).kvs
-        number = int(found[0].value) if found else 0
+        kvs = kv.Range(pb.RangeRequest(key=self.key), timeout=TIMEOUT_S).kvs
+        number = int(kvs[0].value) if kvs else 0
         self.expect(self.acknowledged <= number <= self.sent, f"read {number}")
         self.sent = number + 1
         guard = pb.Compare(
-            target=pb.Compare.MOD, key=self.key, mod_revision=found[0].mod_revision if found else 0
+            target=pb.Compare.MOD, key=self.key, mod_revision=kvs[0].mod_revision if kvs else 0
         )
         write = pb.PutRequest(key=self.key, value=b"%d" % (number + 1))
         response = kv.Txn(
@@ -117,10 +117,10 @@ def check(store: LocalStore, writers: list[Writer]) -> None:
         with grpc.insecure_channel(member.listen) as channel:
             kv = pb_grpc.KVStub(channel)
             for writer in writers:
-                found = kv.Range(pb.RangeRequest(key=writer.key), timeout=TIMEOUT_S).kvs
-                number = int(found[0].value)
+                kvs = kv.Range(pb.RangeRequest(key=writer.key), timeout=TIMEOUT_S).kvs
+                number = int(kvs[0].value)
                 assert writer.acknowledged <= number <= writer.sent
-                assert found[0].version == number, "a write happened twice"
+                assert kvs[0].version == number, "a write happened twice"
     assert len({hash_of(member) for member in store.running()}) == 1
 
 

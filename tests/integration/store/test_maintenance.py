@@ -25,9 +25,9 @@ def store(tmp_path: Path) -> Iterator[LocalStore]:
 
 
 def statuses(store: LocalStore) -> list[pb.StatusResponse]:
-    found = [member.status() for member in store.members]
-    assert all(found)
-    return [status for status in found if status is not None]
+    responses = [member.status() for member in store.members]
+    assert all(responses)
+    return [status for status in responses if status is not None]
 
 
 def fill(store: LocalStore) -> None:

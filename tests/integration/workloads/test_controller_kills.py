@@ -91,13 +91,13 @@ def test_repeated_controller_kills_neither_lose_nor_duplicate_pods(
             )
     cluster.settle()
     pods = cluster.kubectl_json("get", "pods")["items"]
-    found = Counter(
+    counts = Counter(
         (pod["metadata"]["labels"]["app"], pod["spec"]["containers"][0]["env"][0]["value"])
         for pod in pods
         if pod["metadata"]["labels"]["app"].partition("-")[0] != "replicationcontroller"
     )
     expected = {"deployment": size, "statefulset": size, "daemonset": NODES}
-    assert found == {
+    assert counts == {
         **{
             (f"{kind}-{n}", str(version)): count
             for kind, count in expected.items()

@@ -21,8 +21,8 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 @pytest.fixture
 def pyb(cluster: Cluster, kubectl: None) -> Iterator[Pyb]:
-    with cluster.namespace() as found:
-        yield found
+    with cluster.namespace() as namespaced:
+        yield namespaced
 
 
 def agent(image: str = "v1", strategy: Json | None = None, **spec: Any) -> Json:
@@ -43,14 +43,14 @@ def agent(image: str = "v1", strategy: Json | None = None, **spec: Any) -> Json:
 def pods(pyb: Pyb) -> dict[str, Pod]:
     """Return the pods by node, asserting at most one per node."""
     pyb.settle()
-    found = pyb.list(Pod, "app=agent")
-    by_node = {pod.spec.node_name: pod for pod in found}
-    assert len(by_node) == len(found)
+    agent_pods = pyb.list(Pod, "app=agent")
+    by_node = {pod.spec.node_name: pod for pod in agent_pods}
+    assert len(by_node) == len(agent_pods)
     return by_node
 
 
-def names(found: dict[str, Pod]) -> set[str]:
-    return {pod.metadata.name for pod in found.values()}
+def names(by_node: dict[str, Pod]) -> set[str]:
+    return {pod.metadata.name for pod in by_node.values()}
 
 
 @pytest.mark.quick
@@ -97,7 +97,7 @@ def test_kubectl_rolls_out_and_back(pyb: Pyb) -> None:
     pyb.kubectl("rollout", "undo", "ds/agent")
     third = pods(pyb)
     assert {pod.spec.containers[0].image for pod in third.values()} == {"v1"}
-    numbers = sorted(found.revision for found in pyb.list(ControllerRevision))
+    numbers = sorted(each.revision for each in pyb.list(ControllerRevision))
     assert numbers == [2, 3]
 
 
@@ -163,7 +163,7 @@ def test_controller_revisions_can_be_created_and_deleted_manually(pyb: Pyb) -> N
     assert len(pyb.list(ControllerRevision)) == 2
     pyb.delete(ControllerRevision, meta["name"])
     assert names(pods(pyb)) == names(first)
-    assert [found.metadata.name for found in pyb.list(ControllerRevision)] == ["agent-other"]
+    assert [each.metadata.name for each in pyb.list(ControllerRevision)] == ["agent-other"]
     pyb.apply(agent("v2"))
     assert names(pods(pyb)).isdisjoint(names(first))
-    assert sorted(found.revision for found in pyb.list(ControllerRevision)) == [2, 3]
+    assert sorted(each.revision for each in pyb.list(ControllerRevision)) == [2, 3]

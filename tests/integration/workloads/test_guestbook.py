@@ -85,10 +85,10 @@ def process_of(pod: str) -> int:
     variable = f"POD_NAME={pod}".encode()
     for environ in Path("/proc").glob("[0-9]*/environ"):
         try:
-            found = variable in environ.read_bytes().split(b"\0")
+            has_variable = variable in environ.read_bytes().split(b"\0")
         except (FileNotFoundError, ProcessLookupError, PermissionError):
             continue
-        if found:
+        if has_variable:
             return int(environ.parent.name)
     raise AssertionError(f"no process of pod {pod}")
 
@@ -227,9 +227,9 @@ def test_kubectl_output_matches_kubernetes(guestbook: LocalCluster) -> None:
     assert re.search(rf"{pod}\s+1/1\s+Running\s+\d+.*\snode-[12]\s", wide)
     assert "listening on" in guestbook.kubectl("logs", pod)
     assert f"  name: {pod}\n" in guestbook.kubectl("get", "pod", pod, "-o", "yaml")
-    described = guestbook.kubectl("describe", "pod", pod)
-    assert re.search(r"Normal\s+Started\s.*Container started", described)
-    assert re.search(r"Normal\s+Scheduled\s.*Successfully assigned default/", described)
+    description = guestbook.kubectl("describe", "pod", pod)
+    assert re.search(r"Normal\s+Started\s.*Container started", description)
+    assert re.search(r"Normal\s+Scheduled\s.*Successfully assigned default/", description)
     assert "NewReplicaSet:" in guestbook.kubectl("describe", "deployment", "guestbook")
     explained = guestbook.kubectl("explain", "deployment.spec.strategy")
     assert "rollingUpdate" in explained

@@ -37,8 +37,8 @@ def patch_metadata(pyb: Pyb, kind: str, name: str, metadata: dict[str, Any]) -> 
     subprocess.run([*command, "--type=merge", "--patch", text], check=True, capture_output=True)
 
 
-def conditions(found: Job) -> list[tuple[str, str, str]]:
-    return [(each.type, each.reason, each.message) for each in found.status.conditions]
+def conditions(current_job: Job) -> list[tuple[str, str, str]]:
+    return [(each.type, each.reason, each.message) for each in current_job.status.conditions]
 
 
 @pytest.mark.quick

@@ -94,8 +94,8 @@ class World:
     def sync_pod(self, pod: Pod) -> Pod:
         """Fetch a pod and, if it is bound, add it to our scheduler's cache."""
         meta = pod.metadata
-        found = self.request("GET", f"/api/v1/namespaces/{meta.namespace}/pods/{meta.name}")
-        current = msgspec.convert(found, Pod)
+        live_pod = self.request("GET", f"/api/v1/namespaces/{meta.namespace}/pods/{meta.name}")
+        current = msgspec.convert(live_pod, Pod)
         if current.spec.node_name:
             self.cluster.set_pod(current)
         return current
@@ -107,18 +107,20 @@ class World:
 
     def scores(self, pod: PodInfo, names: Any) -> dict[str, dict[str, int]]:
         nodes = [node for node in self.cluster.snapshot() if node.name in names]
-        found: dict[str, dict[str, int]] = {node.name: {} for node in nodes}
+        by_node: dict[str, dict[str, int]] = {node.name: {} for node in nodes}
         for prescore in self.profile.prescores:
             prescore.prescore(pod, nodes)
         for plugin, weight in self.profile.scores:
             scores = plugin.normalise({node.name: plugin.score(pod, node) for node in nodes})
             for name, score in scores.items():
-                found[name][plugin.name] = weight * score
-        return found
+                by_node[name][plugin.name] = weight * score
+        return by_node
 
 
 def without_zeros(scores: dict[str, dict[str, int]]) -> dict[str, dict[str, int]]:
-    return {node: {name: n for name, n in found.items() if n} for node, found in scores.items()}
+    return {
+        node: {name: n for name, n in by_plugin.items() if n} for node, by_plugin in scores.items()
+    }
 
 
 @pytest.fixture(scope="module")

@@ -136,10 +136,12 @@ def test_evicted_pod_gets_the_disruption_target_condition(ns: Pyb) -> None:
     ns.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
     ns.wait(Pod, "held", "Ready")
     evict(ns, "held")
-    held = ns.get(Pod, "held")
-    assert held.metadata.deletion_timestamp is not None
-    [found] = [each for each in held.status.conditions if each.type == "DisruptionTarget"]
-    assert (found.status, found.reason) == ("True", "EvictionByEvictionAPI")
+    terminating = ns.get(Pod, "held")
+    assert terminating.metadata.deletion_timestamp is not None
+    [condition] = [
+        each for each in terminating.status.conditions if each.type == "DisruptionTarget"
+    ]
+    assert (condition.status, condition.reason) == ("True", "EvictionByEvictionAPI")
     ns.kubectl(
         "patch", "pod/held", "--type=json", '-p=[{"op":"remove","path":"/metadata/finalizers"}]'
     )
@@ -158,9 +160,9 @@ def test_pdb_sync_fails_if_the_owner_has_no_scale_subresource(ns: Pyb) -> None:
     ns.apply({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec})
     ns.kubectl("create", "pdb", "web", "--selector=app=web", "--max-unavailable=1")
     ns.settle()
-    [found] = ns.get(PodDisruptionBudget, "web").status.conditions
+    [condition] = ns.get(PodDisruptionBudget, "web").status.conditions
     text = "cronjobs.batch does not implement the scale subresource"
-    assert (found.reason, found.message) == ("SyncFailed", text)
+    assert (condition.reason, condition.message) == ("SyncFailed", text)
 
 
 def test_percentage_is_relative_to_the_desired_replicas(ns: Pyb) -> None:

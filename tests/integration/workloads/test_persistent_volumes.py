@@ -22,8 +22,8 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 @pytest.fixture
 def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as found:
-        yield found
+    with cluster.namespace() as namespaced:
+        yield namespaced
 
 
 def claim(name: str, size: str = "1Gi", **spec: Any) -> Json:
@@ -50,8 +50,8 @@ def volume(name: str, size: str = "1Gi", **spec: Any) -> Json:
     }
 
 
-def is_bound(found: PersistentVolumeClaim | PersistentVolume) -> bool:
-    return found.status.phase == "Bound"
+def is_bound(obj: PersistentVolumeClaim | PersistentVolume) -> bool:
+    return obj.status.phase == "Bound"
 
 
 def test_released_pv_is_not_rebound_until_its_claim_ref_is_cleared(pyb: Pyb) -> None:
@@ -74,9 +74,9 @@ def test_released_pv_is_not_rebound_until_its_claim_ref_is_cleared(pyb: Pyb) -> 
 @pytest.mark.quick
 def test_pvc_gets_the_default_class_and_waits_for_first_consumer(pyb: Pyb) -> None:
     pyb.apply(claim("data"))
-    found = pyb.get(PersistentVolumeClaim, "data")
-    assert found.spec.storage_class_name == "standard"
-    assert found.metadata.finalizers == ("kubernetes.io/pvc-protection",)
+    pvc = pyb.get(PersistentVolumeClaim, "data")
+    assert pvc.spec.storage_class_name == "standard"
+    assert pvc.metadata.finalizers == ("kubernetes.io/pvc-protection",)
     pyb.settle()
     assert "WaitForFirstConsumer" in pyb.kubectl("events", "--for=pvc/data")
 
@@ -244,8 +244,10 @@ def test_pv_data_survives_pod_deletion_and_a_cluster_restart(tmp_path: Path, kub
             first["env"] = [{"name": "NAME", "value": name}]
             local.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
             local.kubectl("wait", "pod/web-0", "--for=condition=Ready", "--timeout=30s")
-            found = local.kubectl_json("get", "pod", "web-0")
-            return found["spec"]["nodeName"], local.kubectl("logs", "web-0", "-c", "first").split()
+            web_pod = local.kubectl_json("get", "pod", "web-0")
+            return web_pod["spec"]["nodeName"], local.kubectl(
+                "logs", "web-0", "-c", "first"
+            ).split()
 
         local.kubectl("apply", "-f", "-", stdin=json.dumps(claim("data-web-0")))
         node, log = run_pod("one")

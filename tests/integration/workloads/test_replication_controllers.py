@@ -19,8 +19,8 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 @pytest.fixture
 def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as found:
-        yield found
+    with cluster.namespace() as namespaced:
+        yield namespaced
 
 
 def workload(kind: str, api_version: str, selector: Json) -> Json:
@@ -35,8 +35,8 @@ def workload(kind: str, api_version: str, selector: Json) -> Json:
     }
 
 
-def failure(found: Any) -> Any:
-    matching = (each for each in found.status.conditions if each.type == "ReplicaFailure")
+def failure(controller: Any) -> Any:
+    matching = (each for each in controller.status.conditions if each.type == "ReplicaFailure")
     return next(matching, None)
 
 

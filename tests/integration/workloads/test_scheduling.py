@@ -31,8 +31,8 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 @pytest.fixture
 def pyb(cluster: Cluster) -> Iterator[Pyb]:
-    with cluster.namespace() as found:
-        yield found
+    with cluster.namespace() as namespaced:
+        yield namespaced
 
 
 def pod(name: str, app: str, requests: Json | None = None, **spec: Any) -> Json:
@@ -104,12 +104,12 @@ def test_explain_describes_the_scheduling_of_a_pod(cluster: Cluster, pyb: Pyb) -
     on_node = {"nodeSelector": {HOST: "node-2"}}
     pyb.apply(pod("web", "web", **on_node), pod("big", "big", {"cpu": "500"}, **on_node))
     pyb.settle()
-    found = explain(cluster.spec, pyb.namespace, "web").splitlines()
-    assert found[0].startswith(f"{pyb.namespace}/web is on node-2, since 20")
-    assert found[1] == "If it were rescheduled now, 1 of 3 nodes could run it."
-    found = explain(cluster.spec, pyb.namespace, "big").splitlines()
-    assert "is unschedulable because of NodeAffinity, NodeResourcesFit" in found[0]
-    assert found[4].startswith("2       NodeAffinity       node(s) didn't match Pod's node")
+    lines = explain(cluster.spec, pyb.namespace, "web").splitlines()
+    assert lines[0].startswith(f"{pyb.namespace}/web is on node-2, since 20")
+    assert lines[1] == "If it were rescheduled now, 1 of 3 nodes could run it."
+    lines = explain(cluster.spec, pyb.namespace, "big").splitlines()
+    assert "is unschedulable because of NodeAffinity, NodeResourcesFit" in lines[0]
+    assert lines[4].startswith("2       NodeAffinity       node(s) didn't match Pod's node")
     explanation = explain(cluster.spec, pyb.namespace, "web", "node-1")
     assert explanation.endswith("node(s) didn't match Pod's node affinity/selector (NodeAffinity)")
     explanation = explain(cluster.spec, pyb.namespace, "web", "node-2")
@@ -152,9 +152,9 @@ def test_replica_sets_of_higher_priority_get_their_pods_first(pyb: Pyb) -> None:
             "spec": {"replicas": replicas, "selector": selector, "template": template},
         }
         pyb.apply(priority(name, value), replica_set)
-        pyb.wait(ReplicaSet, name, lambda found, all_=replicas: found.status.ready_replicas == all_)
+        pyb.wait(ReplicaSet, name, lambda each, all_=replicas: each.status.ready_replicas == all_)
     pyb.settle()
-    ready = [found.status.ready_replicas for found in pyb.list(ReplicaSet)]
+    ready = [each.status.ready_replicas for each in pyb.list(ReplicaSet)]
     assert ready == [0, 1, 1]
     for value in (1, 2, 3):
         pyb.delete("priorityclass", f"{pyb.namespace}-{value}")

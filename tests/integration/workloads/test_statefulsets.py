@@ -105,19 +105,19 @@ def test_pod_rejected_by_its_node_is_recreated_until_it_runs(fake_pyb: Pyb) -> N
 
 
 def test_pvc_retention_policy_deletes_pvcs_on_scale_down_and_delete(pyb_factory: Clusters) -> None:
-    claim = {
+    pvc_template = {
         "metadata": {"name": "data"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
     }
     spec = {
         "podManagementPolicy": "Parallel",
-        "volumeClaimTemplates": [claim],
+        "volumeClaimTemplates": [pvc_template],
         "persistentVolumeClaimRetentionPolicy": {"whenScaled": "Delete", "whenDeleted": "Delete"},
     }
 
     def claims() -> list[str]:
         pyb.settle()
-        return sorted(found.metadata.name for found in pyb.list(PersistentVolumeClaim))
+        return sorted(each.metadata.name for each in pyb.list(PersistentVolumeClaim))
 
     with pyb_factory(nodes=0) as cluster, cluster.namespace() as pyb:
         pyb.apply(db(**spec, replicas=3))

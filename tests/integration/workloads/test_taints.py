@@ -18,9 +18,11 @@ def cluster(pyb_factory: Clusters) -> Iterator[Cluster]:
 
 @pytest.fixture
 def pyb(cluster: Cluster, kubectl: None) -> Iterator[Pyb]:
-    with cluster.namespace() as found:
-        yield found
-        found.kubectl("patch", "node", "node-1", "--type=merge", '-p={"spec": {"taints": null}}')
+    with cluster.namespace() as namespaced:
+        yield namespaced
+        namespaced.kubectl(
+            "patch", "node", "node-1", "--type=merge", '-p={"spec": {"taints": null}}'
+        )
 
 
 def pod(name: str, *tolerations: Json, **metadata: Any) -> Json:
@@ -34,8 +36,8 @@ def pod(name: str, *tolerations: Json, **metadata: Any) -> Json:
 
 
 def toleration(seconds: int | None = None) -> Json:
-    found: Json = {"key": "ill", "operator": "Exists", "effect": "NoExecute"}
-    return found if seconds is None else {**found, "tolerationSeconds": seconds}
+    result: Json = {"key": "ill", "operator": "Exists", "effect": "NoExecute"}
+    return result if seconds is None else {**result, "tolerationSeconds": seconds}
 
 
 def taint(pyb: Pyb, change: str) -> None:
@@ -49,15 +51,15 @@ def test_no_execute_taint_evicts_pods_without_a_toleration(pyb: Pyb) -> None:
     taint(pyb, "ill=yes:NoExecute")
     pyb.kubectl("wait", "--for=delete", "pod/goes", "pod/lingers", "--timeout=20s")
     pyb.settle()
-    assert [found.metadata.name for found in pyb.list(Pod)] == ["stays"]
+    assert [each.metadata.name for each in pyb.list(Pod)] == ["stays"]
 
 
 def test_taint_eviction_sets_the_disruption_target_condition(pyb: Pyb) -> None:
     pyb.apply(pod("held", finalizers=["example.com/hold"]))
     pyb.wait(Pod, "held", "Ready")
     taint(pyb, "ill=yes:NoExecute")
-    held = pyb.wait(Pod, "held", lambda found: found.metadata.deletion_timestamp)
-    reasons = {each.type: each.reason for each in held.status.conditions}
+    terminating = pyb.wait(Pod, "held", lambda found: found.metadata.deletion_timestamp)
+    reasons = {each.type: each.reason for each in terminating.status.conditions}
     assert reasons["DisruptionTarget"] == "DeletionByTaintManager"
     pyb.kubectl("patch", "pod", "held", "--type=merge", '-p={"metadata": {"finalizers": null}}')
 

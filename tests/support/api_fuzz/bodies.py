@@ -116,17 +116,17 @@ def _operations(random: Random, tree: Any) -> Iterator[Any]:
     paths = ["", "/", "/metadata/labels/a", "/spec/containers/0/image", "/metadata/finalizers/-"]
     paths += [f"/{'/'.join(path)}" for path in _paths(tree)]
     for _ in range(random.randint(0, 4)):
-        found: dict[str, Any] = {
+        operation: dict[str, Any] = {
             "op": random.choice(("add", "remove", "replace", "move", "copy", "test", "test", "x")),
             "path": random.choice(paths),
         }
         if random.random() < 0.8:
-            found["value"] = any_value(random)
+            operation["value"] = any_value(random)
         if random.random() < 0.4:
-            found["from"] = random.choice(paths)
+            operation["from"] = random.choice(paths)
         if random.random() < 0.05:
-            found[random.choice(("op", "path"))] = any_value(random)
-        yield found
+            operation[random.choice(("op", "path"))] = any_value(random)
+        yield operation
 
 
 def _paths(tree: Any) -> Iterator[tuple[str, ...]]:

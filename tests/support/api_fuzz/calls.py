@@ -42,8 +42,8 @@ class Caller:
     def draw(self) -> tuple[str, Any, Call]:
         """Return the name of a method, its request, and the call."""
         random = self._random
-        served = random.choice(self._resources)
-        ref, type_ = self._ref(served)
+        resource_type = random.choice(self._resources)
+        ref, type_ = self._ref(resource_type)
         build = random.choices(self._kinds, weights=(4, 4, 8, 6, 8, 3, 1))[0]
         name, request = build(ref, type_)
         method = getattr(self._stub, name)

@@ -53,9 +53,9 @@ class Operations:
                 if method in item and (path, method) != _EXCLUDED:
                     operation = item[method]
                     declared = [*common, *operation.get("parameters", [])]
-                    found = (path, method, operation, self._resolved(declared))
+                    entry = (path, method, operation, self._resolved(declared))
                     times = CUSTOM_WEIGHT if definition.GROUP in path else 1
-                    self._operations += [found] * times
+                    self._operations += [entry] * times
 
     def __len__(self) -> int:
         return len(self._operations)

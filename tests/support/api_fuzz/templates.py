@@ -164,27 +164,27 @@ _TEXTS = {
 @cache
 def _encoded_example(name: str) -> bytes | None:
     pod = yaml.load(_POD, yaml.CSafeLoader)
-    found: Any
+    example: Any
     if name == "core.v1.Pod":
-        found = {"metadata": {"labels": {"a": "b"}}, "spec": pod}
+        example = {"metadata": {"labels": {"a": "b"}}, "spec": pod}
     elif name in ("apps.v1.Deployment", "apps.v1.ReplicaSet", "apps.v1.StatefulSet"):
-        found = {"spec": _workload(pod) | {"replicas": 1}}
+        example = {"spec": _workload(pod) | {"replicas": 1}}
         if name.endswith("StatefulSet"):
-            found["spec"]["serviceName"] = "one"
+            example["spec"]["serviceName"] = "one"
     elif name == "apps.v1.DaemonSet":
-        found = {"spec": _workload(pod)}
+        example = {"spec": _workload(pod)}
     elif name == "core.v1.ReplicationController":
-        found = {"spec": _workload(pod) | {"selector": {"a": "b"}}}
+        example = {"spec": _workload(pod) | {"selector": {"a": "b"}}}
     elif name == "core.v1.PodTemplate":
-        found = {"template": {"metadata": {"labels": {"a": "b"}}, "spec": pod}}
+        example = {"template": {"metadata": {"labels": {"a": "b"}}, "spec": pod}}
     elif name == "certificates.v1.CertificateSigningRequest":
         request = {"request": certificate_request(), "signerName": "a.b/c"}
-        found = {"spec": request | {"usages": ["client auth"]}}
+        example = {"spec": request | {"usages": ["client auth"]}}
     elif name in _TEXTS:
-        found = yaml.load(_TEXTS[name], yaml.CSafeLoader)
+        example = yaml.load(_TEXTS[name], yaml.CSafeLoader)
     else:
         return None
-    return orjson.dumps(found)
+    return orjson.dumps(example)
 
 
 def _workload(pod: Any) -> dict[str, Any]:

@@ -53,9 +53,9 @@ def main() -> int:
         except KeyboardInterrupt:
             shutil.rmtree(directory)
             return 130
-        found = violations(result.history)
-        _echo("\n".join((_verdict(result, found), *crashed[:SHOWN_MAX])))
-        if not crashed and ((arguments.plant in found) if planted else not found):
+        by_invariant = violations(result.history)
+        _echo("\n".join((_verdict(result, by_invariant), *crashed[:SHOWN_MAX])))
+        if not crashed and ((arguments.plant in by_invariant) if planted else not by_invariant):
             shutil.rmtree(directory)
         else:
             failed.append(seed)
@@ -78,14 +78,14 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _verdict(result: Result, found: dict[str, list[str]]) -> str:
+def _verdict(result: Result, by_invariant: dict[str, list[str]]) -> str:
     history = result.history
     after = "no" if result.converged_s is None else f"after {result.converged_s:.1f} s"
     lines = [
         f"  {len(history.writes)} API writes, {len(history.entries)} guestbook entries,"
         f" {result.jobs} Jobs, {result.rollouts} rollouts; converged: {after}"
     ]
-    for name, texts in found.items():
+    for name, texts in by_invariant.items():
         lines += [f"  {name} is broken: {text}" for text in texts[:SHOWN_MAX]]
     return "\n".join(lines)
 

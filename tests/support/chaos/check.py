@@ -157,8 +157,8 @@ EVENTUAL = ("I7", "I8", "I10")
 
 def violations(history: History, invariants: Iterable[str] = CHECKERS) -> dict[str, list[str]]:
     """Return the violations of each invariant that has any."""
-    found = {name: list(CHECKERS[name](history)) for name in invariants}
-    return {name: texts for name, texts in found.items() if texts}
+    by_invariant = {name: list(CHECKERS[name](history)) for name in invariants}
+    return {name: texts for name, texts in by_invariant.items() if texts}
 
 
 def is_settled(obj: Json) -> bool:

@@ -117,9 +117,9 @@ class Load:
             await self._client.create_raw(Job.resource, job, NAMESPACE)
 
     async def _next_rollout(self, resource: Resource, name: str) -> None:
-        found = await self._client.get_raw(resource, name, NAMESPACE)
-        if is_settled({**found, "kind": resource.kind}):
-            generation = found["metadata"]["generation"]
+        obj = await self._client.get_raw(resource, name, NAMESPACE)
+        if is_settled({**obj, "kind": resource.kind}):
+            generation = obj["metadata"]["generation"]
             self.rollouts[name] = generation - 1
             template: Json = {"metadata": {"annotations": {"rollout": str(generation)}}}
             await self._client.patch_raw(

@@ -97,8 +97,8 @@ class Observer:
     async def state(self, http: aiohttp.ClientSession, url: str, witness: Path) -> State:
         """Return the current state. Anything that cannot be read counts as not ready."""
         state = State(containers=workload.running_containers(witness))
-        found = await asyncio.to_thread(status.observe, self._spec)
-        state.unready = control.unready(self._spec, found) if found else ["the supervisor"]
+        observed = await asyncio.to_thread(status.observe, self._spec)
+        state.unready = control.unready(self._spec, observed) if observed else ["the supervisor"]
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 state.objects = await self._objects()

@@ -121,11 +121,11 @@ def witnessed(witness: Path) -> list[tuple[str, str]]:
 
 def running_containers(witness: Path) -> set[str]:
     """Return the pod UIDs of the running witness containers."""
-    found = set()
+    containers = set()
     for path in witness.glob("container.*"):
         with path.open("rb") as file:
             try:
                 os.lockf(file.fileno(), os.F_TEST, 0)
             except (BlockingIOError, PermissionError):
-                found.add(path.suffix[1:])
-    return found
+                containers.add(path.suffix[1:])
+    return containers

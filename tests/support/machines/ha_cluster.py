@@ -76,7 +76,7 @@ class HaCluster:
         for machine in self.control_plane:
             env = self._etcd.etcdctl_env(machine) if self._etcd else store_environment(machine.spec)
             env = {name: value for name, value in env.items() if name.startswith("ETCDCTL_")}
-            (found,) = json.loads(machine.run("etcdctl", "endpoint", "status", "-w=json", env=env))
-            if found["Status"].get("leader") == found["Status"]["header"]["member_id"]:
+            (status,) = json.loads(machine.run("etcdctl", "endpoint", "status", "-w=json", env=env))
+            if status["Status"].get("leader") == status["Status"]["header"]["member_id"]:
                 return machine
         return None

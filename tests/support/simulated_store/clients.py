@@ -147,30 +147,30 @@ class Client:
 
     async def _get(self) -> None:
         key, before = self._key(), self._traffic.revision
-        found, revision = await self._read(Range(key))
-        self._check_read(found, revision, before, key)
+        result, revision = await self._read(Range(key))
+        self._check_read(result, revision, before, key)
 
     async def _get_stale(self) -> None:
         """A serializable read may be stale, but must match some revision."""
         key = self._key()
-        found, revision = await self._read(Range(key), is_serializable=True)
-        self._check_read(found, revision, 0, key)
+        result, revision = await self._read(Range(key), is_serializable=True)
+        self._check_read(result, revision, 0, key)
 
     async def _get_all(self) -> None:
         before = self._traffic.revision
-        found, revision = await self._read(Range(b"\0", ALL_FROM))
-        self._check_read(found, revision, before, b"\0", ALL_FROM)
+        result, revision = await self._read(Range(b"\0", ALL_FROM))
+        self._check_read(result, revision, before, b"\0", ALL_FROM)
 
     async def _get_old(self) -> None:
         key = self._key()
         old_revision = self._rng.randint(1, max(1, self._traffic.revision))
         try:
-            found, _ = await self._read(Range(key, revision=old_revision))
+            result, _ = await self._read(Range(key, revision=old_revision))
         except Compacted:
             if old_revision >= self._truth.state.mvcc.compact_revision:
                 self._truth.fail(f"revision {old_revision} is reported as compacted")
             return
-        self._check_read(found, old_revision, 0, key)
+        self._check_read(result, old_revision, 0, key)
 
     async def _compact(self) -> None:
         revision = self._traffic.revision - self._rng.randint(0, 60)
@@ -254,14 +254,14 @@ class Client:
         self._traffic.revision = max(self._traffic.revision, revision)
 
     def _check_read(
-        self, found: RangeResult, revision: int, before: int, key: bytes, end: bytes = b""
+        self, result: RangeResult, revision: int, before: int, key: bytes, end: bytes = b""
     ) -> None:
         if revision < before:
             self._truth.fail(f"I1: {self._name} reads revision {revision} after {before}")
         mvcc = self._truth.state.mvcc
         if revision > mvcc.revision:
             self._truth.fail(f"{self._name} reads revision {revision}, which did not happen")
-        if _wires(found.kvs) != _wires(list(mvcc.live_records(key, end, revision))):
+        if _wires(result.kvs) != _wires(list(mvcc.live_records(key, end, revision))):
             self._truth.fail(f"I1: {self._name} reads {key!r} wrongly at revision {revision}")
 
 

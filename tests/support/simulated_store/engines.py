@@ -169,8 +169,8 @@ class World:
         self.rounds_done = 0
         self.commands = 0
         self.members: dict[str, Member] = {}
-        for described in self.first:
-            self.join(described.id)
+        for member_info in self.first:
+            self.join(member_info.id)
 
     @property
     def names(self) -> list[str]:
@@ -180,7 +180,7 @@ class World:
     @property
     def newest(self) -> list[Member]:
         """The members in the latest committed configuration."""
-        return [self.members[f"{described.id:x}"] for described in self.in_effect[-1][1]]
+        return [self.members[f"{member_info.id:x}"] for member_info in self.in_effect[-1][1]]
 
     def join(self, id: int) -> None:
         """Start a new member."""
@@ -243,9 +243,9 @@ class World:
         """Record the configuration after a membership change."""
         if index > self.in_effect[-1][0]:
             self.in_effect.append((index, members))
-            for described in members:
-                if f"{described.id:x}" not in self.members:
-                    self.join(described.id)
+            for member_info in members:
+                if f"{member_info.id:x}" not in self.members:
+                    self.join(member_info.id)
         assert (index, members) in self.in_effect
 
     def note_round(self, member: Member, round: int) -> None:

@@ -104,21 +104,21 @@ class WatchingClient:
             last = response.events[-1].kv.mod_revision
         elif response.created:
             return
-        wanted = [
+        expected = [
             record
             for revision in range(self._next, last + 1)
             for record in self._truth.writes.get(revision, ())
             if covers(self._key, self._end, record.key)
         ]
-        if [_wire(event.kv) for event in response.events] != [record.wire for record in wanted]:
+        if [_wire(event.kv) for event in response.events] != [record.wire for record in expected]:
             self._truth.fail(
                 f"I2: a watch of {self._key!r} from {self._next} to {last} received"
                 f" {[event.kv.mod_revision for event in response.events]}, not"
-                f" {[record.mod_revision for record in wanted]}"
+                f" {[record.mod_revision for record in expected]}"
             )
-        for event, record in zip(response.events, wanted, strict=True):
+        for event, record in zip(response.events, expected, strict=True):
             self._check_previous(event, record)
-        self.events += len(wanted)
+        self.events += len(expected)
         self._next = max(self._next, last + 1)
 
     def _check_previous(self, event: kv_pb2.Event, record: KeyValue) -> None:

@@ -136,8 +136,8 @@ class Activities:
         faults.resume(spec, name)
 
         def is_ready() -> bool:
-            found = self._cluster.processes().values()
-            return all(each["state"] == "ready" and each["pid"] != killed for each in found)
+            processes = self._cluster.processes().values()
+            return all(each["state"] == "ready" and each["pid"] != killed for each in processes)
 
         _retry(is_ready, f"{name} is ready again")
         self.check_data()

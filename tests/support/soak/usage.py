@@ -29,14 +29,14 @@ def pids(spec: ClusterSpec) -> dict[str, int]:
 
 def measure(spec: ClusterSpec) -> dict[tuple[str, str], float]:
     """Return the current values by (process or directory, measure). Raises OSError."""
-    found: dict[tuple[str, str], float] = {}
+    samples: dict[tuple[str, str], float] = {}
     for name, pid in pids(spec).items():
-        found[name, MEMORY] = _anonymous_mib(pid)
-        found[name, DESCRIPTORS] = len(list(Path(f"/proc/{pid}/fd").iterdir()))
+        samples[name, MEMORY] = _anonymous_mib(pid)
+        samples[name, DESCRIPTORS] = len(list(Path(f"/proc/{pid}/fd").iterdir()))
     for directory in sorted(spec.data_dir.iterdir()):
         if directory.is_dir() and directory.name != LOGS:
-            found[f"{directory.name}/", DISK] = _bytes_below(directory) / 2**20
-    return found
+            samples[f"{directory.name}/", DISK] = _bytes_below(directory) / 2**20
+    return samples
 
 
 def check_logs(spec: ClusterSpec) -> None:

@@ -108,11 +108,11 @@ async def test_fragmented_client_hello_is_accepted_and_truncated_is_closed() -> 
         lab.listen(Listener(passthrough=(("db", (target(),)),)), is_tls=True)
         backend = await lab.backend()
         client = await lab.client(hello[:3])
-        for piece in (hello[3:50], hello[50:]):
+        for chunk in (hello[3:50], hello[50:]):
             truncated = await lab.client(hello[:60])
             truncated.writer.write_eof()
             assert await truncated.rest() == b""
-            client.send(piece)
+            client.send(chunk)
         wire = await backend.accepted.get()
         assert await wire.reader.readexactly(len(hello)) == hello
         client.send(b"!")

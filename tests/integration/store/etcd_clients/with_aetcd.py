@@ -14,8 +14,8 @@ async def read_and_write(client: aetcd.Client) -> None:
     again = await client.put(b"py/a", b"2", prev_kv=True)
     assert again.prev_kv.value == b"1"
     assert again.header.revision == first.header.revision + 1
-    found = await client.get(b"py/a")
-    assert (found.key, found.value, found.version) == (b"py/a", b"2", 2)
+    entry = await client.get(b"py/a")
+    assert (entry.key, entry.value, entry.version) == (b"py/a", b"2", 2)
     assert await client.get(b"py/none") is None
     for number in range(PAIRS):
         await client.put(b"py/many/%03d" % number, b"%d" % number)

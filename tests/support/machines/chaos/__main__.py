@@ -72,14 +72,16 @@ def _passes(plan: Plan, directory: Path) -> bool:
     except (AssertionError, ExceptionGroup) as error:
         _echo("".join(traceback.format_exception(error)))
         return False
-    found = violations(result.observed)
+    by_invariant = violations(result.observed)
     _echo(f"  {_summary(result)}; {time.monotonic() - started_s:.0f} s in all")
-    for name, texts in found.items():
+    for name, texts in by_invariant.items():
         for text in texts[:SHOWN_MAX]:
             _echo(f"  {name} is broken: {text}")
     for report in crashed[:SHOWN_MAX]:
         _echo(report)
-    return not crashed and (found.keys() >= set(plan.planted) if plan.planted else not found)
+    return not crashed and (
+        by_invariant.keys() >= set(plan.planted) if plan.planted else not by_invariant
+    )
 
 
 def _summary(result: Result) -> str:

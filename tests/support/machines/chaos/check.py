@@ -81,5 +81,5 @@ CHECKERS: dict[str, Callable[[Observed], Iterator[str]]] = {
 
 def violations(observed: Observed) -> dict[str, list[str]]:
     """Return the violations of each check that has any."""
-    found = {name: list(checker(observed)) for name, checker in CHECKERS.items()}
-    return {name: texts for name, texts in found.items() if texts}
+    by_invariant = {name: list(checker(observed)) for name, checker in CHECKERS.items()}
+    return {name: texts for name, texts in by_invariant.items() if texts}

@@ -92,11 +92,11 @@ class Load:
         """Read with a get, or with a list, which the API server serves from its cache."""
         name, started_s = self._rng.choice(REGISTERS), time.monotonic()
         if self._rng.choice((True, False)):
-            found = await self._request(slot, "GET", f"{CONFIGMAPS}/{name}")
+            response = await self._request(slot, "GET", f"{CONFIGMAPS}/{name}")
         else:
             selected = f"{CONFIGMAPS}?fieldSelector=metadata.name={name}"
-            (found,) = (await self._request(slot, "GET", selected))["items"]
-        value = self._last_seen[name] = found.get("data", {}).get("value", "").encode() or None
+            (response,) = (await self._request(slot, "GET", selected))["items"]
+        value = self._last_seen[name] = response.get("data", {}).get("value", "").encode() or None
         self._record(name, Read(), (value,), started_s)
 
     async def _write_register(self, slot: int) -> None:
@@ -132,9 +132,9 @@ class Load:
 
     async def _roll_out(self, path: str) -> None:
         slot = next(self._slots)
-        found = await self._request(slot, "GET", path)
-        if is_settled(found):
-            annotations = {"rollout": str(found["metadata"]["generation"])}
+        response = await self._request(slot, "GET", path)
+        if is_settled(response):
+            annotations = {"rollout": str(response["metadata"]["generation"])}
             patch = {"spec": {"template": {"metadata": {"annotations": annotations}}}}
             await self._request(slot, "PATCH", path, patch)
             self.rollouts += 1

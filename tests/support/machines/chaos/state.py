@@ -45,10 +45,10 @@ def _problems(cluster: HaCluster, server: Machine, objects: list[Json]) -> Itera
         yield f"Node {name} to {'be deleted' if name in nodes else 'register'}"
     spec = server.spec
     try:
-        found = server.call(next, control.statuses(spec, LIST_TIMEOUT_S), None)
+        status = server.call(next, control.statuses(spec, LIST_TIMEOUT_S), None)
     except ClusterError:
-        found = None
-    yield from control.unready(spec, found) if found else ["the supervisor"]
+        status = None
+    yield from control.unready(spec, status) if status else ["the supervisor"]
     for pod in objects:
         if pod["kind"] == "Pod" and pod["metadata"]["labels"]["app"] == WEB:
             address = pod["status"].get("podIP")

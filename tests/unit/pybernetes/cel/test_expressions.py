@@ -86,8 +86,8 @@ def run(text: str, budget: int = BUDGET, **values: Any) -> Any:
     ],
 )
 def test_expressions_evaluate_as_the_cel_spec_defines(text: str, value: Any) -> None:
-    found = run(text)
-    assert (type(found), found) == (type(value), value)
+    actual = run(text)
+    assert (type(actual), actual) == (type(value), value)
 
 
 @pytest.mark.parametrize(

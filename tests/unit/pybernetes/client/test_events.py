@@ -105,9 +105,9 @@ async def test_events_that_differ_only_in_their_message_are_aggregated(
     for number in range(14):
         recorder.event(POD, "Warning", "Unhealthy", f"took {number} ms")
     await flush(recorder)
-    found = sorted(fake.list(Event), key=lambda each: each.count)
-    assert [each.count for each in found] == [1] * 9 + [5]
-    assert found[-1].message == "(combined from similar events): took 13 ms"
+    stored_events = sorted(fake.list(Event), key=lambda each: each.count)
+    assert [each.count for each in stored_events] == [1] * 9 + [5]
+    assert stored_events[-1].message == "(combined from similar events): took 13 ms"
 
 
 async def test_events_are_rate_limited_per_object(client: ObjectsClient, fake: FakeObjects) -> None:

@@ -20,8 +20,8 @@ async def test_object_created_from_a_struct_or_dict_is_read_back(client: Objects
     await client.create(Pod, POD, "default")
     pod = await client.get(Pod, "web", "default")
     assert pod.metadata.uid
-    listed = await client.list(Pod, label_selector="app=web")
-    assert listed.items == [pod]
+    pod_list = await client.list(Pod, label_selector="app=web")
+    assert pod_list.items == [pod]
     assert (await client.list(Pod, label_selector="app=db")).items == []
 
 

@@ -54,8 +54,8 @@ def test_round_is_compared_with_the_previous_round() -> None:
 
 async def test_a_cluster_settles_once_every_component_is_idle(fake: FakeObjects) -> None:
     one, other = Component(), Component(["default/web"])
-    async with cluster(fake, one=one, other=other) as found, asyncio.timeout(10):
-        settling = asyncio.ensure_future(found.settle())
+    async with cluster(fake, one=one, other=other) as components_under_test, asyncio.timeout(10):
+        settling = asyncio.ensure_future(components_under_test.settle())
         await other.checked.wait()
         assert not settling.done()
         one.progress.wrote()
@@ -67,22 +67,24 @@ async def test_a_cluster_settles_once_every_component_is_idle(fake: FakeObjects)
 async def test_timeout_names_the_component_with_pending_work(fake: FakeObjects) -> None:
     async with cluster(
         fake, one=Component(), other=Component(["default/web (disk full)"])
-    ) as found:
+    ) as components_under_test:
         with pytest.raises(NotSettledError) as caught:
-            await found.settle(0.2)
+            await components_under_test.settle(0.2)
     assert str(caught.value) == (
         "the cluster is not settled after 0.2 s\n  other: deployment: default/web (disk full)"
     )
 
 
 async def test_timeout_names_the_component_that_keeps_writing(fake: FakeObjects) -> None:
-    async with cluster(fake, one=Component(), other=Component(keeps_writing=True)) as found:
+    async with cluster(
+        fake, one=Component(), other=Component(keeps_writing=True)
+    ) as components_under_test:
         with pytest.raises(NotSettledError) as caught:
-            await found.settle(0.2)
+            await components_under_test.settle(0.2)
     assert caught.value.left == {"other": ("keeps writing",)}
 
 
 async def test_timeout_names_an_unreachable_component(fake: FakeObjects) -> None:
-    async with components(fake.target, {"gone": "127.0.0.1:1"}, None) as found:
+    async with components(fake.target, {"gone": "127.0.0.1:1"}, None) as components_under_test:
         with pytest.raises(NotSettledError, match="gone: does not respond"):
-            await found.settle(0.1)
+            await components_under_test.settle(0.1)

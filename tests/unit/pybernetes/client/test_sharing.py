@@ -28,9 +28,9 @@ def test_sharing_decoder_matches_the_plain_decoder(kind: type, managed_fields: b
         tree = tree_of(type_, Random(seed), density=(0.9, 0.5, 0.2)[seed])
         tree["metadata"] = {"name": "a"} | tree.get("metadata", {})
         tree["metadata"]["managedFields"] = [{"manager": "a"}] if managed_fields else []
-        whole = msgspec.json.decode(orjson.dumps(tree), type=kind)
+        expected = msgspec.json.decode(orjson.dumps(tree), type=kind)
         tree["metadata"]["managedFields"] = [{"manager": "a"}]
-        assert decode(orjson.dumps(tree)) == whole == decode(orjson.dumps(tree))
+        assert decode(orjson.dumps(tree)) == expected == decode(orjson.dumps(tree))
 
 
 def test_pods_of_a_workload_share_equal_parts() -> None:

@@ -31,8 +31,8 @@ def test_find_lists_all_clusters_including_damaged_ones(home: Path) -> None:
     damaged = home / "clusters" / "bad"
     damaged.mkdir()
     (damaged / "cluster.json").write_text("{")
-    found = [each for each in data_dirs.find() if each.name]
-    assert [(each.name, each.spec is not None, each.supervisor) for each in found] == [
+    clusters = [each for each in data_dirs.find() if each.name]
+    assert [(each.name, each.spec is not None, each.supervisor) for each in clusters] == [
         ("default", True, None),
         ("bad", False, None),
         ("ci-7", True, None),

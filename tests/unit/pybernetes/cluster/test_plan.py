@@ -17,8 +17,8 @@ from pybernetes.operations.joining import free_cidr
 
 @pytest.fixture
 def spec(tmp_path: Path) -> ClusterSpec:
-    bare = ClusterSpec(data_dir=tmp_path, stores=3, nodes=2)
-    ports = {name: 20_000 + index for index, name in enumerate(listeners(bare))}
+    base_spec = ClusterSpec(data_dir=tmp_path, stores=3, nodes=2)
+    ports = {name: 20_000 + index for index, name in enumerate(listeners(base_spec))}
     return ClusterSpec(data_dir=tmp_path, stores=3, nodes=2, ports=ports)
 
 

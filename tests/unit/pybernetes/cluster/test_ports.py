@@ -13,9 +13,9 @@ from pybernetes.cluster.spec import ClusterSpec
 
 def test_free_ports_are_outside_the_ephemeral_range() -> None:
     ephemeral_min, ephemeral_max = map(int, ports.EPHEMERAL_RANGE_FILE.read_text().split())
-    found = [ports.free_port() for _ in range(200)]
-    assert [each for each in found if ephemeral_min <= each <= ephemeral_max] == []
-    assert len(set(found)) == len(found)
+    free_ports = [ports.free_port() for _ in range(200)]
+    assert [each for each in free_ports if ephemeral_min <= each <= ephemeral_max] == []
+    assert len(set(free_ports)) == len(free_ports)
 
 
 def test_a_port_in_use_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -56,13 +56,13 @@ def test_a_port_is_found_even_if_all_ports_are_ephemeral(
 def test_nodes_use_the_kubelet_port_unless_it_is_in_use(tmp_path: Path) -> None:
     spec = ClusterSpec(tmp_path, nodes=2, privileged=False, pod_cidr="127.251.0.0/16")
     with socket.create_server((spec.node_ip(2), ports.KUBELET_PORT)):
-        chosen = ports.choose(spec)
-        assert chosen["node-1"] == ports.KUBELET_PORT
-        assert chosen["node-2"] in ports.PORT_RANGE
-        unchanged = ports.choose(replace(spec, ports=chosen))
-        assert unchanged == chosen
-    moved = ports.choose(replace(spec, ports=chosen))
-    assert moved == {**chosen, "node-2": ports.KUBELET_PORT}
+        assigned = ports.choose(spec)
+        assert assigned["node-1"] == ports.KUBELET_PORT
+        assert assigned["node-2"] in ports.PORT_RANGE
+        unchanged = ports.choose(replace(spec, ports=assigned))
+        assert unchanged == assigned
+    moved = ports.choose(replace(spec, ports=assigned))
+    assert moved == {**assigned, "node-2": ports.KUBELET_PORT}
 
 
 def test_a_saved_port_that_is_in_use_is_replaced_except_for_a_store(

@@ -64,9 +64,9 @@ def test_invalid_setting_is_named_in_the_error(
 
 
 def test_secret_setting_is_hidden_in_the_description() -> None:
-    described = describe(read("--name=a", "--token=hunter2"))
-    assert described["token"] == "<hidden>"
-    assert described["count"] == "3"
+    description = describe(read("--name=a", "--token=hunter2"))
+    assert description["token"] == "<hidden>"
+    assert description["count"] == "3"
 
 
 @pytest.mark.parametrize("last", [["--members=c"], ["--members", "c"]])

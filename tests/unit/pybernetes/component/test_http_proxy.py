@@ -16,8 +16,8 @@ from pybernetes.component.http_proxy import ProxyError, proxy_for
     ],
 )
 def test_proxy_is_read_from_the_variable_for_the_scheme(environment, expected) -> None:
-    found = proxy_for("https", "example.com", 443, environment)
-    assert (found and found.geturl()) == expected
+    proxy = proxy_for("https", "example.com", 443, environment)
+    assert (proxy and proxy.geturl()) == expected
 
 
 @pytest.mark.parametrize(

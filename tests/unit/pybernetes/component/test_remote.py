@@ -20,8 +20,8 @@ async def test_large_response_is_read_whole_and_http_error_is_reported() -> None
     host, port = runner.addresses[0]
     remote = Remote(None, 5.0)
     try:
-        found = await remote.post(f"http://{host}:{port}/?size=3000000", {})
-        assert len(found["text"]) == 3_000_000
+        response = await remote.post(f"http://{host}:{port}/?size=3000000", {})
+        assert len(response["text"]) == 3_000_000
         with pytest.raises(RemoteError, match='404 Not Found: {"text": ""}'):
             await remote.post(f"http://{host}:{port}/?size=0", {})
     finally:

@@ -41,19 +41,19 @@ async def responder(channel):
 async def test_target_file_is_reread_on_reconnect_with_per_server_tls_names(tmp_path, pair):
     ca = make_ca(tmp_path)
     hosts = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
-    served = [await serve(each, issue(ca, f"s{each}", (), (each,), tmp_path)) for each in hosts]
-    (first, one), (second, two), (third, three) = served
+    servers = [await serve(each, issue(ca, f"s{each}", (), (each,), tmp_path)) for each in hosts]
+    (first, one), (second, two), (third, three) = servers
     file = tmp_path / "api-servers"
     file.write_text(f"{one}\n")
     async with dial(f"file:{file}", issue(ca, "client", (), (), tmp_path), pair=pair) as channel:
         assert await responder(channel) == hosts[0]
         file.write_text(f"{one}\n{two}\n{three}\n")
         await first.drain(0)
-        chosen = await responder(channel)
-        assert chosen in hosts[1:]
+        first_responder = await responder(channel)
+        assert first_responder in hosts[1:]
         file.write_text("127.0.0.1\n")
-        await (second if chosen == hosts[1] else third).drain(0)
-        assert {chosen, await responder(channel)} == set(hosts[1:])
+        await (second if first_responder == hosts[1] else third).drain(0)
+        assert {first_responder, await responder(channel)} == set(hosts[1:])
     await second.drain(0)
     await third.drain(0)
 

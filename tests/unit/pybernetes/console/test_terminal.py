@@ -19,5 +19,5 @@ from pybernetes.console.terminal import browser
 def test_only_a_graphical_browser_is_chosen(tmp_path: Path, environment, expected) -> None:
     for name in ("xdg-open", "wslview", "lynx"):
         (tmp_path / name).touch(0o755)
-    found = browser({"PATH": str(tmp_path), **environment})
-    assert found == (expected and str(tmp_path / expected))
+    command = browser({"PATH": str(tmp_path), **environment})
+    assert command == (expected and str(tmp_path / expected))

@@ -19,8 +19,8 @@ def test_framing_round_trips(protocol: str, channel: int, data: bytes) -> None:
 
 @given(st.sampled_from(channels.WEBSOCKET_PROTOCOLS), st.binary())
 def test_decoding_arbitrary_bytes_never_raises(protocol: str, message: bytes) -> None:
-    found = channels.framing(protocol).decode(message)
-    assert found is None or 0 <= found[0] <= 255
+    decoded = channels.framing(protocol).decode(message)
+    assert decoded is None or 0 <= decoded[0] <= 255
 
 
 def test_only_v5_closes_channels() -> None:

@@ -8,12 +8,12 @@ from pybernetes.machinery import cron
 
 
 def test_fields_expand_to_their_allowed_values() -> None:
-    found = cron.parse("*/20 9-11,17 1 JAN,jul mon-FRI")
-    assert found.minutes == {0, 20, 40}
-    assert found.hours == {9, 10, 11, 17}
-    assert found.days == {1}
-    assert found.months == {1, 7}
-    assert found.weekdays == {1, 2, 3, 4, 5}
+    schedule = cron.parse("*/20 9-11,17 1 JAN,jul mon-FRI")
+    assert schedule.minutes == {0, 20, 40}
+    assert schedule.hours == {9, 10, 11, 17}
+    assert schedule.days == {1}
+    assert schedule.months == {1, 7}
+    assert schedule.weekdays == {1, 2, 3, 4, 5}
 
 
 def test_step_after_a_single_number_runs_to_the_maximum() -> None:

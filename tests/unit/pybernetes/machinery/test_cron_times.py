@@ -12,13 +12,13 @@ from pybernetes.machinery.cron_times import next_time
 def times(schedule: str, after: str, zone: str, count: int = 1) -> list[str]:
     """Return the next times of a schedule, in the zone's local time."""
     found: datetime | None = datetime.fromisoformat(after)
-    listed = []
+    results = []
     for _ in range(count):
         assert found is not None
         found = next_time(cron.parse(schedule), found, ZoneInfo(zone))
         assert found is not None
-        listed.append(found.astimezone(ZoneInfo(zone)).isoformat(timespec="minutes"))
-    return listed
+        results.append(found.astimezone(ZoneInfo(zone)).isoformat(timespec="minutes"))
+    return results
 
 
 @pytest.mark.parametrize(
@@ -37,9 +37,9 @@ def times(schedule: str, after: str, zone: str, count: int = 1) -> list[str]:
     ],
 )
 def test_next_time_matches_the_schedule(schedule: str, after: str, expected: str) -> None:
-    moment = datetime.fromisoformat(after).replace(tzinfo=UTC)
-    wanted = datetime.fromisoformat(expected).replace(tzinfo=UTC)
-    assert next_time(cron.parse(schedule), moment) == wanted
+    start = datetime.fromisoformat(after).replace(tzinfo=UTC)
+    expected_time = datetime.fromisoformat(expected).replace(tzinfo=UTC)
+    assert next_time(cron.parse(schedule), start) == expected_time
 
 
 def test_impossible_date_has_no_next_time() -> None:
@@ -56,8 +56,8 @@ def test_time_skipped_by_dst_does_not_fire() -> None:
 
 
 def test_time_repeated_by_dst_fires_twice() -> None:
-    found = times("30 1 * * *", "2012-11-04T00:00-04:00", "America/New_York", 3)
-    assert found == ["2012-11-04T01:30-04:00", "2012-11-04T01:30-05:00", "2012-11-05T01:30-05:00"]
+    actual = times("30 1 * * *", "2012-11-04T00:00-04:00", "America/New_York", 3)
+    assert actual == ["2012-11-04T01:30-04:00", "2012-11-04T01:30-05:00", "2012-11-05T01:30-05:00"]
 
 
 @pytest.mark.parametrize(
@@ -75,5 +75,5 @@ def test_day_without_midnight_still_fires_at_other_hours(
 
 
 def test_time_zone_with_a_half_hour_offset() -> None:
-    found = times("0 9 * * *", "2026-01-01T00:00+00:00", "Asia/Kolkata")
-    assert found == ["2026-01-01T09:00+05:30"]
+    actual = times("0 9 * * *", "2026-01-01T00:00+00:00", "Asia/Kolkata")
+    assert actual == ["2026-01-01T09:00+05:30"]

@@ -47,13 +47,13 @@ def test_quota_key_maps_to_its_resource(name: str, which: quota.GroupResource | 
 
 
 def test_pod_usage_is_the_peak_of_its_containers_plus_overhead() -> None:
-    found = pod(
+    subject = pod(
         cpu_container("100m", "1"),
         cpu_container("200m"),
         initContainers=[cpu_container("50m", restartPolicy="Always"), cpu_container("600m")],
         overhead={"cpu": "10m"},
     )
-    assert quota.usage(PODS, found, NOW) == {
+    assert quota.usage(PODS, subject, NOW) == {
         "count/pods": "1",
         "pods": "1",
         "cpu": "660m",
@@ -113,8 +113,8 @@ def test_service_usage_counts_node_ports_and_load_balancers(
 
 def test_pvc_usage_is_charged_to_its_storage_class() -> None:
     spec = {"storageClassName": "gold", "resources": {"requests": {"storage": "1Gi"}}}
-    claim = {"metadata": {}, "spec": spec, "status": {"allocatedResources": {"storage": "2Gi"}}}
-    assert quota.usage(CLAIMS, claim, NOW) == {
+    pvc = {"metadata": {}, "spec": spec, "status": {"allocatedResources": {"storage": "2Gi"}}}
+    assert quota.usage(CLAIMS, pvc, NOW) == {
         "count/persistentvolumeclaims": "1",
         "persistentvolumeclaims": "1",
         "requests.storage": "2Gi",

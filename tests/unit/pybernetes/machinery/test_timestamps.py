@@ -11,10 +11,10 @@ MICROSECONDS = "2006-01-02T15:04:05.000000Z07:00"
 
 
 def test_times_are_formatted_in_utc_to_the_second_or_microsecond() -> None:
-    moment = datetime(2026, 1, 2, 3, 4, 5, 678901, tzinfo=timezone(timedelta(hours=2)))
-    assert timestamps.format(moment) == "2026-01-02T01:04:05Z"
-    assert timestamps.format_micro(moment) == "2026-01-02T01:04:05.678901Z"
-    assert timestamps.format_http(moment) == "Fri, 02 Jan 2026 01:04:05 GMT"
+    timestamp = datetime(2026, 1, 2, 3, 4, 5, 678901, tzinfo=timezone(timedelta(hours=2)))
+    assert timestamps.format(timestamp) == "2026-01-02T01:04:05Z"
+    assert timestamps.format_micro(timestamp) == "2026-01-02T01:04:05.678901Z"
+    assert timestamps.format_http(timestamp) == "Fri, 02 Jan 2026 01:04:05 GMT"
 
 
 @pytest.mark.parametrize(
@@ -27,14 +27,14 @@ def test_times_are_formatted_in_utc_to_the_second_or_microsecond() -> None:
     ],
 )
 def test_offsets_commas_and_single_digit_hours_are_parsed(text: str) -> None:
-    moment = datetime(2026, 1, 2, 1, 4, 5, 678901, tzinfo=UTC)
-    assert timestamps.parse(text) == timestamps.parse_micro(text) == moment
+    timestamp = datetime(2026, 1, 2, 1, 4, 5, 678901, tzinfo=UTC)
+    assert timestamps.parse(text) == timestamps.parse_micro(text) == timestamp
 
 
 def test_time_accepts_any_fraction() -> None:
-    moment = datetime(2026, 1, 2, 1, 4, 5, tzinfo=UTC)
-    assert timestamps.parse("2026-01-02T01:04:05Z") == moment
-    half = moment + timedelta(seconds=0.5)
+    timestamp = datetime(2026, 1, 2, 1, 4, 5, tzinfo=UTC)
+    assert timestamps.parse("2026-01-02T01:04:05Z") == timestamp
+    half = timestamp + timedelta(seconds=0.5)
     assert timestamps.parse("2026-01-02T01:04:05.5Z") == half
     assert timestamps.parse("2026-01-02T01:04:05.5000000001Z") == half
 

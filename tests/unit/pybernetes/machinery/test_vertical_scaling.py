@@ -52,8 +52,8 @@ def test_limits_keep_their_proportion_to_requests() -> None:
         "limits": {"cpu": "2", "memory": "400Mi"},
     }
     only_limited = container({}, {"memory": "1Gi"})
-    found = resources_of(only_limited, vpa())
-    assert found == {"requests": TARGET, "limits": {"memory": "400Mi"}}
+    resources = resources_of(only_limited, vpa())
+    assert resources == {"requests": TARGET, "limits": {"memory": "400Mi"}}
 
 
 def test_requests_only_mode_caps_requests_at_the_limits() -> None:
@@ -88,5 +88,5 @@ def test_recommendation_is_clamped_to_the_limit_range(
     current = container({"memory": "50Mi"}, {"memory": "100Mi"})
     pod_limits = {"type": "Pod", "max": {"cpu": "1m"}}
     ranges = [{"spec": {"limits": [pod_limits, {"type": "Container", **bounds}]}}]
-    found = resources_of(current, vpa(), ranges)
-    assert found == {"requests": requests, "limits": {"memory": limits}}
+    resources = resources_of(current, vpa(), ranges)
+    assert resources == {"requests": requests, "limits": {"memory": limits}}

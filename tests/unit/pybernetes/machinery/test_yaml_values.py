@@ -73,9 +73,9 @@ def test_yaml_values_are_converted_to_json_values(text: bytes, value: Any) -> No
 
 
 def test_an_alias_is_a_copy() -> None:
-    found = load(b"a: &x {k: 1}\nb: *x")
-    found["a"]["k"] = 2
-    assert found["b"]["k"] == 1
+    loaded = load(b"a: &x {k: 1}\nb: *x")
+    loaded["a"]["k"] = 2
+    assert loaded["b"]["k"] == 1
 
 
 @pytest.mark.parametrize(

@@ -26,17 +26,17 @@ Tree = dict[str, Any]
 
 
 def kind(group: str, name: str, version: str = "v1") -> Type:
-    found = scheme.load().by_kind(group, version, name)
-    assert found is not None
-    return found.type
+    resource_type = scheme.load().by_kind(group, version, name)
+    assert resource_type is not None
+    return resource_type.type
 
 
 MAP, DEPLOYMENT = kind("", "ConfigMap"), kind("apps", "Deployment")
 
 
-def field_set(found: set[Path]) -> Fields:
+def field_set(field_paths: set[Path]) -> Fields:
     fields: Fields = {}
-    for path in found:
+    for path in field_paths:
         one: Fields = {}
         for step in reversed(path):
             one = {step: one}
@@ -73,17 +73,17 @@ def test_forced_applies_of_a_map_match_the_model(
     managers: Managers = managed.created(MAP, live, Manager("c", UPDATE, "v1"), "t", {})
     owned: dict[str, set[str]] = {"a": set(), "b": set(), "c": set(first)}
     data = dict(first)
-    for name, wanted in applies:
-        live, managers = applied(live, wanted, managers, name)
-        for key in owned[name] - set(wanted):
+    for name, desired in applies:
+        live, managers = applied(live, desired, managers, name)
+        for key in owned[name] - set(desired):
             if not any(key in keys for other, keys in owned.items() if other != name):
                 del data[key]
-        for key, value in wanted.items():
+        for key, value in desired.items():
             if data.get(key) != value:
                 for keys in owned.values():
                     keys.discard(key)
             data[key] = value
-        owned[name] = set(wanted)
+        owned[name] = set(desired)
         assert (live.get("data") or {}) == data
         found = {
             key.name: {path[-1][2:] for path in fieldsets.paths(each.fields) if len(path) == 2}
@@ -95,10 +95,10 @@ def test_forced_applies_of_a_map_match_the_model(
 
 
 def applied(
-    live: Tree, wanted: dict[str, str], managers: Managers, name: str, *, force: bool = True
+    live: Tree, desired: dict[str, str], managers: Managers, name: str, *, force: bool = True
 ) -> tuple[Tree, Managers]:
     key = Manager(name, APPLY, "v1")
-    config = {"data": wanted} if wanted else {}
+    config = {"data": desired} if desired else {}
     return managed.applied(MAP, live, config, managers, key, "t", ignored={}, force=force)
 
 
@@ -239,12 +239,12 @@ def test_forced_applies_of_a_list_match_the_model(
     managers: Managers = {}
     ports: dict[tuple[int, str], Tree] = {}
     owned: dict[str, set[tuple[Any, ...]]] = {name: set() for name in "abc"}
-    for name, wanted in applies:
-        config = {"spec": {"ports": wanted}}
+    for name, desired in applies:
+        config = {"spec": {"ports": desired}}
         live, managers = managed.applied(
             service, live, config, managers, Manager(name, APPLY, "v1"), "t", ignored={}, force=True
         )
-        items = {(item["port"], item.get("protocol", "TCP")): item for item in wanted}
+        items = {(item["port"], item.get("protocol", "TCP")): item for item in desired}
         applied_fields = {(*key, field) for key, item in items.items() for field in (".", *item)}
         others = set().union(*(fields for other, fields in owned.items() if other != name))
         for *key, field in owned[name] - applied_fields - others:
@@ -264,8 +264,8 @@ def test_forced_applies_of_a_list_match_the_model(
             other: {path for path in fields if path[:2] in ports} for other, fields in owned.items()
         }
         owned[name] = applied_fields
-        found = (live.get("spec") or {}).get("ports") or []
-        assert {(item["port"], item.get("protocol", "TCP")): item for item in found} == ports
+        live_ports = (live.get("spec") or {}).get("ports") or []
+        assert {(item["port"], item.get("protocol", "TCP")): item for item in live_ports} == ports
         ownership = {key.name: _ports_of(each.fields) for key, each in managers.items()}
         assert {manager: fields for manager, fields in ownership.items() if fields} == {
             manager: fields for manager, fields in owned.items() if fields
@@ -273,12 +273,12 @@ def test_forced_applies_of_a_list_match_the_model(
 
 
 def _ports_of(fields: Fields) -> set[tuple[Any, ...]]:
-    found = set()
+    ports = set()
     for path in fieldsets.paths(fields):
         if len(path) > 2:
             key = json.loads(path[2][2:])
-            found.add((key["port"], key["protocol"], path[3][2:] if len(path) > 3 else "."))
-    return found
+            ports.add((key["port"], key["protocol"], path[3][2:] if len(path) > 3 else "."))
+    return ports
 
 
 def test_paths_are_formatted_as_in_conflict_messages() -> None:
@@ -303,8 +303,8 @@ def test_compare_skips_equal_subtrees() -> None:
     shape = of_type(DEPLOYMENT)
     nameless: Tree = {"conditions": [None]}  # an item without a key
     old: Tree = {"status": {**nameless, "replicas": 1}}
-    found = apply.compare(shape, old, {"status": {**nameless, "replicas": 2}})
-    assert (found.changed, found.removed) == ({"f:status": {"f:replicas": {}}}, {})
+    comparison = apply.compare(shape, old, {"status": {**nameless, "replicas": 2}})
+    assert (comparison.changed, comparison.removed) == ({"f:status": {"f:replicas": {}}}, {})
     with pytest.raises(ValueError, match="may not have a null element"):
         apply.compare(shape, old, {"status": {"conditions": [{"type": "A"}]}})
 
@@ -327,8 +327,10 @@ def test_creator_owns_its_fields_regardless_of_earlier_creates(
 
 
 def test_field_can_be_granular_though_its_type_is_atomic() -> None:
-    claim = {"name": "c", "namespace": "n"}
-    fields = apply.fields_of(of_type(kind("", "PersistentVolume")), {"spec": {"claimRef": claim}})
+    claim_ref = {"name": "c", "namespace": "n"}
+    fields = apply.fields_of(
+        of_type(kind("", "PersistentVolume")), {"spec": {"claimRef": claim_ref}}
+    )
     assert fields == {"f:spec": {"f:claimRef": {"f:name": {}, "f:namespace": {}}}}
 
 

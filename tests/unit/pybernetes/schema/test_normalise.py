@@ -15,9 +15,9 @@ from pybernetes.schema.types import Field, Scalar, Type
 
 
 def type_of(kind: str, group: str = "", version: str = "v1") -> Type:
-    found = scheme.load().kind(group, version, kind)
-    assert found is not None
-    return found
+    schema_type = scheme.load().kind(group, version, kind)
+    assert schema_type is not None
+    return schema_type
 
 
 POD = type_of("Pod")

@@ -12,8 +12,8 @@ APPS = openapi.document(LOADED, "apps", "v1")
 
 def references(value: Any) -> set[str]:
     if isinstance(value, dict):
-        own = {value["$ref"]} if isinstance(value.get("$ref"), str) else set()
-        return own.union(*(references(item) for item in value.values()))
+        direct = {value["$ref"]} if isinstance(value.get("$ref"), str) else set()
+        return direct.union(*(references(item) for item in value.values()))
     if isinstance(value, list):
         return set().union(*(references(item) for item in value))
     return set()
@@ -72,10 +72,10 @@ def test_the_index_links_each_document_by_its_hash() -> None:
 
 
 def test_every_group_and_version_has_a_document() -> None:
-    found = openapi.documents(LOADED)
-    assert {"api", "api/v1", "apis", "apis/apps", "apis/apps/v1", "version"} <= found.keys()
-    assert found["apis/apps/v1"]() == APPS
-    assert list(found["version"]()["paths"]) == ["/version/"]
+    documents = openapi.documents(LOADED)
+    assert {"api", "api/v1", "apis", "apis/apps", "apis/apps/v1", "version"} <= documents.keys()
+    assert documents["apis/apps/v1"]() == APPS
+    assert list(documents["version"]()["paths"]) == ["/version/"]
 
 
 def test_a_group_that_is_not_served_has_no_document() -> None:
@@ -89,7 +89,7 @@ def test_every_schema_and_property_has_a_description(place: tuple[str, str]) -> 
     undocumented = [
         (name, field)
         for name, schema in schemas.items()
-        for field, found in (("", schema), *schema.get("properties", {}).items())
-        if not found.get("description")
+        for field, field_schema in (("", schema), *schema.get("properties", {}).items())
+        if not field_schema.get("description")
     ]
     assert undocumented == []

@@ -52,15 +52,15 @@ def operations(group: str, version: str) -> Iterator[tuple[str, Path, Operation]
 
 
 def client_class(group: str, version: str) -> type:
-    found: type = getattr(client, names(group, version)[0] + "Api")
-    return found
+    api_class: type = getattr(client, names(group, version)[0] + "Api")
+    return api_class
 
 
 def parameters_of(path: Path, operation: Operation) -> set[str]:
-    found = {one.name for one in (*path.parameters, *operation.parameters)}
+    parameter_names = {one.name for one in (*path.parameters, *operation.parameters)}
     if operation.body is not None or operation.action == "patch":
-        found.add("body")
-    return {snake(name) for name in found}
+        parameter_names.add("body")
+    return {snake(name) for name in parameter_names}
 
 
 @pytest.mark.parametrize("place", GROUP_VERSIONS)
@@ -101,24 +101,24 @@ def test_operation_id_prefix_and_tag_come_from_the_group() -> None:
 
 
 def test_identifiers_are_unique() -> None:
-    found = [
+    ids = [
         operation.id
         for group, version in LOADED.group_versions()
         for path in paths(LOADED, group, version)
         for operation in path.operations
     ]
-    assert len(found) == len(set(found))
+    assert len(ids) == len(set(ids))
 
 
 def test_operations_have_the_right_action_and_kind() -> None:
-    found = {
+    by_id = {
         operation.id: operation for path in paths(LOADED, "", "v1") for operation in path.operations
     }
-    assert found["deleteCoreV1CollectionNamespacedPod"].action == "deletecollection"
-    assert found["watchCoreV1NamespacedPodList"].action == "watchlist"
-    assert found["watchCoreV1NamespacedPod"].action == "watch"
-    assert found["createCoreV1NamespacedPodBinding"].group_version_kind == ("", "v1", "Binding")
-    assert found["connectCoreV1PostNamespacedPodExec"].action == "connect"
-    assert found["createCoreV1NamespacedPodEviction"].group_version_kind == (
+    assert by_id["deleteCoreV1CollectionNamespacedPod"].action == "deletecollection"
+    assert by_id["watchCoreV1NamespacedPodList"].action == "watchlist"
+    assert by_id["watchCoreV1NamespacedPod"].action == "watch"
+    assert by_id["createCoreV1NamespacedPodBinding"].group_version_kind == ("", "v1", "Binding")
+    assert by_id["connectCoreV1PostNamespacedPodExec"].action == "connect"
+    assert by_id["createCoreV1NamespacedPodEviction"].group_version_kind == (
         *("policy", "v1", "Eviction"),
     )

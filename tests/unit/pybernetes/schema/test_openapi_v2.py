@@ -11,8 +11,8 @@ DOCUMENT = openapi_v2.document(LOADED)
 
 def references(value: Any) -> set[str]:
     if isinstance(value, dict):
-        own = {value["$ref"]} if isinstance(value.get("$ref"), str) else set()
-        return own.union(*(references(item) for item in value.values()))
+        direct = {value["$ref"]} if isinstance(value.get("$ref"), str) else set()
+        return direct.union(*(references(item) for item in value.values()))
     if isinstance(value, list):
         return set().union(*(references(item) for item in value))
     return set()
@@ -33,7 +33,9 @@ def test_definitions_have_merge_keys_and_no_v3_only_keywords() -> None:
         "string"
     )
     definitions = DOCUMENT["definitions"].items()
-    text = json.dumps({name: found for name, found in definitions if "JSONSchema" not in name})
+    text = json.dumps(
+        {name: definition for name, definition in definitions if "JSONSchema" not in name}
+    )
     assert '"default"' not in text.replace('"default": {"description"', "")
     assert '"allOf"' not in text
     assert '"oneOf"' not in text

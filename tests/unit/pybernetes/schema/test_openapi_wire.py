@@ -27,13 +27,13 @@ def tree(message: Any) -> Any:
         return item
     if kind == "StringArray":
         return list(message.value)
-    found: dict[str, Any] = {}
+    result: dict[str, Any] = {}
     for field, value in fields:
         if field.name in NAMED and field.message_type.name.startswith("Named"):
-            found |= {entry.name: tree(entry.value) for entry in value}
+            result |= {entry.name: tree(entry.value) for entry in value}
         else:
-            found["$ref" if field.name == "_ref" else field.json_name] = value_of(field, value)
-    return found
+            result["$ref" if field.name == "_ref" else field.json_name] = value_of(field, value)
+    return result
 
 
 def value_of(field: Any, value: Any) -> Any:

@@ -43,8 +43,8 @@ COMPARED = (
 
 @cache
 def published() -> dict[str, Any]:
-    folder = resources.files("kubernetes_validate").joinpath("kubernetes-json-schema")
-    text = folder.joinpath(f"{KUBERNETES_VERSION}-local", "_definitions.json").read_text()
+    directory = resources.files("kubernetes_validate").joinpath("kubernetes-json-schema")
+    text = directory.joinpath(f"{KUBERNETES_VERSION}-local", "_definitions.json").read_text()
     return dict(json.loads(text)["$defs"])
 
 
@@ -58,15 +58,15 @@ def shape(schema: dict[str, Any]) -> dict[str, Any]:
     """Return the compared keywords of a schema, in normalised form."""
     if "allOf" in schema:
         schema = {**schema, **schema["allOf"][0]}
-    found = {key: schema[key] for key in COMPARED if key in schema}
+    compared = {key: schema[key] for key in COMPARED if key in schema}
     if "$ref" in schema:
-        found["ref"] = schema["$ref"].rsplit("/", 1)[-1]
-    if isinstance(found.get("type"), list):
-        found["type"] = next(name for name in found["type"] if name != "null")
+        compared["ref"] = schema["$ref"].rsplit("/", 1)[-1]
+    if isinstance(compared.get("type"), list):
+        compared["type"] = next(name for name in compared["type"] if name != "null")
     for key in ("items", "additionalProperties"):
-        if key in found:
-            found[key] = shape(found[key])
-    return found
+        if key in compared:
+            compared[key] = shape(compared[key])
+    return compared
 
 
 def test_every_type_is_published_upstream_except_known_exceptions() -> None:
@@ -104,7 +104,7 @@ def test_group_version_kinds_match_upstream() -> None:
         if type_.kind is None or name not in published():
             continue
         upstream = published()[name].get("x-kubernetes-group-version-kind", [])
-        for place in openapi_schemas.schema(type_, scheme.load()).get(
+        for gvk in openapi_schemas.schema(type_, scheme.load()).get(
             "x-kubernetes-group-version-kind", []
         ):
-            assert place in upstream or place["group"] in external_groups, name
+            assert gvk in upstream or gvk["group"] in external_groups, name

@@ -8,18 +8,23 @@ LOADED = scheme.load()
 
 
 def test_a_resource_is_found_by_plural_and_by_kind() -> None:
-    found = LOADED.by_plural("apps", "v1", "deployments")
-    assert found is not None
-    assert found is LOADED.by_kind("apps", "v1", "Deployment")
-    assert found.resource == Resource("apps", "v1", "Deployment", "deployments", True)
-    assert (found.singular, found.short_names, found.categories, found.list_kind) == (
+    deployments = LOADED.by_plural("apps", "v1", "deployments")
+    assert deployments is not None
+    assert deployments is LOADED.by_kind("apps", "v1", "Deployment")
+    assert deployments.resource == Resource("apps", "v1", "Deployment", "deployments", True)
+    assert (
+        deployments.singular,
+        deployments.short_names,
+        deployments.categories,
+        deployments.list_kind,
+    ) == (
         "deployment",
         ("deploy",),
         ("all",),
         "DeploymentList",
     )
-    assert found.verbs == ALL_VERBS
-    assert found.subresources["scale"] == Subresource(
+    assert deployments.verbs == ALL_VERBS
+    assert deployments.subresources["scale"] == Subresource(
         "autoscaling", "v1", "Scale", ("get", "patch", "update")
     )
 
@@ -37,12 +42,12 @@ def test_kinds_of_meta_are_found_without_a_group() -> None:
 
 
 def test_every_subresource_and_list_has_a_type() -> None:
-    for served in LOADED.resources():
-        for sub in served.subresources.values():
+    for resource_type in LOADED.resources():
+        for sub in resource_type.subresources.values():
             assert LOADED.kind(sub.group, sub.version, sub.kind), sub
-        if "list" in served.verbs:
-            place = served.resource.group, served.resource.version
-            assert LOADED.kind(*place, served.list_kind)
+        if "list" in resource_type.verbs:
+            group_version = resource_type.resource.group, resource_type.resource.version
+            assert LOADED.kind(*group_version, resource_type.list_kind)
 
 
 def test_the_core_group_comes_first() -> None:

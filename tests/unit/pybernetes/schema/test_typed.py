@@ -54,8 +54,8 @@ def test_schema_violations_are_reported_with_their_path(
 
 def test_lists_inside_atomic_fields_are_validated() -> None:
     endpoints = [{"addresses": ["10.0.0.1", "10.0.0.1"]}]
-    (found,) = typed.faults(TYPES["discovery.v1.EndpointSlice"], {"endpoints": endpoints})
-    assert found == '.endpoints[0].addresses: duplicate entries for key [="10.0.0.1"]'
+    (fault,) = typed.faults(TYPES["discovery.v1.EndpointSlice"], {"endpoints": endpoints})
+    assert fault == '.endpoints[0].addresses: duplicate entries for key [="10.0.0.1"]'
 
 
 def test_int_or_string_and_quantity_accept_numbers_and_strings() -> None:

@@ -10,9 +10,9 @@ from pybernetes.schema.validate import validate, validate_update
 
 
 def type_of(kind: str, group: str = "") -> Type:
-    found = scheme.load().kind(group, "v1", kind)
-    assert found is not None
-    return found
+    schema_type = scheme.load().kind(group, "v1", kind)
+    assert schema_type is not None
+    return schema_type
 
 
 def causes(kind: str, tree: Json, group: str = "") -> list[tuple[str, str, str]]:
@@ -93,7 +93,7 @@ def test_immutable_fields_must_not_change() -> None:
 
 
 def test_every_kind_can_be_checked() -> None:
-    for served in scheme.load().resources():
+    for resource_type in scheme.load().resources():
         tree: Json = {}
-        assert normalise(served.type, tree) == []
-        validate(served.type, tree)
+        assert normalise(resource_type.type, tree) == []
+        validate(resource_type.type, tree)

@@ -20,9 +20,9 @@ SEEDS_PER_KIND = 4
 
 
 def type_of(kind: str, group: str = "", version: str = "v1") -> Type:
-    found = scheme.load().kind(group, version, kind)
-    assert found is not None
-    return found
+    schema_type = scheme.load().kind(group, version, kind)
+    assert schema_type is not None
+    return schema_type
 
 
 POD = type_of("Pod")
@@ -183,17 +183,17 @@ def test_invalid_envelope_is_rejected(body: bytes) -> None:
 def test_list_encoding_is_the_concatenation_of_its_items() -> None:
     pod_list = type_of("PodList")
     pods = [tree_of(POD, Random(seed), density=0.2) for seed in range(3)]
-    whole = wire.encode(pod_list, {"metadata": {"resourceVersion": "7"}, "items": pods})
+    expected = wire.encode(pod_list, {"metadata": {"resourceVersion": "7"}, "items": pods})
     metadata = scheme.load().types["meta.v1.ListMeta"]
     joined = wire.list_head(wire.encode(metadata, {"resourceVersion": "7"}))
     joined += b"".join([wire.list_item(wire.encode(POD, pod)) for pod in pods])
-    assert joined == whole
+    assert joined == expected
 
 
 def test_every_list_of_a_resource_can_be_joined() -> None:
-    for served in scheme.load().resources():
-        resource = served.resource
-        list_type = scheme.load().kind(resource.group, resource.version, served.list_kind)
+    for resource_type in scheme.load().resources():
+        resource = resource_type.resource
+        list_type = scheme.load().kind(resource.group, resource.version, resource_type.list_kind)
         if list_type is not None:
             fields: Any = [(field.json, field.number) for field in list_type.own_fields]
             assert fields == [("metadata", 1), ("items", 2)]

@@ -70,11 +70,11 @@ async def run_pending_tasks() -> None:
 async def test_a_stream_carries_bytes_both_ways(
     client_and_session: tuple[FakeClient, RunningSession],
 ) -> None:
-    client, served = client_and_session
+    client, running = client_and_session
     number = client.connection.open({"streamtype": "data"})
     client.connection.send(number, b"ping", ends=True)
     client.flush()
-    stream = await served.streams.get()
+    stream = await running.streams.get()
     assert await stream.read() == b"ping"
     assert await stream.read() == b""
     await stream.write(b"pong")
@@ -83,16 +83,16 @@ async def test_a_stream_carries_bytes_both_ways(
         DataReceived(number, b"pong", ends=False),
         DataReceived(number, b"", ends=True),
     ]
-    assert served.session.connection.streams_open == 0
+    assert running.session.connection.streams_open == 0
 
 
 async def test_stream_reset_wakes_the_reader_and_fails_the_writer(
     client_and_session: tuple[FakeClient, RunningSession],
 ) -> None:
-    client, served = client_and_session
+    client, running = client_and_session
     number = client.connection.open({})
     client.flush()
-    stream = await served.streams.get()
+    stream = await running.streams.get()
     client.connection.reset(number)
     client.flush()
     assert await stream.read() == b""
@@ -104,11 +104,11 @@ async def test_stream_reset_wakes_the_reader_and_fails_the_writer(
 async def test_full_stream_pauses_reading_from_the_connection(
     client_and_session: tuple[FakeClient, RunningSession],
 ) -> None:
-    client, served = client_and_session
+    client, running = client_and_session
     number = client.connection.open({})
     client.connection.send(number, b"x" * (UNREAD_BYTES_MAX + 1))
     client.flush()
-    stream = await served.streams.get()
+    stream = await running.streams.get()
     client.connection.send(number, b"rest", ends=True)
     client.flush()
     await run_pending_tasks()
@@ -120,10 +120,10 @@ async def test_full_stream_pauses_reading_from_the_connection(
 async def test_client_disconnect_aborts_its_streams(
     client_and_session: tuple[FakeClient, RunningSession],
 ) -> None:
-    client, served = client_and_session
+    client, running = client_and_session
     client.connection.open({})
     client.flush()
-    stream = await served.streams.get()
+    stream = await running.streams.get()
     client.send_raw(b"")
     assert await stream.read() == b""
     assert stream.broken.is_set()
@@ -132,8 +132,8 @@ async def test_client_disconnect_aborts_its_streams(
 async def test_protocol_violation_gets_goaway_and_ends_the_session(
     client_and_session: tuple[FakeClient, RunningSession],
 ) -> None:
-    client, served = client_and_session
+    client, running = client_and_session
     client.send_raw(frames.data(7, b"never opened"))
     await run_pending_tasks()
     assert client.events == [GoAwayReceived(frames.PROTOCOL_ERROR)]
-    assert len(served.failures) == 1
+    assert len(running.failures) == 1

@@ -55,8 +55,8 @@ def test_padding_and_priority_are_skipped() -> None:
 def test_later_requests_refer_to_the_repaired_one_or_are_repaired_too() -> None:
     blocks = [PLAIN, INDEXED_AUTHORITY, PLAIN.replace(b"a:1", b"b:1")]
     frames = [headers(block, 1 + 2 * at) for at, block in enumerate(blocks)]
-    found = requests(AuthorityRepair().feed(PREFACE + SETTINGS + PING.join(frames)))
-    assert [each[b":authority"] for each in found] == [b"http:--a:1"] * 2 + [b"http:--b:1"]
+    decoded = requests(AuthorityRepair().feed(PREFACE + SETTINGS + PING.join(frames)))
+    assert [each[b":authority"] for each in decoded] == [b"http:--a:1"] * 2 + [b"http:--b:1"]
 
 
 def test_normal_connection_is_not_filtered_after_its_first_request() -> None:
@@ -69,14 +69,14 @@ def test_normal_connection_is_not_filtered_after_its_first_request() -> None:
 @given(st.lists(st.integers(1, 40), max_size=30))
 def test_repair_is_independent_of_read_boundaries(cuts: list[int]) -> None:
     data = PREFACE + SETTINGS + headers(START) + PING + headers(INDEXED_AUTHORITY, 3)
-    whole = AuthorityRepair().feed(data)
+    expected = AuthorityRepair().feed(data)
     repair, parts, rest = AuthorityRepair(), [], data
     for cut in cuts:
         parts.append(repair.feed(rest[:cut]))
         rest = rest[cut:]
     parts.append(repair.feed(rest))
-    assert b"".join(parts) == whole
-    assert len(whole) == len(data)
+    assert b"".join(parts) == expected
+    assert len(expected) == len(data)
 
 
 @given(st.binary(max_size=200), st.integers(0, 255))

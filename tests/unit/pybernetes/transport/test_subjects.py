@@ -123,8 +123,8 @@ def test_unsupported_san_types_are_omitted() -> None:
     email = x509.RFC822Name("a@b.example")
     directory = x509.DirectoryName(named((NameOID.COMMON_NAME, "x")))
     address = x509.IPAddress(ipaddress.ip_address("::1"))
-    found = names_of(der(x509.Name([]), email, directory, address))
-    assert found.alternatives == ("a@b.example", "::1")
+    names = names_of(der(x509.Name([]), email, directory, address))
+    assert names.alternatives == ("a@b.example", "::1")
 
 
 def test_teletex_string_is_decoded_as_latin_1() -> None:

@@ -20,7 +20,7 @@ def test_check_passes_all_attributes_to_the_authorizer() -> None:
         questions.append(question)
         return Decision(True, "because")
 
-    found: object = Authorizer(decide)
+    value: object = Authorizer(decide)
     for name, *arguments in (
         ("serviceAccount", "default", "robot"),
         ("group", "apps"),
@@ -31,10 +31,10 @@ def test_check_passes_all_attributes_to_the_authorizer() -> None:
         ("labelSelector", "app=web"),
         ("check", "update"),
     ):
-        found = _call(name, found, *arguments)
+        value = _call(name, value, *arguments)
 
-    assert _call("allowed", found) is True
-    assert _call("reason", found) == "because"
+    assert _call("allowed", value) is True
+    assert _call("reason", value) == "because"
     assert questions == [
         AccessCheck(
             "update",

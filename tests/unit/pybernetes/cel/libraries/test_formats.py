@@ -26,6 +26,6 @@ def test_formats_accept_valid_and_reject_invalid_strings(name: str, right: str, 
 
 
 def test_format_error_has_a_message_and_unknown_format_is_absent() -> None:
-    found = formats.validate(formats.named("date").value, "yesterday")
-    assert found.value == ["invalid date"]
+    result = formats.validate(formats.named("date").value, "yesterday")
+    assert result.value == ["invalid date"]
     assert not formats.named("colour").present

@@ -21,11 +21,11 @@ def test_networks_contain_addresses(network: str, address: str, contains: bool) 
 
 
 def test_networks_contain_smaller_ones_and_themselves() -> None:
-    whole = cidr("192.168.0.0/16")
-    assert networks.contains_cidr(whole, "192.168.10.0/24")
-    assert networks.contains_cidr(whole, whole)
-    assert not networks.contains_cidr(whole, "192.0.0.0/8")
-    assert not networks.contains_cidr(whole, cidr("10.0.0.0/24"))
+    network = cidr("192.168.0.0/16")
+    assert networks.contains_cidr(network, "192.168.10.0/24")
+    assert networks.contains_cidr(network, network)
+    assert not networks.contains_cidr(network, "192.0.0.0/8")
+    assert not networks.contains_cidr(network, cidr("10.0.0.0/24"))
 
 
 def test_masked_clears_the_host_bits() -> None:
@@ -35,14 +35,14 @@ def test_masked_clears_the_host_bits() -> None:
 
 
 def test_global_unicast_and_link_local_multicast_are_detected() -> None:
-    found = {
+    actual = {
         text: (
             networks.is_global_unicast(ip(text).address),
             networks.is_link_local_multicast(ip(text).address),
         )
         for text in ("10.0.0.1", "224.0.0.1", "224.0.1.1", "255.255.255.255", "ff02::1", "fe80::1")
     }
-    assert found == {
+    assert actual == {
         "10.0.0.1": (True, False),
         "224.0.0.1": (False, True),
         "224.0.1.1": (False, False),

@@ -13,8 +13,8 @@ def test_quantities_compare_by_amount() -> None:
 
 
 def test_quantities_add_up_with_integers_and_with_each_other() -> None:
-    found = quantities.subtract(quantities.add(parse("50k"), 20), parse("100k"))
-    assert quantities.as_integer(quantities.subtract(found, -50_000)) == 20
+    result = quantities.subtract(quantities.add(parse("50k"), 20), parse("100k"))
+    assert quantities.as_integer(quantities.subtract(result, -50_000)) == 20
     assert quantities.add(parse("50k"), parse("20")) == parse("50.02k")
 
 

@@ -7,8 +7,8 @@ from pybernetes.cel.libraries.versions import parse
 
 def test_versions_sort_by_semver_precedence() -> None:
     ordered = ["1.0.0-1", "1.0.0-2", "1.0.0-alpha", "1.0.0-alpha.1", "1.0.0", "1.0.1", "1.10.0"]
-    found = sorted({*ordered}, key=lambda text: parse(text).precedence)
-    assert found == ordered
+    actual = sorted({*ordered}, key=lambda text: parse(text).precedence)
+    assert actual == ordered
 
 
 def test_build_metadata_is_ignored_in_comparisons() -> None:

@@ -35,8 +35,8 @@ def map_of(model: Model, search: str = "", namespace: str = "") -> Json:
 
 
 def fields(cards: list[Json], *names: str) -> list[Any]:
-    found = [tuple(each[name] for name in names) for each in cards]
-    return found if names[1:] else [each[0] for each in found]
+    rows = [tuple(each[name] for name in names) for each in cards]
+    return rows if names[1:] else [each[0] for each in rows]
 
 
 def test_an_ingress_is_linked_through_its_service_to_pods_and_nodes() -> None:
@@ -75,10 +75,10 @@ def test_a_rollout_shows_both_revisions_in_proportion() -> None:
     old, new = replica_set(deployment, 9), replica_set(deployment, 10)
     pods = [pod(f"web-{number:03}", old if number < 150 else new) for number in range(200)]
     starting = pod("web-new", new, waiting="ContainerCreating")
-    (found,) = map_of(model_of(deployment, old, new, *pods, starting))["workloads"]
-    pod_states = fields(found["pods"], "state", "outdated")
+    (card,) = map_of(model_of(deployment, old, new, *pods, starting))["workloads"]
+    pod_states = fields(card["pods"], "state", "outdated")
     assert pod_states == [("ok", True)] * 44 + [("ok", False)] * 15 + [("busy", False)]
-    assert (found["state"], found["morePods"]) == ("busy", 201 - PODS_MAX)
+    assert (card["state"], card["morePods"]) == ("busy", 201 - PODS_MAX)
 
 
 def test_the_pod_limit_is_shared_evenly_between_workloads() -> None:
@@ -103,26 +103,26 @@ def test_stateful_sets_and_daemon_sets_mark_pods_of_other_revisions() -> None:
     for each in "12":
         put(model, pod(f"db-{each}", database, labels={"controller-revision-hash": f"db-{each}"}))
         put(model, pod(f"agent-{each}", agent, labels={"pod-template-generation": each}))
-    found = [
+    actual = [
         (item["state"], fields(item["pods"], "outdated")) for item in map_of(model)["workloads"]
     ]
-    assert found == [("busy", [True, False])] * 2
+    assert actual == [("busy", [True, False])] * 2
 
 
 def test_every_pod_belongs_to_one_workload() -> None:
     cron = tree("CronJob", "a", spec={"schedule": "@daily"})
     complete = [{"type": "Complete", "status": "True"}]
     job, rollout = workload("Job", "a-1", owner=cron, conditions=complete), tree("Rollout", "d")
-    bare, rollout_replica_set = (
+    standalone, rollout_replica_set = (
         workload("ReplicaSet", "b"),
         workload("ReplicaSet", "d-1", owner=rollout),
     )
-    owners = [job, bare, tree("Shop", "c"), rollout_replica_set, None, node("node-1")]
+    owners = [job, standalone, tree("Shop", "c"), rollout_replica_set, None, node("node-1")]
     pods = [pod(f"pod-{index}", owner) for index, owner in enumerate(owners)]
-    model = model_of(*pods, cron, job, bare, rollout_replica_set)
+    model = model_of(*pods, cron, job, standalone, rollout_replica_set)
     model.add_resources([Resource("example.com", "v1", "Shop", "shops", True)])
-    found = map_of(model)["workloads"]
-    assert fields(found, "resource", "name", "state", "detail") == [
+    cards = map_of(model)["workloads"]
+    assert fields(cards, "resource", "name", "state", "detail") == [
         ("cronjobs.batch", "a", "idle", "@daily"),
         ("replicasets.apps", "b", "ok", "1/1 ready"),
         ("shops.example.com", "c", "ok", "1/1 ready"),
@@ -130,7 +130,7 @@ def test_every_pod_belongs_to_one_workload() -> None:
         ("pods", "pod-4", "ok", "Running"),
         ("pods", "pod-5", "ok", "Running"),
     ]
-    assert [fields(each["pods"], "name") for each in found] == [
+    assert [fields(each["pods"], "name") for each in cards] == [
         [f"pod-{item}"] for item in range(6)
     ]
 
@@ -172,8 +172,8 @@ def test_findings_override_states_and_mark_similarly_stuck_pods() -> None:
     pods = [pod(name, owner, waiting="ContainerCreating") for name in "ab"]
     model = model_of(deployment, owner, *pods, pod("c", owner))
     chain = tuple(Ref.of(typed(each)) for each in (deployment, owner, pods[0]))
-    (found,) = cluster_map(model, "", "", [Finding("error", "FailedMount", "", chain)])["workloads"]
-    assert (found["state"], fields(found["pods"], "state")) == ("error", ["error", "error", "ok"])
+    (card,) = cluster_map(model, "", "", [Finding("error", "FailedMount", "", chain)])["workloads"]
+    assert (card["state"], fields(card["pods"], "state")) == ("error", ["error", "error", "ok"])
 
 
 def test_beyond_the_limits_unhealthy_and_linked_cards_are_kept() -> None:

@@ -137,18 +137,18 @@ def random_object(rng: random.Random) -> Json:
 @pytest.mark.parametrize("seed", range(5))
 def test_incremental_updates_match_a_rebuilt_model_and_leak_nothing(seed: int) -> None:
     rng, model = random.Random(seed), model_of()
-    present: dict[str, Json] = {}
+    existing: dict[str, Json] = {}
     for _ in range(150):
         obj = random_object(rng)
-        if rng.random() < 0.3 and (old := present.pop(obj["metadata"]["uid"], None)):
+        if rng.random() < 0.3 and (old := existing.pop(obj["metadata"]["uid"], None)):
             model.apply(typed(old), None)
         else:
-            present[obj["metadata"]["uid"]] = obj
+            existing[obj["metadata"]["uid"]] = obj
             put(model, obj)
-        new = model_of(*present.values())
+        new = model_of(*existing.values())
         assert cluster_map(model, "", "", []) == cluster_map(new, "", "", [])
         assert health(model, "default", []) == health(new, "default", [])
-    for old in present.values():
+    for old in existing.values():
         model.apply(typed(old), None)
     assert not any(vars(model.workloads).values())
     assert (model.pod_states(""), model.routes, model.nodes.rows()) == ({}, {}, [])

@@ -117,8 +117,8 @@ def test_a_custom_resource_is_related_to_its_owners_and_dependents() -> None:
 
 def test_an_object_is_missing_only_if_its_kind_was_read() -> None:
     model = model_of(pod("a", **SPEC))
-    found = {each["name"]: each["detail"] for each in related(model, "Pod", "a")["related"]}
-    assert (found["data"], found["files"]) == ("not found", "")
+    details = {each["name"]: each["detail"] for each in related(model, "Pod", "a")["related"]}
+    assert (details["data"], details["files"]) == ("not found", "")
 
 
 def test_a_stateful_set_has_the_pvcs_of_its_templates() -> None:

@@ -74,9 +74,9 @@ def test_the_pods_of_a_failed_node_are_merged_into_one_finding():
     scene.pod("web-a", {"state": running()}, owner=owner)
     scene.pod("web-b", owner=owner, meta=deleted(600))
     scene.pending("web-c", UNSCHEDULABLE, owner=owner)
-    [found] = scene.everything()
-    assert brief([found]) == ["error NodeNotReady Node/node-1"]
-    assert found.evidence[1:] == ("It has 2 pods.", "It also affects Deployment shop/web.")
+    [finding] = scene.everything()
+    assert brief([finding]) == ["error NodeNotReady Node/node-1"]
+    assert finding.evidence[1:] == ("It has 2 pods.", "It also affects Deployment shop/web.")
     expected = ["error NodeNotReady Deployment/web ReplicaSet/web-1 Pod/web-a Node/node-1"]
     assert brief(scene.explain(deployment)) == brief(scene.everything("shop")) == expected
     assert scene.everything("other") == []
@@ -94,8 +94,8 @@ def test_a_stuck_finalizer_comes_with_a_command_that_removes_only_it():
     scene = Scene()
     scene.add("Service", "web", meta=deleted(1, "foregroundDeletion", "a.io/b"))
     assert scene.everything() == []
-    [found] = scene.everything(later=10)
-    *command, patch = shlex.split(found.next.rpartition(": ")[2])
+    [finding] = scene.everything(later=10)
+    *command, patch = shlex.split(finding.next.rpartition(": ")[2])
     assert command == ["kubectl", "-n", "shop", "patch", "service/web", "--type=json", "-p"]
     assert json.loads(patch) == [
         {"op": "test", "path": "/metadata/finalizers/1", "value": "a.io/b"},
@@ -161,9 +161,9 @@ def test_a_terminating_namespace_points_to_the_blocking_object():
     ],
 )
 def test_an_unknown_kind_is_diagnosed_from_metadata_and_conditions(obj, expected):
-    found = diagnose.explain_other(Scene().snapshot, WIDGET, obj, NOW)
-    assert brief(found) == [f"{each} Widget/w" for each in expected]
-    assert all("widgets.example.com/w" in each.next for each in found)
+    findings = diagnose.explain_other(Scene().snapshot, WIDGET, obj, NOW)
+    assert brief(findings) == [f"{each} Widget/w" for each in expected]
+    assert all("widgets.example.com/w" in each.next for each in findings)
 
 
 @pytest.mark.parametrize(("age", "expected"), [(10, ["warning Broken Widget/w"]), (900, [])])
@@ -181,8 +181,8 @@ def test_an_unknown_kind_points_to_the_faults_of_its_dependents():
     owner = {"apiVersion": "example.com/v1", "kind": "Widget", "name": "w", "uid": "w-1"}
     scene.pod("owned", crashing(), meta={"ownerReferences": [owner]})
     scene.pod("unrelated", crashing())
-    found = diagnose.explain_other(scene.snapshot, WIDGET, {"metadata": {"uid": "w-1"}}, NOW)
-    assert [[item.name for item in each.chain] for each in found] == [["w", "owned"]]
+    findings = diagnose.explain_other(scene.snapshot, WIDGET, {"metadata": {"uid": "w-1"}}, NOW)
+    assert [[item.name for item in each.chain] for each in findings] == [["w", "owned"]]
 
 
 def test_findings_are_sorted_worst_first():
@@ -220,9 +220,9 @@ def test_the_indexes_follow_replacements_and_removals():
 def test_a_finding_is_formatted_as_json_and_as_terminal_safe_text():
     scene = Scene()
     scene.pod("web", crashing())
-    found = replace(scene.everything()[0], log=("\x1b[2Jgone\nERROR forged",))
+    finding = replace(scene.everything()[0], log=("\x1b[2Jgone\nERROR forged",))
     step = "Look for the error in the container's log: kubectl -n shop logs pod/web -c main"
-    assert findings.to_json(found) == {
+    assert findings.to_json(finding) == {
         "severity": "error",
         "reason": "CrashLoopBackOff",
         "summary": 'Container "main" keeps exiting with code 1.',
@@ -232,7 +232,7 @@ def test_a_finding_is_formatted_as_json_and_as_terminal_safe_text():
         "log": ["\x1b[2Jgone\nERROR forged"],
         "next": step,
     }
-    assert findings.format(found).splitlines() == [
+    assert findings.format(finding).splitlines() == [
         'ERROR CrashLoopBackOff: Container "main" keeps exiting with code 1.',
         "  Pod shop/web",
         "  - It has restarted 3 times.",

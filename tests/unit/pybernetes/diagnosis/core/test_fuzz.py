@@ -45,8 +45,8 @@ info = cache(inspect.type_info)
 def generate(rng, type_info, field=""):
     match type_info:
         case inspect.StructType(fields=fields):
-            chosen = (each for each in fields if each.name in REQUIRED or rng.random() < 0.7)
-            names = ((each.encode_name, each.type) for each in chosen)
+            included = (each for each in fields if each.name in REQUIRED or rng.random() < 0.7)
+            names = ((each.encode_name, each.type) for each in included)
             return {name: generate(rng, each, name) for name, each in names if name not in SKIPPED}
         case inspect.UnionType(types=types):
             types = [each for each in types if not isinstance(each, inspect.NoneType)]

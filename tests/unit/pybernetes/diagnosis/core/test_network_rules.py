@@ -20,10 +20,10 @@ def test_a_selector_without_matches_suggests_similar_labels():
         scene.deployment(name, 1, 1)
     scene.service("catalogue", age=1)
     assert scene.everything() == []
-    [found] = scene.everything(later=5)
-    assert found.summary == 'The selector app=catalogue of Service "catalogue" matches no pod.'
-    assert found.evidence == ('Deployment "catalog" has similar labels: app=catalog',)
-    assert found.next.endswith("kubectl -n shop set selector service/catalogue app=catalog")
+    [finding] = scene.everything(later=5)
+    assert finding.summary == 'The selector app=catalogue of Service "catalogue" matches no pod.'
+    assert finding.evidence == ('Deployment "catalog" has similar labels: app=catalog',)
+    assert finding.next.endswith("kubectl -n shop set selector service/catalogue app=catalog")
 
 
 @pytest.mark.parametrize(
@@ -34,8 +34,8 @@ def test_only_similar_labels_are_suggested(selector, near):
     scene = Scene()
     scene.pod("web")
     scene.service("web", selector=selector)
-    [found] = scene.everything()
-    assert found.evidence == ('Pod "web" has similar labels: app=web',) * near
+    [finding] = scene.everything()
+    assert finding.evidence == ('Pod "web" has similar labels: app=web',) * near
 
 
 def test_services_that_need_no_pods_are_healthy():
@@ -102,9 +102,9 @@ def test_a_rootless_privileged_port_is_reported_only_if_pods_are_unreachable():
     scene.service("kubernetes", selector={})
     denied = [RouteReport("", ":80", 1, 1, error="Permission denied")]
     scene.snapshot.routes = {"shop/web": denied, "shop/kubernetes": denied}
-    (found,) = scene.everything()
-    assert brief([found]) == ["error FailedListen Service/web"]
-    assert "pybernetes up --full" in found.next
+    (finding,) = scene.everything()
+    assert brief([finding]) == ["error FailedListen Service/web"]
+    assert "pybernetes up --full" in finding.next
     scene.snapshot.routes = {"shop/web": [*denied, RouteReport("", ":30080", 1, 1)]}
     assert scene.everything() == []
 
@@ -199,6 +199,6 @@ def test_an_egress_policy_does_not_block_a_service():
 def test_a_policy_that_is_not_enforced_is_only_a_warning():
     scene = isolated([])
     scene.node("node-1", meta={"annotations": {"pybernetes.io/network-policy": "no nftables"}})
-    [found] = scene.everything()
-    assert found.severity == "warning"
-    assert found.evidence[-1] == "Node node-1 does not enforce NetworkPolicies: no nftables"
+    [finding] = scene.everything()
+    assert finding.severity == "warning"
+    assert finding.evidence[-1] == "Node node-1 does not enforce NetworkPolicies: no nftables"

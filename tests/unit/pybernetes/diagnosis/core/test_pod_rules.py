@@ -22,12 +22,12 @@ PREEMPTION = " no new claims to deallocate, preemption: 0/3 nodes are available:
 def test_a_crash_loop_is_the_same_finding_in_each_of_its_phases(status, previous):
     scene = Scene()
     scene.event(scene.pod("web", status), "BackOff", "Back-off restarting failed container")
-    [found] = scene.everything()
-    assert brief([found]) == ["error CrashLoopBackOff Pod/web"]
-    assert found.summary == 'Container "main" keeps exiting with code 1.'
-    assert found.evidence == ("It has restarted 3 times.",)
-    assert found.wants_log == LogRequest("shop", "web", "main", previous)
-    assert found.next.endswith("kubectl -n shop logs pod/web -c main" + " --previous" * previous)
+    [finding] = scene.everything()
+    assert brief([finding]) == ["error CrashLoopBackOff Pod/web"]
+    assert finding.summary == 'Container "main" keeps exiting with code 1.'
+    assert finding.evidence == ("It has restarted 3 times.",)
+    assert finding.wants_log == LogRequest("shop", "web", "main", previous)
+    assert finding.next.endswith("kubectl -n shop logs pod/web -c main" + " --previous" * previous)
 
 
 @pytest.mark.parametrize(
@@ -95,9 +95,9 @@ def test_a_restriction_of_the_host_is_reported_with_its_fix():
     scene.pod(
         "web", {"state": waiting("CreateContainerError", format_waiting("volumes", APPARMOR))}
     )
-    [found] = scene.everything()
-    assert found.summary == f'Container "main" cannot start on its node: {APPARMOR.cause}.'
-    assert found.next == f"On the node's host: {APPARMOR.fix}"
+    [finding] = scene.everything()
+    assert finding.summary == f'Container "main" cannot start on its node: {APPARMOR.cause}.'
+    assert finding.next == f"On the node's host: {APPARMOR.fix}"
 
 
 @pytest.mark.parametrize(
@@ -110,8 +110,8 @@ def test_a_restriction_of_the_host_is_reported_with_its_fix():
 def test_text_from_a_pod_is_not_mistaken_for_a_host_restriction(message):
     scene = Scene()
     scene.pod("web", {"state": waiting("CreateContainerError", message)})
-    [found] = scene.everything()
-    assert "sudo" not in found.next
+    [finding] = scene.everything()
+    assert "sudo" not in finding.next
 
 
 @pytest.mark.parametrize(
@@ -161,8 +161,8 @@ def with_init(scene, status, age=3600):
 def test_a_crashing_init_container_is_reported():
     scene = Scene()
     with_init(scene, crashing(3))
-    [found] = scene.everything()
-    assert found.summary == 'Init container "migrate" keeps exiting with code 3.'
+    [finding] = scene.everything()
+    assert finding.summary == 'Init container "migrate" keeps exiting with code 3.'
 
 
 def test_an_init_container_that_succeeded_after_failures_is_not_reported():
@@ -190,9 +190,9 @@ def test_a_readiness_probe_is_reported_after_its_delay_and_a_grace_period():
     scene.event(pod, "Unhealthy", "Readiness probe failed: 503", first=5)
     assert scene.everything() == []
     assert brief(scene.explain(pod)) == ["warning ReadinessProbeFailed Pod/web"]
-    [found] = scene.everything(later=5)
-    assert found.severity == "error"
-    assert found.evidence == ("Probe: GET /healthz on port 8080", "Readiness probe failed: 503")
+    [finding] = scene.everything(later=5)
+    assert finding.severity == "error"
+    assert finding.evidence == ("Probe: GET /healthz on port 8080", "Readiness probe failed: 503")
 
 
 def test_a_slow_start_within_the_startup_probe_is_not_reported():
@@ -222,8 +222,8 @@ def test_a_container_that_exits_before_its_probe_could_kill_it_is_a_crash_loop()
 def test_without_events_a_probe_is_only_a_possible_cause():
     scene = Scene("Event")
     scene.pod("web", crashing(137, lasted=6), container={"livenessProbe": PROBE})
-    [found] = scene.everything()
-    assert (found.reason, found.evidence[1]) == (
+    [finding] = scene.everything()
+    assert (finding.reason, finding.evidence[1]) == (
         "CrashLoopBackOff",
         "It may have been killed for failing its probe: GET /healthz on port 8080",
     )
@@ -253,12 +253,12 @@ def test_unschedulable_pods_are_one_finding_although_their_counts_differ():
         scene.pending(
             name, condition("PodScheduled", "False", "Unschedulable", message), owner=owner
         )
-    [found] = scene.everything()
+    [finding] = scene.everything()
     assert (
-        found.summary == 'A pod of Deployment "web" cannot be scheduled:'
+        finding.summary == 'A pod of Deployment "web" cannot be scheduled:'
         " Insufficient cpu, node(s) had untolerated taint(s)."
     )
-    assert (found.count, found.evidence) == (2, (NO_CPU + PREEMPTION,))
+    assert (finding.count, finding.evidence) == (2, (NO_CPU + PREEMPTION,))
 
 
 def test_a_pod_waiting_for_a_terminating_replica_is_not_reported():

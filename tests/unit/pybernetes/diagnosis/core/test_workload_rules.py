@@ -66,8 +66,8 @@ def test_an_unreachable_webhook_is_one_finding_for_all_workloads():
     scene = Scene()
     for name in "ab":
         scene.deployment(name, 1, 0, replica_failure(UNREACHABLE))
-    [found] = scene.everything()
-    assert (found.count, found.evidence[-1]) == (2, "It also affects Deployment shop/b.")
+    [finding] = scene.everything()
+    assert (finding.count, finding.evidence[-1]) == (2, "It also affects Deployment shop/b.")
 
 
 @pytest.mark.parametrize(
@@ -149,9 +149,9 @@ def test_a_failed_job_is_explained_by_its_last_pod():
     assert brief(scene.everything()) == ["error JobFailed Job/sync"]
     failed_pod(scene, "sync-a", job)
     failed_pod(scene, "sync-b", job, age=900)
-    [found] = scene.everything()
-    assert found.summary == 'Job "sync" has failed: container "main" exited with code 4.'
-    assert found.wants_log.pod == "sync-b"
+    [finding] = scene.everything()
+    assert finding.summary == 'Job "sync" has failed: container "main" exited with code 4.'
+    assert finding.wants_log.pod == "sync-b"
 
 
 def test_a_retrying_job_is_a_warning_until_it_recovers():
@@ -212,12 +212,12 @@ def test_an_hpa_without_metrics_is_a_symptom_if_its_pods_fail():
     _, owner = scene.deployment("web")
     hpa(scene, condition("ScalingActive", "False", "ScalingDisabled"))
     assert scene.everything() == []
-    found = hpa(scene, condition("ScalingActive", "False", "FailedGetResourceMetric", age=20))
+    findings = hpa(scene, condition("ScalingActive", "False", "FailedGetResourceMetric", age=20))
     assert scene.everything() == []
     assert [each.reason for each in scene.everything(later=60)] == ["FailedGetResourceMetric"]
     scene.pod("web-a", crashing(), owner=owner, container={"resources": {"requests": {"cpu": "1"}}})
     assert [each.reason for each in scene.everything(later=60)] == ["CrashLoopBackOff"]
-    assert [each.reason for each in scene.explain(found)] == ["CrashLoopBackOff"]
+    assert [each.reason for each in scene.explain(findings)] == ["CrashLoopBackOff"]
 
 
 def test_a_sync_error_is_reported_if_it_is_recent_and_nothing_else_explains_it():

@@ -75,10 +75,10 @@ def test_no_truncation_or_changed_byte_yields_other_content(data):
         with pytest.raises(ClusterError, match=r"^file: "):
             read(data[:offset])
         try:
-            found = read(data[:offset] + bytes([data[offset] ^ 0x10]) + data[offset + 1 :])
+            content = read(data[:offset] + bytes([data[offset] ^ 0x10]) + data[offset + 1 :])
         except ClusterError:
             continue
-        assert found == expected  # such as the time in the gzip header
+        assert content == expected  # such as the time in the gzip header
 
 
 def manifest(**changes):
@@ -120,6 +120,6 @@ REFUSED = {
 
 @pytest.mark.parametrize("message", REFUSED)
 def test_a_foreign_newer_or_hostile_archive_is_refused(message):
-    with pytest.raises(ClusterError) as refusal:
+    with pytest.raises(ClusterError) as raised:
         read(REFUSED[message])
-    assert message in str(refusal.value)
+    assert message in str(raised.value)

@@ -40,9 +40,9 @@ def test_a_restored_machine_replaces_its_predecessors_and_servers_must_rejoin():
 
 
 def test_neither_a_restart_nor_a_machine_of_an_earlier_epoch_changes_the_roster():
-    own = machine("a", 1, epoch=5)
-    restored = {**ROSTER, **core.register(ROSTER, "a", own)}
-    assert core.register(restored, "a", own) == {}
+    local = machine("a", 1, epoch=5)
+    restored = {**ROSTER, **core.register(ROSTER, "a", local)}
+    assert core.register(restored, "a", local) == {}
     assert core.register(restored, "unknown", machine("late", 9)) == {}
 
 
@@ -74,9 +74,11 @@ def test_the_epoch_rises_with_each_restore_even_if_the_clock_is_wrong():
 
 
 def test_a_restore_drops_old_api_servers_and_a_copy_also_other_nodes():
-    own = [b"/registry/nodes/a", b"/registry/endpoints/default/kubernetes-dashboard"]
+    retained = [b"/registry/nodes/a", b"/registry/endpoints/default/kubernetes-dashboard"]
     others = [b"/registry/nodes/ab", b"/registry/secrets/kube-system/pybernetes-machines"]
     servers = [b"/registry/masterleases/10.0.0.2", b"/registry/endpoints/default/kubernetes"]
-    keys = [KeyValue(key=key) for key in (*own, *others, *servers)]
-    assert [item.key for item in takeover.restored_keys(keys, SPEC, is_copy=True)] == own
-    assert [item.key for item in takeover.restored_keys(keys, SPEC, is_copy=False)] == own + others
+    keys = [KeyValue(key=key) for key in (*retained, *others, *servers)]
+    assert [item.key for item in takeover.restored_keys(keys, SPEC, is_copy=True)] == retained
+    assert [
+        item.key for item in takeover.restored_keys(keys, SPEC, is_copy=False)
+    ] == retained + others

@@ -20,9 +20,9 @@ def test_add_and_remove_preserve_other_entries_the_mode_and_symlinks(tmp_path: P
     link.symlink_to(real)
     for server in ("old", "new"):
         kubeconfigs.add(link, entries("kind-a", server=server))
-    found = kubeconfigs.read(real)
-    assert found["clusters"] == [*existing["clusters"], {"name": "kind-a", "server": "new"}]
-    assert found["current-context"] == "kind-a"
+    config = kubeconfigs.read(real)
+    assert config["clusters"] == [*existing["clusters"], {"name": "kind-a", "server": "new"}]
+    assert config["current-context"] == "kind-a"
     kubeconfigs.remove(link, "kind-a")
     del existing["current-context"]
     assert kubeconfigs.read(real) == existing

@@ -125,9 +125,9 @@ def test_a_token_is_short_and_pins_one_certificate_of_a_bundle():
         b"-----BEGIN CERTIFICATE-----\n%s\n-----END CERTIFICATE-----\n" % body
         for body in (b"AAAA", b"BBBB")
     )
-    found = token_text.by_fingerprint(one + b"other text\n" + two)
-    assert list(found.values()) == [one, two]
-    token = token_text.Token("abc123", "0123456789abcdef", next(iter(found)))
+    by_fingerprint = token_text.by_fingerprint(one + b"other text\n" + two)
+    assert list(by_fingerprint.values()) == [one, two]
+    token = token_text.Token("abc123", "0123456789abcdef", next(iter(by_fingerprint)))
     assert (len(str(token)), token_text.parse(f"{token}\n")) == (50, token)
     for damaged in (str(token)[:-1], str(token).rpartition(".")[0], ""):
         with pytest.raises(ClusterError, match="malformed"):
@@ -159,8 +159,12 @@ def test_a_control_plane_machine_prefers_its_own_servers(tmp_path):
     local.save_servers(
         spec, [(f"{host}:6443", f"{host}:{spec.ports['machine']}") for host in hosts]
     )
-    own = f"127.0.0.1:{spec.ports['apiserver-grpc']}"
-    assert spec.api_servers_file.read_text().split() == [own, "192.0.2.2:6443", "192.0.2.0:6443"]
+    local_address = f"127.0.0.1:{spec.ports['apiserver-grpc']}"
+    assert spec.api_servers_file.read_text().split() == [
+        local_address,
+        "192.0.2.2:6443",
+        "192.0.2.0:6443",
+    ]
     assert local.servers_file(spec).read_text().split()[0] == local.own_server(spec)
 
 

@@ -16,8 +16,8 @@ def generated_file(name: str, flag: str = "") -> dict:
 
 def test_the_token_is_never_sent_over_plain_http() -> None:
     pools = generated_file("prometheus.yml")["scrape_configs"]
-    found = [(item["relabel_configs"][0]["regex"], "authorization" in item) for item in pools]
-    assert found == [("https", True), ("http", False)]
+    actual = [(item["relabel_configs"][0]["regex"], "authorization" in item) for item in pools]
+    assert actual == [("https", True), ("http", False)]
 
 
 def test_every_alert_has_a_severity_a_summary_and_a_command() -> None:
@@ -41,5 +41,7 @@ def test_grafana_reads_no_configuration_file_of_the_system() -> None:
 
 def test_dashboards_use_the_provisioned_data_source() -> None:
     (source,) = generated_file("grafana/provisioning/datasources/pybernetes.yaml")["datasources"]
-    chosen = {item["templating"]["list"][0]["current"]["value"] for item in dashboards().values()}
-    assert chosen == {source["uid"]}
+    data_sources = {
+        item["templating"]["list"][0]["current"]["value"] for item in dashboards().values()
+    }
+    assert data_sources == {source["uid"]}

@@ -27,8 +27,8 @@ def mistyped(value: Any, hint: Any, path: str) -> Iterator[str]:
     """Yield the fields that contradict their annotations, which `from_json` does not check."""
     origin, arguments = get_origin(hint), get_args(hint)
     if origin in (Union, UnionType):
-        found = [list(mistyped(value, each, path)) for each in arguments]
-        yield from max(found, key=lambda item: (not item, item != [path]))
+        errors = [list(mistyped(value, each, path)) for each in arguments]
+        yield from max(errors, key=lambda item: (not item, item != [path]))
     elif origin is list and isinstance(value, list):
         for index, each in enumerate(value):
             yield from mistyped(each, arguments[0], f"{path}.{index}")
@@ -47,15 +47,15 @@ def mistyped(value: Any, hint: Any, path: str) -> Iterator[str]:
 def problems(dashboard: dict) -> list[str]:
     register_default_plugins()
     model, panels = Dashboard.from_json(dashboard), dashboard["panels"]
-    found = list(mistyped(model, Dashboard, ""))
+    errors = list(mistyped(model, Dashboard, ""))
     if json.loads(json.dumps(model, cls=JSONEncoder)) != dashboard:
-        found.append("an unknown or missing field")
+        errors.append("an unknown or missing field")
     if len({panel["id"] for panel in panels}) < len(panels):
-        found.append("a repeated panel id")
+        errors.append("a repeated panel id")
     areas = [cells(**panel["gridPos"]) for panel in panels]
     if not all(first.isdisjoint(second) for first, second in combinations(areas, 2)):
-        found.append("an overlap")
-    return found + [
+        errors.append("an overlap")
+    return errors + [
         item for panel in panels if panel["type"] != "row" for item in panel_problems(panel)
     ]
 

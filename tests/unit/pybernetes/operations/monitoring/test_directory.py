@@ -22,11 +22,11 @@ def test_a_second_run_replaces_only_its_own_unedited_files(
     (tmp_path / "rules/mine.yml").write_bytes(b"mine")
     for content in (b"2", b"3"):
         assert write(tmp_path, content) == [tmp_path / "rules/a.yml"]
-    found = [
+    contents = [
         (tmp_path / relative_path).read_bytes()
         for relative_path in ("token", "rules/a.yml", "rules/mine.yml")
     ]
-    assert found == [b"3", b"edited", b"mine"]
+    assert contents == [b"3", b"edited", b"mine"]
     (tmp_path / "rules/a.yml").unlink()
     assert write(tmp_path, b"4") == []
     assert (tmp_path / "rules/a.yml").read_bytes() == b"4"

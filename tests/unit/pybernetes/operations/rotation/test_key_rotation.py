@@ -145,8 +145,8 @@ def test_objects_that_depend_on_the_old_keys_are_listed(spec: ClusterSpec) -> No
 
     def dependent_names(after: timedelta) -> list[str]:
         now = timestamps.parse(NOW) + after
-        found = dependents.find(sign, ("own", "down"), nodes, pods, secrets, now)
-        return [each.partition(": ")[2].partition(". ")[0] for each in found]
+        affected = dependents.find(sign, ("own", "down"), nodes, pods, secrets, now)
+        return [each.partition(": ")[2].partition(". ")[0] for each in affected]
 
     assert dependent_names(timedelta()) == ["joined", "ns/before", "down", "ns/old", "ns/before"]
     assert dependent_names(timedelta(hours=1)) == ["joined", "ns/before", "down", "ns/old"]

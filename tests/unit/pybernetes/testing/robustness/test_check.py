@@ -63,8 +63,8 @@ class CorrectStore:
         return check_history(self.history, Guarantees(**guarantees)).violations
 
     def has_violation(self, text: str) -> bool:
-        found = self.violations()
-        assert any(text in item for item in found), found
+        violations = self.violations()
+        assert any(text in item for item in violations), violations
         return True
 
 
@@ -219,9 +219,9 @@ def test_revision_split_across_watch_responses_is_detected(store: CorrectStore) 
     operations = [pb.RequestOp(request_put=put(key, key)) for key in (b"a", b"b")]
     store.call(pb.TxnRequest(success=operations), 0)
     watch = another_watch(store)
-    at_s, whole = watch.responses.pop()
-    for event in whole.events:
-        watch.responses.append((at_s, pb.WatchResponse(header=whole.header, events=[event])))
+    at_s, response = watch.responses.pop()
+    for event in response.events:
+        watch.responses.append((at_s, pb.WatchResponse(header=response.header, events=[event])))
     assert store.has_violation("came as")
 
 

@@ -171,11 +171,11 @@ async def serving(
         http_limits = HttpLimits(**limits)
         front = Front(handler, tasks, FakeClock(), grpc=grpc, context=context, limits=http_limits)
         await front.start("127.0.0.1:0")
-        served = Served(front, [])
+        server = Served(front, [])
         try:
-            yield served
+            yield server
         finally:
-            for peer in served.peers:
+            for peer in server.peers:
                 await peer.close()
             await front.drain(1.0)
 

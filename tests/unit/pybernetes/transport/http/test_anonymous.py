@@ -50,27 +50,27 @@ async def test_oldest_unauthenticated_connection_is_closed_at_the_limit(
 ) -> None:
     anonymous_context = ssl.create_default_context(cafile=files.ca)
     limits = {"anonymous_max": 3, "handshake_s": 600, "anonymous_idle_s": 600}
-    async with serve(handle, context=server_ssl_context(files), **limits) as served:
-        by_certificate = await connect(served, client_ssl_context(files))
-        by_token = await connect(served, anonymous_context)
+    async with serve(handle, context=server_ssl_context(files), **limits) as server:
+        by_certificate = await connect(server, client_ssl_context(files))
+        by_token = await connect(server, anonymous_context)
         by_token.send(get("/login"))
         await by_token.response()
-        by_token_2 = await connect(served, anonymous_context, is_http2=True)
+        by_token_2 = await connect(server, anonymous_context, is_http2=True)
         await by_token_2.response(by_token_2.request("/login"))
 
         context = None if stage == "tcp" else anonymous_context
-        idle = [await connect(served, context, is_http2=stage == "http2") for _ in range(6)]
+        idle = [await connect(server, context, is_http2=stage == "http2") for _ in range(6)]
         for peer in idle[:3]:
             await until_closed(peer.reader)
-        for peer in (by_certificate, by_token, await connect(served, anonymous_context)):
+        for peer in (by_certificate, by_token, await connect(server, anonymous_context)):
             peer.send(get("/"))
             assert await peer.response() == (200, b"ok")
         assert await by_token_2.response(by_token_2.request("/")) == (200, b"ok")
 
 
 async def test_an_idle_connection_is_closed_unless_it_has_authenticated(serve: Any) -> None:
-    async with serve(handle, anonymous_idle_s=0.5) as served:
-        authenticated, anonymous = await served.connect(), await served.connect()
+    async with serve(handle, anonymous_idle_s=0.5) as server:
+        authenticated, anonymous = await server.connect(), await server.connect()
         for peer, path in ((authenticated, "/login"), (anonymous, "/")):
             peer.send(get(path))
             await peer.response()
@@ -91,7 +91,7 @@ async def test_http2_connection_with_pings_but_no_requests_is_closed(serve: Any)
 
 
 async def test_a_handshake_that_never_finishes_times_out(serve: Any, files: TlsFiles) -> None:
-    async with serve(handle, context=server_ssl_context(files), handshake_s=0.1) as served:
-        peer = await connect(served, None)
+    async with serve(handle, context=server_ssl_context(files), handshake_s=0.1) as server:
+        peer = await connect(server, None)
         await until_closed(peer.reader)
-        assert served.front.connections_open == 0
+        assert server.front.connections_open == 0

@@ -37,18 +37,18 @@ class BlockingHandler:
 
 
 async def test_one_plaintext_port_serves_http1_and_http2(serve: Any, echo: Any) -> None:
-    async with serve(echo) as served:
-        plain, http2_peer = await served.connect(), await served.connect_http2()
+    async with serve(echo) as server:
+        http1_peer, http2_peer = await server.connect(), await server.connect_http2()
         assert await http2_peer.response(http2_peer.request("/2")) == (200, b"GET /2 ")
         for byte in GET % b"1":
-            plain.send(bytes([byte]))
+            http1_peer.send(bytes([byte]))
             await asyncio.sleep(0)
-        assert await plain.response() == (200, b"GET /1 ")
+        assert await http1_peer.response() == (200, b"GET /1 ")
 
 
 async def test_http2_preface_is_detected_byte_by_byte(serve: Any, echo: Any) -> None:
-    async with serve(echo) as served:
-        peer = await served.connect_http2()
+    async with serve(echo) as server:
+        peer = await server.connect_http2()
         peer.engine.send_request(
             [
                 (b":method", b"GET"),
@@ -70,8 +70,8 @@ async def test_grpc_requests_are_routed_to_the_grpc_server(serve: Any, echo: Any
         stream.respond([(b":status", b"200"), (b"grpc-status", b"0")], end=True)
         return NoOpHandler()
 
-    async with serve(echo, grpc=accept) as served:
-        peer = await served.connect_http2()
+    async with serve(echo, grpc=accept) as server:
+        peer = await server.connect_http2()
         for content_type in (b"application/grpc", b"application/grpc+proto"):
             stream = peer.request("/a.B/C", "POST", b"", (b"content-type", content_type))
             await peer.receive_until(lambda stream=stream: stream in peer.heads)
@@ -98,11 +98,11 @@ class NoOpHandler:
 
 async def test_drain_finishes_requests_in_flight(serve: Any) -> None:
     handler = BlockingHandler()
-    async with serve(handler.handle) as served, asyncio.timeout(5):
+    async with serve(handler.handle) as server, asyncio.timeout(5):
         idle, busy, http2_peer = (
-            await served.connect(),
-            await served.connect(),
-            await served.connect_http2(),
+            await server.connect(),
+            await server.connect(),
+            await server.connect_http2(),
         )
         idle.send(GET % b"")
         await idle.response()
@@ -110,10 +110,10 @@ async def test_drain_finishes_requests_in_flight(serve: Any) -> None:
         busy.send(GET % b"slow")
         await handler.started.wait()
         await http2_peer.receive_until(lambda: not http2_peer.engine.want_write)
-        drained = asyncio.ensure_future(served.front.drain(5.0))
+        drained = asyncio.ensure_future(server.front.drain(5.0))
         assert await idle.read_to_eof() == b""
         with pytest.raises(ConnectionRefusedError):
-            await served.connect()
+            await server.connect()
         assert not drained.done()
         handler.release.set()
         response = await busy.read_to_eof()
@@ -127,21 +127,21 @@ async def test_drain_finishes_requests_in_flight(serve: Any) -> None:
 
 async def test_drain_cancels_requests_after_the_grace_period(serve: Any) -> None:
     handler = BlockingHandler()
-    async with serve(handler.handle) as served, asyncio.timeout(5):
-        busy, http2_peer = await served.connect(), await served.connect_http2()
+    async with serve(handler.handle) as server, asyncio.timeout(5):
+        busy, http2_peer = await server.connect(), await server.connect_http2()
         busy.send(GET % b"slow")
         await handler.started.wait()
         handler.started.clear()
         http2_peer.request("/slow")
         await handler.started.wait()
-        await served.front.drain(0.05)
+        await server.front.drain(0.05)
         await handler.all_cancelled.wait()
 
 
 async def test_bind_error_names_the_address(serve: Any, echo: Any) -> None:
-    async with serve(echo) as served:
-        with pytest.raises(OSError, match=f"cannot listen on 127.0.0.1:{served.front.port}: "):
-            await served.front.start(f"127.0.0.1:{served.front.port}")
+    async with serve(echo) as server:
+        with pytest.raises(OSError, match=f"cannot listen on 127.0.0.1:{server.front.port}: "):
+            await server.front.start(f"127.0.0.1:{server.front.port}")
 
 
 @pytest.fixture(scope="module")
@@ -167,14 +167,14 @@ async def test_alpn_selects_the_protocol_and_the_client_certificate_is_exposed(
     bob = client_ssl_context(files["bob"])
     nobody = ssl.create_default_context(cafile=str(files["bob"].ca))
     der = len(ssl.PEM_cert_to_DER_cert(Path(files["bob"].cert).read_text()))
-    async with serve(_report_certificate, context=server_ssl_context(files["server"])) as served:
+    async with serve(_report_certificate, context=server_ssl_context(files["server"])) as server:
         for context, name in ((bob, str(der)), (nobody, "nobody")):
             if alpn:
                 context.set_alpn_protocols([alpn])
             reader, writer = await asyncio.open_connection(
-                "127.0.0.1", served.front.port, ssl=context
+                "127.0.0.1", server.front.port, ssl=context
             )
-            peer = served.peer(reader, writer, is_http2=alpn == "h2")
+            peer = server.peer(reader, writer, is_http2=alpn == "h2")
             if alpn == "h2":
                 assert await peer.response(peer.request("/")) == (200, f"2 {name}".encode())
             else:

@@ -14,8 +14,8 @@ async def test_http2_request_has_the_same_fields_as_http1(serve: Any) -> None:
         received.append((request.header("Host"), request.header("X"), request.header("cookie")))
         await reply.respond(201, (("Content-Type", "text/plain"),), await request.read())
 
-    async with serve(handle) as served:
-        peer = await served.connect_http2()
+    async with serve(handle) as server:
+        peer = await server.connect_http2()
         extra_headers = ((b"x", b"y"), (b"cookie", b"a"), (b"cookie", b"b"))
         stream = peer.request("/a%20b?c=d", "POST", b"body", *extra_headers)
         assert await peer.response(stream) == (201, b"body")
@@ -36,8 +36,8 @@ async def test_slow_request_does_not_block_other_streams(serve: Any, echo: Any) 
             await release.wait()
         await echo(request, reply)
 
-    async with serve(handle) as served:
-        peer = await served.connect_http2()
+    async with serve(handle) as server:
+        peer = await server.connect_http2()
         slow = peer.request("/slow")
         for _ in range(50):
             assert (await peer.response(peer.request("/fast")))[1] == b"GET /fast "
@@ -56,8 +56,8 @@ async def test_head_and_bodiless_responses_have_no_body(serve: Any) -> None:
         else:
             await reply.respond(200, (), b"dropped")
 
-    async with serve(handle) as served:
-        peer = await served.connect_http2()
+    async with serve(handle) as server:
+        peer = await server.connect_http2()
         stream = peer.request("/", "HEAD")
         assert await peer.response(stream) == (200, b"")
         assert peer.heads[stream][b"content-length"] == b"7"
@@ -75,8 +75,8 @@ async def test_handler_error_is_a_response_or_resets_a_started_one(serve: Any) -
         if request.path != "/silent":
             raise LookupError("secret")
 
-    async with serve(handle) as served:
-        peer = await served.connect_http2()
+    async with serve(handle) as server:
+        peer = await server.connect_http2()
         assert await peer.response(peer.request("/teapot")) == (418, b"I am one\n")
         assert await peer.response(peer.request("/loud")) == (500, b"internal error\n")
         assert await peer.response(peer.request("/silent")) == (500, b"internal error\n")
@@ -86,8 +86,8 @@ async def test_handler_error_is_a_response_or_resets_a_started_one(serve: Any) -
 
 
 async def test_body_over_the_limit_gets_413(serve: Any, echo: Any) -> None:
-    async with serve(echo, body_bytes_max=100_000) as served:
-        peer = await served.connect_http2()
+    async with serve(echo, body_bytes_max=100_000) as server:
+        peer = await server.connect_http2()
         length = (b"content-length", b"100001")
         assert (await peer.response(peer.request("/", "POST", bytes(100_001), length)))[0] == 413
         assert (await peer.response(peer.request("/", "POST", bytes(100_001))))[0] == 413
@@ -106,8 +106,8 @@ async def test_unread_body_is_limited_to_its_stream_window(serve: Any) -> None:
         await reply.respond(200, (), b"%d" % len(await request.read()))
 
     size = 1 << 20
-    async with serve(handle) as served:
-        peer = await served.connect_http2()
+    async with serve(handle) as server:
+        peer = await server.connect_http2()
         stream = peer.request("/", "POST", bytes(size))
         for _ in range(5):
             assert (await peer.response(peer.request("/other")))[0] == 204
@@ -130,8 +130,8 @@ async def test_slow_reader_blocks_only_its_own_stream(serve: Any) -> None:
             written += 100_000
         reply.end()
 
-    async with serve(handle) as served:
-        peer = await served.connect_http2()
+    async with serve(handle) as server:
+        peer = await server.connect_http2()
         peer.auto_acknowledges = False
         stream = peer.request("/")
         for _ in range(20):
@@ -149,8 +149,8 @@ async def test_large_response_arrives_intact(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         await reply.respond(200, (), body)
 
-    async with serve(handle) as served:
-        peer = await served.connect_http2()
+    async with serve(handle) as server:
+        peer = await server.connect_http2()
         assert await peer.response(peer.request("/")) == (200, body)
 
 
@@ -165,8 +165,8 @@ async def test_handler_is_cancelled_when_its_stream_is_reset(serve: Any) -> None
             cancelled.set()
             raise
 
-    async with serve(handle) as served, asyncio.timeout(5):
-        peer = await served.connect_http2()
+    async with serve(handle) as server, asyncio.timeout(5):
+        peer = await server.connect_http2()
         stream = peer.request("/")
         await started.wait()
         peer.engine.reset_stream(stream, CANCEL)
@@ -183,8 +183,8 @@ async def test_stalled_reader_is_reset_after_the_stall_timeout(serve: Any) -> No
         finally:
             ended.set()
 
-    async with serve(handle, stall_s=0.2) as served, asyncio.timeout(5):
-        peer = await served.connect_http2()
+    async with serve(handle, stall_s=0.2) as server, asyncio.timeout(5):
+        peer = await server.connect_http2()
         peer.auto_acknowledges = False
         stream = peer.request("/")
         await peer.receive_until(lambda: stream in peer.ended)

@@ -14,23 +14,23 @@ POST = b"POST / HTTP/1.1\r\nHost: a\r\n"
 async def test_content_length_over_the_limit_gets_413_without_reading(
     serve: Any, echo: Any
 ) -> None:
-    async with serve(echo, body_bytes_max=10, linger_s=0.1) as served:
-        response = await served.request(POST + b"Content-Length: 11\r\n\r\n")
+    async with serve(echo, body_bytes_max=10, linger_s=0.1) as server:
+        response = await server.request(POST + b"Content-Length: 11\r\n\r\n")
         assert response.startswith(b"HTTP/1.1 413 ")
         assert b"Connection: close\r\n" in response
         assert response.endswith(b"request body too large: limit is 10\n")
 
 
 async def test_chunked_body_gets_413_as_soon_as_it_exceeds_the_limit(serve: Any, echo: Any) -> None:
-    async with serve(echo, body_bytes_max=10, linger_s=0.1) as served:
+    async with serve(echo, body_bytes_max=10, linger_s=0.1) as server:
         chunks = b"6\r\n123456\r\n" * 2
-        response = await served.request(POST + b"Transfer-Encoding: chunked\r\n\r\n" + chunks)
+        response = await server.request(POST + b"Transfer-Encoding: chunked\r\n\r\n" + chunks)
         assert response.startswith(b"HTTP/1.1 413 ")
 
 
 async def test_client_that_is_still_sending_receives_the_413(serve: Any, echo: Any) -> None:
-    async with serve(echo, body_bytes_max=10) as served:
-        peer = await served.connect()
+    async with serve(echo, body_bytes_max=10) as server:
+        peer = await server.connect()
         peer.send(POST + b"Content-Length: 20000000\r\n\r\n")
         async with asyncio.timeout(5):
             for _ in range(20):
@@ -46,8 +46,8 @@ async def test_handler_can_set_its_own_body_limit(serve: Any) -> None:
         except HttpError as error:
             await reply.respond(error.status, (), b"mine")
 
-    async with serve(handle) as served:
-        peer = await served.connect()
+    async with serve(handle) as server:
+        peer = await server.connect()
         peer.send(POST + b"Content-Length: 4\r\n\r\nbody")
         assert await peer.response() == (413, b"mine")
 
@@ -61,8 +61,8 @@ async def test_unread_body_applies_backpressure(serve: Any) -> None:
         await reply.respond(200, (), b"%d" % len(body))
 
     size = 32 << 20
-    async with serve(handle) as served:
-        peer = await served.connect()
+    async with serve(handle) as server:
+        peer = await server.connect()
         peer.send(POST + b"Content-Length: %d\r\n\r\n" % size)
         peer.send(bytes(size))
         with pytest.raises(TimeoutError):
@@ -73,8 +73,8 @@ async def test_unread_body_applies_backpressure(serve: Any) -> None:
 
 
 async def test_slow_headers_get_408(serve: Any, echo: Any) -> None:
-    async with serve(echo, head_s=0.15) as served:
-        peer = await served.connect()
+    async with serve(echo, head_s=0.15) as server:
+        peer = await server.connect()
         peer.send(GET)
         await peer.response()
         async with asyncio.timeout(5):
@@ -87,22 +87,22 @@ async def test_slow_headers_get_408(serve: Any, echo: Any) -> None:
 
 
 async def test_connection_without_a_request_is_closed(serve: Any, echo: Any) -> None:
-    async with serve(echo, head_s=0.1) as served:
-        peer = await served.connect()
+    async with serve(echo, head_s=0.1) as server:
+        peer = await server.connect()
         assert await peer.read_to_eof() == b""
 
 
 async def test_idle_keep_alive_connection_is_closed(serve: Any, echo: Any) -> None:
-    async with serve(echo, idle_s=0.1) as served:
-        peer = await served.connect()
+    async with serve(echo, idle_s=0.1) as server:
+        peer = await server.connect()
         peer.send(GET)
         await peer.response()
         assert await peer.read_to_eof() == b""
 
 
 async def test_slow_body_gets_408(serve: Any, echo: Any) -> None:
-    async with serve(echo, body_s=0.1, linger_s=0.1) as served:
-        response = await served.request(POST + b"Content-Length: 5\r\n\r\n1")
+    async with serve(echo, body_s=0.1, linger_s=0.1) as server:
+        response = await server.request(POST + b"Content-Length: 5\r\n\r\n1")
         assert response.startswith(b"HTTP/1.1 408 ")
 
 
@@ -111,8 +111,8 @@ async def test_client_timeouts_do_not_apply_to_a_slow_handler(serve: Any) -> Non
         await asyncio.sleep(0.5)
         await reply.respond(200, (), b"late")
 
-    async with serve(handle, head_s=0.1, body_s=0.1, idle_s=0.1, stall_s=0.1) as served:
-        peer = await served.connect()
+    async with serve(handle, head_s=0.1, body_s=0.1, idle_s=0.1, stall_s=0.1) as server:
+        peer = await server.connect()
         peer.send(GET)
         assert await peer.response() == (200, b"late")
 
@@ -137,8 +137,8 @@ async def test_stalled_client_is_disconnected_and_its_handler_ends(serve: Any) -
         finally:
             ended.set()
 
-    async with serve(handle, stall_s=0.2) as served, asyncio.timeout(10):
-        with _stalled_client(served.front.port):
+    async with serve(handle, stall_s=0.2) as server, asyncio.timeout(10):
+        with _stalled_client(server.front.port):
             await ended.wait()
 
 
@@ -155,12 +155,12 @@ async def test_slow_client_blocks_only_its_own_handler(serve: Any) -> None:
             await reply.write(bytes(100_000))
             written += 100_000
 
-    async with serve(handle) as served, asyncio.timeout(10):
-        with _stalled_client(served.front.port):
+    async with serve(handle) as server, asyncio.timeout(10):
+        with _stalled_client(server.front.port):
             before = -1
             while before != written:
                 before = written
-                response = await served.request(b"HEAD / HTTP/1.0\r\n\r\n")
+                response = await server.request(b"HEAD / HTTP/1.0\r\n\r\n")
                 assert response.startswith(b"HTTP/1.1 204 ")
                 await asyncio.sleep(0.05)
             assert written < 16 << 20
@@ -172,19 +172,19 @@ async def test_large_response_arrives_intact(serve: Any) -> None:
     async def handle(request: Any, reply: Any) -> None:
         await reply.respond(200, (), body)
 
-    async with serve(handle) as served:
-        peer = await served.connect()
+    async with serve(handle) as server:
+        peer = await server.connect()
         for _ in range(2):
             peer.send(GET)
             assert await peer.response() == (200, body)
 
 
 async def test_connections_over_the_limit_are_closed(serve: Any, echo: Any) -> None:
-    async with serve(echo, connections_max=1) as served:
-        peer = await served.connect()
+    async with serve(echo, connections_max=1) as server:
+        peer = await server.connect()
         peer.send(GET)
         await peer.response()
         with suppress(ConnectionError):  # it may be closed before it is read
-            assert await served.request(GET) == b""
+            assert await server.request(GET) == b""
         peer.send(GET)
         assert (await peer.response())[0] == 200

@@ -59,8 +59,8 @@ async def test_large_body_is_streamed_without_buffering(serve: Any) -> None:
         assert largest < 4 << 20
         await reply.respond(200, (), b"%d" % size)
 
-    async with serve(handle) as served:
-        peer = await served.connect()
+    async with serve(handle) as server:
+        peer = await server.connect()
         size = 20 << 20
         peer.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n" % size)
         for _ in range(20):

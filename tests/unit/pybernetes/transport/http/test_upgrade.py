@@ -15,8 +15,8 @@ async def _shout(request: Any, reply: Any) -> None:
 
 
 async def test_upgraded_connection_carries_raw_bytes(serve: Any) -> None:
-    async with serve(_shout) as served:
-        peer = await served.connect()
+    async with serve(_shout) as server:
+        peer = await server.connect()
         peer.send(HEAD % b"shout" + b"early")
         head = await peer.head()
         assert head.startswith(b"HTTP/1.1 101 Switching Protocols\r\n")
@@ -27,15 +27,15 @@ async def test_upgraded_connection_carries_raw_bytes(serve: Any) -> None:
 
 
 async def test_declined_upgrade_is_served_as_a_normal_request(serve: Any) -> None:
-    async with serve(_shout) as served:
-        peer = await served.connect()
+    async with serve(_shout) as server:
+        peer = await server.connect()
         peer.send(HEAD % b"1" + HEAD % b"2" + b"GET /3 HTTP/1.1\r\nHost: a\r\n\r\n")
         assert [(await peer.response())[1] for _ in range(3)] == [b"/1", b"/2", b"/3"]
 
 
 async def test_upgrade_without_an_upgrade_request_is_400(serve: Any) -> None:
-    async with serve(_shout) as served:
-        response = await served.request(
+    async with serve(_shout) as server:
+        response = await server.request(
             b"GET /shout HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
         )
         assert response.startswith(b"HTTP/1.1 400 ")
@@ -54,8 +54,8 @@ async def test_upgraded_connection_applies_backpressure(serve: Any) -> None:
             if received_bytes == 32 << 20:
                 await duplex.write(b"all")
 
-    async with serve(handle) as served, asyncio.timeout(10):
-        peer = await served.connect()
+    async with serve(handle) as server, asyncio.timeout(10):
+        peer = await server.connect()
         peer.send(HEAD % b"")
         await peer.head()
         peer.send(bytes(32 << 20))

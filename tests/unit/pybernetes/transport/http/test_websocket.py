@@ -24,8 +24,8 @@ async def _echo(request: Any, reply: Any) -> None:
 
 @asynccontextmanager
 async def connected_websocket(serve: Any, *protocols: str, **options: Any) -> AsyncIterator[Any]:
-    async with serve(_echo) as served, aiohttp.ClientSession() as session:
-        url = f"http://127.0.0.1:{served.front.port}/"
+    async with serve(_echo) as server, aiohttp.ClientSession() as session:
+        url = f"http://127.0.0.1:{server.front.port}/"
         async with (
             asyncio.timeout(10),
             session.ws_connect(url, protocols=protocols, max_msg_size=0, **options) as socket,
@@ -52,8 +52,8 @@ async def test_best_common_subprotocol_is_negotiated(serve: Any) -> None:
 async def test_unsupported_subprotocol_gets_403(serve: Any) -> None:
     head = b"GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
     lines = b"Sec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: v3\r\nSec-WebSocket-Key: "
-    async with serve(_echo) as served:
-        peer = await served.connect()
+    async with serve(_echo) as server:
+        peer = await server.connect()
         peer.send(head + lines + KEY + b"\r\n\r\n")
         assert (await peer.response())[0] == 403
 
@@ -123,7 +123,7 @@ async def test_peer_that_ignores_pings_is_disconnected(serve: Any) -> None:
 )
 async def test_invalid_handshake_gets_400(serve: Any, lines: bytes) -> None:
     head = b"GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n"
-    async with serve(_echo) as served:
-        peer = await served.connect()
+    async with serve(_echo) as server:
+        peer = await server.connect()
         peer.send(head + lines + b"\r\n\r\n")
         assert (await peer.response())[0] == 400

@@ -164,8 +164,8 @@ def test_data_arrives_intact_across_any_read_boundaries(
 ) -> None:
     client, server = connection_pair()
     stream = client.open(headers)
-    for piece in pieces:
-        client.send(stream, piece)
+    for chunk in pieces:
+        client.send(stream, chunk)
     client.send(stream, b"", ends=True)
     sent, events = client.take(), []
     while sent:
@@ -183,8 +183,8 @@ def test_data_arrives_intact_across_any_read_boundaries(
 def test_random_input_raises_only_spdy_error(noise: list[bytes]) -> None:
     server = Connection(is_server=True)
     try:
-        for piece in noise:
-            server.receive(piece)
-            server.receive(frames.control(len(piece) % 10, piece))
+        for chunk in noise:
+            server.receive(chunk)
+            server.receive(frames.control(len(chunk) % 10, chunk))
     except SpdyError:
         return

@@ -62,8 +62,8 @@ async def test_webhook_decides_on_images_and_its_response_is_cached(tmp_path: Pa
 @pytest.mark.parametrize("is_open", [True, False])
 async def test_default_allow_decides_when_the_webhook_fails(tmp_path: Path, is_open: bool) -> None:
     with WebhookServer(tmp_path, lambda *_: (503, "busy")) as server:
-        found = configuration(tmp_path, server, defaultAllow=is_open)
-        plugin = ImagePolicyWebhook(found, FakeClock())
+        config = configuration(tmp_path, server, defaultAllow=is_open)
+        plugin = ImagePolicyWebhook(config, FakeClock())
         message = await rejection_message(plugin, "Pod", spec=spec("good"))
         assert (message == "") is is_open
         assert len(server.requests) == 5

@@ -110,11 +110,11 @@ async def test_missing_namespace_is_rejected_or_auto_provisioned() -> None:
 
 
 def test_plugins_are_enabled_and_disabled_by_name() -> None:
-    found = enabled_plugins(("AlwaysPullImages",), ("Priority",))
-    assert "AlwaysPullImages" in found
-    assert "Priority" not in found
-    assert "PodSecurity" in found
-    assert "AlwaysDeny" not in found
+    plugins = enabled_plugins(("AlwaysPullImages",), ("Priority",))
+    assert "AlwaysPullImages" in plugins
+    assert "Priority" not in plugins
+    assert "PodSecurity" in plugins
+    assert "AlwaysDeny" not in plugins
     with pytest.raises(ValueError, match='enable-admission-plugins plugin "Pod" is unknown'):
         enabled_plugins(("Pod",), ())
     with pytest.raises(ValueError, match=r"\[Priority\] in enable-admission-plugins and"):
@@ -142,10 +142,10 @@ plugins:
 
 async def test_device_admin_access_requires_the_namespace_label() -> None:
     objects = Objects({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}})
-    plugin, claim = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
+    plugin, claim_kind = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
     admin_request = {"deviceClassName": "gpu", "adminAccess": True}
     spec = {"devices": {"requests": [{"name": "a", "exactly": admin_request}]}}
-    message = await rejection_message(plugin, *claim, spec=spec)
+    message = await rejection_message(plugin, *claim_kind, spec=spec)
     assert message.endswith(
         "spec.devices.requests[0].adminAccess: Forbidden: admin access to devices requires the "
         "`resource.kubernetes.io/admin-access: true` label on the containing namespace"
@@ -153,18 +153,20 @@ async def test_device_admin_access_requires_the_namespace_label() -> None:
     labels = {"resource.kubernetes.io/admin-access": "true"}
     meta = {"name": "default", "labels": labels}
     objects.put({"apiVersion": "v1", "kind": "Namespace", "metadata": meta})
-    assert not await rejection_message(plugin, *claim, spec=spec)
+    assert not await rejection_message(plugin, *claim_kind, spec=spec)
 
 
 async def test_admin_access_is_not_allocated_in_a_namespace_without_the_label() -> None:
     objects = Objects({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}})
-    plugin, claim = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
+    plugin, claim_kind = DeviceAdmins(objects), ("ResourceClaim", "resource.k8s.io/v1")
     status = {"allocation": {"devices": {"results": [{"adminAccess": True}]}}}
-    message = await rejection_message(plugin, *claim, old={}, subresource="status", status=status)
+    message = await rejection_message(
+        plugin, *claim_kind, old={}, subresource="status", status=status
+    )
     assert "status.allocation.devices.results[0].adminAccess: Forbidden" in message
     allocated = {"status": status}
     assert not await rejection_message(
-        plugin, *claim, old=allocated, subresource="status", status=status
+        plugin, *claim_kind, old=allocated, subresource="status", status=status
     )
 
 

@@ -37,8 +37,8 @@ def runtime_class(**parts: Any) -> Json:
 
 
 def namespace(**annotations: str) -> Json:
-    found = {f"scheduler.alpha.kubernetes.io/{key}": text for key, text in annotations.items()}
-    metadata = {"name": "default", "annotations": found}
+    prefixed = {f"scheduler.alpha.kubernetes.io/{key}": text for key, text in annotations.items()}
+    metadata = {"name": "default", "annotations": prefixed}
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}
 
 
@@ -55,8 +55,8 @@ async def test_pods_have_the_priority_of_their_class_or_of_the_lowest_default() 
         "priority": 0,
         "preemptionPolicy": "PreemptLowerPriority",
     }
-    found = {"priorityClassName": "high", "priority": 10, "preemptionPolicy": "Never"}
-    assert (await admitted(plugin, "Pod", spec={"priorityClassName": "high"}))["spec"] == found
+    expected = {"priorityClassName": "high", "priority": 10, "preemptionPolicy": "Never"}
+    assert (await admitted(plugin, "Pod", spec={"priorityClassName": "high"}))["spec"] == expected
     objects.put(priority_class("usual", 5, globalDefault=True))
     objects.put(priority_class("more", 7, globalDefault=True))
     spec = (await admitted(plugin, "Pod"))["spec"]
@@ -98,8 +98,8 @@ async def test_second_default_priority_class_is_rejected() -> None:
 
 async def test_default_tolerations_are_added_unless_already_tolerated() -> None:
     plugin = DefaultTolerationSeconds(300)
-    found = (await admitted(plugin, "Pod", spec={}))["spec"]["tolerations"]
-    assert [(each["key"], each["tolerationSeconds"]) for each in found] == [
+    tolerations = (await admitted(plugin, "Pod", spec={}))["spec"]["tolerations"]
+    assert [(each["key"], each["tolerationSeconds"]) for each in tolerations] == [
         ("node.kubernetes.io/not-ready", 300),
         ("node.kubernetes.io/unreachable", 300),
     ]
@@ -115,8 +115,8 @@ async def test_only_pods_with_a_controller_get_the_short_toleration(
     owners: list[Any], seconds: int
 ) -> None:
     metadata = {"name": "p", "ownerReferences": owners}
-    found = await admitted(DefaultTolerationSeconds(300, 5), "Pod", metadata=metadata, spec={})
-    assert [each["tolerationSeconds"] for each in found["spec"]["tolerations"]] == [seconds] * 2
+    result = await admitted(DefaultTolerationSeconds(300, 5), "Pod", metadata=metadata, spec={})
+    assert [each["tolerationSeconds"] for each in result["spec"]["tolerations"]] == [seconds] * 2
 
 
 async def test_pods_tolerate_the_taints_of_the_devices_that_they_request() -> None:
@@ -125,8 +125,8 @@ async def test_pods_tolerate_the_taints_of_the_devices_that_they_request() -> No
         "containers": [{"resources": {"requests": requests}}],
         "tolerations": [{"key": "example.com/b", "operator": "Exists", "effect": "NoSchedule"}],
     }
-    found = (await admitted(ExtendedResourceToleration(), "Pod", spec=spec))["spec"]
-    assert [each["key"] for each in found["tolerations"]] == ["example.com/b", "example.com/a"]
+    pod_spec = (await admitted(ExtendedResourceToleration(), "Pod", spec=spec))["spec"]
+    assert [each["key"] for each in pod_spec["tolerations"]] == ["example.com/b", "example.com/a"]
 
 
 async def test_namespace_sets_default_and_allowed_tolerations() -> None:
@@ -147,8 +147,8 @@ async def test_namespace_sets_default_and_allowed_tolerations() -> None:
 async def test_runtime_class_adds_overhead_node_selector_and_tolerations() -> None:
     tolerations = [{"key": "vm", "operator": "Exists"}]
     scheduling = {"nodeSelector": {"vm": "yes"}, "tolerations": tolerations}
-    found = runtime_class(overhead={"podFixed": {"cpu": "250m"}}, scheduling=scheduling)
-    plugin = RuntimeClass(Objects(found))
+    runtime = runtime_class(overhead={"podFixed": {"cpu": "250m"}}, scheduling=scheduling)
+    plugin = RuntimeClass(Objects(runtime))
     spec = {"runtimeClassName": "vm", "tolerations": [{"key": "vm", "value": "1"}]}
     assert (await admitted(plugin, "Pod", spec=spec))["spec"] == {
         "runtimeClassName": "vm",
@@ -185,16 +185,16 @@ async def test_pod_overhead_must_match_its_runtime_class(spec: Json, why: str) -
 async def test_new_node_gets_the_not_ready_taint() -> None:
     taint = {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
     for spec in ({}, {"taints": [taint]}):
-        found = await admitted(TaintNodesByCondition(), "Node", spec=spec)
-        assert found["spec"]["taints"] == [taint]
+        result = await admitted(TaintNodesByCondition(), "Node", spec=spec)
+        assert result["spec"]["taints"] == [taint]
 
 
 async def test_pod_gets_the_zone_label_of_its_node() -> None:
     plugin = PodTopologyLabels(Objects(node(**{ZONE: "a", "other": "b"})))
     bound = {"target": {"kind": "Node", "name": "one"}, "subresource": "binding"}
     for parts in (bound, {"spec": {"nodeName": "one"}}):
-        found = await admitted(plugin, "Pod", **parts)
-        assert found["metadata"]["labels"] == {ZONE: "a"}
+        result = await admitted(plugin, "Pod", **parts)
+        assert result["metadata"]["labels"] == {ZONE: "a"}
     assert "labels" not in (await admitted(plugin, "Pod", spec={}))["metadata"]
 
 
@@ -203,8 +203,8 @@ async def test_namespace_sets_default_and_allowed_node_selectors() -> None:
     objects = Objects(namespace(**{"node-selector": "team=a"}))
     plugin = PodNodeSelector(objects, configuration)
     spec = {"nodeSelector": {"disk": "ssd"}}
-    found = (await admitted(plugin, "Pod", spec=spec))["spec"]["nodeSelector"]
-    assert found == {"disk": "ssd", "team": "a"}
+    node_selector = (await admitted(plugin, "Pod", spec=spec))["spec"]["nodeSelector"]
+    assert node_selector == {"disk": "ssd", "team": "a"}
     for selector, why in (
         ({"team": "b"}, "conflicts with its namespace node label selector"),
         ({"disk": "hdd"}, "labels conflict with its namespace whitelist"),
@@ -231,8 +231,8 @@ async def test_new_images_are_always_pulled() -> None:
 
     plugin = AlwaysPullImages()
     for old, policy in ((None, "Always"), (pod("a"), "Never"), (pod("b"), "Always")):
-        found = await admitted(plugin, "Pod", old=old, **pod("a"))
-        assert found["spec"]["containers"][0]["imagePullPolicy"] == policy
+        result = await admitted(plugin, "Pod", old=old, **pod("a"))
+        assert result["spec"]["containers"][0]["imagePullPolicy"] == policy
 
 
 async def test_resize_beyond_node_allocatable_is_rejected() -> None:

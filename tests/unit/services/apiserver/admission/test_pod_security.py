@@ -16,11 +16,11 @@ VIOLATION = "host namespaces (hostPID=true)"
 
 
 def namespace(**labels: str) -> Json:
-    found = {PREFIX + key.replace("_", "-"): value for key, value in labels.items()}
+    prefixed = {PREFIX + key.replace("_", "-"): value for key, value in labels.items()}
     return {
         "apiVersion": "v1",
         "kind": "Namespace",
-        "metadata": {"name": "default", "labels": found},
+        "metadata": {"name": "default", "labels": prefixed},
     }
 
 

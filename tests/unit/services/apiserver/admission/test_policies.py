@@ -72,8 +72,8 @@ async def test_policy_is_reinvoked_after_other_mutations_if_needed(
     reinvocation: str, seen: str
 ) -> None:
     first = labels("a", "{'seen': has(object.metadata.labels) ? '1' : '0'}", reinvocation)
-    found = await admit(chain(first, labels("b", "{'b': 'yes'}")))
-    assert found["metadata"]["labels"] == {"seen": seen, "b": "yes"}
+    result = await admit(chain(first, labels("b", "{'b': 'yes'}")))
+    assert result["metadata"]["labels"] == {"seen": seen, "b": "yes"}
 
 
 async def test_failed_validation_is_denied_warned_or_audited() -> None:

@@ -23,7 +23,7 @@ def test_only_impersonate_headers_request_impersonation() -> None:
 
 
 async def test_user_groups_uid_and_extra_are_impersonated() -> None:
-    found = await impersonate(
+    user = await impersonate(
         ADMIN,
         ("accept", "*/*"),
         ("impersonate-user", "jane"),
@@ -33,19 +33,19 @@ async def test_user_groups_uid_and_extra_are_impersonated() -> None:
         ("impersonate-extra-Acme.com%2fScopes", "view"),
         ("impersonate-extra-acme.com%2fscopes", "edit"),
     )
-    assert found == User(
+    assert user == User(
         "jane", ("dev", "ops", AUTHENTICATED), "7", (("acme.com/scopes", ("view", "edit")),)
     )
 
 
 async def test_a_service_account_brings_its_groups() -> None:
-    found = await impersonate(ADMIN, ("impersonate-user", "system:serviceaccount:a:b"))
-    assert found.groups == ("system:serviceaccounts", "system:serviceaccounts:a", AUTHENTICATED)
+    user = await impersonate(ADMIN, ("impersonate-user", "system:serviceaccount:a:b"))
+    assert user.groups == ("system:serviceaccounts", "system:serviceaccounts:a", AUTHENTICATED)
 
 
 async def test_anonymous_user_gets_the_unauthenticated_group() -> None:
-    found = await impersonate(ADMIN, ("impersonate-user", "system:anonymous"))
-    assert found.groups == (UNAUTHENTICATED,)
+    user = await impersonate(ADMIN, ("impersonate-user", "system:anonymous"))
+    assert user.groups == (UNAUTHENTICATED,)
 
 
 async def test_impersonation_without_permission_is_forbidden() -> None:

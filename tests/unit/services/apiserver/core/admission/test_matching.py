@@ -43,11 +43,11 @@ def webhook(*rules: Json, **parts: Any) -> Matcher:
 def test_rule_matches_resources_and_subresources(
     resources: list[str], plain: bool, log: bool
 ) -> None:
-    found = webhook(rule(resources=resources))
+    matcher = webhook(rule(resources=resources))
     # As in Kubernetes, `pods/*` also matches the pod itself, whose subresource is empty.
-    whole = plain or resources == ["pods/*"]
-    assert (found.matched(RequestTarget("create", PODS), ()) is not None) == whole
-    assert (found.matched(RequestTarget("create", PODS, "log"), ()) is not None) == log
+    matches_parent = plain or resources == ["pods/*"]
+    assert (matcher.matched(RequestTarget("create", PODS), ()) is not None) == matches_parent
+    assert (matcher.matched(RequestTarget("create", PODS, "log"), ()) is not None) == log
 
 
 @pytest.mark.parametrize(
@@ -86,19 +86,19 @@ def test_empty_rules_match_nothing_for_webhooks_and_all_for_policies() -> None:
 
 def test_policies_match_resource_names_and_exclude_rules() -> None:
     target = RequestTarget("create", PODS)
-    named = Matcher({"resourceRules": [rule(resourceNames=["a"])]})
-    assert [named.matched(target, (), name) for name in ("a", "b", None)] == [PODS, None, PODS]
+    by_name = Matcher({"resourceRules": [rule(resourceNames=["a"])]})
+    assert [by_name.matched(target, (), name) for name in ("a", "b", None)] == [PODS, None, PODS]
     excluding = Matcher({"excludeResourceRules": [rule(resourceNames=["a"])]})
     assert [excluding.matched(target, (), name) for name in ("a", "b", None)] == [None, PODS, PODS]
     assert Matcher({"excludeResourceRules": [rule()]}).matched(target, ()) is None
 
 
 def test_object_selector_matches_the_old_or_new_object() -> None:
-    found = webhook(rule(), objectSelector={"matchLabels": {"a": "b"}})
-    labelled, plain = {"metadata": {"labels": {"a": "b"}}}, {"metadata": {}}
-    assert found.selects(plain, labelled)
-    assert found.selects(labelled, None)
-    assert not found.selects(plain, None)
+    matcher = webhook(rule(), objectSelector={"matchLabels": {"a": "b"}})
+    labelled, unlabelled = {"metadata": {"labels": {"a": "b"}}}, {"metadata": {}}
+    assert matcher.selects(unlabelled, labelled)
+    assert matcher.selects(labelled, None)
+    assert not matcher.selects(unlabelled, None)
 
 
 def test_namespace_write_is_matched_by_its_new_labels() -> None:

@@ -49,9 +49,9 @@ def endpoint_slice(name: str = "https", *, is_ready: bool = True) -> Json:
 def test_unavailable_service_has_a_reason_and_message(
     service: Json | None, slices: list[Json], reason: str, message: str
 ) -> None:
-    found = conditions.check_service(REFERENCE, service, slices)
-    assert found is not None
-    assert (found.reason, found.message) == (reason, message)
+    condition = conditions.check_service(REFERENCE, service, slices)
+    assert condition is not None
+    assert (condition.reason, condition.message) == (reason, message)
 
 
 def test_ready_endpoint_or_external_name_is_available() -> None:
@@ -78,13 +78,13 @@ def test_a_condition_is_written_only_when_it_changes_and_keeps_its_time() -> Non
 
 
 def test_local_groups_are_registered_and_deleted_crds_unregistered() -> None:
-    served = [("", "v1"), ("apps", "v1"), ("metrics.k8s.io", "v1beta1")]
-    found = registration.changes(served, [("toys.example.com", "v1")], {}, NOW)
-    registered = {each["metadata"]["name"]: each for each in found.missing}
+    group_versions = [("", "v1"), ("apps", "v1"), ("metrics.k8s.io", "v1beta1")]
+    changes = registration.changes(group_versions, [("toys.example.com", "v1")], {}, NOW)
+    registered = {each["metadata"]["name"]: each for each in changes.missing}
     assert list(registered) == ["v1.", "v1.apps", "v1.toys.example.com"]
     assert registered["v1."]["spec"]["groupPriorityMinimum"] == 18_000
     assert registered["v1.toys.example.com"]["metadata"]["labels"] == {registration.MANAGED: "true"}
-    again = registration.changes(served, [], registered, NOW)
+    again = registration.changes(group_versions, [], registered, NOW)
     assert (again.missing, again.obsolete, again.status_updates) == (
         (),
         ("v1.toys.example.com",),
@@ -93,14 +93,14 @@ def test_local_groups_are_registered_and_deleted_crds_unregistered() -> None:
 
 
 def test_legacy_discovery_is_converted_to_aggregated() -> None:
-    listed = {
+    legacy = {
         "resources": [
             {"name": "toys/status", "kind": "Toy", "verbs": ["get"], "namespaced": True},
             {"name": "toys", "kind": "Toy", "verbs": ["list"], "shortNames": ["t"]}
             | {"namespaced": True, "singularName": "toy"},
         ]
     }
-    (toys,) = descriptions.of_list(listed)
+    (toys,) = descriptions.of_list(legacy)
     assert (toys["resource"], toys["scope"], toys["shortNames"]) == ("toys", "Namespaced", ["t"])
     assert [part["subresource"] for part in toys["subresources"]] == ["status"]
 

@@ -17,8 +17,8 @@ def test_every_container_mounts_the_token() -> None:
     new_pod = pod(initContainers=[{"name": "first"}], volumes=[{"name": "own", "emptyDir": {}}])
     complete(new_pod, ACCOUNT)
     spec = new_pod["spec"]
-    own, added = spec["volumes"]
-    assert own == {"name": "own", "emptyDir": {}}
+    original, added = spec["volumes"]
+    assert original == {"name": "own", "emptyDir": {}}
     assert added["name"].startswith(PREFIX)
     mount = {"name": added["name"], "readOnly": True, "mountPath": MOUNT_PATH}
     assert spec["containers"][0]["volumeMounts"] == [mount]
@@ -67,11 +67,11 @@ def test_pod_automount_setting_overrides_the_service_account(
 
 def test_image_pull_secrets_are_inherited_unless_the_pod_has_its_own() -> None:
     account = ACCOUNT | {"imagePullSecrets": [{"name": "hub"}]}
-    new_pod, own = pod(), pod(imagePullSecrets=[{"name": "mine"}])
+    new_pod, with_secrets = pod(), pod(imagePullSecrets=[{"name": "mine"}])
     complete(new_pod, account)
-    complete(own, account)
+    complete(with_secrets, account)
     assert new_pod["spec"]["imagePullSecrets"] == [{"name": "hub"}]
-    assert own["spec"]["imagePullSecrets"] == [{"name": "mine"}]
+    assert with_secrets["spec"]["imagePullSecrets"] == [{"name": "mine"}]
 
 
 def test_pods_of_one_service_account_get_identical_volumes() -> None:

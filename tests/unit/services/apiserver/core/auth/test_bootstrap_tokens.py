@@ -31,8 +31,8 @@ def test_a_token_names_its_secret() -> None:
 
 def test_valid_token_yields_the_bootstrap_user_and_groups() -> None:
     extra = "system:bootstrappers:workers"
-    found = verify(TOKEN, secret(auth_extra_groups=extra, expiration="2026-01-01T00:00:01Z"), NOW)
-    assert found == Bootstrapper("system:bootstrap:abcdef", ("system:bootstrappers", extra))
+    user = verify(TOKEN, secret(auth_extra_groups=extra, expiration="2026-01-01T00:00:01Z"), NOW)
+    assert user == Bootstrapper("system:bootstrap:abcdef", ("system:bootstrappers", extra))
 
 
 @pytest.mark.parametrize(

@@ -22,9 +22,9 @@ def stored(plural: str, name: str, namespace: str = "", **change: Any) -> dict[s
 
 
 def test_every_default_object_is_valid_and_canonical() -> None:
-    served = ServedResources(schemes.load())
+    resources = ServedResources(schemes.load())
     for (plural, _, name), tree in WANTED.items():
-        completed = complete_object(served.find(GROUP, "v1", plural), tree)
+        completed = complete_object(resources.find(GROUP, "v1", plural), tree)
         assert not list(strategies.for_resource(GROUP, plural).validate(completed)), name
         kind = {"kind": completed["kind"], "apiVersion": completed["apiVersion"]}
         assert completed == {**kind, **tree}
@@ -61,31 +61,31 @@ def test_up_to_date_object_is_not_changed() -> None:
 
 def test_reconcile_keeps_additions_and_restores_removals() -> None:
     plural, name = "clusterroles", "system:basic-user"
-    wanted = WANTED[plural, "", name]
+    desired = WANTED[plural, "", name]
     extra_rule = {"apiGroups": ["x"], "resources": ["y"], "verbs": ["get"]}
-    found = reconciled(stored(plural, name, rules=[extra_rule, wanted["rules"][0]]), wanted)
-    assert found is not None
+    result = reconciled(stored(plural, name, rules=[extra_rule, desired["rules"][0]]), desired)
+    assert result is not None
     missing_rule = {
         "apiGroups": ["authentication.k8s.io"],
         "resources": ["selfsubjectreviews"],
         "verbs": ["create"],
     }
-    assert found["rules"] == [extra_rule, wanted["rules"][0], missing_rule]
+    assert result["rules"] == [extra_rule, desired["rules"][0], missing_rule]
 
     plural, name = "clusterrolebindings", "system:discovery"
     other = {"apiGroup": GROUP, "kind": "User", "name": "bob"}
-    wanted = WANTED[plural, "", name]
-    found = reconciled(stored(plural, name, subjects=[other]), wanted)
-    assert found is not None
-    assert found["subjects"] == [other, *wanted["subjects"]]
+    desired = WANTED[plural, "", name]
+    result = reconciled(stored(plural, name, subjects=[other]), desired)
+    assert result is not None
+    assert result["subjects"] == [other, *desired["subjects"]]
 
 
 def test_a_binding_of_another_role_is_replaced() -> None:
-    wanted = WANTED["clusterrolebindings", "", "system:discovery"]
-    other = {**wanted["roleRef"], "name": "cluster-admin"}
+    desired = WANTED["clusterrolebindings", "", "system:discovery"]
+    other = {**desired["roleRef"], "name": "cluster-admin"}
     assert (
-        reconciled(stored("clusterrolebindings", "system:discovery", roleRef=other), wanted)
-        == wanted
+        reconciled(stored("clusterrolebindings", "system:discovery", roleRef=other), desired)
+        == desired
     )
 
 

@@ -12,9 +12,9 @@ LIST = Access(verb="list", resource="pods", namespace="a")
 AGENT = "system:serviceaccount:a:agent"
 
 
-def modes_for(wanted: ImpersonatedUser, requester: str = "bob", node: str = "") -> dict[str, Mode]:
+def modes_for(target: ImpersonatedUser, requester: str = "bob", node: str = "") -> dict[str, Mode]:
     extra = [(NODE_NAME, (node,))] if node else []
-    return {mode.constraint: mode for mode in modes(requester, extra, wanted, LIST)}
+    return {mode.constraint: mode for mode in modes(requester, extra, target, LIST)}
 
 
 def test_available_modes_depend_on_the_impersonated_name() -> None:

@@ -23,7 +23,7 @@ def graph(**spec: Any) -> NodeGraph:
     return node_graph
 
 
-def check(found: NodeGraph, verb: str, resource: str, name: str = "", **more: Any) -> Verdict:
+def check(node_graph: NodeGraph, verb: str, resource: str, name: str = "", **more: Any) -> Verdict:
     resource, _, subresource = resource.partition("/")
     access = Access(
         verb=verb,
@@ -32,31 +32,34 @@ def check(found: NodeGraph, verb: str, resource: str, name: str = "", **more: An
         name=name,
         **{"namespace": "a", **more},
     )
-    return authorize("n1", access, found, RULES)
+    return authorize("n1", access, node_graph, RULES)
 
 
 def test_node_can_read_secrets_and_config_maps_of_its_pods() -> None:
     variable = {"name": "x", "valueFrom": {"secretKeyRef": {"name": "key"}}}
     sources = [{"configMap": {"name": "part"}}, {"secret": {"name": "other"}}]
-    found = graph(
+    node_graph = graph(
         serviceAccountName="robot",
         imagePullSecrets=[{"name": "pull"}],
         containers=[{"env": [variable], "envFrom": [{"configMapRef": {"name": "all"}}]}],
         volumes=[{"name": "v", "projected": {"sources": sources}}],
     )
     for name in ("key", "pull", "other"):
-        assert check(found, "get", "secrets", name).allowed
+        assert check(node_graph, "get", "secrets", name).allowed
     for name in ("part", "all"):
-        assert check(found, "watch", "configmaps", name).allowed
-    assert check(found, "create", "serviceaccounts/token", "robot").allowed
-    assert check(found, "get", "secrets", "foreign").reason == (
+        assert check(node_graph, "watch", "configmaps", name).allowed
+    assert check(node_graph, "create", "serviceaccounts/token", "robot").allowed
+    assert check(node_graph, "get", "secrets", "foreign").reason == (
         "no relationship found between node 'n1' and this object"
     )
-    assert check(found, "list", "secrets").reason == "No Object name found"
-    assert check(found, "update", "secrets", "key").reason == "can only read resources of this type"
-    assert not check(found, "get", "secrets", "key", namespace="b").allowed
-    found.set_pod("a", "p", None)
-    assert not check(found, "get", "secrets", "key").allowed
+    assert check(node_graph, "list", "secrets").reason == "No Object name found"
+    assert (
+        check(node_graph, "update", "secrets", "key").reason
+        == "can only read resources of this type"
+    )
+    assert not check(node_graph, "get", "secrets", "key", namespace="b").allowed
+    node_graph.set_pod("a", "p", None)
+    assert not check(node_graph, "get", "secrets", "key").allowed
 
 
 def test_pods_of_other_nodes_and_mirror_pods_grant_no_access() -> None:
@@ -64,17 +67,17 @@ def test_pods_of_other_nodes_and_mirror_pods_grant_no_access() -> None:
     assert not check(graph(node="n2", volumes=[volume]), "get", "secrets", "key").allowed
     mirror = pod(volumes=[volume])
     mirror["metadata"]["annotations"] = {"kubernetes.io/config.mirror": "x"}
-    found = NodeGraph()
-    found.set_pod("a", "p", mirror)
-    assert check(found, "get", "pods", "p").allowed
-    assert not check(found, "get", "secrets", "key").allowed
+    node_graph = NodeGraph()
+    node_graph.set_pod("a", "p", mirror)
+    assert check(node_graph, "get", "pods", "p").allowed
+    assert not check(node_graph, "get", "secrets", "key").allowed
 
 
 def test_node_can_read_the_pvcs_pvs_and_csi_secrets_of_its_pods() -> None:
-    claim = {"name": "v", "persistentVolumeClaim": {"claimName": "data"}}
-    found = graph(volumes=[claim])
+    pvc_volume = {"name": "v", "persistentVolumeClaim": {"claimName": "data"}}
+    node_graph = graph(volumes=[pvc_volume])
     secret = {"name": "disk", "namespace": "storage"}
-    found.set_volume(
+    node_graph.set_volume(
         "pv",
         {
             "metadata": {"name": "pv"},
@@ -84,29 +87,31 @@ def test_node_can_read_the_pvcs_pvs_and_csi_secrets_of_its_pods() -> None:
             },
         },
     )
-    assert check(found, "get", "persistentvolumeclaims", "data").allowed
-    assert check(found, "get", "persistentvolumes", "pv", namespace="").allowed
-    assert check(found, "get", "secrets", "disk", namespace="storage").allowed
-    found.set_pod("a", "p", None)
-    assert not check(found, "get", "persistentvolumes", "pv", namespace="").allowed
-    assert not check(found, "get", "secrets", "disk", namespace="storage").allowed
+    assert check(node_graph, "get", "persistentvolumeclaims", "data").allowed
+    assert check(node_graph, "get", "persistentvolumes", "pv", namespace="").allowed
+    assert check(node_graph, "get", "secrets", "disk", namespace="storage").allowed
+    node_graph.set_pod("a", "p", None)
+    assert not check(node_graph, "get", "persistentvolumes", "pv", namespace="").allowed
+    assert not check(node_graph, "get", "secrets", "disk", namespace="storage").allowed
 
 
 def test_node_can_watch_and_patch_only_its_local_pvs() -> None:
-    found = NodeGraph()
-    found.set_volume("pv", {"metadata": {"labels": {local_volumes.NODE: "n1"}}, "spec": {}})
-    found.set_volume("no", {"metadata": {"labels": {local_volumes.NODE: "n2"}}, "spec": {}})
-    own, others = (labels.parse(f"{local_volumes.NODE}={name}") for name in ("n1", "n2"))
+    node_graph = NodeGraph()
+    node_graph.set_volume("pv", {"metadata": {"labels": {local_volumes.NODE: "n1"}}, "spec": {}})
+    node_graph.set_volume("no", {"metadata": {"labels": {local_volumes.NODE: "n2"}}, "spec": {}})
+    own_selector, others = (labels.parse(f"{local_volumes.NODE}={name}") for name in ("n1", "n2"))
     for verb in ("list", "watch"):
-        assert check(found, verb, "persistentvolumes", namespace="", labels=own).allowed
-        assert not check(found, verb, "persistentvolumes", namespace="", labels=others).allowed
-    assert check(found, "patch", "persistentvolumes", "pv", namespace="").allowed
-    assert not check(found, "patch", "persistentvolumes", "no", namespace="").allowed
+        assert check(
+            node_graph, verb, "persistentvolumes", namespace="", labels=own_selector
+        ).allowed
+        assert not check(node_graph, verb, "persistentvolumes", namespace="", labels=others).allowed
+    assert check(node_graph, "patch", "persistentvolumes", "pv", namespace="").allowed
+    assert not check(node_graph, "patch", "persistentvolumes", "no", namespace="").allowed
 
 
 def test_pod_watch_requires_the_nodes_own_field_selector() -> None:
-    own, others = (fields.parse(f"spec.nodeName={name}") for name in ("n1", "n2"))
-    assert check(graph(), "watch", "pods", namespace="", fields=own).allowed
+    own_selector, others = (fields.parse(f"spec.nodeName={name}") for name in ("n1", "n2"))
+    assert check(graph(), "watch", "pods", namespace="", fields=own_selector).allowed
     assert check(graph(), "watch", "pods", namespace="", fields=others).reason == (
         "can only list/watch pods with spec.nodeName field selector"
     )
@@ -137,5 +142,5 @@ def test_pod_watch_requires_the_nodes_own_field_selector() -> None:
 def test_static_rules_limit_a_node_to_its_own_node_and_lease(
     verb: str, resource: str, name: str, more: dict[str, str], reason: str | None
 ) -> None:
-    found = check(NodeGraph(), verb, resource, name, **{"namespace": "", **more})
-    assert (found.allowed, found.reason) == (reason is None, reason or "")
+    verdict = check(NodeGraph(), verb, resource, name, **{"namespace": "", **more})
+    assert (verdict.allowed, verdict.reason) == (reason is None, reason or "")

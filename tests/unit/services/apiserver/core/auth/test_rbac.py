@@ -11,8 +11,8 @@ LIST_PODS = Access(verb="list", resource="pods", namespace="a")
 
 
 def rule(verbs: str, resources: str = "", group: str = "", **more: Any) -> dict[str, Any]:
-    named = {"apiGroups": [group], "resources": resources.split()} if resources else {}
-    return {"verbs": verbs.split(), **named, **more}
+    resource_fields = {"apiGroups": [group], "resources": resources.split()} if resources else {}
+    return {"verbs": verbs.split(), **resource_fields, **more}
 
 
 def binding(role: str, *subjects: tuple[str, str], kind: str = "ClusterRole") -> dict[str, Any]:
@@ -35,7 +35,7 @@ def reason(verdict: Verdict | None) -> str:
 
 def test_cluster_role_applies_in_the_scope_of_its_binding() -> None:
     cluster_wide, namespaced = (
-        policy(rule("list", "pods"), namespace=place) for place in ("", "a")
+        policy(rule("list", "pods"), namespace=scope) for scope in ("", "a")
     )
     assert reason(cluster_wide.authorize(BOB, LIST_PODS)) == (
         'RBAC: allowed by ClusterRoleBinding "readers" of ClusterRole "reader" to User "bob"'
@@ -76,10 +76,10 @@ def test_rules_match_resource_names_subresources_and_wildcards() -> None:
         )
         return policy(rule).authorize(BOB, access) is not None
 
-    named = rule("get", "configmaps", resourceNames=["x"])
-    assert may(named, "get", "configmaps", "x")
-    assert not may(named, "get", "configmaps", "y")
-    assert not may(named, "get", "configmaps")
+    named_rule = rule("get", "configmaps", resourceNames=["x"])
+    assert may(named_rule, "get", "configmaps", "x")
+    assert not may(named_rule, "get", "configmaps", "y")
+    assert not may(named_rule, "get", "configmaps")
     assert not may(rule("get", "pods"), "get", "pods/log")
     assert may(rule("get", "pods/log"), "get", "pods/log")
     assert may(rule("update", "*/scale", "*"), "update", "deployments/scale", group="apps")

@@ -50,14 +50,14 @@ def test_nothing_is_published_without_a_valid_certificate() -> None:
 
 
 def test_front_proxy_ca_and_headers_are_added() -> None:
-    own = trust.of_server("A\n", "kube-apiserver")
+    server_trust = trust.of_server("A\n", "kube-apiserver")
     lists = {key: ["x"] for key in trust.LISTS} | {
         "requestheader-username-headers": ["x-remote-user", "X-Name"]
     }
-    data = trust.with_proxies(own, "B\n", lists)
+    data = trust.with_proxies(server_trust, "B\n", lists)
     assert data[trust.REQUEST_HEADER_CA] == "A\nB\n"
     assert data[trust.CLIENT_CA] == "A\n"
     assert data["requestheader-allowed-names"] == '["kube-apiserver","x"]'
     assert data["requestheader-username-headers"] == '["X-Remote-User","X-Name"]'
     lists["requestheader-allowed-names"] = []
-    assert trust.with_proxies(own, "B\n", lists)["requestheader-allowed-names"] == "[]"
+    assert trust.with_proxies(server_trust, "B\n", lists)["requestheader-allowed-names"] == "[]"

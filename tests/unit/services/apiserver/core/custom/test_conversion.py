@@ -41,9 +41,11 @@ def test_a_webhook_changes_labels_and_annotations_but_no_other_metadata() -> Non
     returned = thing(
         "v2", generation=9, labels={"l": "m"}, annotations={"a": "b"}, finalizers=["x"]
     )
-    found = conversion.converted(REVIEW, review_response({**returned, "spec": {"new": 1}}), SUBJECT)
-    wanted = thing("v2", labels={"l": "m"}, annotations={"a": "b"})
-    assert found == [{**wanted, "spec": {"new": 1}}]
+    converted = conversion.converted(
+        REVIEW, review_response({**returned, "spec": {"new": 1}}), SUBJECT
+    )
+    expected = thing("v2", labels={"l": "m"}, annotations={"a": "b"})
+    assert converted == [{**expected, "spec": {"new": 1}}]
 
 
 @pytest.mark.parametrize(

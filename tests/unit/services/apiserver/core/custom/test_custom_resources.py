@@ -40,8 +40,8 @@ def definition(
 
 
 def established(**spec: Any) -> Definition:
-    plain = definition(**spec)
-    status = naming.compute_status(plain.tree(), (set(), set()), NOW)
+    base_crd = definition(**spec)
+    status = naming.compute_status(base_crd.tree(), (set(), set()), NOW)
     return definition(status=status, **spec)
 
 
@@ -75,7 +75,7 @@ def test_invalid_json_path_is_rejected(path: str) -> None:
 
 
 def test_columns_show_values_of_their_type_only() -> None:
-    wanted = [
+    printer_columns = [
         {"name": "Size", "type": "integer", "jsonPath": ".spec.size"},
         {"name": "Text", "type": "string", "jsonPath": ".spec.size"},
         {"name": "Hosts", "type": "string", "jsonPath": ".spec.hosts", "priority": 1},
@@ -84,7 +84,7 @@ def test_columns_show_values_of_their_type_only() -> None:
         {"name": "None", "type": "string", "jsonPath": ".spec.none"},
         {"name": "Beyond", "type": "string", "jsonPath": ".spec.hosts[9]"},
     ]
-    table_columns = columns.of(wanted)
+    table_columns = columns.of(printer_columns)
     cells = [column.value(OBJECT, NOW) for column in table_columns]
     assert cells == ["a", 3, "3", '["x","y","z"]', None, "<invalid>", None, None]
     assert [column.priority for column in table_columns] == [0, 0, 0, 1, 0, 0, 0, 0]
@@ -107,15 +107,15 @@ def test_free_names_are_accepted() -> None:
 
 def test_crd_with_an_invalid_ca_bundle_is_not_established() -> None:
     client = {"url": "https://x", "caBundle": "eA=="}
-    wanted = definition(conversion={"strategy": "Webhook", "webhook": {"clientConfig": client}})
-    status = naming.compute_status(wanted.tree(), (set(), set()), NOW)
+    crd = definition(conversion={"strategy": "Webhook", "webhook": {"clientConfig": client}})
+    status = naming.compute_status(crd.tree(), (set(), set()), NOW)
     conditions = {each["type"]: (each["status"], each["reason"]) for each in status["conditions"]}
     assert conditions["Established"] == ("False", "InvalidCABundle")
 
 
 def test_conflicting_names_are_not_accepted() -> None:
-    wanted = definition(names={"shortNames": ["g", "gd"]})
-    status = naming.compute_status(wanted.tree(), ({"g", "gadget"}, {"GadgetList"}), NOW)
+    crd = definition(names={"shortNames": ["g", "gd"]})
+    status = naming.compute_status(crd.tree(), ({"g", "gadget"}, {"GadgetList"}), NOW)
     assert status["acceptedNames"] == {"plural": "gadgets", "kind": "Gadget"}
     conditions = {each["type"]: each for each in status["conditions"]}
     assert conditions["NamesAccepted"]["reason"] == "ListKindConflict"
@@ -137,9 +137,9 @@ def test_catalogue_has_only_served_versions_of_established_crds() -> None:
     stored = {"name": "v1", "served": False, "storage": True}
     catalogue.put(established(versions=[stored, {"name": "v2", "served": True}]))
     assert catalogue.at("example.com", "v1", "gadgets") is None
-    served = catalogue.at("example.com", "v2", "gadgets")
-    assert served is not None
-    assert served.storage.version == "v1"
+    resource_type = catalogue.at("example.com", "v2", "gadgets")
+    assert resource_type is not None
+    assert resource_type.storage.version == "v1"
     catalogue.put(definition("widgets"))
     assert catalogue.at("example.com", "v1", "widgets") is None
     catalogue.remove("gadgets.example.com")
@@ -150,12 +150,12 @@ def test_an_object_is_served_in_every_version() -> None:
     catalogue = Catalogue()
     both = [{"name": "v1", "served": True, "storage": True}, {"name": "v2", "served": True}]
     catalogue.put(established(versions=both))
-    served = catalogue.at("example.com", "v2", "gadgets")
-    assert served is not None
+    resource_type = catalogue.at("example.com", "v2", "gadgets")
+    assert resource_type is not None
     raw = b'{"kind":"Gadget","apiVersion":"example.com/v1","metadata":{"name":"a"},"spec":1}'
-    written = versions.written(raw, served)
+    written = versions.written(raw, resource_type)
     assert written == raw.replace(b"com/v1", b"com/v2")
-    assert versions.to_storage(orjson.loads(written), served) == orjson.loads(raw)
+    assert versions.to_storage(orjson.loads(written), resource_type) == orjson.loads(raw)
 
 
 def test_scale_subresource_uses_the_crd_replica_paths() -> None:
@@ -163,12 +163,12 @@ def test_scale_subresource_uses_the_crd_replica_paths() -> None:
     version = {"name": "v1", "served": True, "storage": True, "subresources": {"scale": paths}}
     catalogue = Catalogue()
     catalogue.put(established(versions=[version]))
-    served = catalogue.at("example.com", "v1", "gadgets")
-    assert served is not None
-    found = scale.read(OBJECT, served)
-    assert found["spec"] == {"replicas": 3}
-    found["spec"]["replicas"] = 4
-    assert scale.apply(OBJECT, found, served)["spec"]["size"] == 4
+    resource_type = catalogue.at("example.com", "v1", "gadgets")
+    assert resource_type is not None
+    scale_object = scale.read(OBJECT, resource_type)
+    assert scale_object["spec"] == {"replicas": 3}
+    scale_object["spec"]["replicas"] = 4
+    assert scale.apply(OBJECT, scale_object, resource_type)["spec"]["size"] == 4
     assert OBJECT["spec"]["size"] == 3
 
 
@@ -177,10 +177,10 @@ def test_deprecation_warning_names_the_replacement_version() -> None:
     new = {"name": "v1", "served": True, "storage": True}
     catalogue = Catalogue()
     catalogue.put(established(versions=[old, new]))
-    served = catalogue.at("example.com", "v1beta1", "gadgets")
-    assert served is not None
+    resource_type = catalogue.at("example.com", "v1beta1", "gadgets")
+    assert resource_type is not None
     text = "example.com/v1beta1 Gadget is deprecated; use example.com/v1 Gadget"
-    assert deprecation.warning(served.definition, served.resource) == text
+    assert deprecation.warning(resource_type.definition, resource_type.resource) == text
 
 
 @pytest.mark.parametrize(

@@ -12,15 +12,15 @@ def schema_errors(**keywords: Any) -> list[tuple[str, str]]:
     """Return the errors of a schema whose `spec.a` has these keywords."""
     spec = {"type": "object", "properties": {"a": keywords}}
     tree: Json = {"type": "object", "properties": {"spec": spec}}
-    found = schema_rules.schema("s", tree, has_status=False)
+    errors = schema_rules.schema("s", tree, has_status=False)
     at = "s.properties[spec].properties[a]"
-    return [(each.field.removeprefix(at), each.message) for each in found]
+    return [(each.field.removeprefix(at), each.message) for each in errors]
 
 
 def test_a_pattern_must_compile() -> None:
-    why = "must be a valid regular expression, but isn't: error parsing regexp: "
+    message = "must be a valid regular expression, but isn't: error parsing regexp: "
     assert schema_errors(type="string", pattern="(a") == [
-        (".pattern", f'Invalid value: "(a": {why}missing closing ): `(a`')
+        (".pattern", f'Invalid value: "(a": {message}missing closing ): `(a`')
     ]
 
 
@@ -57,10 +57,10 @@ def test_default_inside_metadata_must_be_valid_metadata() -> None:
         "type": "object",
         "properties": {"labels": {"type": "object", "default": {"a b": "c"}}},
     }
-    found = schema_errors(
+    errors = schema_errors(
         **{"type": "object", "x-kubernetes-embedded-resource": True},
         properties={"metadata": metadata},
     )
-    field, message = found[0]
+    field, message = errors[0]
     assert field == ".properties[metadata].properties[labels].default"
     assert message.startswith('Invalid value: {"a b":"c"}: must result in valid metadata: metadata')

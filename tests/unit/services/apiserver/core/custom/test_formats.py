@@ -79,8 +79,8 @@ def test_unknown_or_mismatched_format_is_ignored() -> None:
     ],
 )
 def test_numbers_are_compared_as_in_go(schema: Json, value: Any, messages: list[str]) -> None:
-    whole = {"type": "object", "properties": {"a": schema}}
-    found = [cause.message for cause in faults.faults(whole, {"a": value})]
-    assert len(found) == len(messages)
-    for message, wanted in zip(found, messages, strict=True):
-        assert message.endswith(wanted)
+    object_schema = {"type": "object", "properties": {"a": schema}}
+    actual = [cause.message for cause in faults.faults(object_schema, {"a": value})]
+    assert len(actual) == len(messages)
+    for message, expected in zip(actual, messages, strict=True):
+        assert message.endswith(expected)

@@ -13,18 +13,18 @@ STRING = {"type": "string"}
 
 def view(**spec: Any) -> Scheme:
     """Return a scheme that serves one custom resource, whose spec has these properties."""
-    whole = scheme.load()
-    model = whole.by_plural("", "v1", "configmaps")
+    full_scheme = scheme.load()
+    model = full_scheme.by_plural("", "v1", "configmaps")
     assert model is not None
     resource = Resource("a.example.com", "v1", "Thing", "things", namespaced=True)
-    served: ResourceType = replace(model, resource=resource, list_kind="ThingList")
+    resource_type: ResourceType = replace(model, resource=resource, list_kind="ThingList")
 
     def read() -> Json:
         properties = {"spec": {"type": "object", "description": "Wanted.", "properties": spec}}
         return {"type": "object", "description": "A thing.", "properties": properties}
 
-    kind, list_kind = published(served, read, ("spec.a",))
-    return whole.only([replace(served, type=kind)], [kind, list_kind])
+    kind, list_kind = published(resource_type, read, ("spec.a",))
+    return full_scheme.only([replace(resource_type, type=kind)], [kind, list_kind])
 
 
 def test_custom_resource_is_published_like_a_built_in_kind() -> None:
@@ -65,7 +65,7 @@ def test_int_or_string_and_embedded_resource_are_expanded() -> None:
 
 def test_v2_document_omits_unsupported_keywords() -> None:
     rows = {"type": "array", "items": {"type": "object", "properties": {"a": STRING}}}
-    found = openapi_v2.document(
+    document = openapi_v2.document(
         view(
             a={**STRING, "default": "x", "nullable": True},
             any={
@@ -76,11 +76,11 @@ def test_v2_document_omits_unsupported_keywords() -> None:
             rows={**rows, "anyOf": [{"minItems": 1}]},
         )
     )
-    thing = found["definitions"]["com.example.a.v1.Thing"]
+    thing = document["definitions"]["com.example.a.v1.Thing"]
     assert thing["properties"]["metadata"]["$ref"].startswith("#/definitions/io.k8s.apimachinery")
     assert thing["properties"]["spec"]["properties"] == {
         "a": {},
         "any": {"x-kubernetes-preserve-unknown-fields": True},
         "rows": rows,
     }
-    openapi_wire.encode(found)
+    openapi_wire.encode(document)

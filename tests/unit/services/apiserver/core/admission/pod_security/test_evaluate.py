@@ -24,8 +24,8 @@ def violations(
     spec: Json, level: str = "baseline", version: str = "latest", **annotations: str
 ) -> list[str]:
     spec = {"containers": [container()], **spec}
-    found = evaluate.findings(Level(level, version), {"annotations": annotations}, spec)
-    return [str(each) for each in found]
+    findings = evaluate.findings(Level(level, version), {"annotations": annotations}, spec)
+    return [str(each) for each in findings]
 
 
 def test_default_pod_passes_baseline_but_not_restricted() -> None:

@@ -27,7 +27,7 @@ def matching_policies(resource: Resource, *bound: str) -> list[str]:
     bindings = [{"spec": {"policyName": name}} for name in bound]
     hooks = Hooks(policies, bindings, lambda tree: tree)
     target = RequestTarget("create", resource)
-    return [found.hook.name for found in hooks.invocations(target, lambda _: ())]
+    return [invocation.hook.name for invocation in hooks.invocations(target, lambda _: ())]
 
 
 def test_only_bound_policies_match_and_policy_resources_are_exempt() -> None:
@@ -38,9 +38,9 @@ def test_only_bound_policies_match_and_policy_resources_are_exempt() -> None:
 
 def find(resource: Resource, namespace: str, name: str) -> Iterator[Json]:
     """Yield two ConfigMaps in every namespace."""
-    for found in ("a", "b"):
-        if name in ("", found):
-            yield {"metadata": {"name": found, "namespace": namespace, "labels": {"is": found}}}
+    for each in ("a", "b"):
+        if name in ("", each):
+            yield {"metadata": {"name": each, "namespace": namespace, "labels": {"is": each}}}
 
 
 @pytest.mark.parametrize(

@@ -26,21 +26,21 @@ def mutate(expression: str) -> Json:
     member = "jsonPatch" if is_patch else "applyConfiguration"
     mutations = [{"patchType": kind, member: {"expression": expression}}]
     policy = MutatingPolicy({"spec": {"mutations": mutations}})
-    served = scheme.load().by_kind("apps", "v1", "Deployment")
-    assert served is not None
-    return policy.changed(policy.mutations[0], {"object": OBJECT}, served.type)
+    resource_type = scheme.load().by_kind("apps", "v1", "Deployment")
+    assert resource_type is not None
+    return policy.changed(policy.mutations[0], {"object": OBJECT}, resource_type.type)
 
 
 def test_apply_configuration_is_merged_by_schema() -> None:
-    found = mutate(
+    mutated = mutate(
         "Object{metadata: Object.metadata{labels: {'a': object.metadata.name}}, spec: "
         f"Object.spec{{template: Object.spec.template{{spec: {SPEC}{{containers: ["
         f"{SPEC}.containers{{name: 'web', image: 'new'}}, "
         f"{SPEC}.containers{{name: 'log', image: 'log'}}]}}}}}}}}"
     )
-    assert found["metadata"] == {"name": "web", "labels": {"a": "web"}}
-    assert found["spec"]["replicas"] == 1
-    assert found["spec"]["template"]["spec"]["containers"] == [
+    assert mutated["metadata"] == {"name": "web", "labels": {"a": "web"}}
+    assert mutated["spec"]["replicas"] == 1
+    assert mutated["spec"]["template"]["spec"]["containers"] == [
         {"name": "web", "image": "new"},
         {"name": "log", "image": "log"},
     ]
@@ -51,12 +51,12 @@ def test_a_patch_may_hold_objects_and_keys_with_slashes() -> None:
     key = "'/metadata/labels/' + jsonpatch.escapeKey('a/b')"
     image = f"{SPEC}.containers{{name: 'x', image: 'y'}}"
     path = "'/spec/template/spec/containers/0'"
-    found = mutate(
+    mutated = mutate(
         f"[{labels}, JSONPatch{{op: 'add', path: {key}, value: 'c'}}, "
         f"JSONPatch{{op: 'replace', path: {path}, value: {image}}}]"
     )
-    assert found["metadata"]["labels"] == {"a/b": "c"}
-    assert found["spec"]["template"]["spec"]["containers"] == [{"name": "x", "image": "y"}]
+    assert mutated["metadata"]["labels"] == {"a/b": "c"}
+    assert mutated["spec"]["template"]["spec"]["containers"] == [{"name": "x", "image": "y"}]
 
 
 def test_a_patch_whose_test_fails_changes_nothing() -> None:
@@ -97,5 +97,5 @@ def test_invalid_mutation_has_an_error_message(expression: str, why: str) -> Non
 
 def test_json_patch_can_set_an_empty_string() -> None:
     labels = "JSONPatch{op: 'add', path: '/metadata/labels', value: {}}"
-    found = mutate(f"[{labels}, JSONPatch{{op: 'add', path: '/metadata/labels/a', value: ''}}]")
-    assert found["metadata"]["labels"] == {"a": ""}
+    mutated = mutate(f"[{labels}, JSONPatch{{op: 'add', path: '/metadata/labels/a', value: ''}}]")
+    assert mutated["metadata"]["labels"] == {"a": ""}

@@ -16,8 +16,8 @@ def policy(*expressions: str, resources: list[str] | None = None, **rule: Any) -
 
 
 def find(group: str, version: str, plural: str) -> Resource | None:
-    served = scheme.load().by_plural(group, version, plural)
-    return served.resource if served is not None else None
+    resource_type = scheme.load().by_plural(group, version, plural)
+    return resource_type.resource if resource_type is not None else None
 
 
 def kind_names(tree: Json) -> list[str]:
@@ -32,9 +32,9 @@ def test_only_kinds_that_rules_name_are_checked() -> None:
 
 
 def test_warnings_name_the_kind_and_the_field() -> None:
-    served = scheme.load().by_kind("apps", "v1", "Deployment")
-    assert served is not None
-    kinds = {"apps/v1, Kind=Deployment": cel_types.declare(served.type)}
+    resource_type = scheme.load().by_kind("apps", "v1", "Deployment")
+    assert resource_type is not None
+    kinds = {"apps/v1, Kind=Deployment": cel_types.declare(resource_type.type)}
     tree = policy("object.spec.replicas > 1", "object.spec.replicas > '1'")
     (warning,) = type_checking.warnings(tree, kinds, None)
     assert warning == {

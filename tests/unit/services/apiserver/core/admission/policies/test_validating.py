@@ -81,8 +81,8 @@ def test_denial_has_the_message_and_reason_of_its_validation(
 
 def test_evaluation_error_denies_unless_failure_policy_is_ignore() -> None:
     validations = [{"expression": "object.spec.none == 1"}, {"expression": MAX_REPLICAS_RULE}]
-    assert [found.index for found in evaluate(validations=validations).denials] == [0, 1]
-    assert [found.index for found in evaluate("Ignore", validations=validations).denials] == [1]
+    assert [denial.index for denial in evaluate(validations=validations).denials] == [0, 1]
+    assert [denial.index for denial in evaluate("Ignore", validations=validations).denials] == [1]
 
 
 @pytest.mark.parametrize(
@@ -99,9 +99,11 @@ def test_evaluation_error_denies_unless_failure_policy_is_ignore() -> None:
 def test_match_conditions_are_evaluated_before_validations(
     conditions: list[str], messages: list[str]
 ) -> None:
-    named = [{"name": str(at), "expression": text} for at, text in enumerate(conditions)]
-    found = evaluate(matchConditions=named, validations=[{"expression": MAX_REPLICAS_RULE}])
-    assert [denial.message for denial in found.denials] == messages
+    match_conditions = [{"name": str(at), "expression": text} for at, text in enumerate(conditions)]
+    result = evaluate(
+        matchConditions=match_conditions, validations=[{"expression": MAX_REPLICAS_RULE}]
+    )
+    assert [denial.message for denial in result.denials] == messages
 
 
 def test_variables_are_evaluated_lazily() -> None:
@@ -120,7 +122,7 @@ def test_variables_are_evaluated_lazily() -> None:
 
 
 def test_empty_or_null_audit_annotations_are_omitted() -> None:
-    found = evaluate(
+    result = evaluate(
         auditAnnotations=[
             {"key": "tier", "valueExpression": "namespaceObject.metadata.labels.tier"},
             {"key": "empty", "valueExpression": "' '"},
@@ -128,8 +130,8 @@ def test_empty_or_null_audit_annotations_are_omitted() -> None:
             {"key": "broken", "valueExpression": "string(object.none)"},
         ]
     )
-    assert found.annotations == [("tier", "gold")]
-    assert [fault.message for fault in found.faults] == [
+    assert result.annotations == [("tier", "gold")]
+    assert [fault.message for fault in result.faults] == [
         "expression 'string(object.none)' resulted in error: no such key: none"
     ]
 
