@@ -31,7 +31,7 @@ class RequestNotes:
 _CURRENT: ContextVar[RequestNotes | None] = ContextVar("request_notes", default=None)
 
 current = _CURRENT.get
-"""Returns the notes of this task's request; a REST read has none unless APF held it back."""
+"""Returns the current request's notes; a REST read has none unless APF delayed or rejected it."""
 
 
 def begin() -> RequestNotes:

@@ -29,7 +29,7 @@ from .state_metrics import StateMetrics
 
 LEASE = "kube-controller-manager"
 DRAIN_S = 1.0
-"""Health checks and status requests are all that is ever in flight."""
+"""The shutdown drain timeout; only health checks and status requests can be in flight."""
 
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
@@ -62,7 +62,8 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     ]
 
     async def lead(term: asyncio.TaskGroup) -> None:
-        informers.start()  # not earlier: a standby holds no objects, and a new leader lists afresh
+        # start only as leader: a standby caches no objects, and a new leader relists
+        informers.start()
         for controller in controllers:
             term.create_task(controller.run(config.concurrent_syncs))
 

@@ -1,7 +1,7 @@
 """The informer caches that the controllers share, and the indexes that keep lookups cheap.
 
-Nothing here is proportional to the cluster per event: an object finds its owners, and an owner its
-objects, through one label pair.
+The cost per event is independent of cluster size: owners and their objects are matched through an
+index on one label pair.
 """
 
 import types

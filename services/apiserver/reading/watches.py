@@ -15,7 +15,7 @@ from .reader import parse_version
 from .watching import EventCounter, Watch, WatchOptions
 
 WATCH_MIN_S = 1800
-"""A watch without a timeout ends after a random time between this and twice this."""
+"""Minimum watch timeout: a watch without a timeout lasts a random 1 to 2 times this long."""
 
 
 class Watches:

@@ -38,7 +38,7 @@ class WatchOptions:
 
 @dataclass(frozen=True, slots=True)
 class Bookmark:
-    """Everything up to a revision has been sent."""
+    """A bookmark event: all changes up to its revision have been sent."""
 
     revision: int
     ends_initial: bool = False
@@ -97,7 +97,7 @@ class Watch:
         self._watcher = self._cache.watch(selection, after, _no_wake)
         loop = asyncio.get_running_loop()
         self.deadline = loop.time() + length_s
-        """In the event loop's time."""
+        """The watch deadline, on the event loop's clock."""
 
     async def prepare(self, served: ResourceType) -> None:
         """Wait until the initial state can be sent; a no-op unless it needs conversion."""
@@ -140,7 +140,8 @@ class Watch:
     def _progress(self) -> Sequence[WatchItem]:
         if not self.options.bookmarks or self.is_cut:
             return ()
-        if self._caches.revision < self._after:  # the client comes from a server that is ahead
+        # the client's revision is ahead of this API server's cache
+        if self._caches.revision < self._after:
             return ()
         self._bookmarked = self._caches.revision
         return (Bookmark(self._bookmarked),)

@@ -16,9 +16,9 @@ DETAILS_METADATA_KEY: Final = "grpc-status-details-bin"
 DOMAIN: Final = "kubernetes.io"
 
 TRAILER_BYTES_MAX: Final = 5_000
-"""Before base64, which adds a third."""
+"""Maximum size of the error details trailer, before base64 encoding adds a third."""
 MESSAGE_BYTES_MAX: Final = 800
-"""The message is sent twice, once percent-encoded."""
+"""Maximum size of the error message, which is sent twice, once percent-encoded."""
 FIELD_BYTES_MAX: Final = 300
 
 

@@ -67,7 +67,7 @@ class Call:
             self._auditor.record_rpc_response(code, body)
 
     async def start_stream(self, code: int = 200) -> None:
-        """Begin a long-running response: it holds no seat, and the client gets the headers now."""
+        """Begin a long-running response: release the APF seats and send the response headers."""
         self.release()
         self.recording.streaming()
         if self._auditor is not None:

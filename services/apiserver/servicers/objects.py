@@ -139,7 +139,8 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         body = request.object
         async with self._write(request, "create", context, body) as (call, target):
             payload, options = payload_of(request.payload, target), _options(request.options)
-            if target.served.resource.namespaced and not target.namespace:  # admission needs it
+            # admission needs the namespace
+            if target.served.resource.namespaced and not target.namespace:
                 request_body = read(
                     body, payload.media_type, target.served.type, options.validation
                 )

@@ -29,7 +29,7 @@ from .objects import ObjectsServicer
 from .typed import bounded, parser
 
 SWITCHING_PROTOCOLS: Final = 101
-"""The code that the audit log has for the same session over REST."""
+"""The HTTP status code that the audit log records for the equivalent REST session."""
 
 
 class PodStreams:

@@ -30,7 +30,7 @@ class TypedServices(grpc.GenericRpcHandler):
     def service(
         self, handler_call_details: grpc.HandlerCallDetails
     ) -> "grpc.RpcMethodHandler[Any, Any] | None":
-        """Return the handler of a path; None if it is no typed method."""
+        """Return the handler for a method path, or None if it is not a typed method."""
         path = str(handler_call_details.method)
         if path not in self._handlers:
             service, _, name = path[1:].partition("/")

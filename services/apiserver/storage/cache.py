@@ -43,7 +43,7 @@ SILENT_S = 2.0
 """A watch that ignores progress requests for this long is abandoned and reopened."""
 
 FAILED_MEMBER_SILENT_S = 0.2
-"""The same, if its member has already failed other calls."""
+"""The shorter silence timeout, used if the watch's etcd member has already failed other calls."""
 
 DECRYPT_RETRY_S = 2.0
 DECRYPT_RETRY_MAX = 200
@@ -60,7 +60,7 @@ Owner = tuple[str, str]
 
 
 class Listener(Protocol):
-    """Is notified of every change to a resource, before any watcher."""
+    """A listener that is notified of every change to a resource, before any watcher."""
 
     def refilled(self, entries: Iterable[Entry]) -> None:
         """Handle a refill of the cache with these objects."""
@@ -263,9 +263,9 @@ class Caches:
             await asyncio.sleep(wait_s)
 
     async def retry_decryption(self) -> None:
-        """Reload the caches when a missing key or KMS plugin is back.
+        """Reload the caches when a missing key or KMS plugin becomes available again.
 
-        Returns without encryption.
+        Returns immediately if encryption is disabled.
         """
         while (vault := self._etcd.vault) is not None:
             await asyncio.sleep(DECRYPT_RETRY_S)
@@ -294,7 +294,8 @@ class Caches:
                 try:
                     async with asyncio.timeout(wait_s):
                         await self._advanced.wait()
-                    self._advanced.clear()  # not earlier: it may advance during the request
+                    # clear only now: the revision may advance during the request
+                    self._advanced.clear()
                     silent_s, wait_s = 0.0, PROGRESS_AFTER_S
                     continue
                 except TimeoutError:

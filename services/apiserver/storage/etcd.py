@@ -40,7 +40,7 @@ CALL_TIMEOUT_S = 10.0
 """A call's deadline over all its attempts; longer than a leader election."""
 
 ATTEMPT_TIMEOUT_S = 1.5
-"""One attempt's deadline, after which a hung member is left for another."""
+"""Timeout of one attempt, after which the client fails over from a hung member."""
 
 RANGE_TIMEOUT_S = 5.0
 """One attempt's deadline for a range read, which may be slow."""
@@ -50,7 +50,9 @@ PAGE_BYTES = 4 << 20
 """Target page size of a scan; the key limit is estimated from the previous page."""
 
 PAGE_KEYS_SAFE = 32
-"""This many values of 1.5 MiB, the store's default limit, fit into one message."""
+"""A key count per page that fits in one message even at 1.5 MiB per value, the store's default
+limit.
+"""
 
 RETRY_INITIAL_S = 0.02
 RETRY_MAX_S = 0.5
@@ -97,7 +99,7 @@ class KeyValue:
     created: int = 0
     """The create revision."""
     fault: str = ""
-    """Why it could not be decrypted; `value` is the ciphertext then."""
+    """The decryption error, if any; `value` then holds the ciphertext."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,7 +188,10 @@ class Etcd:
         self._members = [Member(address, tls) for address in servers]
         self.member_count = len(servers)
         self.has_quorum = True
-        """While False, only transactions that were already sent are repeated; see `quorum`."""
+        """Whether the store has quorum.
+
+        If not, only in-flight transactions are retried; see `quorum`.
+        """
         self._member_index = 0
         self._rng = rng or random.Random()
 
@@ -380,7 +385,7 @@ class Etcd:
             except grpc.aio.AioRpcError as error:
                 if error.code() not in _TRANSIENT:
                     if _DISK_FULL in (error.details() or ""):
-                        self.leave(member)  # the next one may have space
+                        self.leave(member)  # fail over: the next member may have free space
                     raise translated(error) from None
                 self.leave(member)
                 wait_s = delay_s(

@@ -18,7 +18,7 @@ class Timings:
 
     def __init__(self, owner: Owner = lambda key: None) -> None:
         self.histograms: dict[tuple[str, str, str], Histogram] = {}
-        """By operation, group and resource."""
+        """Latency histograms, keyed by operation, group and resource."""
         self._owner = owner
 
     def observe(self, operation: str, key: str, seconds: float) -> None:

@@ -35,7 +35,7 @@ class Change:
     value: bytes | None
     revision: int
     fault: str = ""
-    """Why it could not be decrypted; `value` is the ciphertext then."""
+    """The decryption error, if any; `value` then holds the ciphertext."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Batch:
 
     changes: list[Change]
     revision: int
-    """Every change up to here has been delivered."""
+    """The revision up to which all changes have been delivered."""
 
 
 class EtcdWatch:
@@ -69,7 +69,7 @@ class EtcdWatch:
             progress_notify=True,
             fragment=True,
         )
-        pending: list[Change] = []  # of a revision that the next fragment may continue
+        pending: list[Change] = []  # changes of a revision that the next fragment may continue
         try:
             self._has_ordered_progress = has_ordered_progress(await self._member.version())
             self._call = self._member.watch.Watch(metadata=_REQUIRE_LEADER)

@@ -19,8 +19,10 @@ PROBE_S = 0.4
 
 TICK_S = 0.1
 TICKS = 14
-"""How long a read may take for each member: longer than an election. It is counted in ticks, which
-get longer when this process is busy, so that its own delays are not blamed on the store."""
+"""The read timeout per member, in ticks: longer than a leader election.
+
+Ticks get longer when this process is busy, so that its own delays do not count as store failures.
+"""
 
 log = get_logger("quorum")
 
@@ -42,7 +44,7 @@ async def watch_quorum(etcd: Etcd, caches: Caches) -> None:
                     log.info("reached a quorum of the store again")
                     etcd.has_quorum = True
                 with suppress(Timeout):
-                    await caches.reached(revision)  # replaces a watch of the store that is silent
+                    await caches.reached(revision)  # this also reopens a stalled etcd watch
             await asyncio.sleep(PROBE_S)
 
 

@@ -14,7 +14,7 @@ from ..core.watching.unreadable import Unreadable, read_error
 from . import paths
 
 LOGGED_MAX = 100
-"""Keys logged at once: a missing encryption key affects every Secret."""
+"""Maximum number of keys logged at once, since a missing encryption key affects every Secret."""
 
 Owner = tuple[str, str]
 

@@ -155,7 +155,8 @@ def _location(client_config: Json) -> WebhookEndpoint:
 
 @lru_cache(maxsize=CONTEXTS_MAX)
 def _context(identity: Identity, bundle: str) -> ssl.SSLContext:
-    certificates = base64.b64decode(bundle).decode("ascii", "ignore")  # there may be comments
+    # the PEM bundle may contain non-ASCII comments
+    certificates = base64.b64decode(bundle).decode("ascii", "ignore")
     try:
         return identity.context(certificates)
     except ssl.SSLError:

@@ -34,7 +34,7 @@ class ConnectionKey:
     """The host is outside the cluster and may be a DNS name."""
     server_name: str
     context: ssl.SSLContext | None
-    """None for plain HTTP."""
+    """The TLS context; None for plain HTTP."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ class Connections:
                 return await connection.send(call)
             except (Disconnected, Unavailable):
                 if connection.has_response or not connection.is_used:
-                    raise  # else it was closed while idle: retry
+                    raise  # otherwise the connection was closed while idle: retry
             finally:
                 await self._release(connection)
 

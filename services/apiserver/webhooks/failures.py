@@ -1,4 +1,4 @@
-"""Webhook connection errors in Go's wording, which is what people search for."""
+"""Webhook connection errors in Go's wording, so that users can search for them."""
 
 import os
 import socket

@@ -126,7 +126,9 @@ class _Fields:
 
 _SPACE: Final = re.compile(rb"[ \t\r\n]*")
 _STRING: Final = re.compile(rb'(?:[^"\\\x00-\x1f]+|\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})){1,256}')
-"""A part of a string: `re` keeps state for every repetition of a group."""
+"""Matches a bounded part of a JSON string, since `re` keeps state for every repetition of a
+group.
+"""
 _ESCAPED: Final = re.compile(rb"u[0-9a-fA-F]{0,4}")
 _DIGITS: Final = re.compile(rb"[0-9]*")
 _LITERALS: Final = {b"t": b"true", b"f": b"false", b"n": b"null"}

@@ -111,5 +111,5 @@ def encode(tree: Json) -> bytes | None:
 def _type_of(api_version: str, kind: str) -> Type | None:
     group, _, version = api_version.rpartition("/")
     if group == _META and version == "v1beta1":
-        version = "v1"  # the same messages
+        version = "v1"  # this version has the same protobuf messages as v1
     return scheme.load().kind(group, version, kind)

@@ -83,7 +83,7 @@ class Evictions:
             try:
                 delete_options = disruption.pinned(options, pod)
                 return await self._delete(pods, namespace, name, delete_options, dry_run=dry_run)
-            except Conflict:  # it may have become ready
+            except Conflict:  # the pod may have become ready
                 raise disruption.stale_status_error(trees.name_of(pdb)) from None
         if pdb is not None:
             await self._registry.modify(

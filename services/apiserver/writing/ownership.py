@@ -166,7 +166,7 @@ def force_needs_apply() -> Exception:
 
 
 def set_managed_fields(new: Json, managed_fields: list[Json], old: Json | None = None) -> None:
-    """Set an object's managedFields, keeping the old ones if only timestamps would change."""
+    """# a patched object includes the stored managedFields"""
     metadata = trees.ensure(new, "metadata")
     before = _entries(old) if old is not None else None
     if (

@@ -1,4 +1,4 @@
-"""DELETE of one object: the normal way, and the unsafe way for an unreadable one.
+"""Deletes one object: normal deletion, and unsafe deletion of an unreadable object.
 
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/registry/generic/registry/store.go and
 corrupt_obj_deleter.go.
@@ -85,6 +85,7 @@ class UnsafeDeletions:
         try:
             entry = self._caches.entry_of(item, versions.stored_as(served))
             await run_decision(partial(versions.json_of, entry, served))
-        except (StorageReadError, Unexplained):  # the latter: the conversion webhook failed
+        # Unexplained means that the conversion webhook failed
+        except (StorageReadError, Unexplained):
             return False
         return True

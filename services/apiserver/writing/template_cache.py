@@ -87,7 +87,7 @@ class TemplateCache:
         return Written(outcome.raw, is_new=True, warnings=list(template.warnings))
 
     def forget(self, body: RequestBody) -> None:
-        """Forget an invalid object, so that the next one like it is audited the same way."""
+        """Forget an invalid object, so that the next identical request is audited the same way."""
         if text := object_templates.without_name(body.text, trees.name_of(body.tree)):
             self._templates.forget(text)
 

@@ -31,7 +31,7 @@ from .charge import Charge
 from .namespaces import NAMESPACES, check_open, is_certainly_active
 
 RETRY_S = 34.0
-"""How long a write that loses to concurrent ones is retried. Source: requestTimeoutUpperBound."""
+"""How long a write is retried on conflicts. Source: requestTimeoutUpperBound."""
 
 SELF_CONFIGURING_GROUPS = frozenset({"admissionregistration.k8s.io"})
 """Groups that configure this server: a write returns only once the caches have it."""
@@ -85,7 +85,7 @@ class _Observed:
     namespace_entry: Entry | None = None
     """The object's namespace, if it has one."""
     is_live: bool = False
-    """Read from the store, not only from the cache."""
+    """Whether the state was read from the store, not only from the cache."""
     taken: set[str] = field(default_factory=set)
     """Allocation keys found to be held by other Services."""
 
@@ -203,7 +203,7 @@ class Transactor:
             return False
         before = state.versions()
         has_advanced = False
-        if _allocates(state.resource):  # its address or port may have been released
+        if _allocates(state.resource):  # a ClusterIP or NodePort may have been released
             before_sync = self._caches.revision
             has_advanced = await self._caches.fresh() != before_sync
         state.found = await self.live(state.resource, state.key)
@@ -247,7 +247,7 @@ class Transactor:
         return transaction
 
     def _entry(self, resource: Resource, item: KeyValue | None) -> Entry | None:
-        """Raises StorageReadError."""
+        """Convert a stored value to a cache entry. Raises StorageReadError."""
         return None if item is None else self._caches.entry_of(item, resource)
 
 

@@ -25,7 +25,7 @@ class Object(Protocol):
 
     @property
     def metadata(self) -> ObjectMeta:
-        """Name, uid, owners, version."""
+        """The object's metadata: name, UID, ownerReferences and resourceVersion."""
         ...
 
 
@@ -84,7 +84,7 @@ class Adopt:
     owner: Object
     obj: Object
     finalizer: str = ""
-    """Added to the orphan in the same write."""
+    """A finalizer to add to the orphan in the same write."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -99,7 +99,7 @@ class AesCbc:
 
 
 class Secretbox:
-    """XSalsa20 and Poly1305."""
+    """The secretbox provider: XSalsa20 encryption with Poly1305 authentication."""
 
     def __init__(self, key: bytes) -> None:
         from nacl.secret import SecretBox

@@ -68,7 +68,9 @@ class Kms:
         self._current: _Current | None = None
         self._healthy_s = float("-inf")
         self._failures: dict[Source | None, tuple[float, str]] = {}
-        """When and why a seed could not be decrypted; for None, why the plugin is unusable."""
+        """Time and reason of each seed's decryption failure; the key None holds the plugin's own
+        failure.
+        """
         self._lock = asyncio.Lock()
 
     @property

@@ -75,7 +75,7 @@ class Bounds:
     min_replicas: int
     max_replicas: int
     up: HPAScalingRules | None
-    """None if spec.behavior is unset: the legacy rules apply."""
+    """The scale-up rules; None if spec.behavior is unset, in which case the legacy rules apply."""
     down: HPAScalingRules | None
     down_window_s: float
     """The default scale-down stabilization window."""
