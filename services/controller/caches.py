@@ -189,8 +189,8 @@ def _service_keys(service: Service) -> Iterable[str]:
     return (key_for(service.metadata.namespace, service.spec.selector),)
 
 
-def _slice_keys(found: EndpointSlice) -> Iterable[str]:
-    meta: ObjectMeta = found.metadata
+def _slice_keys(endpoint_slice: EndpointSlice) -> Iterable[str]:
+    meta: ObjectMeta = endpoint_slice.metadata
     if meta.labels.get(endpointslice.MANAGED_BY) != endpointslice.MANAGER:
         return ()
     return (f"{meta.namespace}/{meta.labels.get(endpointslice.SERVICE_NAME, '')}",)

@@ -81,11 +81,11 @@ class Config:
         """Raise ValueError for out-of-range values and unknown controller names."""
         with checking("--apiserver", self.apiserver):
             targets.check(self.apiserver)
-        for chosen in self.controllers:
-            if chosen != "*" and _without_suffix(chosen.removeprefix("-")) not in ACCOUNTS:
+        for entry in self.controllers:
+            if entry != "*" and _without_suffix(entry.removeprefix("-")) not in ACCOUNTS:
                 names = ", ".join(f"{name}-controller" for name in ACCOUNTS)
                 raise ValueError(
-                    f'--controllers: "{chosen}" is not in the list of known controllers: {names}'
+                    f'--controllers: "{entry}" is not in the list of known controllers: {names}'
                 )
         if (self.cluster_signing_cert is None) != (self.cluster_signing_key is None):
             raise ValueError("--cluster-signing-cert, --cluster-signing-key: set both or neither")
@@ -119,9 +119,9 @@ class Config:
 
         Source: kube-controller-manager, IsControllerEnabled.
         """
-        for chosen in self.controllers:
-            if _without_suffix(chosen.removeprefix("-")) == controller:
-                return not chosen.startswith("-")
+        for entry in self.controllers:
+            if _without_suffix(entry.removeprefix("-")) == controller:
+                return not entry.startswith("-")
         return "*" in self.controllers
 
 

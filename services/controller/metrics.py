@@ -61,8 +61,8 @@ class ControllerMetrics:
             ),
             ("zone_health", "Percentage of nodes that are ready.", healths),
         ):
-            found = [((zone,), float(value)) for zone, value in values.items()]
-            yield labelled(f"node_collector_{name}", help, ("zone",), found)
+            samples = [((zone,), float(value)) for zone, value in values.items()]
+            yield labelled(f"node_collector_{name}", help, ("zone",), samples)
 
 
 def _zone(node: Node) -> str:

@@ -215,7 +215,7 @@ class Performer:
         if tree["metadata"]["uid"] != namespace.metadata.uid:
             return
         finalizers = tree.get("spec", {}).get("finalizers") or []
-        remaining = [found for found in finalizers if found != FINALIZER]
+        remaining = [finalizer for finalizer in finalizers if finalizer != FINALIZER]
         tree["spec"] = {**tree.get("spec", {}), "finalizers": remaining}
         await self._client.update(Namespace, tree, subresource="finalize")
         record_write(namespace, True)

@@ -196,8 +196,8 @@ class Controller(Generic[K, S]):
 
 def controllers_of(progress: Progress) -> list[Controller[Any, Any]]:
     """Return the controllers of this process, by name."""
-    found = (part for part in progress.parts() if isinstance(part, Controller))
-    return sorted(found, key=lambda each: each.name)
+    controllers = (part for part in progress.parts() if isinstance(part, Controller))
+    return sorted(controllers, key=lambda each: each.name)
 
 
 def _name(key: Hashable) -> str:

@@ -46,10 +46,10 @@ class DirectoryWatcher:
 
 
 @contextmanager
-def short_path(folder: Path) -> Iterator[str]:
+def short_path(directory: Path) -> Iterator[str]:
     """Create a directory, and yield a name for it that fits the 108 bytes of a socket's path."""
-    folder.mkdir(parents=True, exist_ok=True)
-    descriptor = os.open(folder, os.O_PATH | os.O_CLOEXEC)
+    directory.mkdir(parents=True, exist_ok=True)
+    descriptor = os.open(directory, os.O_PATH | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{descriptor}"
     finally:

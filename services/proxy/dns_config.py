@@ -51,8 +51,8 @@ class DnsConfig:
         while True:
             await self._changed.wait()
             self._changed.clear()
-            for found in self._maps.list():
-                await self._report_loops(found)
+            for config_map in self._maps.list():
+                await self._report_loops(config_map)
 
     def _apply(self, old: ConfigMap | None, new: ConfigMap | None) -> None:
         try:

@@ -47,10 +47,10 @@ class HostFirewall:
     def apply(self, desired: Sequence[Opening]) -> list[Restriction]:
         """Replace the cluster's rules; return the remaining restrictions. Raises OSError."""
         chains = filter_chains()
-        found: list[Restriction] = []
+        restrictions: list[Restriction] = []
         for backend in _backends(chains):
             try:
-                found += self._apply_iptables(backend, _iptables(backend), desired)
+                restrictions += self._apply_iptables(backend, _iptables(backend), desired)
             except OSError as error:
                 if INCOMPATIBLE.search(str(error)):
                     continue  # only nft may edit this chain; other rules in it would break iptables
@@ -58,17 +58,19 @@ class HostFirewall:
                     backend == "legacy" or any(x.is_iptables and x.denies for x in chains)
                 ):
                     cause = f"cannot open the host's iptables-{backend} rules for pods: {error}"
-                    found.append(Restriction(cause, "install iptables where the cluster runs"))
+                    restrictions.append(
+                        Restriction(cause, "install iptables where the cluster runs")
+                    )
             if backend == "nft":
                 chains = [each for each in chains if not each.is_iptables]
         for (_, table), group in groupby(chains, lambda each: (each.family, each.table)):
             if table == FIREWALLD:
-                found += self._apply_firewalld(desired)
+                restrictions += self._apply_firewalld(desired)
             elif not table.startswith(FIREWALLD):
-                found += self._apply_nftables([*group], desired)
+                restrictions += self._apply_nftables([*group], desired)
         if not any(each.table.startswith(FIREWALLD) for each in chains):
             self._set_guard(())
-        return found
+        return restrictions
 
     def remove(self) -> None:
         """Delete all our rules. Raises OSError."""

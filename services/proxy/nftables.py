@@ -59,19 +59,19 @@ class Nftables:
 
     def filter_chains(self) -> list[Chain]:
         """Return the base chains of other programs that can drop IPv4 packets. Blocks."""
-        found = []
+        base_chains = []
         for family, chain in self._dump(nft.GET_CHAIN, {}):
             table, name = _text(chain[1]), _text(chain[3])
             is_filter = family in nft.FAMILIES and _text(chain.get(7, b"")) == "filter"
             if is_filter and not table.startswith(TABLE_PREFIX):
                 hook = int.from_bytes(attributes_in(chain[4])[1])
                 rules = self._dump(nft.GET_RULE, {1: table, 2: name}, family)
-                listed = tuple(
+                chain_rules = tuple(
                     Rule(rule[3], rule.get(4, b""), rule.get(7, b"")) for _, rule in rules
                 )
                 drops = int.from_bytes(chain[5]) == nft.DROP
-                found.append(Chain(family, table, name, hook, drops, listed))
-        return sorted(found)
+                base_chains.append(Chain(family, table, name, hook, drops, chain_rules))
+        return sorted(base_chains)
 
     def mentions(self, family: int, table: str, *texts: bytes) -> list[bool]:
         """Return for each of `texts` whether a rule of a table contains it. Blocks."""

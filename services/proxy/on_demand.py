@@ -8,7 +8,7 @@ from pybernetes.client.kinds import T
 
 async def first_object(*informers: Informer[T]) -> None:
     """Return once one of the collections has an object."""
-    found = asyncio.Event()
+    appeared = asyncio.Event()
     for informer in informers:
-        informer.add_handler(lambda old, new: found.set())
-    await found.wait()
+        informer.add_handler(lambda old, new: appeared.set())
+    await appeared.wait()

@@ -104,13 +104,13 @@ class PortRules:
 
     def _installed(self, kernel: Netlink) -> set[Front]:
         protocols = {number: name for name, number in IP_PROTOCOLS.items()}
-        found = set()
+        fronts = set()
         for rule in listed(kernel):
             protocol = protocols.get(rule.get(FRA_IP_PROTO, b""))
             if protocol and number_in(rule, FRA_TABLE) == self._table:
                 port, _ = PORT_RANGE.unpack(rule[FRA_DPORT_RANGE])
-                found.add(Front(socket.inet_ntoa(rule[FRA_DST]), port, protocol))
-        return found
+                fronts.add(Front(socket.inet_ntoa(rule[FRA_DST]), port, protocol))
+        return fronts
 
     def _rule(self, front: Front) -> bytes:
         return (

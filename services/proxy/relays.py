@@ -58,9 +58,9 @@ class GatewayRelay:
             self._changed()
         if new is not None and new.metadata.labels.get(PROXY_NAME_LABEL) == CONTROLLER_NAME:
             texts = (new.spec.cluster_ip, *(each.ip for each in new.status.load_balancer.ingress))
-            found = (IPv4Address(each) for each in texts if "." in each and ":" not in each)
+            ips = (IPv4Address(each) for each in texts if "." in each and ":" not in each)
             networks = (self._networks.services, self._networks.load_balancers or ())
-            self._addresses[key_of(new)] = [x for x in found if any(x in each for each in networks)]
+            self._addresses[key_of(new)] = [x for x in ips if any(x in each for each in networks)]
             self._changed()
 
     def _slice_changed(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:

@@ -71,13 +71,13 @@ def set_peers(links: Netlink, index: int, peers: Collection[IPv4Address]) -> Non
 
 
 def _entries(links: Netlink, family: int, index: int) -> set[tuple[bytes, bytes]]:
-    found = set()
+    entries = set()
     for message in links.dump(RTM_GETNEIGH, family):
         _, link_index, state, _, _ = NDMSG.unpack_from(message)
         if link_index == index and state & NUD_PERMANENT:
             attributes = attributes_in(message[NDMSG.size :])
-            found.add((attributes[NDA_DST], attributes[NDA_LLADDR]))
-    return found
+            entries.add((attributes[NDA_DST], attributes[NDA_LLADDR]))
+    return entries
 
 
 def _entry(family: int, index: int, address: bytes, mac: bytes) -> bytes:

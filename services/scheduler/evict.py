@@ -25,12 +25,12 @@ class Evictor:
         self._recorder = recorder
         self._clock = clock
 
-    async def evict(self, preemptor: Pod, chosen: Preemption) -> list[PodInfo]:
+    async def evict(self, preemptor: Pod, preemption: Preemption) -> list[PodInfo]:
         """Delete the victims gracefully; return those whose deletion failed."""
         async with asyncio.TaskGroup() as tasks:
             evictions = [
-                (each, tasks.create_task(self._evict(preemptor, each.pod, chosen.node)))
-                for each in chosen.victims
+                (each, tasks.create_task(self._evict(preemptor, each.pod, preemption.node)))
+                for each in preemption.victims
             ]
         return [each for each, task in evictions if not task.result()]
 

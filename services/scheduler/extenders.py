@@ -110,20 +110,20 @@ class Extenders:
         return ExtenderResult(remaining, rejected)
 
     async def preempt(
-        self, pod: Pod, found: Sequence[Preemption], pods: Mapping[str, Mapping[str, PodInfo]]
+        self, pod: Pod, candidates: Sequence[Preemption], pods: Mapping[str, Mapping[str, PodInfo]]
     ) -> Sequence[Preemption]:
         """Return the preemption candidates that the extenders accept. Raises ExtenderError."""
         for each in self._interested(pod):
             verb = each.settings.preempt_verb
-            if not verb or not found:
+            if not verb or not candidates:
                 continue
-            request = core.preemption_args(each.settings, pod, found)
+            request = core.preemption_args(each.settings, pod, candidates)
 
             def parse(response: Any, extender: Extender = each.settings) -> Sequence[Preemption]:
                 return core.preemptions(extender, response, pods)
 
-            found = await self._call_or_default(each, verb, request, parse, found)
-        return found
+            candidates = await self._call_or_default(each, verb, request, parse, candidates)
+        return candidates
 
     async def bind(self, pod: Pod, node: str) -> bool:
         """Have an extender bind a pod; return whether one did. Raises ExtenderError."""
@@ -158,10 +158,10 @@ class Extenders:
             return core.parse_rejections(settings, response, nodes)
 
         request = core.extender_args(settings, pod, nodes)
-        found: dict[str, Rejection] = await self._call_or_default(
+        rejections: dict[str, Rejection] = await self._call_or_default(
             extender, settings.filter_verb, request, parse, {}
         )
-        return found
+        return rejections
 
     async def _scores(
         self, extender: _ExtenderClient, pod: Pod, nodes: Sequence[NodeInfo]
@@ -169,7 +169,7 @@ class Extenders:
         """Return an extender's scores; none if the call fails."""
         settings = extender.settings
         try:
-            found: dict[str, int] = await extender.call(
+            scores: dict[str, int] = await extender.call(
                 settings.prioritize_verb,
                 core.extender_args(settings, pod, nodes),
                 lambda response: core.scores(settings, response),
@@ -177,7 +177,7 @@ class Extenders:
         except ExtenderError as error:
             log.warning("extender returned no scores", message=error.message)
             return {}
-        return found
+        return scores
 
     async def _call_or_default(
         self,

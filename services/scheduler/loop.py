@@ -120,8 +120,8 @@ class Scheduler:
         """Return the number of pending pods in each sub-queue, including gated pods."""
         counts = self.queue.counts()
         gated = self._informers.of(Pod).by_index("gated", "")
-        found = {state.value: counts[state] for state in State if state is not State.IN_FLIGHT}
-        return found | {"gated": sum(map(self._is_responsible_for, gated))}
+        by_state = {state.value: counts[state] for state in State if state is not State.IN_FLIGHT}
+        return by_state | {"gated": sum(map(self._is_responsible_for, gated))}
 
     async def run(self) -> None:
         """Schedule pods until cancelled. A later call resumes with the same queue."""
@@ -171,14 +171,14 @@ class Scheduler:
     def _scheduling_cycle(self, pod: PodInfo, profile: Profile) -> Coroutine[Any, Any, None]:
         """Run the scheduling cycle; return the coroutine that completes it. Raises PluginError."""
         started_s = self._now_s()
-        found = decide(pod, profile, self._cluster, self._nominations, self._rng)
+        decision = decide(pod, profile, self._cluster, self._nominations, self._rng)
         self.attempts.algorithm_s.observe(self._now_s() - started_s)
-        if isinstance(found, Unschedulable):
-            return self._handle_unschedulable(pod, found, profile)
+        if isinstance(decision, Unschedulable):
+            return self._handle_unschedulable(pod, decision, profile)
         if self._extenders.filters_or_scores(pod.pod):
             self._binding.add(pod.uid)
-            return self._call_extenders(pod, dict(found.totals), profile)
-        return self._assume(pod, found.node, profile)
+            return self._call_extenders(pod, dict(decision.totals), profile)
+        return self._assume(pod, decision.node, profile)
 
     def _handle_unschedulable(
         self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile

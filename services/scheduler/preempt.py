@@ -57,37 +57,37 @@ class Preemptor:
         if not unschedulable.rejections or profile.preemption is None:
             return self._report(pod, unschedulable.message)
         self.attempts += 1
-        found = self._evaluator.candidates(pod, unschedulable, profile)
-        if not isinstance(found, Declined):
+        candidates = self._evaluator.candidates(pod, unschedulable, profile)
+        if not isinstance(candidates, Declined):
             if pod.uid in self._awaiting_extenders:
                 return self._report(pod, unschedulable.message)
-            cheapest = best(found)
+            cheapest = best(candidates)
             if cheapest.victims and self._extenders.preempts(pod.pod):
                 self._awaiting_extenders.add(pod.uid)
-                return self._call_extenders(pod, unschedulable, found, profile)
+                return self._call_extenders(pod, unschedulable, candidates, profile)
             return self._nominate(pod, unschedulable.message, cheapest)
-        if not found.keeps_nomination:
+        if not candidates.keeps_nomination:
             self._nominations.remove(pod.uid)
-        return self._report(pod, _declined_message(pod, unschedulable, found.message))
+        return self._report(pod, _declined_message(pod, unschedulable, candidates.message))
 
     async def _call_extenders(
         self,
         pod: PodInfo,
         unschedulable: Unschedulable,
-        found: Sequence[Preemption],
+        candidates: Sequence[Preemption],
         profile: Profile,
     ) -> frozenset[str]:
         """Pass the candidates to the extenders, then preempt if it is still needed and
         still helps.
         """
-        current_pods = self._evaluator.pods_of(found)
+        current_pods = self._evaluator.pods_of(candidates)
         try:
-            chosen = await self._extenders.preempt(pod.pod, found, current_pods)
+            accepted = await self._extenders.preempt(pod.pod, candidates, current_pods)
             if pod.uid not in self._awaiting_extenders or self._evaluator.is_assigned(pod):
                 return frozenset()
             valid = [
                 current
-                for each in chosen
+                for each in accepted
                 if (current := self._evaluator.revalidate(pod, each, profile))
             ]
         except (ExtenderError, PluginError) as error:
@@ -102,26 +102,26 @@ class Preemptor:
         return await self._nominate(pod, unschedulable.message, cheapest)
 
     def _nominate(
-        self, pod: PodInfo, message: str, found: Preemption
+        self, pod: PodInfo, message: str, preemption: Preemption
     ) -> Coroutine[Any, Any, frozenset[str]]:
         """Nominate a pod for the node; return the coroutine that evicts the victims."""
-        self.victims.observe(len(found.victims))
-        displaced = self._nominations.behind(pod, found.node)
+        self.victims.observe(len(preemption.victims))
+        displaced = self._nominations.behind(pod, preemption.node)
         for each in displaced:
             self._nominations.remove(each.uid)
-        self._nominations.set(pod, found.node)
-        self._evaluator.evicted.update(each.uid for each in found.victims)
-        return self._evict_victims(pod, message, found, displaced)
+        self._nominations.set(pod, preemption.node)
+        self._evaluator.evicted.update(each.uid for each in preemption.victims)
+        return self._evict_victims(pod, message, preemption, displaced)
 
     def abandon(self) -> None:
         """Forget the pending evictions: it is unknown which deletes were sent."""
         self._evaluator.evicted.clear()
 
     async def _evict_victims(
-        self, pod: PodInfo, message: str, chosen: Preemption, displaced: list[PodInfo]
+        self, pod: PodInfo, message: str, preemption: Preemption, displaced: list[PodInfo]
     ) -> frozenset[str]:
         await self._report(pod, message)
-        undeleted = await self._evictor.evict(pod.pod, chosen)
+        undeleted = await self._evictor.evict(pod.pod, preemption)
         self._evaluator.evicted.difference_update(each.uid for each in undeleted)
         await self._evictor.clear_nominations(displaced)
         return frozenset({each.uid for each in displaced} | ({pod.uid} if undeleted else set()))
@@ -155,5 +155,5 @@ class Preemptor:
 def _declined_message(pod: PodInfo, unschedulable: Unschedulable, text: str) -> str:
     """Return the message for a pod for which neither deallocation nor preemption helps."""
     has_claims = pod.device_claims and not unschedulable.is_for_all
-    claims = "still not schedulable" if has_claims else "no new claims to deallocate"
-    return f"{unschedulable.message} {claims}, preemption: {text}"
+    claims_message = "still not schedulable" if has_claims else "no new claims to deallocate"
+    return f"{unschedulable.message} {claims_message}, preemption: {text}"

@@ -26,15 +26,17 @@ def profiles_of(config: Config, settings: Settings, cluster: Cluster) -> tuple[P
         for resource in extender.managed_resources
         if resource.ignored_by_scheduler
     )
-    found = []
+    profiles = []
     for index, each in enumerate(settings.profiles):
         name = each.scheduler_name or config.scheduler_name
-        named = msgspec.structs.replace(each, scheduler_name=name)
+        named_settings = msgspec.structs.replace(each, scheduler_name=name)
         try:
-            found.append(profile_of(cluster, named, dict(_out_of_tree(named)), ignored))
+            profiles.append(
+                profile_of(cluster, named_settings, dict(_out_of_tree(named_settings)), ignored)
+            )
         except ValueError as error:
             raise ConfigError(f"--config {config.config}: profiles[{index}].{error}") from error
-    return tuple(found)
+    return tuple(profiles)
 
 
 def _out_of_tree(settings: ProfileSettings) -> Iterator[tuple[str, OutOfTreePlugin]]:

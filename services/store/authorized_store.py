@@ -127,11 +127,11 @@ class AuthorizedStore(Store):
 
     async def leases(self) -> tuple[Lease, ...]:
         """Return all leases, if the caller may read every key attached to them."""
-        found = await self._store.leases()
+        leases = await self._store.leases()
         caller = self.caller()
-        for lease in found:
+        for lease in leases:
             caller.check_lease(lease.id)
-        return found
+        return leases
 
     def check(self, command: Plain) -> None:
         """Raise unless this member's local auth state permits the command."""

@@ -108,9 +108,9 @@ class Candidates:
         except asyncio.CancelledError:
             self._schedule_delete(_created(key, before, CompareResult.GREATER))
             raise
-        own, first = result.responses
+        own_response, first = result.responses
         assert isinstance(first, RangeResult)
-        record = own.kvs[0] if isinstance(own, RangeResult) else None
+        record = own_response.kvs[0] if isinstance(own_response, RangeResult) else None
         created = record.create_revision if record else revision
         return Candidate(
             name,
@@ -136,19 +136,19 @@ class Candidates:
     async def _wait_until_first(self, candidate: Candidate) -> int | None:
         older = _newest_before(candidate)
         while True:
-            found, revision = await self._store.range(older, is_serializable=False)
-            if not found.kvs:
+            page, revision = await self._store.range(older, is_serializable=False)
+            if not page.kvs:
                 break
-            async with watch(self._hub, found.kvs[0].key, revision + 1) as next_response:
+            async with watch(self._hub, page.kvs[0].key, revision + 1) as next_response:
                 await _wait_for_delete(next_response)
-        found, revision = await self._store.range(Range(candidate.key), is_serializable=False)
-        exists = found.kvs and found.kvs[0].create_revision == candidate.created
+        page, revision = await self._store.range(Range(candidate.key), is_serializable=False)
+        exists = page.kvs and page.kvs[0].create_revision == candidate.created
         return revision if exists else None
 
     async def first(self, name: bytes) -> tuple[KeyValue | None, int]:
         """Return the current holder's key-value and the store's revision."""
-        found, revision = await self._store.range(_first(name), is_serializable=False)
-        return (found.kvs[0] if found.kvs else None), revision
+        page, revision = await self._store.range(_first(name), is_serializable=False)
+        return (page.kvs[0] if page.kvs else None), revision
 
     async def change(self, key: bytes, created: int, value: bytes, lease: int) -> int | None:
         """Update a candidate's value; return None if the candidate no longer exists."""

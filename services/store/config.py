@@ -115,14 +115,14 @@ class Config:
 
 def members(initial_cluster: Iterable[str]) -> dict[str, str]:
     """Return every member's peer address, by name, in order of the names."""
-    found: dict[str, str] = {}
+    addresses: dict[str, str] = {}
     for text in initial_cluster:
         name, separator, address = text.partition("=")
         address = address.removeprefix("http://").removeprefix("https://")
-        if not separator or not name or ":" not in address or name in found:
+        if not separator or not name or ":" not in address or name in addresses:
             raise ValueError(
                 f"--initial-cluster: Invalid value: {text!r}: must be name=host:port, with unique"
                 " names"
             )
-        found[name] = address
-    return dict(sorted(found.items()))
+        addresses[name] = address
+    return dict(sorted(addresses.items()))

@@ -58,13 +58,13 @@ def read_owner(disk: Disk, path: Path, name: str) -> Owner | None:
         return None
     disk.sync_directory(path)  # a killed process may not have synced it
     try:
-        found = msgspec.json.decode(disk.read(file))
-        if isinstance(found, dict) and found.get("format") != FORMAT:
+        document = msgspec.json.decode(disk.read(file))
+        if isinstance(document, dict) and document.get("format") != FORMAT:
             raise WrongDirectory(
-                f"{file}: written in format {found.get('format')}; this version of the store reads"
+                f"{file}: written in format {document.get('format')}; this version of the store reads"
                 f" {FORMAT}"
             )
-        owner = msgspec.convert(found, Owner)
+        owner = msgspec.convert(document, Owner)
     except (msgspec.DecodeError, msgspec.ValidationError) as error:
         raise WrongDirectory(f"{file} cannot be read: {error}") from None
     if owner.name != name:

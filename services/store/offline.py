@@ -51,10 +51,10 @@ def replay(directory: Path, name: str) -> Replayed:
                 shutil.copytree(directory / each, copy / each)
         written_s = max((file.stat().st_mtime for file in copy.glob("*/*")), default=0.0)
         try:
-            found = SnapshotFiles(disk, copy / SNAPSHOTS).load()
-            if found is None:
+            loaded = SnapshotFiles(disk, copy / SNAPSHOTS).load()
+            if loaded is None:
                 raise WrongDirectory(f"{directory}: this member has not received any data yet")
-            head, state = found
+            head, state = loaded
             first_index = min(head.index, FIRST_INDEX)
             with closing(Journal(disk, copy / WAL, first_index=first_index)) as journal:
                 journal.align_with_snapshot(head.index, head.term)

@@ -69,9 +69,9 @@ class Reserve(Space):
 
     def has_room(self, size: int) -> bool:
         """Return whether `size` bytes fit without the reserve."""
-        found = os.fstatvfs(self._fd)
-        blocks = found.f_bfree if os.geteuid() == 0 else found.f_bavail
-        return not found.f_blocks or blocks * found.f_frsize >= size + MARGIN_BYTES
+        fs_stat = os.fstatvfs(self._fd)
+        blocks = fs_stat.f_bfree if os.geteuid() == 0 else fs_stat.f_bavail
+        return not fs_stat.f_blocks or blocks * fs_stat.f_frsize >= size + MARGIN_BYTES
 
     def admits(self, size: int) -> bool:
         """Return whether the log can accept `size` bytes, using the reserve if needed."""
@@ -92,12 +92,12 @@ class Reserve(Space):
         `on_full` is called when the disk fills up, and from time to time while nothing fits.
         """
         was_full = False
-        for turn in count():
+        for iteration in count():
             self._refill()
             if self.is_full and not was_full:
                 log.error("the disk is full: writes are refused until there is space")
                 on_full()
-            elif turn % REMIND_CHECKS == 0 and not self.admits(1):
+            elif iteration % REMIND_CHECKS == 0 and not self.admits(1):
                 on_full()
             elif was_full and not self.is_full:
                 log.info("the disk has space again")

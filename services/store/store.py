@@ -85,8 +85,8 @@ class Store:
 
         Raises a StoreError if the command is rejected.
         """
-        plain = command.command if isinstance(command, As) else command
-        if not self.node.engine.is_voter and not isinstance(plain, MemberPublish):
+        inner = command.command if isinstance(command, As) else command
+        if not self.node.engine.is_voter and not isinstance(inner, MemberPublish):
             self.reject_if_learner()
         encoded = encode(command)
         size = len(encoded)
@@ -98,7 +98,7 @@ class Store:
             self._proposed_bytes + size
         ):
             raise DiskFull
-        is_change = isinstance(plain, MembershipChange)
+        is_change = isinstance(inner, MembershipChange)
         self._proposed_bytes += size
         try:
             applied = await self.node.propose(encoded, leader_only=leader_only, is_change=is_change)
@@ -195,5 +195,5 @@ class Store:
 
 def _decode_plain(command: bytes) -> Command:
     """Decode a command and strip its `As` wrapper."""
-    plain = decode(command)
-    return plain.command if isinstance(plain, As) else plain
+    decoded = decode(command)
+    return decoded.command if isinstance(decoded, As) else decoded

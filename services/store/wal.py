@@ -231,11 +231,11 @@ def _has_unwritten_sector(data: bytes, at: int, until: int) -> bool:
 def _check_start(record: Record, path: Path, number: int) -> None:
     if record.kind is not Kind.SEGMENT:
         raise _corrupt(path, 0, "invalid segment header")
-    format, found = map(int, record.payload.split())
+    format, header_number = map(int, record.payload.split())
     if format != FORMAT:
         raise CorruptLog(f"{path}: log format {format}: this version of the store reads {FORMAT}")
-    if found != number:
-        raise _corrupt(path, 0, f"the file name does not match segment {found}")
+    if header_number != number:
+        raise _corrupt(path, 0, f"the file name does not match segment {header_number}")
 
 
 def _corrupt(path: Path, at: int, problem: str) -> CorruptLog:

@@ -318,10 +318,10 @@ class Bench:
             ("LIST limit=500", f"{PODS_PATH}?limit=500", ""),
             ("Table limit=500", f"{PODS_PATH}?limit=500", AS_TABLE),
         ):
-            for turn in range(2):
+            for round_index in range(2):
                 raw = request("GET", path, headers=headers)
-                times = 1 if turn == 0 else 5
-                label = f"{name} {'first' if turn == 0 else 'again'}"
+                times = 1 if round_index == 0 else 5
+                label = f"{name} {'first' if round_index == 0 else 'again'}"
                 await self.load(label, 1, lambda _, raw=raw, n=times: iter([raw] * n))  # type: ignore[misc]
 
     async def watch(self, namespace: str, events: int = EVENTS) -> Result:

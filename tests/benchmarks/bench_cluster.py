@@ -103,15 +103,15 @@ def child(status: dict[str, Any], name: str) -> dict[str, Any]:
 
 async def settle_s(cluster: LocalCluster) -> list[float]:
     """Return the durations of repeated `settle` calls on an idle cluster."""
-    found = []
+    durations_s = []
     async with cluster.components() as components:
         await components.settle()
         for _ in range(SETTLES):
             started_s = time.perf_counter()
             await components.settle()
-            found.append(time.perf_counter() - started_s)
+            durations_s.append(time.perf_counter() - started_s)
             await asyncio.sleep(SETTLE_PAUSE_S)
-    return found
+    return durations_s
 
 
 def start_latency_s(cluster: LocalCluster, name: str) -> float:

@@ -74,8 +74,8 @@ def job(name: str, **spec: Any) -> Json:
     return {"metadata": {"name": name}, "spec": {"template": pods, **spec}}
 
 
-def is_complete(found: Job) -> bool:
-    return found.status.completion_time is not None
+def is_complete(job: Job) -> bool:
+    return job.status.completion_time is not None
 
 
 async def run_job(env: BenchEnv, start: Start) -> tuple[float, float]:
@@ -115,8 +115,8 @@ async def run_statefulset(env: BenchEnv, start: Start) -> tuple[float, float]:
             return elapsed_s, cpu_s(pid) - before_s
 
 
-def has_ready(found: StatefulSet, count: int) -> bool:
-    return found.status.ready_replicas == count
+def has_ready(stateful_set: StatefulSet, count: int) -> bool:
+    return stateful_set.status.ready_replicas == count
 
 
 def cronjob(name: str, **spec: Any) -> Json:
@@ -181,14 +181,14 @@ SCENARIOS: dict[str, tuple[str, Callable[[BenchEnv, Start], Coroutine[Any, Any, 
 async def compare(scratch: Path, name: str, controllers: Mapping[str, Start], turns: int) -> None:
     """Run a scenario with each controller manager in turn; print the medians and their ratio."""
     title, run = SCENARIOS[name]
-    found: dict[str, list[tuple[float, float]]] = {label: [] for label in controllers}
-    for turn in range(turns):
+    results: dict[str, list[tuple[float, float]]] = {label: [] for label in controllers}
+    for round_index in range(turns):
         for label, start in controllers.items():
-            async with bench_env(scratch / f"{name}-{label}-{turn}") as env:
-                found[label].append(await run(env, start))
+            async with bench_env(scratch / f"{name}-{label}-{round_index}") as env:
+                results[label].append(await run(env, start))
     medians = {
         label: [statistics.median(each) for each in zip(*figures, strict=True)]
-        for label, figures in found.items()
+        for label, figures in results.items()
     }
     unit = "MiB" if name == "idle" else "s"
     summary = ", ".join(
@@ -232,9 +232,9 @@ async def change(scratch: Path, kind_name: str) -> None:
             with running(env, pybernetes_controller_with_many_workers, "*") as (pid, port):
                 await settled(env, port)
                 costs_us = []
-                for turn in range(1 + CHANGE_TURNS):
+                for round_index in range(1 + CHANGE_TURNS):
                     before_s = cpu_s(pid)
-                    await change_some(env, kind, f"turn {turn}")
+                    await change_some(env, kind, f"turn {round_index}")
                     await settled(env, port)
                     costs_us.append((cpu_s(pid) - before_s) / CHANGES * 1e6)
                 cost_us = statistics.median(costs_us[1:])  # the first turn is a warm-up

@@ -87,9 +87,9 @@ class Bench:
             "custom": (path, resource("Benche", "", **spec)),
         }
         costs: dict[str, dict[str, float]] = {"create": {}, "get": {}, "list": {}}
-        for turn in range(ROUNDS):
+        for round_index in range(ROUNDS):
             for kind, (collection, body) in kinds.items():
-                for action, cost in (await self._turn(collection, body, turn)).items():
+                for action, cost in (await self._turn(collection, body, round_index)).items():
                     costs[action][kind] = min(cost, costs[action].get(kind, cost))
         for action, cost in costs.items():
             ratio = cost["ConfigMap"] / cost["custom"]
@@ -98,19 +98,19 @@ class Bench:
                 f"custom {cost['custom']:>8.0f} us  ratio {ratio:.2f}"
             )
 
-    async def _turn(self, path: str, body: Any, turn: int) -> dict[str, float]:
+    async def _turn(self, path: str, body: Any, round_index: int) -> dict[str, float]:
         def create(number: int) -> Iterator[bytes]:
             for count in range(number, OBJECTS, CLIENTS):
-                metadata = {"name": f"t{turn}-{count}"}
+                metadata = {"name": f"t{round_index}-{count}"}
                 yield request("POST", path, orjson.dumps({**body, "metadata": metadata}))
 
-        read = request("GET", f"{path}/t{turn}-7")
+        read = request("GET", f"{path}/t{round_index}-7")
         # the selector bypasses cached responses
-        listed = request("GET", f"{path}?labelSelector=!a")
+        list_request = request("GET", f"{path}?labelSelector=!a")
         return {
             "create": await self.load(CLIENTS, create),
             "get": await self.load(CLIENTS, lambda _: iter([read] * OBJECTS)),
-            "list": await self.load(1, lambda _: iter([listed] * LISTS)),
+            "list": await self.load(1, lambda _: iter([list_request] * LISTS)),
         }
 
     async def definitions(self) -> None:
@@ -160,10 +160,10 @@ class Bench:
             time.sleep(0.01)
 
     def _kinds(self) -> list[Any]:
-        _, found = self.server.request("GET", "/apis", headers={"Accept": AGGREGATED})
+        _, discovery = self.server.request("GET", "/apis", headers={"Accept": AGGREGATED})
         return [
             each
-            for group in found["items"]
+            for group in discovery["items"]
             if group["metadata"]["name"].startswith("group")
             for version in group["versions"]
             for each in version["resources"]

@@ -59,10 +59,10 @@ def http1(url: str, headers: tuple[str, ...], client: Pod, address: str, seconds
 def http2(client: Pod, address: str, seconds: int) -> int:
     flags = ("-c4", "-m8", f"-D{seconds}", f"--connect-to={address}:443")
     output = run(*client.command("h2load", *flags, f"https://{HOSTS[0]}/api/ok"))
-    found = re.search(r"(\d+) succeeded, 0 failed", output)
-    assert found, output
+    match = re.search(r"(\d+) succeeded, 0 failed", output)
+    assert match, output
     assert "Application protocol: h2" in output, output
-    return int(found[1])
+    return int(match[1])
 
 
 ROWS = {
@@ -151,9 +151,13 @@ def rollouts(running: Lab, client: Pod, address: str, method: str, pre_stop_s: i
     spec = {"replicas": REPLICAS, "selector": {"matchLabels": labels}, "template": template}
 
     def is_rolled_out() -> bool:
-        found = running.request("GET", f"{deployments}/rolling")
-        counts = [found["status"].get(x) for x in ("replicas", "updatedReplicas", "readyReplicas")]
-        is_current = found["status"].get("observedGeneration") == found["metadata"]["generation"]
+        deployment = running.request("GET", f"{deployments}/rolling")
+        counts = [
+            deployment["status"].get(x) for x in ("replicas", "updatedReplicas", "readyReplicas")
+        ]
+        is_current = (
+            deployment["status"].get("observedGeneration") == deployment["metadata"]["generation"]
+        )
         time.sleep(0.1)
         return is_current and counts == [REPLICAS] * 3
 
@@ -194,7 +198,7 @@ def main() -> None:
     if os.geteuid() != 0 or not all(map(shutil.which, PROGRAMS)):
         print(f"skipped: bench_ingress.py needs root and {', '.join(PROGRAMS)}", file=sys.stderr)
         return
-    chosen = arguments.rows or names
+    selected = arguments.rows or names
     print(time.strftime("%Y-%m-%d"), platform.release(), interpreter.machine())
     with lab() as running:
         client, backend = running.pod("client"), running.pod("backend")
@@ -208,13 +212,13 @@ def main() -> None:
         }
         for _, address in servers.values():
             until(partial(is_routed, client, address))
-        for title, load in (ROWS[name] for name in chosen if name in ROWS):
+        for title, load in (ROWS[name] for name in selected if name in ROWS):
             rounds = {
                 name: partial(measure, pid, partial(load, client, address, arguments.seconds))
                 for name, (pid, address) in servers.items()
             }
             compare(f"Ingress: {title}", rounds, arguments.rounds)
-        if "rollout" in chosen:
+        if "rollout" in selected:
             for method, pre_stop_s in (("GET", 0), ("POST", 0), ("POST", 1)):
                 rollouts(running, client, servers["pybernetes"][1], method, pre_stop_s)
 

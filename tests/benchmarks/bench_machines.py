@@ -146,9 +146,9 @@ def gbit_per_s(client: End, server: End) -> float:
     serving = server.machine.start(*server.enter, "iperf3", "--server", "--one-off")
     until(lambda: server.machine.run(*server.enter, "ss", "-Hltn", "sport = 5201"))
     command = ("iperf3", "--json", f"--time={IPERF_S}", f"--client={server.address}")
-    found = json.loads(client.machine.run(*client.enter, *command))
+    output = json.loads(client.machine.run(*client.enter, *command))
     serving.wait(WAIT_S)
-    return found["end"]["sum_received"]["bits_per_second"] / 1e9
+    return output["end"]["sum_received"]["bits_per_second"] / 1e9
 
 
 def pod_on(machine: Machine, through: Machine) -> End:
@@ -165,24 +165,24 @@ def pod_on(machine: Machine, through: Machine) -> End:
     return End(machine, ("nsenter", f"-t{pid}", "-n"), address)
 
 
-def by_hand(machine: Machine, peer: Machine, own: int, other: int) -> tuple[End, End]:
+def by_hand(machine: Machine, peer: Machine, own_index: int, other: int) -> tuple[End, End]:
     """Return a machine's end of a VXLAN link, and a namespace behind a bridge that uses it."""
     script = f"""
         echo 1 > /proc/sys/net/ipv4/ip_forward
         ip link add vx up type vxlan id 1 dstport 4789 remote {peer.address} dev lan
-        ip address add 10.1.0.{own}/24 dev vx
+        ip address add 10.1.0.{own_index}/24 dev vx
         ip route add 10.2.{other}.0/24 via 10.1.0.{other}
         ip link add pods up type bridge
-        ip address add 10.2.{own}.1/24 dev pods
+        ip address add 10.2.{own_index}.1/24 dev pods
         ip netns add pod
         ip link add pod0 mtu 1450 master pods up type veth peer eth0 mtu 1450 netns pod
         ip -n pod link set eth0 up
-        ip -n pod address add 10.2.{own}.2/24 dev eth0
-        ip -n pod route add default via 10.2.{own}.1
+        ip -n pod address add 10.2.{own_index}.2/24 dev eth0
+        ip -n pod route add default via 10.2.{own_index}.1
     """
     machine.run("sh", "-ec", script)
-    behind = End(machine, ("nsenter", "--net=/run/netns/pod"), f"10.2.{own}.2")
-    return End(machine, (), f"10.1.0.{own}"), behind
+    behind = End(machine, ("nsenter", "--net=/run/netns/pod"), f"10.2.{own_index}.2")
+    return End(machine, (), f"10.1.0.{own_index}"), behind
 
 
 def vxlan(cluster: HaCluster) -> None:
@@ -196,10 +196,12 @@ def vxlan(cluster: HaCluster) -> None:
     for _ in range(IPERF_ROUNDS):
         for name, ends in paths.items():
             rates[name].append(gbit_per_s(*ends))
-    for name, found in rates.items():
-        ratio = statistics.median(x / y for x, y in zip(rates["between pods"], found, strict=True))
+    for name, samples in rates.items():
+        ratio = statistics.median(
+            x / y for x, y in zip(rates["between pods"], samples, strict=True)
+        )
         compared = "" if name == "between pods" else f"; pods reach {ratio:.2f} of it"
-        report(name, f"{statistics.median(found):.1f} Gbit/s{compared}")
+        report(name, f"{statistics.median(samples):.1f} Gbit/s{compared}")
 
 
 # A rolling upgrade.
@@ -324,7 +326,7 @@ async def kill_under_load(cluster: HaCluster, leader: Machine) -> Failover:
 
 def failover(kills: int) -> None:
     print(f"The store leader's machine loses power under load, {kills} times")
-    found: dict[str, list[Failover]] = {store: [] for store in STORES}
+    failovers: dict[str, list[Failover]] = {store: [] for store in STORES}
     with ExitStack() as stack:
         by_store = {
             store: HaCluster(stack.enter_context(new_lab()), store=store) for store in STORES
@@ -334,9 +336,9 @@ def failover(kills: int) -> None:
                 leader = cluster.store_leader()
                 assert leader is not None, f"{store}: no member leads"
                 with cluster.lab.router.network():
-                    found[store].append(asyncio.run(kill_under_load(cluster, leader)))
+                    failovers[store].append(asyncio.run(kill_under_load(cluster, leader)))
                 cluster.start(leader)
-    for store, group in found.items():
+    for store, group in failovers.items():
         report(f"{store}: pause of writes", spread([each.pause_s for each in group], "s"))
         report(f"{store}: slowest write", spread([each.slowest_s for each in group], "s"))
         report(f"{store}: failed writes", f"{sum(each.failed for each in group)} in all")
@@ -353,10 +355,10 @@ def main() -> None:
         sys.exit(f"This benchmark needs more: {remedy(missing)}")
     if "join" in arguments.only:
         joining()
-    if chosen := [part for name, part in on_one_cluster.items() if name in arguments.only]:
+    if selected := [part for name, part in on_one_cluster.items() if name in arguments.only]:
         with new_lab() as lab:
             cluster = HaCluster(lab, size=4)
-            for part in chosen:
+            for part in selected:
                 part(cluster)
     if "failover" in arguments.only:
         failover(arguments.kills)

@@ -38,7 +38,7 @@ async def measure(cluster: LocalCluster) -> None:
     name = f"{cluster.runtime} runtime"
     async with pods_of(cluster) as pods:
         starts = [await start_s(pods) for _ in range(ONE_BY_ONE)]
-        p50, longest = (round(found(starts) * 1e3) for found in (statistics.median, max))
+        p50, longest = (round(statistic(starts) * 1e3) for statistic in (statistics.median, max))
         print(f"{name}: pod created to ready, one at a time: p50 {p50} ms, max {longest} ms")
         started_s = time.perf_counter()
         await asyncio.gather(*(start_s(pods) for _ in range(FULL - ONE_BY_ONE)))

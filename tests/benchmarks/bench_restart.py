@@ -70,8 +70,8 @@ async def copy(port: int, copies: dict[str, int]) -> int:
     async with dial(f"127.0.0.1:{port}", None) as channel:
         kv = KVStub(channel)
         for prefix, count in copies.items():
-            found = await kv.Range(pb.RangeRequest(key=f"{prefix}{TEMPLATE}".encode()))
-            value = found.kvs[0].value
+            response = await kv.Range(pb.RangeRequest(key=f"{prefix}{TEMPLATE}".encode()))
+            value = response.kvs[0].value
             size += count * len(value)
             names = (b"object-%08d" % number for number in range(count - 1))  # of equal length
 

@@ -123,17 +123,17 @@ def main() -> int:
             fields = {"requests": SMALL} | spec(app)
             info = PodInfo.of(pod(f"{name}-{number}", labels={"app": app}, **fields))
             before = time.process_time()
-            found = decide(info, profile, cluster, nominations, rng)
-            if isinstance(found, Assigned):
-                cluster.assume(info, found.node)
+            decision = decide(info, profile, cluster, nominations, rng)
+            if isinstance(decision, Assigned):
+                cluster.assume(info, decision.node)
             else:
-                assert found.message
-                chosen = preempting.choose(info, found, profile)
+                assert decision.message
+                preemption = preempting.choose(info, decision, profile)
             spent_s.append(time.process_time() - before)
-            if isinstance(found, Unschedulable) and isinstance(chosen, Preemption):
-                for victim in chosen.victims:
+            if isinstance(decision, Unschedulable) and isinstance(preemption, Preemption):
+                for victim in preemption.victims:
                     cluster.remove_pod(victim.uid)
-                cluster.assume(info, chosen.node)
+                cluster.assume(info, preemption.node)
         worst = max(worst, report(name, spent_s))
     return int(worst > P99_MAX_MS)
 

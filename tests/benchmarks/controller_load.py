@@ -42,9 +42,9 @@ class BenchEnv:
     async def events(self, kind: type[T]) -> AsyncIterator[AsyncIterator[Event[T]]]:
         """Watch all objects of a kind, starting now."""
         since = (await self.client.list(kind, NAMESPACE)).resource_version
-        found = self.client.watch(kind, NAMESPACE, resource_version=since)
-        async with aclosing(found):
-            yield found
+        stream = self.client.watch(kind, NAMESPACE, resource_version=since)
+        async with aclosing(stream):
+            yield stream
 
 
 @asynccontextmanager

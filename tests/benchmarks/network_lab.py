@@ -66,9 +66,9 @@ class Lab:
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         self._api.request(method, path, body and json.dumps(body), {"Content-Type": kind})
         response = self._api.getresponse()
-        found = json.loads(response.read())
-        assert response.status < 300, found
-        return found
+        document = json.loads(response.read())
+        assert response.status < 300, document
+        return document
 
     def pod(self, name: str) -> Pod:
         """Start a pod with the label `app: NAME`."""
@@ -139,10 +139,10 @@ def cpu_s(pid: int) -> float:
 def wrk(client: Pod, url: str, seconds: int, *flags: str) -> int:
     """Return the number of HTTP requests that wrk completed. All must succeed."""
     output = run(*client.command("wrk", "-t1", "-c32", f"-d{seconds}s", *flags, url))
-    found = re.search(r"(\d+) requests in", output)
-    assert found, output
+    match = re.search(r"(\d+) requests in", output)
+    assert match, output
     assert not re.search("Non-2xx|Socket errors", output), output
-    return int(found[1])
+    return int(match[1])
 
 
 def measure(pid: int, load: Callable[[], float]) -> Sample:
@@ -159,8 +159,8 @@ def compare(title: str, servers: Mapping[str, Callable[[], Sample]], rounds: int
         for name in list(servers)[:: -1 if number % 2 else 1]:
             samples[name].append(servers[name]())
     print(title)
-    for name, found in samples.items():
-        per_s, each_s = map(statistics.median, zip(*found, strict=True))
+    for name, measurements in samples.items():
+        per_s, each_s = map(statistics.median, zip(*measurements, strict=True))
         print(f"  {name:12}{per_s:12,.0f} /s{each_s * 1e6:10.1f} us of CPU each")
     if len(samples) == 2:
         pairs = list(zip(*samples.values(), strict=True))

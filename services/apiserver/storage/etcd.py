@@ -227,8 +227,8 @@ class Etcd:
         """Return a key's current value, with a linearizable read."""
         request = pb.RangeRequest(key=key.encode())
         reply = await self._call(lambda member: member.kv.Range, request, ("get", key))
-        found = await self._key_values(reply.kvs)
-        return found[0] if found else None
+        records = await self._key_values(reply.kvs)
+        return records[0] if records else None
 
     async def range(self, start: str, end: str, *, limit: int = 0, revision: int = 0) -> Page:
         """Return the keys with start <= key < end, as of a revision (0: the newest).
@@ -300,8 +300,8 @@ class Etcd:
             return Committed(int(reply.header.revision))
         current: dict[str, KeyValue | None] = {}
         for key, response in zip(transaction.guards, reply.responses, strict=True):
-            found = await self._key_values(response.response_range.kvs)
-            current[key] = found[0] if found else None
+            records = await self._key_values(response.response_range.kvs)
+            current[key] = records[0] if records else None
         if tried_before and (revision := _own_commit_revision(transaction, current)):
             return Committed(revision)
         return Refused(current, is_doubtful=tried_before)
@@ -310,10 +310,10 @@ class Etcd:
         """Return whether an unchanged object must be rewritten with the current encryption key."""
         return self.vault is not None and await self.vault.is_stale(key)
 
-    async def _key_values(self, found: Sequence[Any]) -> list[KeyValue]:
+    async def _key_values(self, kvs: Sequence[Any]) -> list[KeyValue]:
         if self.vault is None:
-            return [_key_value(kv, kv.value) for kv in found]
-        return [_key_value(kv, *await self.vault.open(key_text(kv.key), kv.value)) for kv in found]
+            return [_key_value(kv, kv.value) for kv in kvs]
+        return [_key_value(kv, *await self.vault.open(key_text(kv.key), kv.value)) for kv in kvs]
 
     async def grant(self, ttl_s: int) -> int:
         """Grant a lease with a TTL. A retry after a lost response grants a second one."""
@@ -350,8 +350,8 @@ class Etcd:
         async def alarm(request: pb.AlarmRequest) -> Any:
             return await self._call(lambda member: member.maintenance.Alarm, request, ("alarm", ""))
 
-        listed = await alarm(pb.AlarmRequest(action=pb.AlarmRequest.GET))
-        members = [each.memberID for each in listed.alarms if each.alarm == pb.NOSPACE]
+        response = await alarm(pb.AlarmRequest(action=pb.AlarmRequest.GET))
+        members = [each.memberID for each in response.alarms if each.alarm == pb.NOSPACE]
         for id in members:
             await alarm(
                 pb.AlarmRequest(action=pb.AlarmRequest.DEACTIVATE, memberID=id, alarm=pb.NOSPACE)
@@ -464,11 +464,11 @@ def _own_commit_revision(transaction: Transaction, current: Mapping[str, KeyValu
     """
     revision = 0
     for key, value in transaction.puts.items():
-        found = current.get(key)
+        record = current.get(key)
         if key in transaction.guards:
-            if found is None or found.value != value:
+            if record is None or record.value != value:
                 return 0
-            revision = found.revision
+            revision = record.revision
     if not transaction.puts:
         deleted = [key for key in transaction.deletes if key in transaction.guards]
         if deleted and all(current[key] is None for key in deleted):

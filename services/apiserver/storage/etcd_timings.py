@@ -25,10 +25,10 @@ class Timings:
         """Record one request; `key` is "" if it has none."""
         group, plural = (self._owner(key) if key else None) or ("", "")
         labels = (operation, group, plural)
-        found = self.histograms.get(labels)
-        if found is None:
-            found = self.histograms[labels] = Histogram(DURATIONS_S)
-        found.observe(seconds)
+        histogram = self.histograms.get(labels)
+        if histogram is None:
+            histogram = self.histograms[labels] = Histogram(DURATIONS_S)
+        histogram.observe(seconds)
 
 
 def operation_of(guards: Mapping[str, int], puts: Mapping[str, bytes]) -> tuple[str, str]:

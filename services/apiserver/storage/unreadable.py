@@ -31,8 +31,8 @@ class UnreadableObjects:
         self._unreported: dict[str, tuple[Owner, Unreadable]] = {}
 
     def __iter__(self) -> Iterator[Unreadable]:
-        for found in self._found.values():
-            yield from found.values()
+        for entry in self._found.values():
+            yield from entry.values()
 
     def of(self, resource: Resource) -> Mapping[str, Unreadable]:
         """Return a resource's unreadable objects by key."""
@@ -40,17 +40,17 @@ class UnreadableObjects:
 
     def counts(self) -> Mapping[Owner, int]:
         """Return the number of unreadable objects of each resource that ever had one."""
-        return {owner: len(found) for owner, found in self._found.items()}
+        return {owner: len(entries) for owner, entries in self._found.items()}
 
-    def add(self, owner: Owner, found: Unreadable) -> None:
+    def add(self, owner: Owner, entry: Unreadable) -> None:
         """Record that a key is unreadable; `report` logs it."""
-        self._found.setdefault(owner, {})[found.key] = found
-        self._unreported[found.key] = (owner, found)
+        self._found.setdefault(owner, {})[entry.key] = entry
+        self._unreported[entry.key] = (owner, entry)
 
     def discard(self, owner: Owner, key: str) -> bool:
         """Forget a key; return whether it was unreadable."""
-        found = self._found.get(owner)
-        if not found or found.pop(key, None) is None:
+        entries = self._found.get(owner)
+        if not entries or entries.pop(key, None) is None:
             return False
         self._unreported.pop(key, None)
         return True
@@ -64,10 +64,10 @@ class UnreadableObjects:
         """Log and count the keys that were added and are still unreadable."""
         if not self._unreported:
             return
-        for number, (owner, found) in enumerate(self._unreported.values()):
+        for number, (owner, entry) in enumerate(self._unreported.values()):
             self.errors[owner] += 1
             if number < LOGGED_MAX:
-                log.error("unreadable object", key=found.key, why=found.why)
+                log.error("unreadable object", key=entry.key, why=entry.why)
         if len(self._unreported) > LOGGED_MAX:
             log.error("more unreadable objects", count=len(self._unreported) - LOGGED_MAX)
         self._unreported.clear()
@@ -84,13 +84,13 @@ class UnreadableObjects:
             return
         if name and (namespace or not resource.namespaced):
             only = by_key.get(paths.key(resource, namespace, name))
-            found = [] if only is None else [only]
+            entries = [] if only is None else [only]
         else:
             prefix, suffix = paths.collection(resource, namespace), f"/{name}" if name else ""
-            found = [
+            entries = [
                 each
                 for key, each in by_key.items()
                 if key.startswith(prefix) and key.endswith(suffix)
             ]
-        if found:
-            raise read_error(resource.group, resource.plural, found)
+        if entries:
+            raise read_error(resource.group, resource.plural, entries)

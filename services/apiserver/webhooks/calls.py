@@ -129,10 +129,10 @@ class Calls:
 
     def _service(self, location: WebhookEndpoint) -> Json:
         key = paths.key(SERVICES, location.namespace, location.service)
-        found = self._cache_of(SERVICES).get(key)
-        if found is None:
+        service = self._cache_of(SERVICES).get(key)
+        if service is None:
             raise Unavailable(f'service "{location.service}" not found')
-        return found.tree()
+        return service.tree()
 
     def _ready_endpoint(self, service: Json, location: WebhookEndpoint) -> Upstream:
         """Return a ready endpoint of a service. Raises Unavailable."""

@@ -76,17 +76,17 @@ class PooledConnection:
         try:
             await exchange.send_request(call.target, call.fields, call.body)
             head = await exchange.head()
-            pieces, size = [], 0
-            async for piece in exchange.body(head):
-                pieces.append(piece)
-                size += len(piece)
+            chunks, size = [], 0
+            async for chunk in exchange.body(head):
+                chunks.append(chunk)
+                size += len(chunk)
                 if size > RESPONSE_BYTES_MAX:
                     raise Unavailable(f"the response has more than {RESPONSE_BYTES_MAX} bytes")
         finally:
             self.has_response = exchange.has_response
         self.is_reusable = exchange.is_reusable
         content_types = [value for name, value in head.fields if name.lower() == "content-type"]
-        return WebhookResponse(head.status, "".join(content_types[:1]), b"".join(pieces))
+        return WebhookResponse(head.status, "".join(content_types[:1]), b"".join(chunks))
 
     async def close(self) -> None:
         await self._stack.aclose()

@@ -45,14 +45,14 @@ def read(status: int, content_type: str, body: bytes) -> Json:
         text = f"0-length response with status code: {status} and content type: {kind}"
         raise errors.Unavailable(text)
     try:
-        found = json_bodies.load(body)
+        review = json_bodies.load(body)
     except JsonError as error:
         raise errors.Unavailable(f"{_UNREADABLE}: {error}") from None
-    if not isinstance(found, dict):
-        raise errors.Unavailable(f"{_UNREADABLE}: json: cannot unmarshal {go_type(found)}")
-    if found.get("kind") == "Status" and found.get("status") != "Success":
-        raise errors.from_status(found)
-    return found
+    if not isinstance(review, dict):
+        raise errors.Unavailable(f"{_UNREADABLE}: json: cannot unmarshal {go_type(review)}")
+    if review.get("kind") == "Status" and review.get("status") != "Success":
+        raise errors.from_status(review)
+    return review
 
 
 def _error_status(status: int, content_type: str, body: bytes) -> Json:

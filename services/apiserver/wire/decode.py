@@ -180,9 +180,9 @@ def _of_kind(value: Json, type_: Type) -> Json:
     value["apiVersion"], value["kind"] = version, kind
     if version == expected and kind == short:
         return value
-    group, _, plain = version.rpartition("/")
-    subject = f'{kind} in version "{plain}" cannot be handled as a {short}: '
-    if scheme.load().kind(group, plain, kind) is None:
+    group, _, bare_version = version.rpartition("/")
+    subject = f'{kind} in version "{bare_version}" cannot be handled as a {short}: '
+    if scheme.load().kind(group, bare_version, kind) is None:
         raise BadRequest(
             f'{subject}no kind "{kind}" is registered for version "{version}" '
             'in scheme "pkg/api/legacyscheme/scheme.go:30"'
@@ -190,7 +190,7 @@ def _of_kind(value: Json, type_: Type) -> Json:
     if kind != short:
         internal = type_.group.partition(".")[0] or "core"
         raise BadRequest(
-            f"{subject}converting ({plain}.{kind}) to ({internal}.{short}): unknown conversion"
+            f"{subject}converting ({bare_version}.{kind}) to ({internal}.{short}): unknown conversion"
         )
     raise BadRequest(
         f"the API version in the data ({version}) does not match "
@@ -227,9 +227,11 @@ def normalised(
     return Decoded(tree)
 
 
-def _unreadable(type_: Type, why: str) -> BadRequest:
+def _unreadable(type_: Type, reason: str) -> BadRequest:
     kind = type_.short_name
-    return BadRequest(f'{kind} in version "{type_.version}" cannot be handled as a {kind}: {why}')
+    return BadRequest(
+        f'{kind} in version "{type_.version}" cannot be handled as a {kind}: {reason}'
+    )
 
 
 def strict_message(problems: Iterable[Problem], repeated: Sequence[str] = ()) -> str:
@@ -240,8 +242,8 @@ def strict_message(problems: Iterable[Problem], repeated: Sequence[str] = ()) ->
 def _strict_errors(problems: Iterable[Problem], candidates: Sequence[str]) -> list[str]:
     """Return the strict errors in source order; `candidates` lists every field as unknown."""
     unknown = dict.fromkeys(problem.message for problem in problems)
-    found = [each for each in candidates if each in unknown or not each.startswith("unknown")]
-    return list(dict.fromkeys((*found, *unknown)))
+    errors = [each for each in candidates if each in unknown or not each.startswith("unknown")]
+    return list(dict.fromkeys((*errors, *unknown)))
 
 
 def read(body: bytes, media_type: str, type_: Type, validation: FieldValidation) -> RequestBody:
@@ -292,9 +294,9 @@ def _object(value: Any) -> Json:
     if value is None:
         return {}
     if not isinstance(value, dict):
-        found = json_bodies.go_type(value)
+        go_type = json_bodies.go_type(value)
         raise JsonError(
-            f"{_NO_VERSION}json: cannot unmarshal {found} into Go value of type {_META_STRUCT}"
+            f"{_NO_VERSION}json: cannot unmarshal {go_type} into Go value of type {_META_STRUCT}"
         )
     for name in ("apiVersion", "kind"):
         actual = value.get(name)

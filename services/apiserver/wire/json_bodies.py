@@ -39,10 +39,10 @@ def load(text: bytes) -> Any:
     try:
         return orjson.loads(text)
     except orjson.JSONDecodeError as error:
-        found = syntax_error(text)
-        if found is None:
+        syntax_message = syntax_error(text)
+        if syntax_message is None:
             raise JsonError(str(error)) from None
-        raise JsonError(found or f"invalid UTF-8 or number: {error}") from None
+        raise JsonError(syntax_message or f"invalid UTF-8 or number: {error}") from None
 
 
 def check(value: Any, size: int) -> bytes:
@@ -142,8 +142,8 @@ def syntax_error(text: bytes) -> str | None:
     """Return a text's syntax error; "" if it is valid, None if it is too long to scan."""
     try:
         return "" if _scan(text) else None
-    except _SyntaxError as found:
-        return str(found)
+    except _SyntaxError as match:
+        return str(match)
 
 
 def _scan(text: bytes) -> bool:
@@ -187,9 +187,9 @@ def _scan(text: bytes) -> bool:
 
 
 def _space(text: bytes, at: int) -> int:
-    found = _SPACE.match(text, at)
-    assert found is not None
-    return found.end()
+    match = _SPACE.match(text, at)
+    assert match is not None
+    return match.end()
 
 
 def _scalar(text: bytes, at: int) -> int:
@@ -211,8 +211,8 @@ def _scalar(text: bytes, at: int) -> int:
 
 def _string(text: bytes, at: int) -> int:
     at += 1
-    while found := _STRING.match(text, at):
-        at = found.end()
+    while match := _STRING.match(text, at):
+        at = match.end()
     char = text[at : at + 1]
     if char == b'"':
         return at + 1
@@ -242,11 +242,11 @@ def _number(text: bytes, at: int) -> int:
 
 
 def _digits(text: bytes, at: int, where: str) -> int:
-    found = _DIGITS.match(text, at)
-    assert found is not None
-    if found.end() == at:
+    match = _DIGITS.match(text, at)
+    assert match is not None
+    if match.end() == at:
         raise _unexpected(text, at, where)
-    return found.end()
+    return match.end()
 
 
 def _unexpected(text: bytes, at: int, where: str) -> _SyntaxError:

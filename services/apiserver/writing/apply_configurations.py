@@ -28,9 +28,9 @@ def configuration(body: bytes, type_: Type, validation: FieldValidation) -> Deco
         raise BadRequest(f"invalid object type: {_kind(config)}")
     if isinstance(trees.at(config, "metadata.managedFields"), list):
         raise BadRequest("metadata.managedFields must be nil")
-    if found := typed.faults(type_, config):
+    if errors := typed.faults(type_, config):
         raise Unexplained(
-            f"failed to create typed patch object ({_describe(config)}): {typed.listed(found)}"
+            f"failed to create typed patch object ({_describe(config)}): {typed.listed(errors)}"
         )
     if is_protobuf or validation is FieldValidation.IGNORE:
         return Decoded(config)
@@ -62,17 +62,17 @@ def check_creatable(served: ResourceType, new: Json, name: str) -> None:
     metadata = trees.ensure(new, "metadata")
     metadata.pop("resourceVersion", None)
     if uid := metadata.get("uid"):
-        why = f"the provided object specified uid {uid}, and no existing object was found"
-        raise errors.conflict(served.resource, name, f"uid mismatch: {why}")
+        reason = f"the provided object specified uid {uid}, and no existing object was found"
+        raise errors.conflict(served.resource, name, f"uid mismatch: {reason}")
     meta.check_has_name(new, name)
     meta.match_request_name(metadata, name)
 
 
-def inconvertible(config: Json, why: str) -> Unexplained:
+def inconvertible(config: Json, reason: str) -> Unexplained:
     """Return the error for an apply whose result does not match the kind's schema."""
     return Unexplained(
         f"failed to convert new object ({_describe(config)}) to proper version: "
-        f"unable to convert unstructured object to {_kind(config)}: {converted(why)}"
+        f"unable to convert unstructured object to {_kind(config)}: {converted(reason)}"
     )
 
 

@@ -48,8 +48,8 @@ class Charge:
     def refused(self, current: Mapping[str, KeyValue | None]) -> None:
         """Report the quotas' current values after a failed transaction."""
         for key, item in self.updates.items():
-            found = current.get(key)
-            if (found.revision if found else 0) != item.revision:
+            record = current.get(key)
+            if (record.revision if record else 0) != item.revision:
                 self.is_outdated = True
             if self._on_result is not None:
-                self._on_result(found or KeyValue(key, b"", item.revision))
+                self._on_result(record or KeyValue(key, b"", item.revision))

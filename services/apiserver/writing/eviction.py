@@ -90,7 +90,7 @@ class Evictions:
                 self._pdbs,
                 namespace,
                 trees.name_of(pdb),
-                lambda found: disruption.spend(found, name, self._clock.now(), self._pdbs.resource),
+                lambda pdbs: disruption.spend(pdbs, name, self._clock.now(), self._pdbs.resource),
                 dry_run=dry_run,
             )
         with nullcontext() if pdb is None else partly_done():
@@ -105,7 +105,7 @@ class Evictions:
                 pods,
                 namespace,
                 name,
-                lambda found: disruption.marked(found, options, pods.resource, self._clock.now()),
+                lambda pdbs: disruption.marked(pdbs, options, pods.resource, self._clock.now()),
             )
             if disruption.pins_version(options):
                 options = disruption.pinned(options, orjson.loads(marked.raw))
@@ -117,17 +117,17 @@ class Evictions:
         """Return the PDB that covers a pod. Raises Internal if there are several."""
         resource = self._pdbs.resource
         prefix = paths.collection(resource, namespace)
-        found = []
+        pdbs = []
         for entry in self._caches.of(resource).select(prefix, Selection(namespace)):
             pdb = entry.tree()
             selector = trees.at(pdb, "spec.selector")
             if selector is not None and labels.from_label_selector(selector).matches(
                 trees.labels_of(pod)
             ):
-                found.append(pdb)
-        if len(found) > 1:
+                pdbs.append(pdb)
+        if len(pdbs) > 1:
             raise Internal(
                 "This pod has more than one PodDisruptionBudget, "
                 "which the eviction subresource does not support."
             )
-        return found[0] if found else None
+        return pdbs[0] if pdbs else None

@@ -18,12 +18,14 @@ def is_certainly_active(raw: bytes) -> bool:
     return b"deletionTimestamp" not in raw and b"Terminating" not in raw
 
 
-def check_open(resource: Resource, name: str, namespace: str, found: Json | None) -> None:
-    """Raise unless the namespace `found` (None if missing) accepts new objects."""
-    if found is None:
+def check_open(
+    resource: Resource, name: str, namespace: str, namespace_object: Json | None
+) -> None:
+    """Raise unless the namespace `namespace_object` (None if missing) accepts new objects."""
+    if namespace_object is None:
         raise errors.not_found(NAMESPACES, namespace)
-    is_deleted = trees.text(found, "metadata.deletionTimestamp")
-    if not is_deleted and trees.text(found, "status.phase") != "Terminating":
+    is_deleted = trees.text(namespace_object, "metadata.deletionTimestamp")
+    if not is_deleted and trees.text(namespace_object, "status.phase") != "Terminating":
         return
     error = errors.forbidden(
         resource,

@@ -52,23 +52,31 @@ class Ownership:
             managers = managed.created(served.type, new, key, self._now(), ignored)
         except ValueError:  # list items without unique keys cannot be attributed
             return []
-        given = entries.read(_entries(new))
-        return entries.write(managed.inherited(given, managers) if given else managers)
+        client_managers = entries.read(_entries(new))
+        return entries.write(
+            managed.inherited(client_managers, managers) if client_managers else managers
+        )
 
     def updated(
-        self, served: ResourceType, old: Json, new: Json, given: Any, manager: str, subresource: str
+        self,
+        served: ResourceType,
+        old: Json,
+        new: Json,
+        client_entries: Any,
+        manager: str,
+        subresource: str,
     ) -> list[Json]:
-        """Return the managedFields after an update; `given` are those that the client sent.
+        """Return the managedFields after an update; `client_entries` are those that the client sent.
 
         Sending one empty entry resets managedFields; the next apply restarts tracking.
         """
         stored = _entries(old)
         managers = entries.read(stored, is_stored=True)
         # a patch includes the stored ones
-        if not subresource and given is not None and given != stored:
-            if given == [{}]:
+        if not subresource and client_entries is not None and client_entries != stored:
+            if client_entries == [{}]:
                 return []
-            managers = entries.read(given) or managers
+            managers = entries.read(client_entries) or managers
         if not managers:
             return []
         key = Manager(manager, UPDATE, served.resource.api_version, subresource)
@@ -189,8 +197,8 @@ def _without_managed_fields(obj: Json | None) -> Json:
 
 
 def _without_times(managed_fields: list[Json]) -> list[Json]:
-    found = [trees.without(entry, "time") for entry in managed_fields]
-    return sorted(found, key=lambda entry: orjson.dumps(entry, option=orjson.OPT_SORT_KEYS))
+    stripped = [trees.without(entry, "time") for entry in managed_fields]
+    return sorted(stripped, key=lambda entry: orjson.dumps(entry, option=orjson.OPT_SORT_KEYS))
 
 
 def _entries(obj: Json) -> Any:
@@ -213,15 +221,17 @@ def _ignored(strategy: Strategy, served: ResourceType, subresource: str) -> Fiel
 _ENVELOPE = ("apiVersion", "kind", "metadata", "status")
 
 
-def _conflict(found: list[managed.Conflict], subresource: str) -> Conflict:
+def _conflict(conflicts: list[managed.Conflict], subresource: str) -> Conflict:
     if subresource == "scale":  # report the managers with Scale's apiVersion
-        found = [replace(each, manager=replace(each.manager, api_version=_SCALE)) for each in found]
+        conflicts = [
+            replace(each, manager=replace(each.manager, api_version=_SCALE)) for each in conflicts
+        ]
     causes = [
         {
             "reason": "FieldManagerConflict",
             "message": f"conflict with {managed.described(each.manager)}",
             "field": fieldsets.path_text(each.path),
         }
-        for each in found
+        for each in conflicts
     ]
-    return Conflict(managed.message(found), details={"causes": causes})
+    return Conflict(managed.message(conflicts), details={"causes": causes})

@@ -42,9 +42,10 @@ def patch_type(media_type: str, *, is_strategic: bool = True) -> PatchType:
     for each in supported:
         if each.value == media_type:
             return each
-    listed = ", ".join(each.value for each in supported)
+    accepted = ", ".join(each.value for each in supported)
     raise UnsupportedMediaType(
-        "the body of the request was in an unknown format - accepted media types include: " + listed
+        "the body of the request was in an unknown format - accepted media types include: "
+        + accepted
     )
 
 

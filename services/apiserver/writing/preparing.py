@@ -50,8 +50,8 @@ class Options:
 
 @lru_cache(maxsize=1_000)
 def _admission_options(manager: str, validation: FieldValidation, *, dry_run: bool) -> Json:
-    found: Json = {"dryRun": ["All"]} if dry_run else {}
-    return {**found, "fieldManager": manager, "fieldValidation": validation.value}
+    dry_run_option: Json = {"dryRun": ["All"]} if dry_run else {}
+    return {**dry_run_option, "fieldManager": manager, "fieldValidation": validation.value}
 
 
 class Preparer:

@@ -94,8 +94,8 @@ class Registry:
         """
         resource = served.resource
         if isinstance(served, CustomResource) and served.definition.is_terminating:
-            why = "create not allowed while custom resource definition is terminating"
-            raise errors.forbidden(resource, trees.name_of(tree), why)
+            reason = "create not allowed while custom resource definition is terminating"
+            raise errors.forbidden(resource, trees.name_of(tree), reason)
         generates = not trees.name_of(tree) and bool(trees.text(tree, "metadata.generateName"))
         new = tree
         version = trees.ensure(new, "metadata").pop("resourceVersion", None)
@@ -228,9 +228,9 @@ class Registry:
             tree, entries[:] = self._preparer.ownership.applied(
                 served, live, config, options.manager, part or subresource, force=options.force
             )
-            refusal = partial(inconvertible, config)
+            conversion_error = partial(inconvertible, config)
             ignore = FieldValidation.IGNORE
-            return normalised(_copy(tree), served.type, ignore, make_error=refusal).tree
+            return normalised(_copy(tree), served.type, ignore, make_error=conversion_error).tree
 
         def want(old: Json | None) -> Json:
             if old is None:
@@ -240,9 +240,17 @@ class Registry:
             return new
 
         def decide(old: Json | None, new: Json) -> Decision:
-            given = list(entries)
+            entry_list = list(entries)
             return self._preparer.replaced(
-                served, namespace, name, old, new, options, subresource, part=part, entries=given
+                served,
+                namespace,
+                name,
+                old,
+                new,
+                options,
+                subresource,
+                part=part,
+                entries=entry_list,
             )
 
         tries_left = APPLY_TRIES

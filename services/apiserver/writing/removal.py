@@ -66,8 +66,8 @@ class UnsafeDeletions:
         """Delete an object and return a Status. Raises Forbidden, Invalid if it is readable."""
         resource = served.resource
         if user is not None:
-            place = (resource.group, resource.version, resource.plural, namespace, name)
-            await self._authorizers.check(user, access_to(UNSAFE_VERB, *place))
+            location = (resource.group, resource.version, resource.plural, namespace, name)
+            await self._authorizers.check(user, access_to(UNSAFE_VERB, *location))
         key = paths.key(versions.stored_as(served), namespace, name)
         item = await self._etcd.get(key)
         if item is None:

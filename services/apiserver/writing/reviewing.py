@@ -61,8 +61,8 @@ class Review:
 
     def desired(self, old: Json | None, want: Want) -> Json:
         """Return the desired object, after mutating admission."""
-        found, self._admitted = self._admitted, None
-        return want(old) if found is None else found
+        admitted, self._admitted = self._admitted, None
+        return want(old) if admitted is None else admitted
 
     @property
     def validation(self) -> Callable[[], Awaitable[None]] | None:

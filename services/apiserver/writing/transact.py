@@ -269,22 +269,22 @@ def _own_revision(state: _Observed, transaction: Transaction, response: Refused)
     The object may have changed since. Raises Timeout for an update: it is unknown whether the
     earlier attempt committed, and repeating it might apply it twice.
     """
-    found = response.current.get(state.key)
+    record = response.current.get(state.key)
     if state.found is not None:
-        if found is not None and found.revision == state.found.revision:
+        if record is not None and record.revision == state.found.revision:
             return 0
         raise Timeout("the store timed out; the change may or may not have been applied")
-    if found is None or state.key not in transaction.puts:
+    if record is None or state.key not in transaction.puts:
         return 0
-    if found.fault or decoding_fault(found.key, found.value, ""):
+    if record.fault or decoding_fault(record.key, record.value, ""):
         return 0
-    attempted, stored = (orjson.loads(raw) for raw in (transaction.puts[state.key], found.value))
+    attempted, stored = (orjson.loads(raw) for raw in (transaction.puts[state.key], record.value))
     is_ours = trees.text(attempted, "metadata.uid") == trees.text(stored, "metadata.uid")
-    return found.created if is_ours else 0
+    return record.created if is_ours else 0
 
 
-def _decided(decide: Decide, found: Entry | None) -> Decision:
-    return decide(found.tree() if found else None)
+def _decided(decide: Decide, entry: Entry | None) -> Decision:
+    return decide(entry.tree() if entry else None)
 
 
 def _outcome(

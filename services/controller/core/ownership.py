@@ -17,9 +17,9 @@ O = TypeVar("O", bound=Object)  # noqa: E741 (an object)
 
 def controller_of(meta: ObjectMeta) -> OwnerReference | None:
     """Return the ownerReference that has `controller` set."""
-    for found in meta.owner_references:
-        if found.controller:
-            return found
+    for ref in meta.owner_references:
+        if ref.controller:
+            return ref
     return None
 
 
@@ -40,20 +40,20 @@ def claim(
     matching = labels.from_label_selector(selector or LabelSelector())
     is_terminating = owner.metadata.deletion_timestamp is not None
     owned: list[O] = []
-    for found in candidates:
-        meta = found.metadata
+    for candidate in candidates:
+        meta = candidate.metadata
         matches = matching.matches(meta.labels)
         controller = controller_of(meta)
         if controller is not None:
             if controller.uid != owner.metadata.uid:
                 continue
             if matches:
-                owned.append(found)
+                owned.append(candidate)
             elif not is_terminating:
-                yield release(owner, found, finalizer)
+                yield release(owner, candidate, finalizer)
         elif matches and not is_terminating and meta.deletion_timestamp is None:
-            yield Adopt(owner, found, finalizer)
-            owned.append(found)
+            yield Adopt(owner, candidate, finalizer)
+            owned.append(candidate)
     return owned
 
 
@@ -69,7 +69,7 @@ def release(owner: Object, obj: Object, finalizer: str = "") -> Patch:
 
 def without_finalizer(obj: Object, finalizer: str) -> Json:
     """Return the metadata patch that removes a finalizer."""
-    return {"finalizers": [found for found in obj.metadata.finalizers if found != finalizer]}
+    return {"finalizers": [name for name in obj.metadata.finalizers if name != finalizer]}
 
 
 def adoption_patch(adopt: Adopt) -> Patch:

@@ -26,9 +26,9 @@ def is_active(pod: Pod) -> bool:
 
 def condition(pod: Pod, type_: str) -> PodCondition | None:
     """Return the condition of that type."""
-    for found in pod.status.conditions:
-        if found.type == type_:
-            return found
+    for entry in pod.status.conditions:
+        if entry.type == type_:
+            return entry
     return None
 
 
@@ -60,7 +60,7 @@ def available_at(pod: Pod, min_ready_s: int) -> datetime | None:
 
 def restarts(pod: Pod) -> int:
     """Return the highest restart count among the pod's containers."""
-    return max((found.restart_count for found in pod.status.container_statuses), default=0)
+    return max((status.restart_count for status in pod.status.container_statuses), default=0)
 
 
 def deletion_rank(

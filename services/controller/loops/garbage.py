@@ -178,10 +178,10 @@ class GarbageCollector:
             log.debug("owner cannot be resolved", kind=ref.kind, name=ref.name)
             return Owner.SOLID
         try:
-            found = await self._context.client.get_raw(resource, ref.name, item.metadata.namespace)
+            owner = await self._context.client.get_raw(resource, ref.name, item.metadata.namespace)
         except errors.NotFound:
-            found = {}
-        if found.get("metadata", {}).get("uid") == ref.uid:
+            owner = {}
+        if owner.get("metadata", {}).get("uid") == ref.uid:
             return Owner.SOLID
         self._absent[ref.uid] = None
         if len(self._absent) > ABSENT_MAX:

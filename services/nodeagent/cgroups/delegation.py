@@ -30,8 +30,8 @@ def own_cgroup() -> str:
 
 def own_scope() -> str:
     """Return the cgroup of the cluster's scope, if this process is one of its services."""
-    found = _SCOPE.fullmatch(own_cgroup())
-    return found[1] if found else ""
+    match = _SCOPE.fullmatch(own_cgroup())
+    return match[1] if match else ""
 
 
 def user_manager() -> Path:
@@ -76,8 +76,8 @@ def missing_controllers(directory: Path) -> set[str]:
 def restriction(*, is_privileged: bool) -> Restriction | None:
     """Return why a cluster that this process starts could not enforce all limits."""
     if not is_privileged:
-        if found := scope_restriction():
-            return found
+        if scope_error := scope_restriction():
+            return scope_error
         return host_restrictions.NOT_DELEGATED if missing_controllers(user_manager()) else None
     is_v2 = (MOUNT / "cgroup.controllers").exists()
     roots = [MOUNT] if is_v2 else [MOUNT / "cpu", MOUNT / "memory"]

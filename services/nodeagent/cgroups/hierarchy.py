@@ -328,8 +328,8 @@ def _move_processes(source: Path, target: Path) -> None:
 
 def _groups(path: Path) -> set[str]:
     try:
-        with os.scandir(path) as found:
-            return {each.name for each in found if each.is_dir(follow_symlinks=False)}
+        with os.scandir(path) as entries:
+            return {each.name for each in entries if each.is_dir(follow_symlinks=False)}
     except FileNotFoundError:
         return set()
 

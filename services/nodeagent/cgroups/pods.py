@@ -179,7 +179,7 @@ class PodGroups:
         if self._hierarchy is None:
             return set()
         parents = (self._hierarchy.children(f"{self._root}/{parent}") for parent in CLASSES)
-        names = {name for found in parents for name in found}
+        names = {name for children in parents for name in children}
         return {name.removeprefix(_POD) for name in names if name.startswith(_POD)}
 
     async def run(self, pods: Callable[[], Iterable[Pod]]) -> None:
@@ -284,8 +284,8 @@ def _scope() -> Hierarchy:
     """Return the cgroups that systemd has delegated to a rootless cluster. Raises Unavailable."""
     if scope := delegation.own_scope():
         return V2(Mount(delegation.MOUNT / scope.lstrip("/"), scope))
-    found = delegation.restriction(is_privileged=is_root())
-    raise Unavailable(found or host_restrictions.NO_SCOPE)
+    restriction = delegation.restriction(is_privileged=is_root())
+    raise Unavailable(restriction or host_restrictions.NO_SCOPE)
 
 
 def _default_root(config: Config) -> str:

@@ -21,18 +21,18 @@ class Prepared(msgspec.Struct, frozen=True, kw_only=True):
     devices: tuple[PreparedDevice, ...] = ()
 
 
-def read(folder: Path) -> dict[str, Prepared]:
+def read(directory: Path) -> dict[str, Prepared]:
     """Return all checkpoint entries, by claim UID."""
-    paths = sorted(folder.glob("*.json")) if folder.is_dir() else ()
-    found = (msgspec.json.decode(path.read_bytes(), type=Prepared) for path in paths)
-    return {each.uid: each for each in found}
+    paths = sorted(directory.glob("*.json")) if directory.is_dir() else ()
+    entries = (msgspec.json.decode(path.read_bytes(), type=Prepared) for path in paths)
+    return {each.uid: each for each in entries}
 
 
-def write(folder: Path, entry: Prepared) -> None:
+def write(directory: Path, entry: Prepared) -> None:
     """Write an entry atomically, or remove it if no pod is left."""
-    path = folder / f"{entry.uid}.json"
+    path = directory / f"{entry.uid}.json"
     if not entry.pods:
         path.unlink(missing_ok=True)
         return
-    folder.mkdir(exist_ok=True)
+    directory.mkdir(exist_ok=True)
     replace_file(path, msgspec.json.encode(entry), 0o666)

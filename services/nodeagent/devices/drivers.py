@@ -87,10 +87,10 @@ class Drivers:
 
     def get(self, name: str) -> Driver:
         """Return a driver by its name; during an update, the newest. Raises ConfigError if none."""
-        found = next((each for each in reversed(self._drivers) if each.name == name), None)
-        if found is None:
+        driver = next((each for each in reversed(self._drivers) if each.name == name), None)
+        if driver is None:
             raise ConfigError(f"DRA driver {name} is not registered")
-        return found
+        return driver
 
     async def connect(self, info: registration_pb2.PluginInfo, endpoint: str) -> Driver:
         """Connect to a driver using a supported API version. Raises ConfigError."""

@@ -73,17 +73,17 @@ class Plugin:
             must_include_deviceIDs=sorted(included),
             allocation_size=count,
         )
-        found = await _call(self._stub.GetPreferredAllocation(request, timeout=CALL_TIMEOUT_S))
-        return found.container_responses[0].deviceIDs if found.container_responses else ()
+        response = await _call(self._stub.GetPreferredAllocation(request, timeout=CALL_TIMEOUT_S))
+        return response.container_responses[0].deviceIDs if response.container_responses else ()
 
     async def allocate(self, ids: Sequence[str]) -> bytes:
         """Allocate devices; return the serialized ContainerAllocateResponse."""
         request = pb.AllocateRequest()
         request.container_requests.add(devices_ids=ids)
-        found = await _call(self._stub.Allocate(request, timeout=CALL_TIMEOUT_S))
-        if not found.container_responses:
+        response = await _call(self._stub.Allocate(request, timeout=CALL_TIMEOUT_S))
+        if not response.container_responses:
             raise PluginError("no containers return in allocation response")
-        return found.container_responses[0].SerializeToString()
+        return response.container_responses[0].SerializeToString()
 
     async def pre_start(self, ids: Sequence[str]) -> None:
         """Call PreStartContainer for these devices."""
@@ -103,8 +103,8 @@ async def _call(call: Awaitable[Response]) -> Response:
 class Registration(pb_grpc.RegistrationServicer):
     """Connects to each plugin that registers."""
 
-    def __init__(self, folder: str, on_plugin: Callable[[Plugin], Awaitable[None]]) -> None:
-        self._folder = folder
+    def __init__(self, directory: str, on_plugin: Callable[[Plugin], Awaitable[None]]) -> None:
+        self._folder = directory
         self._on_plugin = on_plugin
 
     async def Register(self, request: pb.RegisterRequest, context: Context) -> pb.Empty:

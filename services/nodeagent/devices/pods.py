@@ -75,13 +75,13 @@ class PodDevices:
     def health(self, pod: Pod) -> list[tuple[str, ResourceStatus]]:
         """Return the health of a pod's devices, with the names of their containers."""
         uid = pod.metadata.uid
-        found = [*self.plugins.devices.health(uid)] if self.plugins.devices else []
+        all_statuses = [*self.plugins.devices.health(uid)] if self.plugins.devices else []
         if pod.spec.resource_claims:
             claims = {
                 each.name: each.devices for each in self._checkpoint.values() if uid in each.pods
             }
-            found += statuses(pod, claims, self._health)
-        return found
+            all_statuses += statuses(pod, claims, self._health)
+        return all_statuses
 
     async def allocate(self, pod: Pod) -> None:
         """Allocate device plugin devices to a pod. Raises Rejected or StartError."""
@@ -101,11 +101,11 @@ class PodDevices:
             for driver in _drivers_of(claim):
                 self._require_driver(driver, pod)
             self._check_no_old_claim(claim, pod)
-        found = {}
+        by_claim = {}
         for claim in claims:
             async with self._lock_for(claim.metadata.uid):
-                found[claim.metadata.name] = await self._prepared(claim, pod)
-        return found
+                by_claim[claim.metadata.name] = await self._prepared(claim, pod)
+        return by_claim
 
     async def edits(self, pod: Pod, container: Container) -> tuple[list[str], cdi.Edits]:
         """Return a container's CDI device names and edits.
@@ -113,11 +113,11 @@ class PodDevices:
         The names are resolved to edits here unless the runtime supports CDI. Raises ConfigError,
         ApiError.
         """
-        found = await self.prepare(pod)
+        by_claim = await self.prepare(pod)
         names = [
             name
             for claim, request in requests(pod, container)
-            for device in found.get(claim, ())
+            for device in by_claim.get(claim, ())
             if not request or not device.request_names or request in device.request_names
             for name in device.cdi_device_ids
         ]
@@ -177,14 +177,16 @@ class PodDevices:
             await self._save(msgspec.structs.replace(entry, pods=(*entry.pods, uid)))
         if meta.uid not in self._devices:
             request = pb.Claim(namespace=meta.namespace, uid=meta.uid, name=meta.name)
-            found = [
+            driver_devices = [
                 (driver, device)
                 for driver in entry.drivers
                 for device in await self.drivers.get(driver).prepare(request)
             ]
-            devices = tuple(_to_prepared_device(driver, device) for driver, device in found)
+            devices = tuple(
+                _to_prepared_device(driver, device) for driver, device in driver_devices
+            )
             await self._save(msgspec.structs.replace(self._checkpoint[meta.uid], devices=devices))
-            self._devices[meta.uid] = [device for _, device in found]
+            self._devices[meta.uid] = [device for _, device in driver_devices]
         return self._devices[meta.uid]
 
     async def _save(self, entry: Prepared) -> None:
@@ -256,12 +258,12 @@ def _drivers_of(claim: ResourceClaim) -> Iterator[str]:
 
 def _cdi_specs() -> Iterator[Json]:
     """Yield the parsed CDI spec files. Raises ConfigError for an unreadable one."""
-    for folder in CDI:
-        for path in sorted(folder.iterdir()) if folder.is_dir() else ():
+    for directory in CDI:
+        for path in sorted(directory.iterdir()) if directory.is_dir() else ():
             if path.suffix in (".json", ".yaml", ".yml"):
                 try:
-                    found = yaml_text.read(path, strict=False)
+                    spec = yaml_text.read(path, strict=False)
                 except ValueError as error:
                     raise ConfigError(f"{cdi.FAILED}: {path}: {error}") from error
-                if isinstance(found, dict):
-                    yield found
+                if isinstance(spec, dict):
+                    yield spec

@@ -50,8 +50,8 @@ class PublishedSlices:
 
     async def _delete_stale(self) -> None:
         selector = f"spec.nodeName={self._node}"
-        found = await self._client.list(ResourceSlice, field_selector=selector)
-        for name in sorted({each.spec.driver for each in found.items} - self._drivers.names()):
+        slices = await self._client.list(ResourceSlice, field_selector=selector)
+        for name in sorted({each.spec.driver for each in slices.items} - self._drivers.names()):
             log.info("DRA driver did not re-register", driver=name)
             await self._client.delete_collection(
                 ResourceSlice, field_selector=f"{selector},spec.driver={name}"

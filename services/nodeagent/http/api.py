@@ -103,8 +103,8 @@ class KubeletApi:
     async def _healthz(
         self, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
-        found = self._health.respond("healthz", segments, Query(request.query))
-        return NOT_FOUND if found is None else text_response(found[1], found[0])
+        response = self._health.respond("healthz", segments, Query(request.query))
+        return NOT_FOUND if response is None else text_response(response[1], response[0])
 
     def _list_route(self, read: Callable[[], Awaitable[list[Json]]]) -> Route:
         async def handle(request: Request, reply: Reply, segments: list[str]) -> Response | None:
@@ -124,32 +124,32 @@ class KubeletApi:
         if segments != ["summary"]:
             return NOT_FOUND
         only_cpu_and_memory = Query(request.query).flag("only_cpu_and_memory")
-        found = await self._stats_provider.summary(with_storage=not only_cpu_and_memory)
+        summary = await self._stats_provider.summary(with_storage=not only_cpu_and_memory)
         if only_cpu_and_memory:
-            found = cpu_and_memory(found)
-        return Response(msgspec.json.encode(found), JSON_TYPE)
+            summary = cpu_and_memory(summary)
+        return Response(msgspec.json.encode(summary), JSON_TYPE)
 
     async def _metrics(
         self, request: Request, reply: Reply, segments: list[str]
     ) -> Response | None:
         match segments:
             case []:
-                found = self._own.text() + await self._claims.metrics()
+                text = self._own.text() + await self._claims.metrics()
             case ["cadvisor"]:
-                found = await self._stats_provider.cadvisor()
+                text = await self._stats_provider.cadvisor()
             case ["probes"]:
-                found = exposition(self._probes())
+                text = exposition(self._probes())
             case ["resource"]:
                 summary = await self._stats_provider.summary(with_storage=False)
-                found = text_of(resource_metrics(summary))
+                text = text_of(resource_metrics(summary))
             case ["relay", job]:
                 await self._relay.serve(job, request, reply)
                 return None
             case ["slis"]:
-                found = exposition(self._health.metrics())
+                text = exposition(self._health.metrics())
             case _:
                 return NOT_FOUND
-        return Response(found, CONTENT_TYPE)
+        return Response(text, CONTENT_TYPE)
 
     async def _configz(
         self, request: Request, reply: Reply, segments: list[str]

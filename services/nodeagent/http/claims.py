@@ -28,16 +28,16 @@ class PvcMetrics:
         """Return the metrics in Prometheus text format."""
         paths: dict[PvcKey, str] = {}
         for pod in list(self._pods()):
-            claims = {
+            pvc_names = {
                 each.name: volumes.claim_name(pod, each)
                 for each in pod.spec.volumes
                 if each.persistent_volume_claim is not None or each.ephemeral is not None
             }
-            if claims:
+            if pvc_names:
                 observed = await self._runtime.inspect(pod.metadata.uid)
                 for volume, path in _mounted(pod, observed):
-                    if volume in claims:
-                        paths[pod.metadata.namespace, claims[volume]] = path
+                    if volume in pvc_names:
+                        paths[pod.metadata.namespace, pvc_names[volume]] = path
         return text_of(volume_metrics(await in_thread(_capacities, paths)))
 
 
@@ -50,15 +50,15 @@ def _mounted(pod: Pod, observed: Observed) -> Iterator[tuple[str, str]]:
 
 
 def _capacities(paths: dict[PvcKey, str]) -> dict[PvcKey, VolumeCapacity]:
-    found = {}
-    for claim, path in paths.items():
+    capacities = {}
+    for pvc_key, path in paths.items():
         with suppress(OSError):  # the container has just exited
             stat = os.statvfs(path)
-            found[claim] = VolumeCapacity(
+            capacities[pvc_key] = VolumeCapacity(
                 capacity_bytes=stat.f_blocks * stat.f_frsize,
                 available_bytes=stat.f_bavail * stat.f_frsize,
                 used_bytes=(stat.f_blocks - stat.f_bfree) * stat.f_frsize,
                 inodes=stat.f_files,
                 inodes_free=stat.f_ffree,
             )
-    return found
+    return capacities

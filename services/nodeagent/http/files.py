@@ -56,13 +56,13 @@ async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
 def _open(root: Path, path: str) -> int:
     """Open a path below `root`. Raises OSError, or ValueError if it escapes `root`."""
     top = root.resolve()
-    found = (top / path).resolve(strict=True)
-    found.relative_to(top)
-    return os.open(found, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOFOLLOW)
+    resolved = (top / path).resolve(strict=True)
+    resolved.relative_to(top)
+    return os.open(resolved, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOFOLLOW)
 
 
-def _listing(folder: int) -> bytes:
-    with os.scandir(folder) as entries:
+def _listing(dir_fd: int) -> bytes:
+    with os.scandir(dir_fd) as entries:
         names = sorted(f"{each.name}/" if each.is_dir() else each.name for each in entries)
     from html import escape  # rarely needed, and its entity table takes 0.4 MiB
 

@@ -55,9 +55,9 @@ class LocalCall:
 
     async def read(self) -> Any:
         """Return the next response, or EOF after the last. Raises AioRpcError on failure."""
-        found = _END if self._is_read else await self._outputs.get()
-        if found is not _END:
-            return found
+        output = _END if self._is_read else await self._outputs.get()
+        if output is not _END:
+            return output
         self._is_read = True
         if self._error is not None:
             raise self._error

@@ -59,26 +59,26 @@ class StatsProvider:
     async def cadvisor(self) -> bytes:
         """Return the cAdvisor metrics in Prometheus text format."""
         pods = list(self._pods())
-        measured = await self._statistics.meter.measure({each.metadata.uid for each in pods})
-        return await asyncio.to_thread(self._format_cadvisor, pods, measured)
+        measurement = await self._statistics.meter.measure({each.metadata.uid for each in pods})
+        return await asyncio.to_thread(self._format_cadvisor, pods, measurement)
 
-    def _format_cadvisor(self, pods: Sequence[Pod], measured: Measurement) -> bytes:
+    def _format_cadvisor(self, pods: Sequence[Pod], measurement: Measurement) -> bytes:
         now, machine = self._clock.now(), measure(self._config.data_dir)
-        traffic = self._traffic(pods, measured)
+        traffic = self._traffic(pods, measurement)
         usage: dict[str, dict[str, Usage]] = {}
-        for run, run_usage in measured.usage.items():
+        for run, run_usage in measurement.usage.items():
             usage.setdefault(run.uid, {})[run.container] = run_usage
         node = Usage(
-            cpu_ns=round(measured.node.cpu_s * NANOS),
-            memory_bytes=measured.node.memory_bytes,
-            working_set_bytes=measured.node.memory_bytes,
+            cpu_ns=round(measurement.node.cpu_s * NANOS),
+            memory_bytes=measurement.node.memory_bytes,
+            working_set_bytes=measurement.node.memory_bytes,
         )
         groups = [Group(labels=NODE, usage=node, started_at=_booted_at(), traffic=traffic[""])]
         for pod in pods:
-            if found := usage.get(pod.metadata.uid):
-                pod_usage = self._statistics.usage_of_pod(pod) or total(found.values())
+            if container_usage := usage.get(pod.metadata.uid):
+                pod_usage = self._statistics.usage_of_pod(pod) or total(container_usage.values())
                 pod_traffic = traffic.get(pod.metadata.uid, ())
-                groups += groups_of(pod, found, pod_usage, pod_traffic, now)
+                groups += groups_of(pod, container_usage, pod_usage, pod_traffic, now)
         return text_of(
             (
                 *cadvisor_metrics(groups, now.timestamp()),
@@ -93,10 +93,12 @@ class StatsProvider:
             )
         )
 
-    def _traffic(self, pods: Iterable[Pod], measured: Measurement) -> dict[str, Sequence[Traffic]]:
+    def _traffic(
+        self, pods: Iterable[Pod], measurement: Measurement
+    ) -> dict[str, Sequence[Traffic]]:
         """Return interface counters by UID for pods with their own network; "" is the node."""
         uids = {each.metadata.uid for each in pods if not each.spec.host_network}
-        pids = {run.uid: pid for run, pid in measured.pids.items() if run.uid in uids}
+        pids = {run.uid: pid for run, pid in measurement.pids.items() if run.uid in uids}
         pids = {"": os.getpid()} if self._shares_network else {**pids, "": os.getpid()}
         contents = {uid: read_proc_file(pid, "net/dev") for uid, pid in pids.items()}
         return {uid: traffic_of(each) for uid, each in contents.items() if each is not None}

@@ -54,12 +54,12 @@ class Streams:
             raise RequestError(404, f'container "{container}" not found in pod "{name}"')
         options.container.CopyFrom(_ref(pod, container))
         try:
-            found = await self._agent.open_logs(options)
+            chunks = await self._agent.open_logs(options)
         except ApiError as error:
             raise RequestError(400, error.message) from None
-        async with aclosing(found):
+        async with aclosing(chunks):
             reply.start(200, [("Content-Type", TEXT_TYPE)])
-            async for chunk in found:
+            async for chunk in chunks:
                 await reply.write(chunk)
         reply.end()
 

@@ -72,12 +72,14 @@ class Archive:
             index = self._read(OCI)
         except KeyError:
             raise ImageError(f"the archive contains neither {DOCKER} nor {OCI}") from None
-        named = [each for each in index["manifests"] if _name(each.get("annotations") or {})]
-        for each in named or [index]:
+        named_manifests = [
+            each for each in index["manifests"] if _name(each.get("annotations") or {})
+        ]
+        for each in named_manifests or [index]:
             names = _name(each.get("annotations") or {})
-            document = self._blob(each["digest"]) if named else each
-            while (chosen := manifests.choose(document, self._machine)) is not None:
-                document = self._blob(chosen.digest)
+            document = self._blob(each["digest"]) if named_manifests else each
+            while (platform_manifest := manifests.choose(document, self._machine)) is not None:
+                document = self._blob(platform_manifest.digest)
             manifest = manifests.parse(document)
             yield ArchivedImage(names, manifest, self._blob(manifest.config.digest))
 

@@ -158,34 +158,34 @@ async def _unpack(
             f"layer {layer.blob.digest}: {output or f'unpacking it ended with {code}'}"
         )
     report: dict[str, Any] = json.loads(output)
-    for expected, found in (
+    for expected, actual in (
         (layer.blob.digest, report["digest"]),
         (layer.diff_id, report["diff_id"]),
     ):
-        if expected.startswith("sha256:") and expected != found:
-            raise ImageError(f"layer {expected} has the wrong digest {found}")
+        if expected.startswith("sha256:") and expected != actual:
+            raise ImageError(f"layer {expected} has the wrong digest {actual}")
     return list(report["implied"])
 
 
 @cache
 def _packages() -> tuple[str, ...]:
     """Return the import paths of the decompression packages, which `python -S` lacks."""
-    found = []
+    paths = []
     for name in UNPACKERS:
         with suppress(ModuleNotFoundError):
             spec = find_spec(name)
             if spec is not None and spec.origin is not None:
-                found.append(str(Path(spec.origin).parents[name.count(".") + 1]))
-    return tuple(dict.fromkeys(found))
+                paths.append(str(Path(spec.origin).parents[name.count(".") + 1]))
+    return tuple(dict.fromkeys(paths))
 
 
 def _lock_empty_layer(store: Store) -> int:
     """Create the empty layer if necessary, and return its lock descriptor."""
-    while (found := store.hold(EMPTY_LAYER)) is None:
+    while (lock_fd := store.hold(EMPTY_LAYER)) is None:
         if (pending := store.begin(EMPTY_LAYER)) is not None:
             store.finish(EMPTY_LAYER, pending[1])
             return pending[1]
-    return found
+    return lock_fd
 
 
 def _inherit_all(top: Path, below: Sequence[Path], implied: Sequence[str]) -> None:
@@ -206,10 +206,10 @@ def _inherit(top: Path, lower: Path, parts: Sequence[str]) -> bool:
         opened += [os.open(lower, DIRECTORY_FLAGS), os.open(top, DIRECTORY_FLAGS)]
         for part in parts:
             opened += [os.open(part, DIRECTORY_FLAGS, dir_fd=each) for each in opened[-2:]]
-        found = os.fstat(opened[-2])
+        parent_stat = os.fstat(opened[-2])
         with suppress(PermissionError):  # rootless: every file has the same owner
-            os.fchown(opened[-1], found.st_uid, found.st_gid)
-        os.fchmod(opened[-1], stat.S_IMODE(found.st_mode))
+            os.fchown(opened[-1], parent_stat.st_uid, parent_stat.st_gid)
+        os.fchmod(opened[-1], stat.S_IMODE(parent_stat.st_mode))
     except (FileNotFoundError, NotADirectoryError, OSError):
         return False
     finally:

@@ -127,9 +127,9 @@ class LocalImages:
     def usable(self, config: ContainerConfig) -> StoredImage | None:
         """Return a container's image if it is present and the pod's credentials allow its use."""
         name = _reference(config.image)
-        found = self._store.find(str(name))
-        is_allowed = found is not None and may_use(found.keys, matching(name, config.logins))
-        return found if is_allowed else None
+        stored = self._store.find(str(name))
+        is_allowed = stored is not None and may_use(stored.keys, matching(name, config.logins))
+        return stored if is_allowed else None
 
     async def pull(self, config: ContainerConfig) -> StoredImage:
         """Pull a container's image. Raises StartError with the registry's error.
@@ -142,15 +142,15 @@ class LocalImages:
         name = _reference(config.image)
         lock = self._pull_locks.setdefault(str(name), asyncio.Lock())
         async with lock:
-            found = self.usable(config)
-            if found is None or (found.digest and config.pull_policy == "Always"):
+            stored = self.usable(config)
+            if stored is None or (stored.digest and config.pull_policy == "Always"):
                 puller = Puller(self._store, platform.machine(), self._insecure, self._mirrors)
                 try:
-                    found = await puller.pull(name, matching(name, config.logins))
+                    stored = await puller.pull(name, matching(name, config.logins))
                 except ImageError as error:
                     raise StartError("ErrImagePull", str(error)) from error
                 self._flush_in_background()
-        return found
+        return stored
 
     def _flush_in_background(self) -> None:
         """Flush new images to disk in the background, since that may be slow."""
@@ -175,8 +175,8 @@ class _ImagesOf:
     config: ContainerConfig
 
     async def find_image(self, name: str) -> Image | None:
-        found = self.images.usable(self.config)
-        return None if found is None else _describe(found, (name,))
+        stored = self.images.usable(self.config)
+        return None if stored is None else _describe(stored, (name,))
 
     async def pull_image(self, config: ContainerConfig) -> Image:
         return _describe(await self.images.pull(config), (config.image,))

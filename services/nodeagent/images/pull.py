@@ -76,10 +76,10 @@ class Puller:
     async def _resolve(self, registry: Registry, document: object) -> Manifest:
         """Follow indexes, which may list other indexes, to the manifest for this machine."""
         for _ in range(INDEX_DEPTH_MAX + 1):
-            chosen = manifests.choose(document, self._machine)
-            if chosen is None:
+            platform_manifest = manifests.choose(document, self._machine)
+            if platform_manifest is None:
                 return manifests.parse(document)
-            document, _digest = await registry.manifest(chosen.digest)
+            document, _digest = await registry.manifest(platform_manifest.digest)
         raise ImageError(f"its indexes are nested more than {INDEX_DEPTH_MAX} deep")
 
     async def _find_by_digest(
@@ -92,7 +92,7 @@ class Puller:
         if image.digest or self._store.find(str(image)) is None:
             return None
         digest = await registry.digest(image.tag)
-        found = self._store.find(f"{image.name}@{digest}") if digest else None
-        if found is not None:
-            self._store.tag(replace(found, keys=(key,)), [str(image)])
-        return found
+        stored = self._store.find(f"{image.name}@{digest}") if digest else None
+        if stored is not None:
+            self._store.tag(replace(stored, keys=(key,)), [str(image)])
+        return stored

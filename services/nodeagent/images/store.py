@@ -87,14 +87,18 @@ class Store:
     def find(self, name: str) -> StoredImage | None:
         """Look up an image by fully qualified name or ID."""
         entry = {"id": name} if name.startswith("sha256:") else _read(self._name(name))
-        found = _read(self._image(entry["id"])) if entry else None
-        if not entry or not found or not all(self.layer(each).exists() for each in found["layers"]):
+        record = _read(self._image(entry["id"])) if entry else None
+        if (
+            not entry
+            or not record
+            or not all(self.layer(each).exists() for each in record["layers"])
+        ):
             return None
         return StoredImage(
             id=entry["id"],
-            layers=tuple(found["layers"]),
-            size_bytes=found["size"],
-            document=found["document"],
+            layers=tuple(record["layers"]),
+            size_bytes=record["size"],
+            document=record["document"],
             digest=entry.get("digest", ""),
             keys=tuple(entry.get("keys", ("",))),
         )

@@ -12,22 +12,22 @@ def disk_of(path: Path) -> Disk:
     """Return the file system of a path or of its nearest existing parent. Blocks briefly."""
     while not path.exists():
         path = path.parent
-    found = os.statvfs(path)
+    fs_stat = os.statvfs(path)
     return Disk(
-        found.f_blocks * found.f_frsize,
-        found.f_bavail * found.f_frsize,
-        found.f_files,
-        found.f_favail,
+        fs_stat.f_blocks * fs_stat.f_frsize,
+        fs_stat.f_bavail * fs_stat.f_frsize,
+        fs_stat.f_files,
+        fs_stat.f_favail,
     )
 
 
 def directory_usage(directory: Path) -> DiskUsage:
     """Return a directory's disk usage; zero if it is missing or unreadable."""
     try:
-        found = of_directory(directory)
+        usage = of_directory(directory)
     except (FileNotFoundError, PermissionError):
         return DiskUsage()
-    return DiskUsage(found.bytes, found.inodes)
+    return DiskUsage(usage.bytes, usage.inodes)
 
 
 def files_usage(files: Iterable[Path]) -> DiskUsage:

@@ -147,12 +147,12 @@ class Evictions:
             return ()
         stats = {each.pod_ref.uid: each for each in await self._statistics.pods(pods)}
         has_image_fs = self._statistics.has_image_disk
-        found = (
+        evictions = (
             eviction.for_limits(pod, usage, has_image_fs=has_image_fs)
             for pod in pods
             if (usage := stats.get(pod.metadata.uid)) is not None
         )
-        return [each for each in found if each is not None]
+        return [each for each in evictions if each is not None]
 
     async def _under_pressure(
         self, availability: Mapping[str, Availability], workers: Mapping[str, PodWorker]
@@ -173,14 +173,14 @@ class Evictions:
         stats = {each.pod_ref.uid: each for each in await self._statistics.pods(pods)}
         grace_s = self._settings.eviction_max_pod_grace_period
         has_image_fs = self._statistics.has_image_disk
-        found = eviction.for_pressure(
+        victim = eviction.for_pressure(
             due, availability, pods, stats, grace_s, has_image_fs=has_image_fs
         )
-        if found is None:
+        if victim is None:
             log.warning("no pod can be evicted", resource=resource)
             self._reclaim_at_s = self._clock.monotonic_s() + RECLAIM_RETRY_S
             return ()
-        return (found,)
+        return (victim,)
 
     def _evict(self, worker: PodWorker, decision: Eviction) -> None:
         meta = decision.pod.metadata

@@ -220,8 +220,8 @@ class Heartbeat:
         cache, now_s = self._images, self._clock.monotonic_s()
         if now_s - cache.fetched_at_s >= IMAGES_TTL_S:
             with suppress(ConnectionError):  # reported through `runtime.fault`
-                found = await self._runtime.images()
-                cache.trees = report.images_of(found, self._config.node_status_max_images)
+                images = await self._runtime.images()
+                cache.trees = report.images_of(images, self._config.node_status_max_images)
                 cache.fetched_at_s = now_s
         return cache.trees
 

@@ -37,8 +37,8 @@ class HostPorts:
         if not self._addresses.is_restored:
             return {}
         by_pod, shares_network = self._addresses.by_pod, self._shares_network
-        found = [*claims(self._pods(), by_pod, shares_network=shares_network), *self.fixed]
-        self._text = host_ports.encode(found) if found else None
+        ports = [*claims(self._pods(), by_pod, shares_network=shares_network), *self.fixed]
+        self._text = host_ports.encode(ports) if ports else None
         return {host_ports.ANNOTATION: self._text}
 
     def _on_address_change(self) -> None:

@@ -75,8 +75,8 @@ class ImageGarbageCollector:
         return removable(images, (), self._first_seen, self._policy, now)
 
     async def _disk(self) -> Disk:
-        found = await in_thread(disk_of, self._image_dir)
-        return Disk(found.size_bytes, found.free_bytes)
+        disk = await in_thread(disk_of, self._image_dir)
+        return Disk(disk.size_bytes, disk.free_bytes)
 
     async def _remove(self, image: Image) -> None:
         """Remove an image; the runtime keeps it if it is in use."""

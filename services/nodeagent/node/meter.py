@@ -100,14 +100,14 @@ class Meter:
         )
         trees = {run: pids for run, pids in snapshot.process_trees.items() if run.uid in uids}
         cgroup_usage = {
-            run: found for run, found in snapshot.cgroup_usage.items() if run.uid in uids
+            run: run_usage for run, run_usage in snapshot.cgroup_usage.items() if run.uid in uids
         }
         cgroup_usage |= await asyncio.to_thread(_usage_of, trees, now.cpu_s)
         runs = {
             run: MeasuredUsage(
-                usage.nanocores(now, previous, run), found.working_set_bytes, now.cpu_s[run]
+                usage.nanocores(now, previous, run), run_usage.working_set_bytes, now.cpu_s[run]
             )
-            for run, found in cgroup_usage.items()
+            for run, run_usage in cgroup_usage.items()
         }
         pids = {run: snapshot.runs[run].pid for run in cgroup_usage}
         return Measurement(now.at_s - previous.at_s, node, runs, pids, cgroup_usage)
@@ -125,8 +125,10 @@ class Meter:
 
     def _count(self, runs: Mapping[Run, ContainerRun]) -> _Snapshot:
         all_usage = {run: self._groups.usage(each) for run, each in runs.items()}
-        cgroup_usage = {run: found for run, found in all_usage.items() if found is not None}
-        cpu_s = {run: found.cpu_ns / NANOS for run, found in cgroup_usage.items()}
+        cgroup_usage = {
+            run: run_usage for run, run_usage in all_usage.items() if run_usage is not None
+        }
+        cpu_s = {run: run_usage.cpu_ns / NANOS for run, run_usage in cgroup_usage.items()}
         process_trees: dict[Run, list[int]] = {}
         if len(cgroup_usage) < len(runs):
             processes = dict(_processes())
@@ -144,17 +146,17 @@ def _usage_of(
     process_trees: Mapping[Run, list[int]], cpu_s: Mapping[Run, float]
 ) -> dict[Run, Usage]:
     """Sum the usage of each run's processes."""
-    found = {}
+    by_run = {}
     for run, pids in process_trees.items():
         used_bytes = sum(map(_memory_bytes, pids))
-        found[run] = Usage(
+        by_run[run] = Usage(
             cpu_ns=round(cpu_s[run] * NANOS),
             memory_bytes=used_bytes,
             working_set_bytes=used_bytes,
             rss_bytes=used_bytes,
             pids=len(pids),
         )
-    return found
+    return by_run
 
 
 def _processes() -> Iterator[tuple[int, Process]]:

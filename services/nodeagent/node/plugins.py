@@ -124,29 +124,32 @@ class Plugins:
         async with dial(f"unix:{short_socket}", None) as channel:
             stub = pb_grpc.RegistrationStub(channel)
             info = await stub.GetInfo(pb.InfoRequest(), timeout=TIMEOUT_S)
-            found, message = None, ""
+            registration, message = None, ""
             if (kind := self._kinds.get(info.type)) is None:
                 message = f"no handler registered for plugin type: {info.type} at socket {path}"
             else:
                 try:
-                    found = info.type, await kind.connect(info, info.endpoint or short_socket)
+                    registration = (
+                        info.type,
+                        await kind.connect(info, info.endpoint or short_socket),
+                    )
                 except ConfigError as error:
                     message = str(error)
             status = pb.RegistrationStatus(plugin_registered=not message, error=message)
             try:
                 await stub.NotifyRegistrationStatus(status, timeout=TIMEOUT_S)
             except grpc.aio.AioRpcError:
-                if found is not None:
-                    await found[1].close()
+                if registration is not None:
+                    await registration[1].close()
                 raise
         log.info("plugin registration", name=info.name, type=info.type, refused=message)
-        return found
+        return registration
 
 
 def _sockets(paths: Iterable[Path]) -> Iterator[Socket]:
     """Yield the paths that are sockets, skipping any that have been removed."""
     for path in paths:
         with suppress(FileNotFoundError):
-            found = path.stat()
-            if stat.S_ISSOCK(found.st_mode):
-                yield found.st_mtime_ns, path, found.st_ino
+            file_stat = path.stat()
+            if stat.S_ISSOCK(file_stat.st_mode):
+                yield file_stat.st_mtime_ns, path, file_stat.st_ino

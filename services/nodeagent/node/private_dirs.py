@@ -21,8 +21,8 @@ MODE: Final = 0o700
 def protect(config: "Config") -> None:
     """Create the node's data directory for its owner only, and register the private directories."""
     config.data_dir.mkdir(parents=True, exist_ok=True, mode=MODE)
-    found = config.data_dir.stat()
-    if found.st_uid == os.geteuid() and not found.st_mode & stat.S_ISVTX:  # not /tmp itself
+    dir_stat = config.data_dir.stat()
+    if dir_stat.st_uid == os.geteuid() and not dir_stat.st_mode & stat.S_ISVTX:  # not /tmp itself
         config.data_dir.chmod(MODE)
     for directory in own(config):
         register(directory)

@@ -18,9 +18,9 @@ log = get_logger("resolv-conf")
 def read(path: Path, upstream: Path = UPSTREAM_RESOLV_CONF) -> Resolver:
     """Parse a resolv.conf; return empty settings if it cannot be read."""
     try:
-        found = parse(path.read_text(errors="replace"))
-        is_stub = found.servers == (STUB,) and upstream.exists()
-        return parse(upstream.read_text()) if is_stub else found
+        resolver = parse(path.read_text(errors="replace"))
+        is_stub = resolver.servers == (STUB,) and upstream.exists()
+        return parse(upstream.read_text()) if is_stub else resolver
     except OSError as error:
         log.warning("no resolver settings", path=str(error.filename), why=error.strerror)
         return Resolver()

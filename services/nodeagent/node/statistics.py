@@ -57,8 +57,11 @@ class Statistics:
         """Whether images and writable layers are on a different file system than the node's
         data.
         """
-        folder = self._runtime.folder
-        return folder is not None and folder.stat().st_dev != self._config.data_dir.stat().st_dev
+        runtime_dir = self._runtime.folder
+        return (
+            runtime_dir is not None
+            and runtime_dir.stat().st_dev != self._config.data_dir.stat().st_dev
+        )
 
     async def node(self) -> NodeStats:
         """Return the node's statistics; cheap enough to poll."""
@@ -78,30 +81,30 @@ class Statistics:
     async def summary(self, *, with_storage: bool = True) -> Summary:
         """Return the current usage of the node and all pods; storage is the expensive part."""
         pods = list(self._pods())
-        measured = await self.meter.measure({each.metadata.uid for each in pods})
+        measurement = await self.meter.measure({each.metadata.uid for each in pods})
         images = sum(each.size_bytes for each in await self._runtime.images())
         node = node_stats(
-            await in_thread(self._read_node, total(measured.usage.values())),
+            await in_thread(self._read_node, total(measurement.usage.values())),
             self._clock.now(),
-            nanocores=measured.node.cpu_nanocores,
-            cpu_ns=round(measured.node.cpu_s * NANOS),
+            nanocores=measurement.node.cpu_nanocores,
+            cpu_ns=round(measurement.node.cpu_s * NANOS),
             image_bytes=images,
             network=_network(os.getpid(), self._clock.now()),
             stalls=stalls_of({kind: _read_optional(PROC / "pressure" / kind) for kind in KINDS}),
         )
-        pod_stats_list = await self._pod_stats_of(pods, measured, with_storage=with_storage)
+        pod_stats_list = await self._pod_stats_of(pods, measurement, with_storage=with_storage)
         return Summary(node=node, pods=pod_stats_list)
 
     async def pods(self, pods: Sequence[Pod]) -> tuple[PodStats, ...]:
         """Return the current usage of those pods that have running containers."""
-        measured = await self.meter.measure({each.metadata.uid for each in pods})
-        return await self._pod_stats_of(pods, measured)
+        measurement = await self.meter.measure({each.metadata.uid for each in pods})
+        return await self._pod_stats_of(pods, measurement)
 
     async def _pod_stats_of(
-        self, pods: Iterable[Pod], measured: Measurement, *, with_storage: bool = True
+        self, pods: Iterable[Pod], measurement: Measurement, *, with_storage: bool = True
     ) -> tuple[PodStats, ...]:
         running: dict[str, dict[str, Run]] = {}
-        for run in measured.runs:
+        for run in measurement.runs:
             running.setdefault(run.uid, {})[run.container] = run
         active = [(pod, running[pod.metadata.uid]) for pod in pods if pod.metadata.uid in running]
         storage: dict[str, Mapping[str, Storage]] = {}
@@ -111,7 +114,7 @@ class Statistics:
 
         def stats() -> tuple[PodStats, ...]:
             return tuple(
-                self._pod(pod, runs, measured, storage.get(pod.metadata.uid), disk)
+                self._pod(pod, runs, measurement, storage.get(pod.metadata.uid), disk)
                 for pod, runs in active
             )
 
@@ -121,7 +124,7 @@ class Statistics:
         self,
         pod: Pod,
         runs: Mapping[str, Run],
-        measured: Measurement,
+        measurement: Measurement,
         storage: Mapping[str, Storage] | None,
         disk: Disk,
     ) -> PodStats:
@@ -135,13 +138,13 @@ class Statistics:
             Container(
                 name=name,
                 started_at=started_at.get(name) or now,
-                usage=measured.usage[run],
-                nanocores=measured.runs[run].cpu_nanocores,
+                usage=measurement.usage[run],
+                nanocores=measurement.runs[run].cpu_nanocores,
                 storage=(storage or {}).get(name, Storage()),
             )
             for name, run in sorted(runs.items())
         )
-        pid = next(iter(measured.pids[run] for run in runs.values()))
+        pid = next(iter(measurement.pids[run] for run in runs.values()))
         root = files.root_of(self._config.data_dir, uid)
         volume_usage = usage.of_pod(root, pod) if storage is not None else {}
         volumes = {name: DiskUsage(each.bytes, each.inodes) for name, each in volume_usage.items()}
@@ -161,7 +164,7 @@ class Statistics:
         """Read the node's counters; `containers` is the pods' total if they have no cgroups."""
         stat = numbers((PROC / "stat").read_text())
         meminfo = (PROC / "meminfo").read_text().splitlines()
-        data_dir, folder = self._config.data_dir, self._runtime.folder
+        data_dir, runtime_dir = self._config.data_dir, self._runtime.folder
         return Node(
             name=self._config.node_name,
             booted_at=datetime.fromtimestamp(stat["btime"], UTC),
@@ -169,7 +172,7 @@ class Statistics:
             pids=int((PROC / "loadavg").read_text().split()[3].partition("/")[2]),
             pids_max=int((PROC / "sys/kernel/pid_max").read_text()),
             disk=disk_of(data_dir),
-            image_disk=disk_of(folder) if folder else None,
+            image_disk=disk_of(runtime_dir) if runtime_dir else None,
             pods=self._groups.usage_of_all() if self._runtime.uses_pod_cgroups else containers,
             pods_memory_bytes=self._groups.memory_bytes,
         )

@@ -122,14 +122,14 @@ class PodActions:
         """Return the runtime handler of a RuntimeClass. Raises StartError."""
         if not runtime_class:
             return ""
-        found = await self.references.runtime_class(runtime_class)
-        if found is None:
+        class_object = await self.references.runtime_class(runtime_class)
+        if class_object is None:
             text = f'failed to get sandbox runtime: RuntimeClass "{runtime_class}" not found'
             raise StartError("FailedCreatePodSandBox", text)
-        if all(found.handler != each.name for each in self.runtime.handlers):
-            text = f'failed to get sandbox runtime: no runtime for "{found.handler}" is configured'
+        if all(class_object.handler != each.name for each in self.runtime.handlers):
+            text = f'failed to get sandbox runtime: no runtime for "{class_object.handler}" is configured'
             raise StartError("FailedCreatePodSandBox", text)
-        return found.handler
+        return class_object.handler
 
     async def start_container(self, pod: Pod, step: StartContainer, ip: str) -> None:
         """Start a container. Raises StartError with the waiting reason for its status."""
@@ -319,7 +319,11 @@ class PodActions:
             "containers": [each.name for each in spec.containers],
             "ephemeralContainers": [each.name for each in spec.ephemeral_containers],
         }
-        paths = [f"spec.{field}{{{name}}}" for field, found in names.items() if name in found]
+        paths = [
+            f"spec.{field}{{{name}}}"
+            for field, container_names in names.items()
+            if name in container_names
+        ]
         self.recorder.event(pod, type_, reason, text, field_path="".join(paths))
 
     def pod_dir(self, pod: Pod) -> Path:

@@ -15,16 +15,16 @@ BYTES_MAX = 1 << 20
 def read(root: Path, container: Container) -> dict[tuple[str, str], str]:
     """Return the contents of the existing files, by volume and path. Raises ConfigError."""
     sources = [each.value_from for each in container.env if each.value_from is not None]
-    found: dict[tuple[str, str], str] = {}
+    contents: dict[tuple[str, str], str] = {}
     for ref in (each.file_key_ref for each in sources if each.file_key_ref is not None):
         volume, path = ref.volume_name, ref.path
         try:
-            found[volume, path] = _text(root / volume, path)
+            contents[volume, path] = _text(root / volume, path)
         except FileNotFoundError:
             continue
         except (OSError, UnicodeDecodeError) as error:
             raise ConfigError(f"couldn't parse env file: {volume}/{path}: {error}") from error
-    return found
+    return contents
 
 
 def _text(volume: Path, path: str) -> str:

@@ -56,9 +56,9 @@ async def _http_get(
     try:
         await http_probe.get(prober.socket_for, action, ip, port, AGENT)
     except http_probe.NotSecure as error:
-        plain = msgspec.structs.replace(action, scheme="HTTP")
+        http_action = msgspec.structs.replace(action, scheme="HTTP")
         try:
-            await http_probe.get(prober.socket_for, plain, ip, port, AGENT)
+            await http_probe.get(prober.socket_for, http_action, ip, port, AGENT)
         except http_probe.ProbeError:
             return str(error)
         prefix = f"request to HTTPS lifecycle hook {action.host or ip}:{port} got HTTP response"

@@ -60,7 +60,7 @@ class PodProbes:
         running = {run.name: run for run in observed.running()}
         for name in [name for name in self._states if name not in running]:
             self._forget(name)
-        found: dict[str, Health] = {}
+        by_container: dict[str, Health] = {}
         for container in (*pod.spec.init_containers, *pod.spec.containers):
             run = running.get(container.name)
             if run is None:
@@ -76,8 +76,10 @@ class PodProbes:
             if pod.metadata.deletion_timestamp is not None:
                 state.cancel_all_but_readiness()
             probed = health(container, state.verdicts)
-            found[container.name] = replace(probed, ready=probed.ready and not state.is_starting)
-        return found
+            by_container[container.name] = replace(
+                probed, ready=probed.ready and not state.is_starting
+            )
+        return by_container
 
     async def _await_startup(self, state: _ProbeState, pid: int) -> None:
         await wait_until_started(pid)

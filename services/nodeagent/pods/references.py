@@ -49,13 +49,13 @@ class ReferenceReader:
         watched += [(Secret, namespace, name) for name in sorted(secrets)]
         self._sources.follow(pod.metadata.uid, watched)
         pvc_names = {volumes.claim_name(pod, each) for each in pod.spec.volumes} - {""}
-        claims = await self._fetch(PersistentVolumeClaim, pvc_names, namespace)
-        bound = {each.spec.volume_name for each in claims.values() if each is not None} - {""}
+        pvcs = await self._fetch(PersistentVolumeClaim, pvc_names, namespace)
+        bound = {each.spec.volume_name for each in pvcs.values() if each is not None} - {""}
         return References(
             config_maps=await self._follow(ConfigMap, maps, namespace, fresh=fresh),
             secrets=await self._follow(Secret, secrets, namespace, fresh=fresh),
             tokens=await self._tokens.of(pod),
-            claims=claims,
+            claims=pvcs,
             persistent_volumes=await self._fetch(PersistentVolume, bound, ""),
             allocatable=await self._allocatable(pod),
             services=(
@@ -84,20 +84,20 @@ class ReferenceReader:
     async def _follow(
         self, kind: type[Source], names: Iterable[str], namespace: str, *, fresh: bool
     ) -> dict[str, Source | None]:
-        found: dict[str, Source | None] = {}
+        by_name: dict[str, Source | None] = {}
         for name in sorted(names):
-            is_cached, found[name] = self._sources.get(kind, namespace, name)
+            is_cached, by_name[name] = self._sources.get(kind, namespace, name)
             if fresh or not is_cached:
-                found |= await self._fetch(kind, (name,), namespace)
-        return found
+                by_name |= await self._fetch(kind, (name,), namespace)
+        return by_name
 
     async def _fetch(
         self, kind: type[T], names: Iterable[str], namespace: str
     ) -> dict[str, T | None]:
-        found: dict[str, T | None] = {}
+        by_name: dict[str, T | None] = {}
         for name in sorted(names):
             try:
-                found[name] = await self._client.get(kind, name, namespace)
+                by_name[name] = await self._client.get(kind, name, namespace)
             except NotFound:
-                found[name] = None
-        return found
+                by_name[name] = None
+        return by_name

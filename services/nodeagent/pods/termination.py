@@ -43,15 +43,15 @@ async def messages(
     runtime: ContainerRuntime, root: Path, pod: Pod, observed: Observed, cached: dict[str, str]
 ) -> dict[str, str]:
     """Return the termination message of each exited run; `cached` holds earlier results."""
-    found: dict[str, str] = {}
+    by_run: dict[str, str] = {}
     for container in all_containers(pod):
         for run in observed.runs.get(container.name, ()):
             if run.phase is not Phase.EXITED:
                 continue
             if (message := cached.get(run.id)) is None:
                 message = await _message(runtime, root, pod, container, run)
-            found[run.id] = message
-    return found
+            by_run[run.id] = message
+    return by_run
 
 
 async def _message(

@@ -19,12 +19,12 @@ def users(
     reported = {each.container_id: each.user for each in statuses if each.user is not None} | dict(
         cached
     )
-    found: dict[str, ContainerUser] = {}
+    by_run: dict[str, ContainerUser] = {}
     for run in runs:
         user = reported.get(run.id) or (_user(run.pid) if run.pid else None)
         if user is not None:
-            found[run.id] = user
-    return found
+            by_run[run.id] = user
+    return by_run
 
 
 def _user(pid: int) -> ContainerUser | None:

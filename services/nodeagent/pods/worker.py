@@ -76,9 +76,9 @@ class PodWorker:
         actions: PodActions,
         client: ObjectsClient,
         clock: Clock,
-        refusal: Rejection | None = None,
+        rejection: Rejection | None = None,
     ) -> None:
-        self.refusal = refusal
+        self.refusal = rejection
         """Set if admission rejected the pod."""
         self.shortage: Callable[[Pod], str] = lambda _pod: ""
         """Returns why the pod's resize must be deferred; empty if it fits."""

@@ -27,11 +27,11 @@ class ImageStore(Protocol):
 async def ensure_image(store: ImageStore, config: ContainerConfig, emit: EmitEvent) -> Image:
     """Return a container's image, applying its imagePullPolicy. Raises StartError."""
     name, policy = f'"{config.image}"', config.pull_policy or "IfNotPresent"
-    found = None if policy == "Always" else await store.find_image(config.image)
-    if found is not None:
-        present = "already present on machine and can be accessed by the pod"
-        emit("Pulled", f"Container image {name} {present}")
-        return found
+    image = None if policy == "Always" else await store.find_image(config.image)
+    if image is not None:
+        present_message = "already present on machine and can be accessed by the pod"
+        emit("Pulled", f"Container image {name} {present_message}")
+        return image
     if policy == "Never":
         text = f"Container image {name} is not present with pull policy of Never"
         emit("ErrImageNeverPull", text)

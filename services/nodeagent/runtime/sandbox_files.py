@@ -34,13 +34,13 @@ class SandboxFiles:
 
     def save(self, pod: SandboxConfig) -> None:
         """Write a pod's files."""
-        folder = self.folder(pod.uid)
-        folder.mkdir(parents=True, exist_ok=True, mode=0o755)
+        directory = self.folder(pod.uid)
+        directory.mkdir(parents=True, exist_ok=True, mode=0o755)
         texts = (pod.resolv_conf, pod.hosts, f"{pod.hostname}\n")
         for name, text in zip(ETC, texts, strict=True):
             if text:
-                (folder / name).write_text(text)
-        (folder / SANDBOX).write_bytes(orjson.dumps(asdict(pod)))
+                (directory / name).write_text(text)
+        (directory / SANDBOX).write_bytes(orjson.dumps(asdict(pod)))
 
     def load(self, uid: str) -> SandboxConfig:
         """Return a pod's SandboxConfig; a placeholder with only the UID if none is saved."""

@@ -134,12 +134,12 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
     async def Usage(self, request: pb.UsageRequest, context: Caller) -> pb.UsageReply:
         """Return the CPU and memory usage of the node and the requested pods."""
         authorize(context)
-        measured = await self._meter.measure(set(request.pod_uids))
-        pods = {uid: pb.PodUsage(uid=uid) for uid, _, _ in measured.runs}
-        for run, usage in measured.runs.items():
+        measurement = await self._meter.measure(set(request.pod_uids))
+        pods = {uid: pb.PodUsage(uid=uid) for uid, _, _ in measurement.runs}
+        for run, usage in measurement.runs.items():
             pods[run.uid].containers[run.container].CopyFrom(_usage(usage))
         return pb.UsageReply(
-            window_s=measured.window_s, node=_usage(measured.node), pods=pods.values()
+            window_s=measurement.window_s, node=_usage(measurement.node), pods=pods.values()
         )
 
     def _is_host_process(self, pod: Pod) -> bool:

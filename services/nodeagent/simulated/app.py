@@ -54,7 +54,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
 async def _follow(config: Config, settings: Settings, nodes: Nodes, pods: Pods) -> None:
     """Apply changes of the configuration file until cancelled."""
     assert config.config is not None
-    async with aclosing(changes(config.config, config.nodes, settings)) as found:
-        async for each in found:
+    async with aclosing(changes(config.config, config.nodes, settings)) as updates:
+        async for each in updates:
             await pods.follow(each.pods)
             await nodes.follow(each)

@@ -61,28 +61,28 @@ class Feed:
 
     async def relist_node(self, node: str) -> None:
         """Relist the pods of one node. Raises ApiError."""
-        found = await self._client.list(Pod, field_selector=f"spec.nodeName={node}")
-        for pod in found.items:
+        pod_list = await self._client.list(Pod, field_selector=f"spec.nodeName={node}")
+        for pod in pod_list.items:
             self._handler.on_pod(pod)
 
     async def list_all(self) -> tuple[Set[str], str]:
         """Deliver all pods; return their UIDs and the resourceVersion. Raises ApiError."""
-        listed = set()
+        listed_uids = set()
         pages = self._client.pages(Pod, limit=PAGE, field_selector=SCHEDULED)
         async with aclosing(pages):
             async for page in pages:
                 version = page.resource_version
                 for pod in page.items:
-                    listed.add(pod.metadata.uid)
+                    listed_uids.add(pod.metadata.uid)
                     self._handler.on_pod(pod)
                 await self._handler.caught_up()
-        return listed, version
+        return listed_uids, version
 
     async def _list_or_watch(self) -> bool:
         if isinstance(request := self._cursor.next_request(), Watch):
             return await self._watch(request.resource_version)
-        listed, version = await self.list_all()
-        for uid in [uid for uid in self._handler.uids() if uid not in listed]:
+        listed_uids, version = await self.list_all()
+        for uid in [uid for uid in self._handler.uids() if uid not in listed_uids]:
             self._handler.forget(uid)
         self._reached(version)
         return True

@@ -220,11 +220,11 @@ class Pods:
             tracked.changes_at = None
             self._queue.add(uid)
 
-    def _set_usage(self, tracked: TrackedPod, found: PodUsage) -> None:
+    def _set_usage(self, tracked: TrackedPod, pod_usage: PodUsage) -> None:
         """Record a pod's current usage."""
         self.pods_per_load[tracked.usage.load] -= 1
-        self.pods_per_load[found.load] += 1
-        tracked.usage = found
+        self.pods_per_load[pod_usage.load] += 1
+        tracked.usage = pod_usage
 
     def _ips(self, pod: Pod, tracked: TrackedPod) -> PodIps:
         """Return a pod's IPs, allocating one if needed. Raises LookupError if none is left."""

@@ -36,12 +36,12 @@ async def changes(
         while True:
             await watcher.changed()
             try:
-                found = await in_thread(read, file, count)
+                settings = await in_thread(read, file, count)
             except ConfigError as error:
                 log.error("keeping the previous settings", why=str(error))
                 continue
-            if found != current:
-                current = found
-                yield found
+            if settings != current:
+                current = settings
+                yield settings
     finally:
         watcher.close()

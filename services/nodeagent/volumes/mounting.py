@@ -97,8 +97,8 @@ def below(directory: Path) -> list[Mounted]:
 def mount_of(path: Path) -> Mounted:
     """Return the mount that contains a path."""
     real = Path(os.path.realpath(path))
-    found = [each for each in _mounts(b"") if real.is_relative_to(each.path)]
-    return max(reversed(found), key=lambda each: len(each.path.parts))
+    mounts = [each for each in _mounts(b"") if real.is_relative_to(each.path)]
+    return max(reversed(mounts), key=lambda each: len(each.path.parts))
 
 
 def unmount_below(directory: Path) -> None:
@@ -109,7 +109,7 @@ def unmount_below(directory: Path) -> None:
 
 def _mounts(mark: bytes) -> list[Mounted]:
     """Parse the mountinfo lines that contain `mark`; the result may include extra mounts."""
-    found = []
+    mounts = []
     with open("/proc/self/mountinfo", "rb") as file:
         for line in file:
             if mark not in line and b"\\" not in line:
@@ -118,8 +118,8 @@ def _mounts(mark: bytes) -> list[Mounted]:
             fields = left.split(b" ")
             text = fields[4].decode("unicode_escape").encode("latin-1")
             is_shared = any(each.startswith(b"shared:") for each in fields[6:])
-            found.append(Mounted(Path(os.fsdecode(text)), right.split()[0].decode(), is_shared))
-    return found
+            mounts.append(Mounted(Path(os.fsdecode(text)), right.split()[0].decode(), is_shared))
+    return mounts
 
 
 def _error(path: Path) -> OSError:

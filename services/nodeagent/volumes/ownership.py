@@ -47,13 +47,13 @@ def _set_entry_group(name: str, directory: int | None, group: int, mode: int) ->
     except FileNotFoundError:  # a running container has removed it
         return
     try:
-        found = os.fstat(descriptor)
+        entry_stat = os.fstat(descriptor)
         fd_path = f"/proc/self/fd/{descriptor}"
-        if stat.S_ISLNK(found.st_mode):
+        if stat.S_ISLNK(entry_stat.st_mode):
             os.chown(name, -1, group, dir_fd=directory, follow_symlinks=False)
             return
         os.chown(fd_path, -1, group)
-        added = mode | DIRECTORY_BITS if stat.S_ISDIR(found.st_mode) else mode
-        os.chmod(fd_path, stat.S_IMODE(found.st_mode) | added)
+        added = mode | DIRECTORY_BITS if stat.S_ISDIR(entry_stat.st_mode) else mode
+        os.chmod(fd_path, stat.S_IMODE(entry_stat.st_mode) | added)
     finally:
         os.close(descriptor)

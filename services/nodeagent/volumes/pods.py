@@ -149,9 +149,9 @@ class PodVolumes:
         written = [each for each in resolved if isinstance(each, Written)]
         if self._config.runtime == "fake":  # fake containers read no files
             resolved = [each for each in resolved if each not in written]
-        root, counted = self._root(pod), partial(self.metrics.mounting, uid)
+        root, track_mount = self._root(pod), partial(self.metrics.mounting, uid)
         volume_paths = await in_thread(
-            files.prepare, root, resolved, group, policy=policy, counted=counted
+            files.prepare, root, resolved, group, policy=policy, counted=track_mount
         )
         self._written[uid] = written
         if group is not None:
@@ -176,10 +176,12 @@ class PodVolumes:
             type_ = "Normal" if reason in ("Pulling", "Pulled") else "Warning"
             self._recorder.event(pod, type_, reason, message)
 
-        found = await self._runtime.image_layers(uid, config, emit if is_new else discard_event)
+        layer_dirs = await self._runtime.image_layers(
+            uid, config, emit if is_new else discard_event
+        )
         self._pinned.setdefault(uid, set()).add(volume.name)
         try:
-            return await in_thread(layers.mount, found, target)
+            return await in_thread(layers.mount, layer_dirs, target)
         except OSError as error:
             raise setup_error(volume.name, error) from error
 

@@ -40,10 +40,10 @@ class Sources:
     def follow(self, uid: str, keys: Iterable[Key]) -> None:
         """Watch the objects that a pod references, until `forget` is called."""
         for key in keys:
-            found = self._watches.get(key)
-            if found is None or (found.constant is not None and uid not in found.pods):
-                found = self._follow(key, found.pods if found else set())
-            found.pods.add(uid)
+            watch = self._watches.get(key)
+            if watch is None or (watch.constant is not None and uid not in watch.pods):
+                watch = self._follow(key, watch.pods if watch else set())
+            watch.pods.add(uid)
 
     def get(self, kind: type[Source], namespace: str, name: str) -> tuple[bool, Source | None]:
         """Return whether an object's watch has synced, and the object if it exists."""
@@ -51,8 +51,8 @@ class Sources:
         if watch is None or not watch.informer.synced.is_set():
             return False, None
         constant = watch.constant
-        found = constant if isinstance(constant, kind) else watch.informer.get(namespace, name)
-        return True, found
+        source = constant if isinstance(constant, kind) else watch.informer.get(namespace, name)
+        return True, source
 
     def forget(self, uid: str) -> None:
         """Stop the watches that only this pod used."""
@@ -69,9 +69,9 @@ class Sources:
         informer: Informer[Any] = self._informers.of(
             kind, namespace=namespace, field_selector=selector
         )
-        found = self._watches[key] = _Watch(informer, pods)
+        watch = self._watches[key] = _Watch(informer, pods)
         informer.add_handler(partial(self._changed, key))
-        return found
+        return watch
 
     def _changed(self, key: Key, _old: object, new: ConfigMap | Secret | None) -> None:
         watch = self._watches.get(key)

@@ -55,15 +55,15 @@ def bind_descriptor(descriptor: int, target: Path) -> Path:
 
 def _open_component(directory: int, name: str, mode: int | None) -> int:
     try:
-        found = os.open(name, OPEN_FLAGS, dir_fd=directory)
+        fd = os.open(name, OPEN_FLAGS, dir_fd=directory)
     except FileNotFoundError:
         if mode is None:
             raise
         os.mkdir(name, dir_fd=directory)
-        found = os.open(name, OPEN_FLAGS, dir_fd=directory)
-        if stat.S_ISDIR(os.fstat(found).st_mode):
-            os.chmod(f"/proc/self/fd/{found}", mode)
-    if stat.S_ISLNK(os.fstat(found).st_mode):  # replaced by a symlink since it was resolved
-        os.close(found)
+        fd = os.open(name, OPEN_FLAGS, dir_fd=directory)
+        if stat.S_ISDIR(os.fstat(fd).st_mode):
+            os.chmod(f"/proc/self/fd/{fd}", mode)
+    if stat.S_ISLNK(os.fstat(fd).st_mode):  # replaced by a symlink since it was resolved
+        os.close(fd)
         raise ConfigError("the path contains a symlink that was created concurrently")
-    return found
+    return fd

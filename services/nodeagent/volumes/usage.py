@@ -31,10 +31,10 @@ def of_pod(root: Path, pod: Pod) -> Mapping[str, Usage]:
 def of_directory(directory: Path) -> Usage:
     """Return a directory's usage; hard links count once, and submounts not at all."""
     if os.path.ismount(directory):
-        found = os.statvfs(directory)
-        used = (found.f_blocks - found.f_bfree) * found.f_frsize
-        if found.f_blocks:
-            return Usage(used, found.f_files - found.f_ffree)
+        fs_stat = os.statvfs(directory)
+        used = (fs_stat.f_blocks - fs_stat.f_bfree) * fs_stat.f_frsize
+        if fs_stat.f_blocks:
+            return Usage(used, fs_stat.f_files - fs_stat.f_ffree)
     top = directory.stat()
     blocks, seen = top.st_blocks, {top.st_ino}
     stack = [os.fspath(directory)]

@@ -86,12 +86,12 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
     aliases: list[bytes] = []
     name, owner = query.name, wire.OWNER_IS_QUESTION
     for _ in range(ALIASES_MAX):
-        found = zone.lookup(name)
-        if found is Missing.OUTSIDE:
+        record_sets = zone.lookup(name)
+        if record_sets is Missing.OUTSIDE:
             return Chase(query, tuple(aliases), name) if aliases else Forward(query), False
-        if found is Missing.NO_NAME:
+        if record_sets is Missing.NO_NAME:
             return _negative(zone, query, wire.NAME_ERROR, aliases), False
-        if answer := found.get(query.qtype):
+        if answer := record_sets.get(query.qtype):
             rotates = len(answer.records) > 1 and query.qtype in (wire.A, wire.AAAA)
             first = (
                 rotation % len(answer.records) if rotates else 0
@@ -100,9 +100,9 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
             return wire.build_answer(
                 query, wire.NO_ERROR, wire.AUTHORITATIVE, aliases + records, (), answer.additional
             ), rotates
-        if wire.CNAME not in found:
+        if wire.CNAME not in record_sets:
             return _negative(zone, query, wire.NO_ERROR, aliases), False
-        (alias,) = found[wire.CNAME].records
+        (alias,) = record_sets[wire.CNAME].records
         aliases.append(owner + alias)
         name = owner = alias[wire.RECORD_HEAD.size :]
     return wire.build_answer(query, wire.SERVER_FAILURE), False

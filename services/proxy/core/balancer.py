@@ -75,13 +75,13 @@ class Balancer:
             return self._less_loaded(candidates)
         affinity = self._clients.pop(client_ip, None)
         if affinity is not None and now_s < affinity[1] and affinity[0] in candidates:
-            chosen = affinity[0]
+            selected = affinity[0]
         else:
-            chosen = self._less_loaded(candidates)
-        self._clients[client_ip] = (chosen, now_s + self._affinity_s)
+            selected = self._less_loaded(candidates)
+        self._clients[client_ip] = (selected, now_s + self._affinity_s)
         if len(self._clients) > CLIENTS_MAX:
             del self._clients[next(iter(self._clients))]
-        return chosen
+        return selected
 
     def _candidates(
         self, backends: Sequence[Backend], now_s: float, tried: Collection[Backend]

@@ -121,19 +121,23 @@ def plan(sites: Iterable[Site], pods: IPv4Network, local_ips: Collection[IPv4Add
     networks, problems = pod_networks(sites, pods)
     gateways = [each for each in local_ips if each in pods]
     local = {x: each for x, network in networks.items() for each in gateways if each in network}
-    own = next((x for x in local if x.machine and IPv4Address(x.machine) in local_ips), None)
+    own_node = next((x for x in local if x.machine and IPv4Address(x.machine) in local_ips), None)
     paths = {}
     for site, network in networks.items():
         if site in local or not site.machine or (machine := IPv4Address(site.machine)) in local_ips:
             continue
         if machine in pods or _is_special(machine):
             problems[site.name] = f"{machine} cannot be the address of another machine"
-        elif own is not None:
-            paths[network] = Path(machine, not _are_neighbors(own, site))
+        elif own_node is not None:
+            paths[network] = Path(machine, not _are_neighbors(own_node, site))
         elif any(_is_neighbor(site, str(each)) for each in local_ips):
             paths[network] = Path(machine, is_tunneled=False)
     is_tunneled = any(each.is_tunneled for each in paths.values())
-    tunnel = TunnelEnd(IPv4Address(own.machine), local[own]) if own and is_tunneled else None
+    tunnel = (
+        TunnelEnd(IPv4Address(own_node.machine), local[own_node])
+        if own_node and is_tunneled
+        else None
+    )
     return Plan(paths, tunnel, problems)
 
 

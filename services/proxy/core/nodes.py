@@ -59,7 +59,9 @@ class Nodes:
 
     def is_host_within(self, networks: Collection[IPv4Network]) -> bool:
         """Return whether one of the networks has an address of this machine."""
-        return any(IPv4Address(own) in network for own in self.machine for network in networks)
+        return any(
+            IPv4Address(host_ip) in network for host_ip in self.machine for network in networks
+        )
 
     def _add(self, network: IPv4Network, owner: str) -> None:
         bits = ADDRESS_BITS - network.prefixlen

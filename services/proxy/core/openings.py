@@ -239,7 +239,7 @@ def _tag(pods: IPv4Network, opening: Opening) -> str:
 
 def _tag_in(text: str) -> str:
     """Return the comment of any cluster's rule; empty for a rule of the host."""
-    return found[0] if (found := _TAG.search(text)) else ""
+    return match[0] if (match := _TAG.search(text)) else ""
 
 
 def _catch_all_index(tags: Sequence[str], is_ending: Sequence[bool]) -> int:

@@ -14,14 +14,14 @@ def page(routes: Iterable[Route], token: str, limit: int) -> tuple[list[Route], 
     """Return the routes after `token`, and the token of the next page; "" if there is none."""
     limit = min(limit or ROUTES_MAX, ROUTES_MAX)
     later = ((key, route) for route in routes if (key := _key(route)) > token)
-    found: list[Route] = []
+    page_routes: list[Route] = []
     backends = 0
     for _, route in heapq.nsmallest(limit + 1, later):
-        if len(found) == limit or backends >= BACKENDS_MAX:
-            return found, _key(found[-1])
-        found.append(route)
+        if len(page_routes) == limit or backends >= BACKENDS_MAX:
+            return page_routes, _key(page_routes[-1])
+        page_routes.append(route)
         backends += len(route.backends)
-    return found, ""
+    return page_routes, ""
 
 
 def _key(route: Route) -> str:

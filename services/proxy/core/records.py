@@ -51,10 +51,10 @@ def names_of(
     for name, target in _targets(service, slices, fqdn):
         targets.setdefault(name, []).append(target)
     names: dict[bytes, RecordSets] = {}
-    for name, found in targets.items():
+    for name, name_targets in targets.items():
         try:
-            encoded, sets = wire.encode_name(name), address_records(t.address for t in found)
-            if with_port := [each for each in found if each.port]:
+            encoded, sets = wire.encode_name(name), address_records(t.address for t in name_targets)
+            if with_port := [each for each in name_targets if each.port]:
                 sets[wire.SRV] = _srv(with_port)
         except ValueError:  # too long for DNS: a port name may have 63 characters without its "_"
             continue

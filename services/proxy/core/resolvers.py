@@ -15,17 +15,17 @@ RESOLVERS_MAX = 3
 """The same limit as the C library. Source: resolv.conf(5), MAXNS."""
 
 
-def parse(text: str, ours: Iterable[str]) -> tuple[str, ...]:
+def parse(text: str, own_addresses: Iterable[str]) -> tuple[str, ...]:
     """Return the name servers of a resolv.conf, excluding this proxy's own addresses."""
-    excluded = set(ours)
-    found = []
+    excluded = set(own_addresses)
+    resolvers = []
     for line in text.splitlines():
         words = line.split()
         if len(words) >= 2 and words[0] == "nameserver":
             address = words[1]
-            if address not in excluded and address not in found:
-                found.append(address)
-    return tuple(found[:RESOLVERS_MAX])
+            if address not in excluded and address not in resolvers:
+                resolvers.append(address)
+    return tuple(resolvers[:RESOLVERS_MAX])
 
 
 def servers_for(forwarding: Forwarding, name: bytes) -> tuple[Server, ...]:

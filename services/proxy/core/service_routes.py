@@ -161,14 +161,14 @@ class ServiceRoutes:
     def _published(self) -> list[published_ports.PublishedPort]:
         text = self._service.metadata.annotations.get(published_ports.ANNOTATION)
         try:
-            found = [] if text is None else published_ports.parse(text)
+            ports = [] if text is None else published_ports.parse(text)
         except ValueError as error:
             self._results.append(Refusal(self._name, f"{published_ports.ANNOTATION}: {error}"))
             return []
-        for missing in {x.port for x in found} - {x.port for x in self._service.spec.ports}:
+        for missing in {x.port for x in ports} - {x.port for x in self._service.spec.ports}:
             reason = f"{published_ports.ANNOTATION}: the Service has no port {missing}"
             self._results.append(Refusal(self._name, reason))
-        return found
+        return ports
 
     def _by_client(self, select: Callable[[Collection[str]], Backends]) -> Clients:
         here = self._nodes.local_names
@@ -237,15 +237,15 @@ def _source_ranges(service: Service) -> tuple[IPv4Network, ...] | None:
     texts = service.spec.load_balancer_source_ranges or (annotation and annotation.split(","))
     if not texts:
         return None
-    found = []
+    networks = []
     for text in texts:
         try:
             network = ip_network(text.strip(), strict=False)
         except ValueError:  # the API server rejects these; an invalid range matches no client
             continue
         if isinstance(network, IPv4Network):
-            found.append(network)
-    return tuple(found)
+            networks.append(network)
+    return tuple(networks)
 
 
 def _affinity_s(service: Service) -> int:

@@ -27,13 +27,13 @@ def parse(data: Mapping[str, str], cluster_domain: str, own_server: Server) -> F
     """Return the servers by domain. Raises ValueError, which names the key and the fault."""
     if unknown := sorted(data.keys() - {STUB_DOMAINS, UPSTREAM}):
         raise ValueError(f"{unknown[0]}: unknown key; supported: {STUB_DOMAINS}, {UPSTREAM}")
-    found = {}
+    forwarding = {}
     if upstream := _decode(data, UPSTREAM, list[str]):
-        found[ROOT] = _servers(UPSTREAM, upstream, own_server)
+        forwarding[ROOT] = _servers(UPSTREAM, upstream, own_server)
     for domain, servers in (_decode(data, STUB_DOMAINS, dict[str, list[str]]) or {}).items():
         path = f"{STUB_DOMAINS}[{domain}]"
-        found[_domain(path, domain, cluster_domain)] = _servers(path, servers, own_server)
-    return found
+        forwarding[_domain(path, domain, cluster_domain)] = _servers(path, servers, own_server)
+    return forwarding
 
 
 def _decode(data: Mapping[str, str], key: str, shape: type[T]) -> T | None:
@@ -66,8 +66,8 @@ def _servers(path: str, texts: list[str], own_server: Server) -> tuple[Server, .
 
 
 def _server(path: str, text: str) -> Server:
-    found = _WITH_PORT.fullmatch(text)
-    host, port = (found[1] or found[2], int(found[3])) if found else (text, DNS_PORT)
+    match = _WITH_PORT.fullmatch(text)
+    host, port = (match[1] or match[2], int(match[3])) if match else (text, DNS_PORT)
     try:
         address = ipaddress.ip_address(host)
     except ValueError:

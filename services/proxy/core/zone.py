@@ -106,8 +106,8 @@ class Zone:
         return self._built.get(key, {})
 
     def _reverse(self, labels: list[str]) -> RecordSets | Missing:
-        found = self._hosts.get(_address_in(labels), {})
-        hosts = [host for host, is_service in found.items() if is_service] or sorted(found)
+        by_host = self._hosts.get(_address_in(labels), {})
+        hosts = [host for host, is_service in by_host.items() if is_service] or sorted(by_host)
         records = tuple(wire.record(wire.PTR, TTL_S, name) for name in _encodable(hosts))
         return {wire.PTR: Answer(records)} if records else Missing.OUTSIDE
 

@@ -26,17 +26,17 @@ class RequestMetrics:
 
     def observe(self, owner: str, status: int, duration_s: float) -> None:
         """Count a request."""
-        found = self._owners.get(owner)
-        if found is None:
-            found = self._owners[owner] = Counter(), Histogram(DURATIONS_S)
-        found[0][status] += 1
-        found[1].observe(duration_s)
+        series = self._owners.get(owner)
+        if series is None:
+            series = self._owners[owner] = Counter(), Histogram(DURATIONS_S)
+        series[0][status] += 1
+        series[1].observe(duration_s)
 
     def retain(self, owners: Collection[str]) -> None:
         """Drop the metrics of deleted routes."""
         self._owners = {
-            owner: found
-            for owner, found in self._owners.items()
+            owner: series
+            for owner, series in self._owners.items()
             if owner in owners or owner == NO_OWNER
         }
 

@@ -66,13 +66,13 @@ async def peek_server_name(sock: socket.socket) -> str:
                 data = sock.recv(client_hello.HELLO_BYTES_MAX, socket.MSG_PEEK)
             except BlockingIOError:
                 continue
-            found = client_hello.server_name(data)
-            if isinstance(found, str):
+            parsed = client_hello.server_name(data)
+            if isinstance(parsed, str):
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, 1)
-                return found
+                return parsed
             if len(data) < needed and tcp.has_peer_closed(sock):
                 raise client_hello.MalformedHello("truncated ClientHello")
-            needed = found
+            needed = parsed
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, needed)
     finally:
         loop.remove_reader(descriptor)

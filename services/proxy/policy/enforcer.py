@@ -55,8 +55,8 @@ class _Watched(Generic[T, V]):
         stale, self.stale = self.stale, set()
         return [(key, self._part_of(self.informer.get(*key))) for key in stale]
 
-    def _part_of(self, found: T | None) -> V | None:
-        return None if found is None else self._part(found)
+    def _part_of(self, obj: T | None) -> V | None:
+        return None if obj is None else self._part(obj)
 
     def _on_event(self, old: T | None, new: T | None) -> None:
         if self._part_of(old) != self._part_of(new):

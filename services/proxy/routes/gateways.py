@@ -71,9 +71,9 @@ class Gateways:
             self._lookups.changed(key)
 
     def _compile_route(self, key: Key) -> None:
-        found = self._kinds.get(key)
+        route_object = self._kinds.get(key)
         with self._lookups.reading(key):
-            new = None if found is None else compile_route(found, self._lookups)
+            new = None if route_object is None else compile_route(route_object, self._lookups)
         if new == self._routes.get(key):
             return
         for parent in _parent_keys(self._routes.pop(key, None)):
@@ -89,31 +89,38 @@ class Gateways:
 
     def _compile_gateway(self, key: Key) -> None:
         _, namespace, name = key
-        owner, found = gateway.owner_of(namespace, name), self._kinds.get(key)
+        owner, gateway_object = gateway.owner_of(namespace, name), self._kinds.get(key)
         self._statuses.pop(key, None)
         gateway_class = (
-            self._class_of(found) if found and not found.metadata.deletion_timestamp else None
+            self._class_of(gateway_object)
+            if gateway_object and not gateway_object.metadata.deletion_timestamp
+            else None
         )
         compiled = None
-        if found is not None and gateway_class is not None:
+        if gateway_object is not None and gateway_class is not None:
             routes = self._children.get(key, {}).values()
-            compiled = gateway.compile_gateway(found, gateway_class, routes, self._lookups)
+            compiled = gateway.compile_gateway(gateway_object, gateway_class, routes, self._lookups)
             self._parents[key] = compiled.parents
         published = addresses.Published()
-        if found is not None and compiled is not None and compiled.ports:
+        if gateway_object is not None and compiled is not None and compiled.ports:
             infrastructure = compiled.spec.infrastructure
-            metadata = addresses.gateway_metadata(found, found.resource.api_version, infrastructure)
+            metadata = addresses.gateway_metadata(
+                gateway_object, gateway_object.resource.api_version, infrastructure
+            )
             published = self._publisher.publish(owner, key, metadata, compiled.ports)
         else:
             self._publisher.withdraw(owner)
-        if found is None or compiled is None:  # an invalid Gateway keeps its address
+        if gateway_object is None or compiled is None:  # an invalid Gateway keeps its address
             self._publisher.delete_service(namespace, addresses.service_name(name))
         else:
-            self._statuses[key] = (_version(found), gateway.gateway_status(compiled, published))
+            self._statuses[key] = (
+                _version(gateway_object),
+                gateway.gateway_status(compiled, published),
+            )
 
-    def _class_of(self, found: Object) -> Object | None:
+    def _class_of(self, gateway_object: Object) -> Object | None:
         """Return a Gateway's GatewayClass, if this controller manages it."""
-        key = ("GatewayClass", "", str(found.spec.get("gatewayClassName")))
+        key = ("GatewayClass", "", str(gateway_object.spec.get("gatewayClassName")))
         self._lookups.depend_on(key)
         gateway_class = self._kinds.get(key)
         return (
@@ -123,38 +130,38 @@ class Gateways:
         )
 
     async def _write_class(self, key: Key) -> None:
-        found, informer = self._kinds.get(key), self._kinds.informers.get(key[0])
-        if found is None and key == BUILTIN_CLASS and informer is not None:
+        gateway_class, informer = self._kinds.get(key), self._kinds.informers.get(key[0])
+        if gateway_class is None and key == BUILTIN_CLASS and informer is not None:
             tree = {"metadata": {"name": CLASS}, "spec": {"controllerName": CONTROLLER}}
             await self._writer.client.create(informer.kind, tree)
-        elif found is not None and found.spec.get("controllerName") == CONTROLLER:
+        elif gateway_class is not None and gateway_class.spec.get("controllerName") == CONTROLLER:
             patch = status.status_patch(
-                found.status, gateway.class_status(found), self._clock.now()
+                gateway_class.status, gateway.class_status(gateway_class), self._clock.now()
             )
-            await self._writer.patch_status(found, patch)
+            await self._writer.patch_status(gateway_class, patch)
 
     async def _write_gateway(self, key: Key) -> None:
-        found, (version, desired) = self._kinds.get(key), self._statuses.get(key, ("", {}))
-        if found is not None and _version(found) == version:
-            patch = status.status_patch(found.status, desired, self._clock.now())
-            await self._writer.patch_status(found, patch)
+        gateway_object, (version, desired) = self._kinds.get(key), self._statuses.get(key, ("", {}))
+        if gateway_object is not None and _version(gateway_object) == version:
+            patch = status.status_patch(gateway_object.status, desired, self._clock.now())
+            await self._writer.patch_status(gateway_object, patch)
 
     async def _write_route(self, key: Key) -> None:
-        if (found := self._kinds.get(key)) is not None and key in self._routes:
+        if (route_object := self._kinds.get(key)) is not None and key in self._routes:
             parents = _parent_keys(self._routes[key])
             entries = [
                 entry for each in parents for entry in self._parents.get(each, {}).get(key, ())
             ]
-            patch = status.parents_patch(found.status, entries, self._clock.now())
-            await self._writer.patch_status(found, patch)
+            patch = status.parents_patch(route_object.status, entries, self._clock.now())
+            await self._writer.patch_status(route_object, patch)
 
 
-def _version(found: Object | None) -> object:
+def _version(obj: Object | None) -> object:
     """Return a value that changes with a Gateway's spec or API version, but not with its status."""
-    if found is None:
+    if obj is None:
         return None
-    meta = found.metadata
-    return found.resource, meta.uid, meta.generation, meta.deletion_timestamp
+    meta = obj.metadata
+    return obj.resource, meta.uid, meta.generation, meta.deletion_timestamp
 
 
 def _parent_keys(route: Route | None) -> list[Key]:

@@ -77,10 +77,10 @@ class Ingresses:
 
     def _compile(self, key: Key) -> bool:
         """Recompile one Ingress; return whether the result differs."""
-        old, found = self._compiled.pop(key, None), self._ingresses.get(*key[1:])
+        old, obj = self._compiled.pop(key, None), self._ingresses.get(*key[1:])
         with self._lookups.reading(key):
-            if found is not None and ingress.is_managed(found, self._classes.list()):
-                self._compiled[key] = ingress.compile_ingress(found, self._lookups)
+            if obj is not None and ingress.is_managed(obj, self._classes.list()):
+                self._compiled[key] = ingress.compile_ingress(obj, self._lookups)
         return old != self._compiled.get(key)
 
     def _merge(self) -> None:
@@ -106,10 +106,10 @@ class Ingresses:
     def _report(self, key: Key) -> None:
         """Record an Event for each new problem or URL of an Ingress."""
         uid, before = self._reported.pop(key, ("", set()))
-        if (found := self._ingresses.get(*key[1:])) is None:
+        if (obj := self._ingresses.get(*key[1:])) is None:
             return
         if (compiled := self._compiled.get(key)) is None:
-            notes = [*ingress.missing_class(found, self._classes.list())]
+            notes = [*ingress.missing_class(obj, self._classes.list())]
         else:
             published = self._published
             notes = [*compiled.problems, *self._conflicts.get(key[1:], ())]
@@ -117,28 +117,28 @@ class Ingresses:
             if published.error:
                 notes.append(Problem("FailedService", published.error))
             if published.urls:
-                notes.append(Problem(SERVING, ingress.access_hint(found, published.urls)))
+                notes.append(Problem(SERVING, ingress.access_hint(obj, published.urls)))
         for note in notes:
-            if note not in before or uid != found.metadata.uid:
+            if note not in before or uid != obj.metadata.uid:
                 type_ = "Normal" if note.reason == SERVING else "Warning"
-                self._proxy.events.event(found, type_, *note, component=CONTROLLER_NAME)
-        self._reported[key] = (found.metadata.uid, set(notes))
+                self._proxy.events.event(obj, type_, *note, component=CONTROLLER_NAME)
+        self._reported[key] = (obj.metadata.uid, set(notes))
 
     async def _write_status(self, key: Key) -> None:
-        found = self._ingresses.get(*key[1:])
-        if found is None:
+        obj = self._ingresses.get(*key[1:])
+        if obj is None:
             return
         # Check again: another controller may have written the status since compilation.
-        is_managed = key in self._compiled and ingress.is_managed(found, self._classes.list())
+        is_managed = key in self._compiled and ingress.is_managed(obj, self._classes.list())
         if is_managed and self._published.address:
             desired = [self._published.address]
-        elif not is_managed and CONTROLLER_NAME in ingress.status_writers(found):
+        elif not is_managed and CONTROLLER_NAME in ingress.status_writers(obj):
             desired = []
         else:
             return
-        if desired != [each.ip for each in found.status.load_balancer.ingress]:
+        if desired != [each.ip for each in obj.status.load_balancer.ingress]:
             entries = [{"ip": each} for each in desired] or None
-            await self._writer.patch_status(found, {"loadBalancer": {"ingress": entries}})
+            await self._writer.patch_status(obj, {"loadBalancer": {"ingress": entries}})
 
     async def _create_class(self) -> None:
         """Not marked as the default, or admission would take Ingresses from other controllers."""

@@ -100,8 +100,10 @@ class Kinds:
 
 
 def _served(crd: _Crd) -> Resource | None:
-    served = {each.name for each in crd.spec.versions if each.served} if crd.spec else set()
-    version = next((each for each in VERSIONS if each in served), None)
+    served_versions = (
+        {each.name for each in crd.spec.versions if each.served} if crd.spec else set()
+    )
+    version = next((each for each in VERSIONS if each in served_versions), None)
     is_established = conditions.is_true(crd.status.get("conditions"), "Established")
     if version is None or not is_established or crd.metadata.deletion_timestamp is not None:
         return None

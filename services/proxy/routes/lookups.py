@@ -125,8 +125,8 @@ class Lookups:
     def namespace_labels(self, namespace: str) -> Mapping[str, str]:
         """Return the labels of a namespace."""
         self.depend_on(("Namespace", "", namespace))
-        found = self.namespaces.get("", namespace) if self.namespaces else None
-        return found.metadata.labels if found else {}
+        obj = self.namespaces.get("", namespace) if self.namespaces else None
+        return obj.metadata.labels if obj else {}
 
     def grants(self, namespace: str) -> Iterable[Object]:
         """Return the ReferenceGrants of a namespace."""

@@ -218,19 +218,22 @@ class Publisher:
         self, owner: _Owner, numbers: list[int], service: Service | None
     ) -> dict[int, int]:
         """Keep the ports that the Service names while they are free, so that URLs stay the same."""
-        remembered, chosen = addresses.localhost_ports(service), dict[int, int]()
-        held = {x for x in owner.on_host.values() if (LOOPBACK, x) not in owner.unbound}
+        remembered, assigned = addresses.localhost_ports(service), dict[int, int]()
+        bound_ports = {x for x in owner.on_host.values() if (LOOPBACK, x) not in owner.unbound}
         reserved = ingress_ports.parse(self._proxy.config.ingress).values()
         inherited = self._proxy.engine.network.bound.inherited
         for number in numbers:
             for port in _candidates(number, remembered.get(number) or owner.on_host.get(number)):
-                if port in (*chosen.values(), *reserved) or Front(LOOPBACK, port) in self._claimed:
+                if (
+                    port in (*assigned.values(), *reserved)
+                    or Front(LOOPBACK, port) in self._claimed
+                ):
                     continue
                 place = Place(LOOPBACK, port)
-                if port in held or place.key() in inherited or _bind_error(place) is None:
-                    chosen[number] = port
+                if port in bound_ports or place.key() in inherited or _bind_error(place) is None:
+                    assigned[number] = port
                     break
-        return chosen
+        return assigned
 
     def _service_ports(
         self, ips: list[str], numbers: list[int]

@@ -175,8 +175,8 @@ class DeviceBinder:
 
 def _readiness(claims: Iterable[ResourceClaim]) -> str | None:
     """Return "" if all ResourceClaims are ready, the reason if one failed, or None if pending."""
-    found = [readiness(claim) for claim in claims]
-    return next(filter(None, found), None if None in found else "")
+    results = [readiness(claim) for claim in claims]
+    return next(filter(None, results), None if None in results else "")
 
 
 def _key(claim: ResourceClaim) -> str:

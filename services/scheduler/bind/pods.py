@@ -80,16 +80,16 @@ class Binder:
 
     async def _read_outcome(self, pod: Pod, node: str) -> Outcome:
         try:
-            found = await self._client.get(Pod, pod.metadata.name, pod.metadata.namespace)
+            live_pod = await self._client.get(Pod, pod.metadata.name, pod.metadata.namespace)
         except errors.NotFound:
             return Outcome.SETTLED_ELSEWHERE
         except errors.ApiError:
             return Outcome.FAILED
-        if found.metadata.uid != pod.metadata.uid:
+        if live_pod.metadata.uid != pod.metadata.uid:
             return Outcome.SETTLED_ELSEWHERE
-        if not found.spec.node_name:
+        if not live_pod.spec.node_name:
             return Outcome.FAILED
-        return Outcome.BOUND if found.spec.node_name == node else Outcome.SETTLED_ELSEWHERE
+        return Outcome.BOUND if live_pod.spec.node_name == node else Outcome.SETTLED_ELSEWHERE
 
 
 def _now_s() -> float:

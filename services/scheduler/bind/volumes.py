@@ -38,10 +38,10 @@ class VolumeBinder:
 
     def is_waiting(self, uid: str) -> bool:
         """Whether a pod is still waiting for its PVCs to be bound."""
-        found = self._waiting.get(uid)
-        if found is None:
+        waiter = self._waiting.get(uid)
+        if waiter is None:
             return False
-        return self._cluster.volumes.outcome(found.plan, found.written) is None
+        return self._cluster.volumes.outcome(waiter.plan, waiter.written) is None
 
     def wake(self, name: str) -> None:
         """Wake the pods that wait for this PVC or PV."""
@@ -50,8 +50,8 @@ class VolumeBinder:
 
     def pod_deleted(self, uid: str) -> None:
         """Stop waiting for a deleted pod."""
-        if (found := self._waiting.get(uid)) is not None:
-            found.wakeup.set()
+        if (waiter := self._waiting.get(uid)) is not None:
+            waiter.wakeup.set()
 
     async def bind(self, uid: str, plan: Plan, timeout_s: float) -> tuple[Outcome, str]:
         """Bind a pod's PVCs; return the outcome and any error message.
@@ -60,14 +60,14 @@ class VolumeBinder:
         """
         written: dict[str, int] = {}
         try:
-            for volume, claim in plan.bindings:
-                written[volume.metadata.name] = await self._set_claim_ref(volume, claim)
-            for claim in plan.provisions:
-                written[key_of(claim)] = await self._set_selected_node(claim, plan.node)
+            for volume, pvc in plan.bindings:
+                written[volume.metadata.name] = await self._set_claim_ref(volume, pvc)
+            for pvc in plan.provisions:
+                written[key_of(pvc)] = await self._set_selected_node(pvc, plan.node)
         except errors.ApiError as error:
             return _result(error.message)
         waiting = self._waiting[uid] = _Waiting(plan, written, asyncio.Event())
-        names = {*written, *(key_of(claim) for _, claim in plan.bindings)}
+        names = {*written, *(key_of(pvc) for _, pvc in plan.bindings)}
         for name in names:
             self._waiters.setdefault(name, set()).add(uid)
         try:
@@ -92,9 +92,9 @@ class VolumeBinder:
             return _result("context deadline exceeded")
         return Outcome.SETTLED_ELSEWHERE, ""
 
-    async def _set_claim_ref(self, volume: PersistentVolume, claim: PersistentVolumeClaim) -> int:
+    async def _set_claim_ref(self, volume: PersistentVolume, pvc: PersistentVolumeClaim) -> int:
         """Set a PV's claimRef; return its resourceVersion."""
-        ref, meta = volume.spec.claim_ref, claim.metadata
+        ref, meta = volume.spec.claim_ref, pvc.metadata
         if ref is not None and ref.uid == meta.uid:
             return int(volume.metadata.resource_version)
         change: Json = {
@@ -114,14 +114,12 @@ class VolumeBinder:
         written = await self._client.patch(PersistentVolume, volume.metadata.name, change)
         return int(written.metadata.resource_version)
 
-    async def _set_selected_node(self, claim: PersistentVolumeClaim, node: str) -> int:
+    async def _set_selected_node(self, pvc: PersistentVolumeClaim, node: str) -> int:
         """Set a PVC's selected-node annotation; return its resourceVersion."""
-        meta = claim.metadata
+        meta = pvc.metadata
         if meta.annotations.get(volumes.SELECTED_NODE) == node:
             return int(meta.resource_version)
-        change = {
-            "metadata": {**_preconditions(claim), "annotations": {volumes.SELECTED_NODE: node}}
-        }
+        change = {"metadata": {**_preconditions(pvc), "annotations": {volumes.SELECTED_NODE: node}}}
         written = await self._client.patch(PersistentVolumeClaim, meta.name, change, meta.namespace)
         return int(written.metadata.resource_version)
 

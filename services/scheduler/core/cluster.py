@@ -55,8 +55,8 @@ class Cluster:
         """Return the cached `make(self)`, such as the node table; built on first use."""
         if make not in self._views:
             self._views[make] = make(self)
-        found: V = self._views[make]
-        return found
+        view: V = self._views[make]
+        return view
 
     def track_changed_nodes(self) -> set[str]:
         """Return a set to which the name of every node is added when it or its pods change."""

@@ -19,9 +19,9 @@ def decide(
         return cluster.view(Columns).decide(pod, profile, nominations, rng)
     nominated = cluster.node(nominations.node_of(pod.uid))
     if nominated is not None and nominated.node is not None:
-        found = schedule(pod, [nominated], profile, rng, nominations.rejection)
-        if isinstance(found, Assigned):
-            return found
+        decision = schedule(pod, [nominated], profile, rng, nominations.rejection)
+        if isinstance(decision, Assigned):
+            return decision
     return schedule(pod, cluster.snapshot(), profile, rng, nominations.rejection)
 
 

@@ -48,14 +48,14 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
         if not selectors:
             return ()
         cache_key = meta.namespace, frozenset(meta.labels.items())
-        found = self._matches.get(cache_key)
-        if found is None:
+        pdb_keys = self._matches.get(cache_key)
+        if pdb_keys is None:
             if len(self._matches) >= CACHE_MAX:
                 self._matches.clear()
-            found = self._matches[cache_key] = tuple(
+            pdb_keys = self._matches[cache_key] = tuple(
                 key for key, selector in selectors.items() if selector.matches(meta.labels)
             )
-        return [key for key in found if meta.name not in self._all[key].status.disrupted_pods]
+        return [key for key in pdb_keys if meta.name not in self._all[key].status.disrupted_pods]
 
     def violating(self, pods: Sequence[PodInfo], terminating: Counter[str]) -> set[str]:
         """Return the uids of the pods whose eviction would violate a PDB if all were evicted.

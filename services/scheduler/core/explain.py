@@ -82,8 +82,10 @@ def _explain(
     else:
         rejections, names, scores = evaluate_nodes(pod, profile, cluster.snapshot(), nominations)
     if not names:
-        found = evaluator.choose(pod, Unschedulable(rejections), profile) if rejections else None
-        return Explanation(rejections, eviction=found)
+        preemption = (
+            evaluator.choose(pod, Unschedulable(rejections), profile) if rejections else None
+        )
+        return Explanation(rejections, eviction=preemption)
     weights = [weight for _, weight in profile.scores]
     candidates = [
         Scored(name, sum(map(mul, weights, each)), each)

@@ -52,21 +52,21 @@ def parse_rejections(
     extender: Extender, response: Any, sent: Sequence[NodeInfo]
 ) -> dict[str, Rejection]:
     """Parse a filter response into the rejected nodes. Raises ValueError."""
-    found = _fields(response)
-    if error := found.get("error"):
+    fields = _fields(response)
+    if error := fields.get("error"):
         raise ValueError(str(error))
-    names = found.get("nodenames") if extender.node_cache_capable else None
+    names = fields.get("nodenames") if extender.node_cache_capable else None
     if names is None:
-        listed = _fields(found.get("nodes") or {}).get("items") or ()
-        names = [_fields(each)["metadata"]["name"] for each in listed]
+        node_items = _fields(fields.get("nodes") or {}).get("items") or ()
+        names = [_fields(each)["metadata"]["name"] for each in node_items]
     sent_names = [node.name for node in sent]
     if unknown := sorted({*names} - {*sent_names}):
         raise ValueError(f'claims a filtered node "{unknown[0]}" which is not among those sent')
     rejected = {
         name: "node(s) were rejected by an extender" for name in sent_names if name not in names
     }
-    final = found.get("failedandunresolvablenodes") or {}
-    rejected |= {**(found.get("failednodes") or {}), **final}
+    final = fields.get("failedandunresolvablenodes") or {}
+    rejected |= {**(fields.get("failednodes") or {}), **final}
     return {
         name: Rejection(extender.url_prefix, (str(reason),), is_final=name in final)
         for name, reason in rejected.items()
@@ -83,7 +83,7 @@ def scores(extender: Extender, response: Any) -> dict[str, int]:
     return {str(each["host"]): int(each.get("score", 0)) * weight for each in entries}
 
 
-def preemption_args(extender: Extender, pod: Pod, found: Sequence[Preemption]) -> Json:
+def preemption_args(extender: Extender, pod: Pod, candidates: Sequence[Preemption]) -> Json:
     """Return the ExtenderPreemptionArgs for a preempt request."""
 
     def victims(each: Preemption) -> Json:
@@ -92,7 +92,7 @@ def preemption_args(extender: Extender, pod: Pod, found: Sequence[Preemption]) -
             pods = [{"UID": victim.uid} for victim in each.victims]
         return {"Pods": pods, "NumPDBViolations": each.violations}
 
-    by_node = {each.node: victims(each) for each in found}
+    by_node = {each.node: victims(each) for each in candidates}
     uids_only = extender.node_cache_capable
     return {
         "Pod": pod,
@@ -108,7 +108,7 @@ def preemptions(
 
     Raises ValueError.
     """
-    found = []
+    candidates = []
     for node, entry in (_fields(response).get("nodenametometavictims") or {}).items():
         victims = _fields(entry)
         uids = [str(_fields(each)["uid"]) for each in victims.get("pods") or ()]
@@ -120,8 +120,8 @@ def preemptions(
         if missing := next((uid for uid in uids if uid not in on_node), ""):
             raise ValueError(f"claims to preempt pod (UID: {missing}) which is not on node {node}")
         violations = int(victims.get("numpdbviolations") or 0)
-        found.append(Preemption(node, tuple(on_node[uid] for uid in uids), violations))
-    return found
+        candidates.append(Preemption(node, tuple(on_node[uid] for uid in uids), violations))
+    return candidates
 
 
 def _fields(response: Any) -> Json:

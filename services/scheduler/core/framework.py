@@ -111,10 +111,14 @@ class PodInfo:
 
     def weighs_like(self, other: "PodInfo") -> bool:
         """Whether the two pods have the same effect on the scheduling of others."""
-        own = self.priority, self.alike, self.requests, self.counted, self.host_ports
+        own_traits = self.priority, self.alike, self.requests, self.counted, self.host_ports
         others = other.priority, other.alike, other.requests, other.counted, other.host_ports
         references = self.claims, self.device_claims, self.terms
-        return own == others and references == (other.claims, other.device_claims, other.terms)
+        return own_traits == others and references == (
+            other.claims,
+            other.device_claims,
+            other.terms,
+        )
 
 
 @dataclass(slots=True)

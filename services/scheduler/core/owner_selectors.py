@@ -53,7 +53,7 @@ class OwnerSelectors:
         without any.
         """
         meta = pod.metadata
-        found = [
+        selectors = [
             service
             for service in self._services.get(meta.namespace, {}).values()
             if service.matches(meta.labels)
@@ -61,6 +61,8 @@ class OwnerSelectors:
         for owner in meta.owner_references:
             if owner.controller:
                 key = owner.kind, meta.namespace, owner.name
-                found.append(self._controllers.get(key, labels.EVERYTHING))
-        requirements = dict.fromkeys(each for selector in found for each in selector.requirements)
+                selectors.append(self._controllers.get(key, labels.EVERYTHING))
+        requirements = dict.fromkeys(
+            each for selector in selectors for each in selector.requirements
+        )
         return Selector(tuple(sorted(requirements, key=lambda each: each.key)))

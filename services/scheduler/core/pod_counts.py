@@ -82,10 +82,10 @@ class PodMatcher:
         self._cache: dict[Likeness, bool] = {}
 
     def __call__(self, pod: PodInfo) -> int:
-        found = self._cache.get(pod.alike)
-        if found is None:
-            found = self._cache[pod.alike] = self._predicate(pod.pod)
-        return found
+        count = self._cache.get(pod.alike)
+        if count is None:
+            count = self._cache[pod.alike] = self._predicate(pod.pod)
+        return count
 
 
 @dataclass(slots=True)
@@ -122,16 +122,16 @@ class _PlacedTerms(Generic[K]):
 
     def matching(self, pod: PodInfo, namespace: Mapping[str, str]) -> Iterator[tuple[K, Tally]]:
         """Yield the terms that match a pod, each with its pod count per domain."""
-        found = self._cache.get(pod.alike)
-        if found is None:
-            found = self._cache[pod.alike] = [
+        matches = self._cache.get(pod.alike)
+        if matches is None:
+            matches = self._cache[pod.alike] = [
                 (entry, tallies)
                 for entry, tallies in self._tallies.items()
                 if self._term_of(entry).matches(pod.pod, namespace)
             ]
             if len(self._cache) > QUERIES_MAX:
                 self._cache.popitem(last=False)
-        return ((entry, tallies) for entry, tallies in found if tallies)
+        return ((entry, tallies) for entry, tallies in matches if tallies)
 
     def forget_namespaces(self) -> None:
         """Clear the match cache after a namespace's labels changed."""
@@ -256,15 +256,15 @@ class PodCounts:
         """Return a pod's group; a new group is matched against all cached queries."""
         namespace = pod.alike[0]
         groups = self._pods.setdefault(namespace, {})
-        found = groups.get(pod.alike)
-        if found is None:
-            found = groups[pod.alike] = _PodGroup(pod.pod)
+        group = groups.get(pod.alike)
+        if group is None:
+            group = groups[pod.alike] = _PodGroup(pod.pod)
             labels = self.labels_of(namespace)
             for namespace_key in (namespace, ANY_NAMESPACE):
                 for query, tallies in self._queries.get(namespace_key, {}).items():
                     if query.matches(pod.pod, labels):
-                        found.counted[query] = tallies
-        return found
+                        group.counted[query] = tallies
+        return group
 
     def _count_all(self, query: CountQuery) -> TalliesByKey:
         tallies: TalliesByKey = {term.topology_key: Tally() for term in query.terms}

@@ -42,18 +42,18 @@ def needs_of(spec: PodSpec) -> PodNeeds:
         for each in (*spec.init_containers, *spec.containers)
     ]
     key = _encode((len(spec.containers), parts, spec.resources, spec.overhead))
-    found = _cache.get(key)
-    if found is None:
+    needs = _cache.get(key)
+    if needs is None:
         sidecars = [each for each in spec.init_containers if resources.is_sidecar(each)]
-        found = PodNeeds(
+        needs = PodNeeds(
             capped(resources.requested(spec)),
             capped(resources.requested(spec, resources.DEFAULT_REQUESTS)),
             occupied_by(port for each in (*spec.containers, *sidecars) for port in each.ports),
         )
         if len(_cache) >= CACHE_MAX:
             _cache.clear()
-        _cache[key] = found
-    return found
+        _cache[key] = needs
+    return needs
 
 
 def capped(amounts: Amounts) -> Amounts:
@@ -63,7 +63,7 @@ def capped(amounts: Amounts) -> Amounts:
 
 def likeness_of(meta: ObjectMeta) -> Likeness:
     """Return the interned identity by which other pods' terms match a pod."""
-    found = meta.namespace, meta.deletion_timestamp is not None, frozenset(meta.labels.items())
+    likeness = meta.namespace, meta.deletion_timestamp is not None, frozenset(meta.labels.items())
     if len(_interned) >= CACHE_MAX:
         _interned.clear()
-    return _interned.setdefault(found, found)
+    return _interned.setdefault(likeness, likeness)

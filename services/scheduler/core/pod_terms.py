@@ -81,12 +81,12 @@ def terms_of(pod: Pod) -> PodTerms:
     if affinity is None or (affinity.pod_affinity is None and affinity.pod_anti_affinity is None):
         return NO_TERMS
     key = pod.metadata.namespace, _encode((affinity.pod_affinity, affinity.pod_anti_affinity))
-    found = _cache.get(key)
-    if found is None:
+    terms = _cache.get(key)
+    if terms is None:
         if len(_cache) >= CACHE_MAX:
             _cache.clear()
-        found = _cache[key] = _terms_of(pod, affinity)
-    return found
+        terms = _cache[key] = _terms_of(pod, affinity)
+    return terms
 
 
 def _terms_of(pod: Pod, affinity: Affinity) -> PodTerms:

@@ -85,8 +85,8 @@ class PreemptionEvaluator:
         self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
     ) -> Preemption | Declined:
         """Return the best preemption for an unschedulable pod, or why preemption cannot help."""
-        found = self.candidates(pod, unschedulable, profile)
-        return found if isinstance(found, Declined) else best(found)
+        preemptions = self.candidates(pod, unschedulable, profile)
+        return preemptions if isinstance(preemptions, Declined) else best(preemptions)
 
     def candidates(
         self, pod: PodInfo, unschedulable: Unschedulable, profile: Profile
@@ -109,13 +109,13 @@ class PreemptionEvaluator:
         if victims.is_slow:
             limit = min(limit, SLOW_CANDIDATES_MAX)
         pending = self._pending_disruptions()
-        found: list[Preemption] = []
+        preemptions: list[Preemption] = []
         respects_pdbs, guarded = False, dict[Likeness, bool]()
-        for tried, (node, count) in enumerate(self._nodes_to_try(pod, unschedulable, profile)):
-            if victims.is_slow and tried == TRIED_MAX:
+        for attempts, (node, count) in enumerate(self._nodes_to_try(pod, unschedulable, profile)):
+            if victims.is_slow and attempts == TRIED_MAX:
                 rejections[NOT_TRIED] = len(unschedulable.rejections) - rejections.total()
                 break
-            if len(found) >= limit and not self._has_unprotected_victim(
+            if len(preemptions) >= limit and not self._has_unprotected_victim(
                 pod, node, pending, guarded
             ):
                 continue
@@ -123,37 +123,39 @@ class PreemptionEvaluator:
             if isinstance(result, Rejection):
                 rejections[result] += count
                 continue
-            found.append(result)
+            preemptions.append(result)
             respects_pdbs |= not result.violations
-            if len(found) >= limit and respects_pdbs:
+            if len(preemptions) >= limit and respects_pdbs:
                 break
-        if not found:
+        if not preemptions:
             self._declined = unschedulable, Declined(format_fit_error(rejections))
             return self._declined[1]
-        return found
+        return preemptions
 
-    def pods_of(self, found: Iterable[Preemption]) -> dict[str, dict[str, PodInfo]]:
+    def pods_of(self, preemptions: Iterable[Preemption]) -> dict[str, dict[str, PodInfo]]:
         """Return the current pods of the candidates' nodes, by node and uid."""
-        nodes = (self._cluster.node(each.node) for each in found)
+        nodes = (self._cluster.node(each.node) for each in preemptions)
         return {node.name: dict(node.pods) for node in nodes if node is not None}
 
     def is_assigned(self, pod: PodInfo) -> bool:
         """Whether a pod has been assigned meanwhile."""
         return self._cluster.node_of(pod.uid) is not None
 
-    def revalidate(self, pod: PodInfo, chosen: Preemption, profile: Profile) -> Preemption | None:
+    def revalidate(
+        self, pod: PodInfo, preemption: Preemption, profile: Profile
+    ) -> Preemption | None:
         """Recheck an earlier preemption; return None if it no longer makes the pod fit.
 
         Victims that have been deleted meanwhile are dropped.
         """
-        node = self._cluster.node(chosen.node)
+        node = self._cluster.node(preemption.node)
         if node is None or node.node is None:
             return None
-        victims = tuple(each for each in chosen.victims if each.uid in node.pods)
+        victims = tuple(each for each in preemption.victims if each.uid in node.pods)
         with self._cluster.without_pods(victims, node.name):
             if self._nominations.rejection(pod, node, profile) is not None:
                 return None
-        return replace(chosen, victims=victims)
+        return replace(preemption, victims=victims)
 
     def is_terminating(self, pod: PodInfo) -> bool:
         """Whether a pod is terminating, or has just been evicted."""
@@ -246,9 +248,9 @@ class PreemptionEvaluator:
         )
 
 
-def best(found: Iterable[Preemption]) -> Preemption:
+def best(preemptions: Iterable[Preemption]) -> Preemption:
     """Return the preemption with the lowest cost."""
-    return min(found, key=lambda each: each.cost)
+    return min(preemptions, key=lambda each: each.cost)
 
 
 def _created_s(pod: PodInfo) -> float:

@@ -202,11 +202,11 @@ class SchedulingQueue:
         self, changes: frozenset[Change], has_room: Callable[[Size], bool]
     ) -> list[Queued]:
         """Return the pods rejected by a plugin whose queueing hints include one of the changes."""
-        found: dict[str, Queued] = {}
+        affected: dict[str, Queued] = {}
         for (name, size), pods in self._unschedulable.items():
             if not changes.isdisjoint(self._hints[name]) and (size is None or has_room(size)):
-                found |= pods
-        return [*found.values()]
+                affected |= pods
+        return [*affected.values()]
 
     def _release(self, now_s: float) -> None:
         while (due_s := self.next_due_s()) is not None and due_s <= now_s:

@@ -60,11 +60,11 @@ class Victims:
         if not (ahead := self._nominations.ahead(self._pod, node)):
             return self._excesses(node, lower)
         with self._cluster.with_pods(ahead, node.name):
-            found = self._excesses(node, lower)
-        if isinstance(found, Rejection):
-            return found
+            all_excesses = self._excesses(node, lower)
+        if isinstance(all_excesses, Rejection):
+            return all_excesses
         without_nominated = self._excesses(node, lower)
-        return without_nominated if isinstance(without_nominated, Rejection) else found
+        return without_nominated if isinstance(without_nominated, Rejection) else all_excesses
 
     def select(
         self, node: NodeInfo, lower: Sequence[PodInfo], excesses: Sequence[Excess]
@@ -84,21 +84,21 @@ class Victims:
             return _reprieve(lower, excesses, can_stay)
 
     def _excesses(self, node: NodeInfo, lower: Sequence[PodInfo]) -> Rejection | list[Excess]:
-        found: list[Excess] = []
+        all_excesses: list[Excess] = []
         for each in self._filters:
             plugin = each.plugin
             if each.excesses is not None:
                 excesses = list(each.excesses(self._pod, node, lower))
                 if unresolvable := [x for x in excesses if sum(map(x.held, lower)) < x.amount]:
                     return _merged_rejection(unresolvable)
-                found += excesses
+                all_excesses += excesses
             elif rejection := plugin.filter(self._pod, node):
                 if not each.depends_on_pods:
                     return rejection
                 with self._cluster.without_pods(lower, node.name):
                     if rejection := plugin.filter(self._pod, node):
                         return rejection
-        return found
+        return all_excesses
 
 
 def _merged_rejection(excesses: Sequence[Excess]) -> Rejection:
@@ -119,9 +119,9 @@ def _reprieve(
         (excess,) = excesses
         slack, victims = sum(map(excess.held, pods)) - excess.amount, []
         for pod in pods:
-            held = excess.held(pod)
-            if held <= slack and can_stay(pod):
-                slack -= held
+            pod_share = excess.held(pod)
+            if pod_share <= slack and can_stay(pod):
+                slack -= pod_share
             else:
                 victims.append(pod)
         return victims

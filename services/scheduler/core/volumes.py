@@ -50,12 +50,12 @@ class Volumes:
         self._assumed_volumes: dict[str, str] = {}  # PVC to PV
         self._selected: dict[str, str] = {}  # PVC to node
 
-    def set_claim(self, claim: PersistentVolumeClaim) -> None:
+    def set_claim(self, pvc: PersistentVolumeClaim) -> None:
         """Add or update a PVC."""
-        self.claims[key_of(claim)] = claim
+        self.claims[key_of(pvc)] = pvc
 
-    def remove_claim(self, claim: PersistentVolumeClaim) -> None:
-        self.claims.pop(key_of(claim), None)
+    def remove_claim(self, pvc: PersistentVolumeClaim) -> None:
+        self.claims.pop(key_of(pvc), None)
 
     def set_volume(self, volume: PersistentVolume) -> None:
         """Add or update a PV."""
@@ -77,59 +77,59 @@ class Volumes:
     def claims_error(self, pod: Pod) -> str:
         """Return why a pod's PVCs make it unschedulable on every node; empty if they do not."""
         for name, is_ephemeral in _names(pod):
-            claim = self.claims.get(f"{pod.metadata.namespace}/{name}")
-            if claim is None:
+            pvc = self.claims.get(f"{pod.metadata.namespace}/{name}")
+            if pvc is None:
                 if is_ephemeral:
                     return (
                         "waiting for ephemeral volume controller to create the"
                         f' persistentvolumeclaim "{name}"'
                     )
                 return f'persistentvolumeclaim "{name}" not found'
-            if claim.status.phase == "Lost":
-                volume = claim.spec.volume_name
+            if pvc.status.phase == "Lost":
+                volume = pvc.spec.volume_name
                 text = f'persistentvolumeclaim "{name}" bound to non-existent persistentvolume'
                 return f'{text} "{volume}"'
-            if claim.metadata.deletion_timestamp is not None:
+            if pvc.metadata.deletion_timestamp is not None:
                 return f'persistentvolumeclaim "{name}" is being deleted'
-            if is_ephemeral and not _is_owned(claim, pod):
+            if is_ephemeral and not _is_owned(pvc, pod):
                 meta = pod.metadata
-                text = f"PVC {claim.metadata.namespace}/{name} was not created for pod"
+                text = f"PVC {pvc.metadata.namespace}/{name} was not created for pod"
                 return f"{text} {meta.namespace}/{meta.name} (pod is not owner)"
-        if any(not self._is_delayed(claim) for claim in self._unbound(pod)):
+        if any(not self._is_delayed(pvc) for pvc in self._unbound(pod)):
             return "pod has unbound immediate PersistentVolumeClaims"
         return ""
 
     def plan(self, pod: Pod, node: NodeInfo) -> Plan | str:
         """Return the plan to bind a pod's PVCs on a node, or the reason why there is none."""
-        for claim in self._claims(pod):
-            if volumes.is_bound(claim):
-                volume = self.volumes.get(claim.spec.volume_name)
+        for pvc in self._claims(pod):
+            if volumes.is_bound(pvc):
+                volume = self.volumes.get(pvc.spec.volume_name)
                 if volume is None:
                     return NO_VOLUME
                 if not matches_node_affinity(volume, node):
                     return NODE_CONFLICT
         bindings: dict[str, tuple[PersistentVolume, PersistentVolumeClaim]] = {}
         provisions = []
-        for claim in sorted(self._unbound(pod), key=volumes.requested):
-            prebound, selected = self._prebound(claim), self._node_of(claim)
+        for pvc in sorted(self._unbound(pod), key=volumes.requested):
+            prebound, selected = self._prebound(pvc), self._node_of(pvc)
             if prebound is not None and not matches_node_affinity(prebound, node):
                 return NO_MATCH
             if prebound is None and selected not in ("", node.name):
                 return NO_MATCH
-            found = prebound or (None if selected else self._match(claim, node, bindings))
-            if found is not None:
-                bindings[found.metadata.name] = found, claim
-            elif self._can_provision(claim, node):
-                provisions.append(claim)
+            pv = prebound or (None if selected else self._match(pvc, node, bindings))
+            if pv is not None:
+                bindings[pv.metadata.name] = pv, pvc
+            elif self._can_provision(pvc, node):
+                provisions.append(pvc)
             else:
                 return NO_MATCH
         return Plan(node.name, tuple(bindings.values()), tuple(provisions))
 
     def bound(self, pod: Pod) -> Iterator[PersistentVolume | None]:
         """Yield the PVs of a pod's bound PVCs; None for a PV that does not exist."""
-        for claim in self._claims(pod):
-            if volumes.is_bound(claim):
-                yield self.volumes.get(claim.spec.volume_name)
+        for pvc in self._claims(pod):
+            if volumes.is_bound(pvc):
+                yield self.volumes.get(pvc.spec.volume_name)
 
     def has_unbound(self, pod: Pod) -> bool:
         """Whether a pod has unbound PVCs."""
@@ -137,19 +137,19 @@ class Volumes:
 
     def assume(self, plan: Plan) -> None:
         """Assume a plan's bindings and provisions."""
-        for volume, claim in plan.bindings:
-            self._assumed_claims[volume.metadata.name] = key_of(claim)
-            self._assumed_volumes[key_of(claim)] = volume.metadata.name
-        for claim in plan.provisions:
-            self._selected[key_of(claim)] = plan.node
+        for volume, pvc in plan.bindings:
+            self._assumed_claims[volume.metadata.name] = key_of(pvc)
+            self._assumed_volumes[key_of(pvc)] = volume.metadata.name
+        for pvc in plan.provisions:
+            self._selected[key_of(pvc)] = plan.node
 
     def forget(self, plan: Plan) -> None:
         """Drop a plan's assumptions, after it succeeded or failed."""
-        for volume, claim in plan.bindings:
+        for volume, pvc in plan.bindings:
             self._assumed_claims.pop(volume.metadata.name, None)
-            self._assumed_volumes.pop(key_of(claim), None)
-        for claim in plan.provisions:
-            self._selected.pop(key_of(claim), None)
+            self._assumed_volumes.pop(key_of(pvc), None)
+        for pvc in plan.provisions:
+            self._selected.pop(key_of(pvc), None)
 
     def outcome(self, plan: Plan, written: Mapping[str, int]) -> str | None:
         """Return "" if a plan has completed, the error if it failed, or None while pending.
@@ -157,40 +157,40 @@ class Volumes:
         `written` holds the resourceVersions of the scheduler's writes by name; older cached objects
         are ignored.
         """
-        for volume, claim in plan.bindings:
+        for volume, pvc in plan.bindings:
             name = volume.metadata.name
             found = self.volumes.get(name)
             if found is None:
                 return f'persistentvolume "{name}" not found'
             if int(found.metadata.resource_version) < written.get(name, 0):
                 return None
-            if not volumes.is_for(found, claim):
+            if not volumes.is_for(found, pvc):
                 return f'ClaimRef got reset for pv "{name}"'
-        for claim in (*(claim for _, claim in plan.bindings), *plan.provisions):
-            name, current = claim.metadata.name, self.claims.get(key_of(claim))
-            if current is None or current.metadata.uid != claim.metadata.uid:
+        for pvc in (*(pvc for _, pvc in plan.bindings), *plan.provisions):
+            name, current = pvc.metadata.name, self.claims.get(key_of(pvc))
+            if current is None or current.metadata.uid != pvc.metadata.uid:
                 return f'persistentvolumeclaim "{name}" not found'
-            if int(current.metadata.resource_version) < written.get(key_of(claim), 0):
+            if int(current.metadata.resource_version) < written.get(key_of(pvc), 0):
                 return None
             if volumes.is_bound(current):
                 continue
             selected = current.metadata.annotations.get(volumes.SELECTED_NODE)
-            if claim in plan.provisions and selected != plan.node:
+            if pvc in plan.provisions and selected != plan.node:
                 return f'provisioning failed for PVC "{name}"'
             return None
         return ""
 
     def exclusive_claims(self, pod: Pod) -> Iterator[str]:
         """Yield a pod's ReadWriteOncePod PVCs."""
-        for claim in self._claims(pod):
-            if READ_WRITE_ONCE_POD in claim.spec.access_modes:
-                yield key_of(claim)
+        for pvc in self._claims(pod):
+            if READ_WRITE_ONCE_POD in pvc.spec.access_modes:
+                yield key_of(pvc)
 
     def volumes_of(self, pod: Pod) -> Iterator[PersistentVolume]:
         """Yield the PVs that a pod's PVCs already name."""
-        for claim in self._claims(pod):
-            if (found := self.volumes.get(claim.spec.volume_name)) is not None:
-                yield found
+        for pvc in self._claims(pod):
+            if (pv := self.volumes.get(pvc.spec.volume_name)) is not None:
+                yield pv
 
     def drivers_of(self, pod: Pod) -> dict[str, str]:
         """Return the driver of each existing or future volume of a pod's PVCs, by volume.
@@ -198,68 +198,69 @@ class Volumes:
         A volume counts once, however many pods share it.
         """
         drivers: dict[str, str] = {}
-        for claim in self._claims(pod):
-            if claim.spec.volume_name:
-                drivers |= self.drivers_by_name((claim.spec.volume_name,))
-            elif (storage_class := self.classes.get(volumes.class_of(claim))) is not None:
-                drivers[key_of(claim)] = storage_class.provisioner
+        for pvc in self._claims(pod):
+            if pvc.spec.volume_name:
+                drivers |= self.drivers_by_name((pvc.spec.volume_name,))
+            elif (storage_class := self.classes.get(volumes.class_of(pvc))) is not None:
+                drivers[key_of(pvc)] = storage_class.provisioner
         return drivers
 
     def drivers_by_name(self, names: Iterable[str]) -> dict[str, str]:
         """Return the CSI driver of each named PV that has one."""
-        found = (self.volumes.get(name) for name in names)
+        pvs = (self.volumes.get(name) for name in names)
         return {
             volume.metadata.name: volume.spec.csi.driver
-            for volume in found
+            for volume in pvs
             if volume is not None and volume.spec.csi is not None
         }
 
     def _claims(self, pod: Pod) -> Iterator[PersistentVolumeClaim]:
         for name, _ in _names(pod):
-            if (claim := self.claims.get(f"{pod.metadata.namespace}/{name}")) is not None:
-                yield claim
+            if (pvc := self.claims.get(f"{pod.metadata.namespace}/{name}")) is not None:
+                yield pvc
 
     def _unbound(self, pod: Pod) -> Iterator[PersistentVolumeClaim]:
-        return (claim for claim in self._claims(pod) if not volumes.is_bound(claim))
+        return (pvc for pvc in self._claims(pod) if not volumes.is_bound(pvc))
 
-    def _is_delayed(self, claim: PersistentVolumeClaim) -> bool:
+    def _is_delayed(self, pvc: PersistentVolumeClaim) -> bool:
         """Whether an unbound PVC has the binding mode WaitForFirstConsumer."""
-        found = self.classes.get(volumes.class_of(claim))
+        storage_class = self.classes.get(volumes.class_of(pvc))
         is_delayed = (
-            found is not None and found.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
+            storage_class is not None
+            and storage_class.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
         )
-        return is_delayed and not claim.spec.volume_name
+        return is_delayed and not pvc.spec.volume_name
 
-    def _node_of(self, claim: PersistentVolumeClaim) -> str:
+    def _node_of(self, pvc: PersistentVolumeClaim) -> str:
         """Return a PVC's selected node, which may have been chosen for another pod."""
-        annotations: Mapping[str, str] = claim.metadata.annotations
-        return self._selected.get(key_of(claim)) or annotations.get(volumes.SELECTED_NODE, "")
+        annotations: Mapping[str, str] = pvc.metadata.annotations
+        return self._selected.get(key_of(pvc)) or annotations.get(volumes.SELECTED_NODE, "")
 
-    def _prebound(self, claim: PersistentVolumeClaim) -> PersistentVolume | None:
+    def _prebound(self, pvc: PersistentVolumeClaim) -> PersistentVolume | None:
         """Return the PV that is assumed for, or pre-bound to, a PVC."""
-        key = key_of(claim)
+        key = key_of(pvc)
         if (assumed := self.volumes.get(self._assumed_volumes.get(key, ""))) is not None:
             return assumed
-        return volumes.best_match(claim, self._reserved.get(key, {}).values(), only_reserved=True)
+        return volumes.best_match(pvc, self._reserved.get(key, {}).values(), only_reserved=True)
 
     def _match(
-        self, claim: PersistentVolumeClaim, node: NodeInfo, chosen: Mapping[str, object]
+        self, pvc: PersistentVolumeClaim, node: NodeInfo, reserved: Mapping[str, object]
     ) -> PersistentVolume | None:
-        """Return the best available PV; `chosen` are taken by the pod's other PVCs."""
-        free = self._free.get(volumes.class_of(claim), {})
+        """Return the best available PV; `reserved` are taken by the pod's other PVCs."""
+        free = self._free.get(volumes.class_of(pvc), {})
         available = [
-            free[name] for name in free if name not in chosen and name not in self._assumed_claims
+            free[name] for name in free if name not in reserved and name not in self._assumed_claims
         ]
         return volumes.best_match(
-            claim, available, is_reachable=lambda volume: matches_node_affinity(volume, node)
+            pvc, available, is_reachable=lambda volume: matches_node_affinity(volume, node)
         )
 
-    def _can_provision(self, claim: PersistentVolumeClaim, node: NodeInfo) -> bool:
-        found = self.classes.get(volumes.class_of(claim))
+    def _can_provision(self, pvc: PersistentVolumeClaim, node: NodeInfo) -> bool:
+        storage_class = self.classes.get(volumes.class_of(pvc))
         return (
-            found is not None
-            and found.provisioner != volumes.NO_PROVISIONER
-            and volumes.is_allowed(found.allowed_topologies, node.labels)
+            storage_class is not None
+            and storage_class.provisioner != volumes.NO_PROVISIONER
+            and volumes.is_allowed(storage_class.allowed_topologies, node.labels)
         )
 
     def _index_of(
@@ -280,8 +281,8 @@ def matches_node_affinity(volume: PersistentVolume, node: NodeInfo) -> bool:
     return any(matches(term, node) for term in affinity.required.node_selector_terms)
 
 
-def key_of(claim: PersistentVolumeClaim) -> str:
-    return f"{claim.metadata.namespace}/{claim.metadata.name}"
+def key_of(pvc: PersistentVolumeClaim) -> str:
+    return f"{pvc.metadata.namespace}/{pvc.metadata.name}"
 
 
 def _names(pod: Pod) -> Iterator[tuple[str, bool]]:
@@ -291,6 +292,6 @@ def _names(pod: Pod) -> Iterator[tuple[str, bool]]:
             yield name, volume.ephemeral is not None
 
 
-def _is_owned(claim: PersistentVolumeClaim, pod: Pod) -> bool:
-    owners = claim.metadata.owner_references
+def _is_owned(pvc: PersistentVolumeClaim, pod: Pod) -> bool:
+    owners = pvc.metadata.owner_references
     return any(each.controller and each.uid == pod.metadata.uid for each in owners)

@@ -20,9 +20,9 @@ def follow_owners(informers: Informers, owners: OwnerSelectors, wake: Wake) -> N
     changed = frozenset({Change.OWNERS})
 
     def on_service(old: Service | None, new: Service | None) -> None:
-        if (found := new or old) is not None:
+        if (service := new or old) is not None:
             selector = {} if new is None else new.spec.selector
-            if owners.set_service(found.metadata.namespace, found.metadata.name, selector):
+            if owners.set_service(service.metadata.namespace, service.metadata.name, selector):
                 wake(changed)
 
     def on_controller(old: Controller | None, new: Controller | None) -> None:

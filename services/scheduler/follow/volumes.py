@@ -24,15 +24,15 @@ def follow_volumes(
             wake(frozenset({Change.CLAIM}), claim=key_of(new))
         elif old is not None:
             volumes.remove_claim(old)
-        if (claim := new or old) is not None:
-            on_change(key_of(claim))
+        if (pvc := new or old) is not None:
+            on_change(key_of(pvc))
 
     def on_volume(old: PersistentVolume | None, new: PersistentVolume | None) -> None:
         if new is not None:
             volumes.set_volume(new)
             ref = new.spec.claim_ref
-            claim = "" if ref is None else f"{ref.namespace}/{ref.name}"
-            wake(frozenset({Change.VOLUME}), claim=claim)
+            pvc = "" if ref is None else f"{ref.namespace}/{ref.name}"
+            wake(frozenset({Change.VOLUME}), claim=pvc)
         elif old is not None:
             volumes.remove_volume(old)
         if (volume := new or old) is not None:

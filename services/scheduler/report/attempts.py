@@ -51,7 +51,7 @@ class Attempts:
             self.tries.observe(tries)
 
 
-def _histogram_for(found: dict[K, Histogram], key: K, limits: tuple[float, ...]) -> Histogram:
-    if key not in found:
-        found[key] = Histogram(limits)
-    return found[key]
+def _histogram_for(histograms: dict[K, Histogram], key: K, limits: tuple[float, ...]) -> Histogram:
+    if key not in histograms:
+        histograms[key] = Histogram(limits)
+    return histograms[key]

@@ -90,10 +90,10 @@ class _Servicer(pb_grpc.SchedulingServicer):
     async def Explain(self, request: pb.ExplainRequest, context: Context) -> pb.ExplainReply:
         """Authorize the caller, then explain the pod."""
         await require_list(self._client, context, "pods", "nodes")
-        node, state, found = self._explainer.explain(request.namespace, request.name)
+        node, state, explanation = self._explainer.explain(request.namespace, request.name)
         if self._client.progress.stands_by:  # a standby's queue does not reflect the leader's
             state = state.replace(IN_QUEUE, "has no node yet")
-        return _reply(node, state, found)
+        return _reply(node, state, explanation)
 
 
 def _since(pod: Pod) -> str:
@@ -104,20 +104,20 @@ def _since(pod: Pod) -> str:
     return ""
 
 
-def _reply(node: str, state: str, found: Explanation | None) -> pb.ExplainReply:
+def _reply(node: str, state: str, explanation: Explanation | None) -> pb.ExplainReply:
     reply = pb.ExplainReply(node=node, state=state)
-    if found is None:
+    if explanation is None:
         return reply
     groups: dict[tuple[str, tuple[str, ...]], list[str]] = {}
-    for name, rejection in found.rejections.items():
+    for name, rejection in explanation.rejections.items():
         groups.setdefault((rejection.plugin, rejection.reasons), []).append(name)
     for (plugin, reasons), names in sorted(groups.items(), key=lambda each: -len(each[1])):
         reply.refusals.add(plugin=plugin, reasons=reasons, nodes=names)
-    for name, weight in found.scorers:
+    for name, weight in explanation.scorers:
         reply.scorers.add(name=name, weight=weight)
-    for each in found.candidates:
+    for each in explanation.candidates:
         reply.candidates.add(node=each.node, total=each.total, scores=each.scores)
-    match found.eviction:
+    match explanation.eviction:
         case Preemption() as chosen:
             pods = (each.pod.metadata for each in chosen.victims)
             reply.eviction.node = chosen.node

@@ -83,17 +83,17 @@ class Auth:
 
     def user(self, name: str) -> User:
         """Return a user, or raise UserNotFound."""
-        found = self._users.get(name)
-        if found is None:
+        user = self._users.get(name)
+        if user is None:
             raise errors.UserNotFound
-        return found
+        return user
 
     def role(self, name: str) -> Role:
         """Return a role, or raise RoleNotFound."""
-        found = self._roles.get(name)
-        if found is None:
+        role = self._roles.get(name)
+        if role is None:
             raise errors.RoleNotFound
-        return found
+        return role
 
     def password(self, name: str) -> bytes:
         """Return a user's password hash; raise etcd's error if there is none."""
@@ -116,12 +116,12 @@ class Auth:
             raise errors.UserEmpty
         if revision < self.revision:
             raise errors.AuthOldRevision
-        found = self._users.get(user)
-        if found is None:
+        account = self._users.get(user)
+        if account is None:
             raise errors.PermissionDenied
-        if ROOT in found.roles:
+        if ROOT in account.roles:
             return
-        reads, writes = self._ranges_of(found)
+        reads, writes = self._ranges_of(account)
         allowed = reads if required is PermissionType.READ else writes
         if not allowed.cover(key, end):
             raise errors.PermissionDenied

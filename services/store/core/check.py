@@ -85,11 +85,11 @@ def _write_set(operations: Iterable[Operation]) -> tuple[list[bytes], list[Delet
         _reject_overlap(puts, deletes, failure_puts, failure_deletes)
         puts = sorted({*puts, *success_puts, *failure_puts})
         deletes += success_deletes + failure_deletes
-    own = [operation.key for operation in operations if isinstance(operation, Put)]
-    if len(set(own)) < len(own):
+    put_keys = [operation.key for operation in operations if isinstance(operation, Put)]
+    if len(set(put_keys)) < len(put_keys):
         raise DuplicateKey
-    _reject_overlap(puts, deletes, own, [])
-    return sorted({*puts, *own}), deletes
+    _reject_overlap(puts, deletes, put_keys, [])
+    return sorted({*puts, *put_keys}), deletes
 
 
 def _reject_overlap(

@@ -97,23 +97,23 @@ def encode(state: State, index: int, term: int) -> Generator[bytes, None, None]:
         )
         records = 0
         for kind, source in kinds:
-            while found := _slice(source):
-                records += len(found)
-                yield _frame(Slice(kind, found))
+            while batch := _slice(source):
+                records += len(batch)
+                yield _frame(Slice(kind, batch))
         yield _frame(End(records))
     finally:
         mvcc.release()
 
 
 def _slice(source: Iterator[KeyValue]) -> tuple[KeyValue, ...]:
-    found: list[KeyValue] = []
+    batch: list[KeyValue] = []
     size = 0
     for record in source:
-        found.append(record)
+        batch.append(record)
         size += len(record.wire)
-        if size >= SLICE_BYTES or len(found) == SLICE_RECORDS:
+        if size >= SLICE_BYTES or len(batch) == SLICE_RECORDS:
             break
-    return tuple(found)
+    return tuple(batch)
 
 
 def _frame(content: Head | Slice | End) -> bytes:

@@ -159,16 +159,16 @@ class State:
             return RangeResult([], count, more=False)
         limit = request.limit if request.limit > 0 else count
         if _is_in_order(request):
-            found = list(islice(live, limit))
+            records = list(islice(live, limit))
             more = limit < count
         else:
-            found = _filtered(list(live), request)
-            _sort(found, request)
-            more = limit < len(found)
-            del found[limit:]
+            records = _filtered(list(live), request)
+            _sort(records, request)
+            more = limit < len(records)
+            del records[limit:]
         if request.keys_only:
-            found = [record.without_value() for record in found]
-        return RangeResult(found, count, more)
+            records = [record.without_value() for record in records]
+        return RangeResult(records, count, more)
 
     # Commands.
 
@@ -373,14 +373,14 @@ def _is_in_order(request: Range) -> bool:
     )
 
 
-def _filtered(found: list[KeyValue], request: Range) -> list[KeyValue]:
+def _filtered(records: list[KeyValue], request: Range) -> list[KeyValue]:
     min_mod, max_mod = request.min_mod_revision, request.max_mod_revision
     min_create, max_create = request.min_create_revision, request.max_create_revision
     if not (min_mod or max_mod or min_create or max_create):
-        return found
+        return records
     return [
         record
-        for record in found
+        for record in records
         if record.mod_revision >= min_mod
         and (not max_mod or record.mod_revision <= max_mod)
         and record.create_revision >= min_create
@@ -397,13 +397,13 @@ _SORT_KEYS: dict[SortTarget, Callable[[KeyValue], Any]] = {
 }
 
 
-def _sort(found: list[KeyValue], request: Range) -> None:
+def _sort(records: list[KeyValue], request: Range) -> None:
     order = request.sort_order
     if request.sort_target is not SortTarget.KEY and order is SortOrder.NONE:
         order = SortOrder.ASCEND  # as in etcd: other targets default to ascending
     if order is SortOrder.NONE:
         return
-    found.sort(key=_SORT_KEYS[request.sort_target], reverse=order is SortOrder.DESCEND)
+    records.sort(key=_SORT_KEYS[request.sort_target], reverse=order is SortOrder.DESCEND)
 
 
 _COMPARED: dict[CompareTarget, Callable[[KeyValue], int | bytes]] = {
@@ -424,8 +424,8 @@ _RESULTS: dict[CompareResult, Callable[[Any, Any], bool]] = {
 
 
 def _compare(comparison: Compare, record: KeyValue | None) -> bool:
-    found = 0 if record is None else _COMPARED[comparison.target](record)
-    return _RESULTS[comparison.result](found, comparison.operand)
+    actual = 0 if record is None else _COMPARED[comparison.target](record)
+    return _RESULTS[comparison.result](actual, comparison.operand)
 
 
 def _lease_result(lease: Lease, now_ms: int, *, with_keys: bool = False) -> LeaseResult:

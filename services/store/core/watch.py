@@ -115,7 +115,7 @@ class Watchers:
         """Return each group of watchers that matches new writes, with those writes."""
         if not self._keys and not self._ranges:
             return []
-        found: dict[Group, list[KeyValue]] = {}
+        by_group: dict[Group, list[KeyValue]] = {}
         for record in records:
             key = record.key
             segment = self._boundaries.bisect_right(key)
@@ -126,8 +126,8 @@ class Watchers:
                 )
             exact = self._keys.get(key)
             for group in groups if exact is None else (exact, *groups):
-                found.setdefault(group, []).append(record)
-        return list(found.items())
+                by_group.setdefault(group, []).append(record)
+        return list(by_group.items())
 
 
 def _boundaries(start: bytes, end: bytes) -> tuple[bytes, ...]:
@@ -144,15 +144,15 @@ def catch_up(mvcc: Mvcc, watcher: Watcher) -> list[KeyValue]:
         return []
     if watcher.next_revision < mvcc.compact_revision:
         raise Compacted
-    found: list[KeyValue] = []
+    events: list[KeyValue] = []
     last = size = 0
     for scanned, record in enumerate(mvcc.events(watcher.next_revision)):
         if (scanned >= SCAN_RECORDS or size >= SLICE_BYTES) and record.mod_revision != last:
             watcher.next_revision = record.mod_revision
-            return found
+            return events
         last = record.mod_revision
         if covers(watcher.key, watcher.end, record.key) and watcher.wants(record):
-            found.append(record)
+            events.append(record)
             size += len(record.wire)
     watcher.next_revision = mvcc.revision + 1
-    return found
+    return events

@@ -194,7 +194,7 @@ class Frames:
         """Add data and return the complete messages; raise MalformedFrame for a bad frame."""
         data = self._rest + data if self._rest else data
         view = memoryview(data)
-        at, found = 0, []
+        at, messages = 0, []
         while len(data) - at >= LENGTH.size:
             (length,) = LENGTH.unpack_from(data, at)
             if length > FRAME_BYTES_MAX:
@@ -203,9 +203,9 @@ class Frames:
             if end > len(data):
                 break
             try:
-                found.append(_decoder.decode(view[at + LENGTH.size : end]))
+                messages.append(_decoder.decode(view[at + LENGTH.size : end]))
             except msgspec.DecodeError as error:
                 raise MalformedFrame(str(error)) from error
             at = end
         self._rest = data[at:]
-        return found
+        return messages

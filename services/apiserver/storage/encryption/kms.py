@@ -93,24 +93,24 @@ class Kms:
 
     async def prepare_reading(self, data: bytes) -> None:
         """Ensure that an object's seed is decrypted. Raises Internal, ValueError."""
-        found = _parsed(data)
-        source = _source(found)
+        encrypted = _parsed(data)
+        source = _source(encrypted)
         if source in self._seeds:
             return
-        if why := self._recent_failure(source) or self._recent_failure(None):
-            raise self._failed(why)
+        if reason := self._recent_failure(source) or self._recent_failure(None):
+            raise self._failed(reason)
         request = pb.DecryptRequest(
-            ciphertext=found.encrypted_dek_source,
+            ciphertext=encrypted.encrypted_dek_source,
             uid=self._ids.uid(),
-            key_id=found.key_id,
-            annotations=found.annotations,
+            key_id=encrypted.key_id,
+            annotations=encrypted.annotations,
         )
         try:
             reply = await self._stub.Decrypt(request, timeout=self._timeout_s)
         except grpc.aio.AioRpcError as error:
-            why = f"failed to decrypt DEK, error: {error.details() or error.code().name}"
-            self._record_failure(None if error.code() in _UNREACHABLE else source, why)
-            raise self._failed(why) from None
+            reason = f"failed to decrypt DEK, error: {error.details() or error.code().name}"
+            self._record_failure(None if error.code() in _UNREACHABLE else source, reason)
+            raise self._failed(reason) from None
         self._seeds[source] = reply.plaintext
 
     async def _refresh(self) -> None:
@@ -135,8 +135,8 @@ class Kms:
         log.warning("KMS plugin failed", provider=self._name, why=why)
 
     def _recent_failure(self, source: Source | None) -> str:
-        at_s, why = self._failures.get(source, (float("-inf"), ""))
-        return why if self._clock.monotonic_s() - at_s < RETRY_S else ""
+        at_s, reason = self._failures.get(source, (float("-inf"), ""))
+        return reason if self._clock.monotonic_s() - at_s < RETRY_S else ""
 
     def seal(self, value: bytes, path: str) -> bytes:
         """Encrypt a value. Call `prepare_writing` first."""
@@ -149,9 +149,9 @@ class Kms:
 
     def open(self, data: bytes, path: str) -> bytes:
         """Decrypt a value. Call `prepare_reading` first. Raises ValueError."""
-        found = _parsed(data)
-        seed, text = self._seeds[_source(found)], found.encrypted_data
-        if found.encrypted_dek_source_type == pb.AES_GCM_KEY:
+        encrypted = _parsed(data)
+        seed, text = self._seeds[_source(encrypted)], encrypted.encrypted_data
+        if encrypted.encrypted_dek_source_type == pb.AES_GCM_KEY:
             return AesGcm(seed).open(text, path)
         info, text = text[:INFO_BYTES], text[INFO_BYTES:]
         return AesGcm(_key(seed, info)).open(text, path)
@@ -186,10 +186,10 @@ def _parsed(data: bytes) -> pb.EncryptedObject:
         raise ValueError(f"not an encrypted object: {error}") from None
 
 
-def _source(found: pb.EncryptedObject) -> Source:
-    annotations = tuple(sorted(found.annotations.items()))
-    kind = int(found.encrypted_dek_source_type)
-    return kind, found.encrypted_dek_source, found.key_id, annotations
+def _source(encrypted: pb.EncryptedObject) -> Source:
+    annotations = tuple(sorted(encrypted.annotations.items()))
+    kind = int(encrypted.encrypted_dek_source_type)
+    return kind, encrypted.encrypted_dek_source, encrypted.key_id, annotations
 
 
 def _key(seed: bytes, info: bytes) -> bytes:

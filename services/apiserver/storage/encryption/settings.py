@@ -35,9 +35,9 @@ async def follow(file: Path, transformer: Transformer) -> None:
     last_state = state_of(file)
     while True:
         await asyncio.sleep(POLL_INTERVAL_S)
-        if (found := state_of(file)) == last_state:
+        if (state := state_of(file)) == last_state:
             continue
-        last_state = found
+        last_state = state
         try:
             transformer.use(read(file))
         except ValueError as error:

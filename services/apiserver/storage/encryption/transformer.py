@@ -64,17 +64,17 @@ class Transformer:
 
     async def sealed(self, puts: Mapping[str, bytes]) -> dict[str, bytes]:
         """Encrypt the values of a transaction. Raises Internal."""
-        found = {}
+        sealed_values = {}
         for path, value in puts.items():
             transformer = self._ciphers_of(path)[0]
             if isinstance(transformer.cipher, Kms):
                 await transformer.cipher.prepare_writing()
-            found[path] = (
+            sealed_values[path] = (
                 transformer.prefix + transformer.cipher.seal(value, path)
                 if transformer.prefix
                 else value
             )
-        return found
+        return sealed_values
 
     async def is_stale(self, path: str) -> bool:
         """Return whether an object is stored with an outdated provider or key. Raises Internal."""
@@ -91,7 +91,7 @@ class Transformer:
 
     async def open(self, path: str, data: bytes) -> tuple[bytes, str]:
         """Return the plaintext and "", or the stored data and why it cannot be decrypted."""
-        why = ""
+        reason = ""
         for transformer in self._ciphers_of(path):
             if not data.startswith(transformer.prefix):
                 continue
@@ -103,14 +103,14 @@ class Transformer:
                     mark += transformer.cipher.key_of(rest).encode()
                 value = transformer.cipher.open(rest, path)
             except (ValueError, Internal) as error:
-                why = why or (str(error) if transformer.prefix else "")
+                reason = reason or (str(error) if transformer.prefix else "")
                 continue
             if mark:
                 self._stored_with[path] = mark
             else:
                 self.forget(path)
             return value, ""
-        return data, f"unable to decrypt: {why or _no_provider(data)}"
+        return data, f"unable to decrypt: {reason or _no_provider(data)}"
 
     def _ciphers_of(self, path: str) -> Sequence[_PrefixedCipher]:
         """Return the ciphers for a key's resource; the first is used for writing."""

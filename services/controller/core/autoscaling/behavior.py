@@ -202,10 +202,12 @@ def _select_policy(
     min_change: Callable[[Iterable[int]], int],
 ) -> int:
     """Return the limit of the policy that selectPolicy chooses."""
-    found = [*limits]
-    if rules.select_policy == "Disabled" or not found:
+    replica_limits = [*limits]
+    if rules.select_policy == "Disabled" or not replica_limits:
         return current
-    return min_change(found) if rules.select_policy == "Min" else max_change(found)
+    return (
+        min_change(replica_limits) if rules.select_policy == "Min" else max_change(replica_limits)
+    )
 
 
 def _since(entries: TimedCounts, now: datetime, period_s: float) -> TimedCounts:

@@ -115,9 +115,9 @@ def _histograms_patch(old: VerticalPodAutoscalerCheckpoint, new: Json) -> Json:
         "cpuHistogram": old.status.cpu_histogram,
         "memoryHistogram": old.status.memory_histogram,
     }
-    found = {}
+    patch = {}
     for name, before in parts.items():
         histogram = new.get(name, {})
         weights = dict.fromkeys(before.bucket_weights) | histogram.get("bucketWeights", {})
-        found[name] = {**histogram, "bucketWeights": weights}
-    return found
+        patch[name] = {**histogram, "bucketWeights": weights}
+    return patch

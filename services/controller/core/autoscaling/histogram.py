@@ -76,13 +76,13 @@ class Histogram:
         return self.buckets.start(index + 1)
 
     def _with_weight(self, value: float, at: datetime, weight: float) -> "Histogram":
-        found = self if (at - self.since) / HALF_LIFE <= EXPONENT_MAX else self._rebased(at)
+        histogram = self if (at - self.since) / HALF_LIFE <= EXPONENT_MAX else self._rebased(at)
         index = self.buckets.index(value)
-        weight *= 2 ** ((at - found.since) / HALF_LIFE)
-        weights = {**found.weights, index: found.weights.get(index, 0.0) + weight}
+        weight *= 2 ** ((at - histogram.since) / HALF_LIFE)
+        weights = {**histogram.weights, index: histogram.weights.get(index, 0.0) + weight}
         if weights[index] < WEIGHT_MIN:
             del weights[index]
-        return replace(found, weights=weights)
+        return replace(histogram, weights=weights)
 
     def _rebased(self, at: datetime) -> "Histogram":
         """Return the same histogram with its reference time shifted towards `at`."""

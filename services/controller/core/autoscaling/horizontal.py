@@ -96,7 +96,7 @@ class _StatusBuilder:
     def __init__(self, hpa: HorizontalPodAutoscaler, now: datetime) -> None:
         self._hpa = hpa
         self._now = now
-        self._conditions = {found.type: found for found in hpa.status.conditions}
+        self._conditions = {condition.type: condition for condition in hpa.status.conditions}
 
     def set_condition(self, type_: str, is_true: bool, reason: str, message: str) -> None:
         old, status = self._conditions.get(type_), str(is_true)
@@ -133,10 +133,10 @@ class _StatusBuilder:
         conditions = tuple(self._conditions.values())
         new = msgspec.structs.replace(old, conditions=conditions, **changed)
         if new != old:
-            measured = [{"type": each.type, **tree_of(each)} for each in new.current_metrics]
+            current_metrics = [{"type": each.type, **tree_of(each)} for each in new.current_metrics]
             tree = replacement_patch(new) | {
                 "desiredReplicas": new.desired_replicas,
-                "currentMetrics": measured or None,
+                "currentMetrics": current_metrics or None,
             }
             yield Patch(self._hpa, {"status": tree}, subresource="status", is_versioned=False)
 
@@ -231,14 +231,14 @@ def _compute_replicas(
         now=observed.now,
     )
     metric_specs = observed.hpa.spec.metrics
-    found = [propose(*each, target) for each in zip(metric_specs, observed.readings, strict=True)]
-    metrics = tuple(one.status if isinstance(one, Proposal) else MetricStatus() for one in found)
-    failures = [one for one in found if isinstance(one, Failure)]
+    results = [propose(*each, target) for each in zip(metric_specs, observed.readings, strict=True)]
+    metrics = tuple(one.status if isinstance(one, Proposal) else MetricStatus() for one in results)
+    failures = [one for one in results if isinstance(one, Failure)]
     if len(failures) == len(metric_specs) and _is_new(observed):
         return ReplicaProposal(-1, "", ())
     for failure in failures:
         yield RecordEvent(observed.hpa, "Warning", failure.reason, failure.message)
-    proposals = [one for one in found if isinstance(one, Proposal)]
+    proposals = [one for one in results if isinstance(one, Proposal)]
     best = max(proposals, key=lambda one: one.replicas, default=None)
     current = scale.spec.replicas
     if best is None or (failures and best.replicas < current):

@@ -161,14 +161,14 @@ def _propose_resource(
         milli = {pod: sample.milli for pod, sample in groups.samples.items()}
         if metric_target.average_value is not None:
             average = replicas.Average(quantity.milli(metric_target.average_value))
-            found = replicas.for_pods(target.spec_replicas, groups, average, target.tolerance)
+            desired = replicas.for_pods(target.spec_replicas, groups, average, target.tolerance)
             value = MetricValueStatus(
                 average_value=_format_quantity(resource, average.average(milli))
             )
-            return found, f"{resource} resource", value
+            return desired, f"{resource} resource", value
         requested = replicas.requests(target.pods, resource, container)
         share = replicas.Utilization(metric_target.average_utilization or 0, requested)
-        found = replicas.for_pods(target.spec_replicas, groups, share, target.tolerance)
+        desired = replicas.for_pods(target.spec_replicas, groups, share, target.tolerance)
         matched = {pod: used for pod, used in milli.items() if pod in requested}
         value = MetricValueStatus(
             average_utilization=share.percent(milli),
@@ -177,7 +177,7 @@ def _propose_resource(
     except MetricError as error:
         raise MetricError(f"{with_context}{error}") from None
     part = "container resource" if container else "resource"
-    return found, f"{resource} {part} utilization (percentage of request)", value
+    return desired, f"{resource} {part} utilization (percentage of request)", value
 
 
 def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) -> Proposal:
@@ -187,28 +187,28 @@ def _propose_pods(source: PodsMetricSource, reading: Reading, target: Target) ->
         target.pods, reading.samples, "", target.readiness_delays, target.now
     )
     average = replicas.Average(quantity.milli(source.target.average_value or "0"))
-    found = replicas.for_pods(target.spec_replicas, groups, average, target.tolerance)
+    desired = replicas.for_pods(target.spec_replicas, groups, average, target.tolerance)
     used = average.average({pod: sample.milli for pod, sample in groups.samples.items()})
     current = MetricValueStatus(average_value=_format_quantity("", used))
     status = PodsMetricStatus(metric=source.metric, current=current)
     name = f"pods metric {source.metric.name}"
-    return Proposal(found, name, MetricStatus(type="Pods", pods=status))
+    return Proposal(desired, name, MetricStatus(type="Pods", pods=status))
 
 
 def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target) -> Proposal:
-    name, described = source.metric.name, source.described_object
+    name, object_ref = source.metric.name, source.described_object
     is_average = source.target.type == "AverageValue"
     if reading.error:
         where = (
-            f"{described.kind} on {target.namespace} {described.name}"  # in Kubernetes' own order
+            f"{object_ref.kind} on {target.namespace} {object_ref.name}"  # in Kubernetes' own order
         )
         raise MetricError(f"unable to get metric {name}: {where}/{reading.error}")
-    found, current = _propose_single_value(source.target, reading, target)
-    status = ObjectMetricStatus(metric=source.metric, described_object=described, current=current)
-    description = f"{described.kind} metric {name}"
+    desired, current = _propose_single_value(source.target, reading, target)
+    status = ObjectMetricStatus(metric=source.metric, described_object=object_ref, current=current)
+    description = f"{object_ref.kind} metric {name}"
     if is_average:
         description = f"external metric {name}({_format_selector(source.metric.selector)})"
-    return Proposal(found, description, MetricStatus(type="Object", object=status))
+    return Proposal(desired, description, MetricStatus(type="Object", object=status))
 
 
 def _propose_external(source: ExternalMetricSource, reading: Reading, target: Target) -> Proposal:
@@ -216,10 +216,10 @@ def _propose_external(source: ExternalMetricSource, reading: Reading, target: Ta
     if reading.error:
         metric_id = f"{target.namespace}/{name}/{selector}"
         raise MetricError(f"unable to get external metric {metric_id}: {reading.error}")
-    found, current = _propose_single_value(source.target, reading, target)
+    desired, current = _propose_single_value(source.target, reading, target)
     status = ExternalMetricStatus(metric=source.metric, current=current)
     description = f"external metric {name}({selector})"
-    return Proposal(found, description, MetricStatus(type="External", external=status))
+    return Proposal(desired, description, MetricStatus(type="External", external=status))
 
 
 def _propose_single_value(
@@ -231,24 +231,24 @@ def _propose_single_value(
         metric_target.type != "Value" or metric_target.value is None
     ):
         each = quantity.milli(metric_target.average_value)
-        found = replicas.for_average_value(target.status_replicas, total, each, target.tolerance)
+        desired = replicas.for_average_value(target.status_replicas, total, each, target.tolerance)
         mean = -(-total // (target.status_replicas or 1))
-        return found, MetricValueStatus(average_value=_format_quantity("", mean))
+        return desired, MetricValueStatus(average_value=_format_quantity("", mean))
     ratio = total / quantity.milli(metric_target.value or "0")
-    found = replicas.for_value(target.spec_replicas, target.pods, ratio, target.tolerance)
-    return found, MetricValueStatus(value=_format_quantity("", total))
+    desired = replicas.for_value(target.spec_replicas, target.pods, ratio, target.tolerance)
+    return desired, MetricValueStatus(value=_format_quantity("", total))
 
 
 def samples_of(metrics: Iterable[PodMetrics], resource: str, container: str) -> dict[str, Sample]:
     """Return the resource usage of each pod, or of one container; skip incomplete metrics."""
-    found: dict[str, Sample] = {}
+    samples: dict[str, Sample] = {}
     for each in metrics:
-        chosen = [part.usage for part in each.containers if container in ("", part.name)]
-        if chosen and each.timestamp and all(resource in usage for usage in chosen):
-            milli = sum(quantity.milli(usage[resource]) for usage in chosen)
+        usages = [part.usage for part in each.containers if container in ("", part.name)]
+        if usages and each.timestamp and all(resource in usage for usage in usages):
+            milli = sum(quantity.milli(usage[resource]) for usage in usages)
             window_s = durations.parse(each.window or "0s") / _NANOS
-            found[each.metadata.name] = Sample(milli, each.timestamp, window_s)
-    return found
+            samples[each.metadata.name] = Sample(milli, each.timestamp, window_s)
+    return samples
 
 
 def _format_quantity(resource: str, milli: int) -> str:

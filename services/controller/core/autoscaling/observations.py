@@ -99,5 +99,5 @@ class _HistoryBuilder:
         return UsageHistory(self._usage, self._peaks, self._measured, self._killed)
 
 
-def _for_pods(uids: set[str], found: Mapping[ContainerKey, T]) -> dict[ContainerKey, T]:
-    return {key: value for key, value in found.items() if key[0] in uids}
+def _for_pods(uids: set[str], by_container: Mapping[ContainerKey, T]) -> dict[ContainerKey, T]:
+    return {key: value for key, value in by_container.items() if key[0] in uids}

@@ -120,13 +120,13 @@ def recommend(usage: Usage, containers: int) -> Recommendation:
 
 
 def _resources(usage: Usage, share: float, factor: float, containers: int) -> Resources:
-    found = (
+    amounts = (
         (usage.cpu.percentile(share) * 1_000, POD_CPU_MILLI_MIN),
         (usage.memory.percentile(share), POD_MEMORY_BYTES_MIN),
     )
     cpu, memory = (
         max(_scaled(amount * (1 + MARGIN), factor), minimum // containers)
-        for amount, minimum in found
+        for amount, minimum in amounts
     )
     return {"cpu": quantity.canonical(f"{cpu}m"), "memory": quantity.canonical(memory)}
 

@@ -217,14 +217,14 @@ def _request(pod: Pod, resource: str, container: str) -> int:
     pod_requests = pod.spec.resources.requests if pod.spec.resources else {}
     if resource in pod_requests and not container:
         return quantity.milli(pod_requests[resource])
-    chosen = [each for each in _long_running_containers(pod) if container in ("", each.name)]
-    if container and not chosen:
+    containers = [each for each in _long_running_containers(pod) if container in ("", each.name)]
+    if container and not containers:
         raise MetricError(f"container {container} not found in Pod {name}")
-    for each in chosen:
+    for each in containers:
         if resource not in each.resources.requests:
             text = f"missing request for {resource} in container {each.name} of Pod {name}"
             raise MetricError(text)
-    return sum(quantity.milli(each.resources.requests[resource]) for each in chosen)
+    return sum(quantity.milli(each.resources.requests[resource]) for each in containers)
 
 
 def _long_running_containers(pod: Pod) -> list[Container]:

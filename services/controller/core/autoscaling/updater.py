@@ -58,19 +58,19 @@ class UpdateContext:
     def resources_of(self, pod: Pod) -> Iterator[tuple[Json, Json]]:
         """Yield each container that is scaled, and the resources that it should have."""
         for container in tree_of(pod.spec)["containers"]:
-            found = vertical_scaling.resources_of(container, self.tree, self.ranges)
-            if found is not None:
-                yield container, found
+            resources = vertical_scaling.resources_of(container, self.tree, self.ranges)
+            if resources is not None:
+                yield container, resources
 
 
 def update(
-    context: UpdateContext, found: Sequence[Pod], configured: int, now: datetime
+    context: UpdateContext, candidates: Sequence[Pod], configured: int, now: datetime
 ) -> Iterator[Action]:
     """Resize or evict pods according to updateMode; `configured` is the desired replica count."""
     mode = vertical_scaling.mode_of(context.tree)
     if mode not in ("Recreate", "InPlaceOrRecreate"):
         return
-    live = [pod for pod in found if pods.is_active(pod) and controller_of(pod.metadata)]
+    live = [pod for pod in candidates if pods.is_active(pod) and controller_of(pod.metadata)]
     evictions = _Evictions(context, live, configured)
     priorities = [(update_priority(pod, context), pod) for pod in live]
     priorities.sort(key=lambda each: (each[0].grows, each[0].difference), reverse=True)
@@ -135,8 +135,8 @@ def is_stuck(pod: Pod, now: datetime) -> bool:
 
 
 def _is_resizing(pod: Pod) -> bool:
-    found = (pods.condition(pod, name) for name in ("PodResizePending", "PodResizeInProgress"))
-    return any(each is not None and each.status == "True" for each in found)
+    conditions = (pods.condition(pod, name) for name in ("PodResizePending", "PodResizeInProgress"))
+    return any(each is not None and each.status == "True" for each in conditions)
 
 
 def _had_quick_oom(pod: Pod) -> bool:

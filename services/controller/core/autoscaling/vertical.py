@@ -56,14 +56,14 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         )
     yield from save_checkpoints(vpa, observed.usage, observed.checkpoints, observed.now)
     if status.recommendation is not None and not observed.error:
-        ranges = [tree_of(found) for found in observed.ranges]
+        ranges = [tree_of(limit_range) for limit_range in observed.ranges]
         context = updater.UpdateContext(vpa, {**tree, "status": tree_of(status)}, ranges)
         yield from updater.update(context, observed.pods, observed.replicas, observed.now)
     yield RecheckAt(observed.now + timedelta(seconds=observed.period_s))
 
 
 def _status(observed: Observed, tree: Json) -> VerticalPodAutoscalerStatus:
-    old = {found.type: found for found in observed.vpa.status.conditions}
+    old = {condition.type: condition for condition in observed.vpa.status.conditions}
     recommendation = _recommendation(observed, tree) or observed.vpa.status.recommendation
     reason, message = "", ""
     conditions = []
@@ -101,7 +101,7 @@ def _condition(
 
 def _recommendation(observed: Observed, tree: Json) -> RecommendedPodResources | None:
     """Return the recommendation for each scaled container; None if there is no usage yet."""
-    found = []
+    recommendations = []
     for name in sorted(observed.usage):
         policy = vertical_scaling.policy_of(tree, name)
         if not vertical_scaling.is_scaled(policy):
@@ -111,7 +111,7 @@ def _recommendation(observed: Observed, tree: Json) -> RecommendedPodResources |
             vertical_scaling.clamp(amounts, policy)
             for amounts in (recommended.target, recommended.lower, recommended.upper)
         )
-        found.append(
+        recommendations.append(
             RecommendedContainerResources(
                 container_name=name,
                 target=target,
@@ -120,4 +120,8 @@ def _recommendation(observed: Observed, tree: Json) -> RecommendedPodResources |
                 uncapped_target={key: recommended.target[key] for key in target},
             )
         )
-    return RecommendedPodResources(container_recommendations=tuple(found)) if found else None
+    return (
+        RecommendedPodResources(container_recommendations=tuple(recommendations))
+        if recommendations
+        else None
+    )

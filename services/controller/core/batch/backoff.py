@@ -38,13 +38,13 @@ class Failures:
         if not has_failed(spec, pod) or was_removed(pod):
             return self
         uid = pod.metadata.uid
-        others = [found for found in self.recent if found[1] != uid]
+        others = [failure for failure in self.recent if failure[1] != uid]
         failures = sorted([*others, (finish_time(pod), uid)])
         return Failures(tuple(failures[-COUNTED_MAX:]), self.succeeded_at)
 
     def until(self) -> datetime | None:
         """Return when the backoff expires; None if the last pod succeeded."""
-        consecutive = [moment for moment, _ in self.recent if moment > self.succeeded_at]
+        consecutive = [timestamp for timestamp, _ in self.recent if timestamp > self.succeeded_at]
         return consecutive[-1] + delay(len(consecutive)) if consecutive else None
 
 
@@ -61,7 +61,7 @@ def finish_time(pod: Pod) -> datetime:
         *(each for each in pod.status.init_container_statuses if each.name in sidecars),
     )
     moments = [_finished_at(each) for each in statuses]
-    finished = [moment for moment in moments if moment is not None]
+    finished = [timestamp for timestamp in moments if timestamp is not None]
     if finished and len(finished) == len(moments):
         return max(finished)
     ready = pods.condition(pod, "Ready")

@@ -89,9 +89,9 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield RecheckAt(min(next_start + SKEW, observed.now + REQUEUE_MAX))
 
 
-def name_at(owner: CronJob, moment: datetime) -> str:
+def name_at(owner: CronJob, scheduled_at: datetime) -> str:
     """Return the deterministic Job name for a scheduled time."""
-    return f"{owner.metadata.name}-{int(moment.timestamp()) // 60}"
+    return f"{owner.metadata.name}-{int(scheduled_at.timestamp()) // 60}"
 
 
 def due_name(owner: CronJob, now: datetime, set_at: datetime | None = None) -> str:
@@ -106,13 +106,13 @@ def due_name(owner: CronJob, now: datetime, set_at: datetime | None = None) -> s
 def _updated_status(observed: Observed) -> tuple[CronJobStatus, list[RecordEvent]]:
     """Return the status updated from the current Jobs, and the Events to record."""
     owner, status = observed.cronjob, observed.cronjob.status
-    active_uids, present = {ref.uid for ref in status.active}, set[str]()
+    active_uids, existing_uids = {ref.uid for ref in status.active}, set[str]()
     started: list[ObjectReference] = []
     finished_uids: set[str] = set()
     job_events: list[RecordEvent] = []
     for job in observed.jobs:
         uid, name, finished = job.metadata.uid, job.metadata.name, job_conditions.finished(job)
-        present.add(uid)
+        existing_uids.add(uid)
         is_expected = uid in active_uids or _is_unrecorded(owner, job)
         if finished is not None:
             finished_uids.add(uid)
@@ -125,13 +125,16 @@ def _updated_status(observed: Observed) -> tuple[CronJobStatus, list[RecordEvent
         elif uid not in active_uids:
             started.append(_reference(job))
     for ref in status.active:
-        if ref.uid not in present:
+        if ref.uid not in existing_uids:
             text = f"Active job went missing: {ref.name}"
             job_events.append(RecordEvent(owner, "Normal", "MissingJob", text))
     successes = [job.status.completion_time for job in observed.jobs]
     new = msgspec.structs.replace(
         status,
-        active=(*(ref for ref in status.active if ref.uid in present - finished_uids), *started),
+        active=(
+            *(ref for ref in status.active if ref.uid in existing_uids - finished_uids),
+            *started,
+        ),
         last_schedule_time=_latest(
             status.last_schedule_time, *_unrecorded_starts(owner, observed.jobs)
         ),
@@ -146,7 +149,7 @@ def _unrecorded_starts(owner: CronJob, jobs: Iterable[Job]) -> Iterator[datetime
 
 
 def _latest(*moments: datetime | None) -> datetime | None:
-    return max((moment for moment in moments if moment is not None), default=None)
+    return max((timestamp for timestamp in moments if timestamp is not None), default=None)
 
 
 def _start(observed: Observed, due: schedules.Due, status: CronJobStatus) -> Iterator[Action]:
@@ -186,13 +189,13 @@ def _start(observed: Observed, due: schedules.Due, status: CronJobStatus) -> Ite
     yield Create(Job, new_job(owner, due.at), events)
 
 
-def new_job(owner: CronJob, moment: datetime) -> Json:
+def new_job(owner: CronJob, scheduled_at: datetime) -> Json:
     """Return the Job manifest for a scheduled time."""
     template = owner.spec.job_template
     zone = schedules.zone_of(owner.spec.time_zone)
-    stamp = moment.astimezone(zone).isoformat(timespec="seconds").replace("+00:00", "Z")
+    stamp = scheduled_at.astimezone(zone).isoformat(timespec="seconds").replace("+00:00", "Z")
     meta: Json = {
-        "name": name_at(owner, moment),
+        "name": name_at(owner, scheduled_at),
         "namespace": owner.metadata.namespace,
         "labels": dict(template.metadata.labels),
         "annotations": {**template.metadata.annotations, SCHEDULED: stamp},
@@ -212,10 +215,10 @@ def _is_unrecorded(owner: CronJob, job: Job) -> bool:
 def _scheduled_time(owner: CronJob, job: Job) -> datetime:
     """Return a Job's scheduled time; datetime.min if this controller did not create it."""
     try:
-        moment = timestamps.parse(job.metadata.annotations.get(SCHEDULED, ""))
+        scheduled_at = timestamps.parse(job.metadata.annotations.get(SCHEDULED, ""))
     except ValueError:
         return _MIN_TIME
-    return moment if job.metadata.name == name_at(owner, moment) else _MIN_TIME
+    return scheduled_at if job.metadata.name == name_at(owner, scheduled_at) else _MIN_TIME
 
 
 def _reference(job: Job) -> ObjectReference:
@@ -242,10 +245,10 @@ def _prune_history(owner: CronJob, jobs: Iterable[Job]) -> Iterator[Action]:
         "Complete": owner.spec.successful_jobs_history_limit,
         "Failed": owner.spec.failed_jobs_history_limit,
     }
-    for type_, found in finished.items():
+    for type_, finished_jobs in finished.items():
         limit = limits[type_]
-        if limit is not None and len(found) > limit:
-            oldest = sorted(found, key=_age)[: len(found) - limit]
+        if limit is not None and len(finished_jobs) > limit:
+            oldest = sorted(finished_jobs, key=_age)[: len(finished_jobs) - limit]
             yield from _delete(owner, oldest)
 
 

@@ -14,12 +14,12 @@ Ranges: TypeAlias = tuple[tuple[int, int], ...]
 
 def parse(text: str | None, completions: int) -> Ranges:
     """Parse the indexes below `completions`; malformed parts are skipped."""
-    found = []
+    ranges = []
     for part in text.split(",") if text else ():
         first, _, last = part.partition("-")
         if first.isdecimal() and (last or first).isdecimal():
-            found.append((int(first), min(int(last or first), completions - 1)))
-    return union((first, last) for first, last in found if first <= last)
+            ranges.append((int(first), min(int(last or first), completions - 1)))
+    return union((first, last) for first, last in ranges if first <= last)
 
 
 def format(ranges: Ranges) -> str:

@@ -116,8 +116,8 @@ def _scale(observed: Observed, owned: list[Pod], counts: Counts) -> Iterator[Act
     if not is_indexed(spec):
         yield Batch((Create(Pod, new_pod(job), _create_events(job)),) * missing)
         return
-    chosen = list(_pending_indexes(job, [*active, *terminating], counts, missing))
-    backoffs = {index: _index_backoff_until(counts.replaced.get(index)) for index in chosen}
+    pending = list(_pending_indexes(job, [*active, *terminating], counts, missing))
+    backoffs = {index: _index_backoff_until(counts.replaced.get(index)) for index in pending}
     later = [until for until in backoffs.values() if until is not None and until > observed.now]
     creates = tuple(
         Create(Pod, new_pod(job, index, counts.replaced.get(index)), _create_events(job))
@@ -141,8 +141,10 @@ def _desired_active(job: Job, active: int, counts: Counts) -> int:
 
 def _pending_indexes(job: Job, busy: Iterable[Pod], counts: Counts, missing: int) -> Iterator[int]:
     """Yield the lowest unfinished indexes that have no active pod."""
-    taken = indexes.of(index for pod in busy if (index := index_of(pod)) is not None)
-    unavailable = indexes.union((*counts.completed_indexes, *(counts.failed_indexes or ()), *taken))
+    busy_indexes = indexes.of(index for pod in busy if (index := index_of(pod)) is not None)
+    unavailable = indexes.union(
+        (*counts.completed_indexes, *(counts.failed_indexes or ()), *busy_indexes)
+    )
     yield from islice(indexes.absent(unavailable, job.spec.completions or 0), missing)
 
 
@@ -155,21 +157,21 @@ def _index_backoff_until(replaced: Pod | None) -> datetime | None:
     )
 
 
-def _remove_finalizers(found: Iterable[Pod]) -> Iterator[Action]:
+def _remove_finalizers(job_pods: Iterable[Pod]) -> Iterator[Action]:
     patches = tuple(
         Patch(pod, {"metadata": without_finalizer(pod, TRACKING)})
-        for pod in found
+        for pod in job_pods
         if is_tracked(pod)
     )
     if patches:
         yield Batch(patches)
 
 
-def _delete(job: Job, found: Iterable[Pod]) -> Iterator[Action]:
+def _delete(job: Job, job_pods: Iterable[Pod]) -> Iterator[Action]:
     events = WriteEvents(
         job, "SuccessfulDelete", "Deleted pod: {name}", "FailedDelete", "Error deleting: {error}"
     )
-    if deletes := tuple(Delete(pod, events=events) for pod in found):
+    if deletes := tuple(Delete(pod, events=events) for pod in job_pods):
         yield Batch(deletes)
 
 

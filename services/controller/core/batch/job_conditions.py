@@ -23,21 +23,24 @@ _DEFAULT_BACKOFF_LIMIT = 6
 
 def finished(job: Job) -> JobCondition | None:
     """Return the Job's Complete or Failed condition, if it has one."""
-    return next((found for found in job.status.conditions if _is_true(found, FINAL.values())), None)
+    return next(
+        (condition for condition in job.status.conditions if _is_true(condition, FINAL.values())),
+        None,
+    )
 
 
 def interim(job: Job) -> JobCondition | None:
     """Return the Job's SuccessCriteriaMet or FailureTarget condition, if it has one."""
     for type_ in ("SuccessCriteriaMet", "FailureTarget"):
-        for found in job.status.conditions:
-            if _is_true(found, (type_,)):
-                return found
+        for condition in job.status.conditions:
+            if _is_true(condition, (type_,)):
+                return condition
     return None
 
 
-def is_failure(found: JobCondition | None) -> bool:
+def is_failure(condition: JobCondition | None) -> bool:
     """Whether the interim condition is FailureTarget."""
-    return found is not None and found.type == "FailureTarget"
+    return condition is not None and condition.type == "FailureTarget"
 
 
 def _is_true(condition: JobCondition, types: Iterable[str]) -> bool:
@@ -75,9 +78,9 @@ def _failure(job: Job, owned: list[Pod], counts: Counts, now: datetime) -> tuple
     spec = job.spec
     if spec.pod_failure_policy is not None:
         for pod in owned:
-            found = policies.failure(spec.pod_failure_policy, pod)
-            if found.message and has_failed(spec, pod):
-                return "PodFailurePolicy", found.message
+            verdict = policies.failure(spec.pod_failure_policy, pod)
+            if verdict.message and has_failed(spec, pod):
+                return "PodFailurePolicy", verdict.message
     limit = _DEFAULT_BACKOFF_LIMIT if spec.backoff_limit is None else spec.backoff_limit
     if counts.failed > limit or _restart_count(job, owned) >= max(limit, 1):
         return "BackoffLimitExceeded", "Job has reached the specified backoff limit"

@@ -125,8 +125,8 @@ def _failure_counts(spec: JobSpec, replaced: Pod | None) -> dict[str, str]:
         return {FAILURES: "0"}
     counts = policies.failure(spec.pod_failure_policy, replaced).counts
     ignored = failures_before(replaced, IGNORED_FAILURES) + (not counts)
-    found = {FAILURES: str(failures_before(replaced) + counts)}
-    return found | ({IGNORED_FAILURES: str(ignored)} if ignored else {})
+    annotations = {FAILURES: str(failures_before(replaced) + counts)}
+    return annotations | ({IGNORED_FAILURES: str(ignored)} if ignored else {})
 
 
 def surplus(spec: JobSpec, active: Iterable[Pod], at_least: int) -> list[Pod]:
@@ -140,10 +140,10 @@ def surplus(spec: JobSpec, active: Iterable[Pod], at_least: int) -> list[Pod]:
 
 def _invalid_or_duplicate(spec: JobSpec, ranked: list[Pod]) -> Iterator[Pod]:
     """Yield pods without a valid index, and all but the highest-ranked pod of each index."""
-    taken: set[int] = set()
+    used_indexes: set[int] = set()
     for pod in reversed(ranked):
         index = index_of(pod)
-        if index is None or index >= (spec.completions or 0) or index in taken:
+        if index is None or index >= (spec.completions or 0) or index in used_indexes:
             yield pod
         else:
-            taken.add(index)
+            used_indexes.add(index)

@@ -70,10 +70,10 @@ def _with_counts(job: Job, steps: Mapping[str, Step], counts: Counts) -> JobStat
     now_failed = job.status.failed + len(recorded.failed) - len(failed)
     capacity = UNCOUNTED_MAX - len(succeeded) - len(failed)
     for uid, step in steps.items():
-        listed = {Step.SUCCEEDED: succeeded, Step.FAILED: failed}.get(step)
-        if listed is None or capacity <= 0 or (listed is succeeded and is_indexed(job.spec)):
+        uids = {Step.SUCCEEDED: succeeded, Step.FAILED: failed}.get(step)
+        if uids is None or capacity <= 0 or (uids is succeeded and is_indexed(job.spec)):
             continue
-        listed.append(uid)
+        uids.append(uid)
         capacity -= 1
     failed_indexes = None
     if counts.failed_indexes is not None:
@@ -110,26 +110,28 @@ def _sync_suspension(
     job: Job, status: JobStatus, now: datetime
 ) -> tuple[JobStatus, list[RecordEvent]]:
     """Update the Suspended condition; startTime is reset when the Job resumes."""
-    before = next((found for found in status.conditions if found.type == "Suspended"), None)
+    before = next(
+        (condition for condition in status.conditions if condition.type == "Suspended"), None
+    )
     is_suspended = before is not None and before.status == "True"
     if bool(job.spec.suspend) == is_suspended:
         return status, []
     reason, condition_status = ("Suspended", "True") if job.spec.suspend else ("Resumed", "False")
     text = f"Job {reason.lower()}"
-    found = job_conditions.condition(
+    condition = job_conditions.condition(
         "Suspended", f"Job{reason}", text, now, status=condition_status
     )
     start = None if job.spec.suspend else now
-    status = msgspec.structs.replace(_with_condition(status, found), start_time=start)
+    status = msgspec.structs.replace(_with_condition(status, condition), start_time=start)
     return status, [RecordEvent(job, "Normal", reason, text)]
 
 
 def _with_condition(status: JobStatus, new: JobCondition) -> JobStatus:
     """Return the status with a condition set, keeping its position if it exists."""
-    found = [new if each.type == new.type else each for each in status.conditions]
-    if new not in found:
-        found.append(new)
-    return msgspec.structs.replace(status, conditions=tuple(found))
+    conditions = [new if each.type == new.type else each for each in status.conditions]
+    if new not in conditions:
+        conditions.append(new)
+    return msgspec.structs.replace(status, conditions=tuple(conditions))
 
 
 def _status_patch(status: JobStatus) -> Json:

@@ -45,10 +45,10 @@ def _matches(rule: PodFailurePolicyRule, pod: Pod) -> str:
     name = f"{pod.metadata.namespace}/{pod.metadata.name}"
     if rule.on_exit_codes is not None:
         statuses = (*pod.status.container_statuses, *pod.status.init_container_statuses)
-        for found in statuses:
-            code = _exit_code(found)
-            if code and _matches_exit_code(rule.on_exit_codes, found.name, code):
-                return f"Container {found.name} for pod {name} failed with exit code {code}"
+        for status in statuses:
+            code = _exit_code(status)
+            if code and _matches_exit_code(rule.on_exit_codes, status.name, code):
+                return f"Container {status.name} for pod {name} failed with exit code {code}"
         return ""
     patterns = {(pattern.type, pattern.status) for pattern in rule.on_pod_conditions}
     for condition in pod.status.conditions:
@@ -87,5 +87,5 @@ def _is_met(rule: SuccessPolicyRule, succeeded: Ranges, completions: int) -> boo
     required = indexes.parse(rule.succeeded_indexes, completions)
     if not required:
         return False
-    found = indexes.common(required, succeeded)
-    return found == indexes.total(required) or (count is not None and found >= count)
+    common_count = indexes.common(required, succeeded)
+    return common_count == indexes.total(required) or (count is not None and common_count >= count)

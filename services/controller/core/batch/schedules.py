@@ -85,11 +85,11 @@ def _newest(schedule: cron.Schedule, zone: tzinfo, first: datetime, now: datetim
     newest, before, after = first, first, now
     while after - before >= _MINUTE:
         middle = before + (after - before) / 2
-        found = next_time(schedule, middle, zone)
-        if found is None or found > now:
+        next_run = next_time(schedule, middle, zone)
+        if next_run is None or next_run > now:
             after = middle
         else:
-            newest = before = found
+            newest = before = next_run
     return newest
 
 

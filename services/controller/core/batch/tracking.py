@@ -109,8 +109,8 @@ def next_step(job: Job, pod: Pod, counts: Counts, *, target: str) -> Step:
 
 
 def _index(pod: Pod) -> int:
-    found = index_of(pod)
-    return -1 if found is None else found
+    index = index_of(pod)
+    return -1 if index is None else index
 
 
 def _is_countable(job: Job, pod: Pod) -> bool:
@@ -120,18 +120,18 @@ def _is_countable(job: Job, pod: Pod) -> bool:
 
 def _fails_index(job: Job, pod: Pod) -> bool:
     """Whether a pod's failure marks its index as failed, with no further retry."""
-    found = policies.failure(job.spec.pod_failure_policy, pod)
+    verdict = policies.failure(job.spec.pod_failure_policy, pod)
     limit = job.spec.backoff_limit_per_index or 0
-    return found.action == "FailIndex" or (found.counts and failures_before(pod) >= limit)
+    return verdict.action == "FailIndex" or (verdict.counts and failures_before(pod) >= limit)
 
 
 def _last_failed_pods(job: Job, owned: Iterable[Pod], finished: Ranges) -> dict[int, Pod]:
     """Return the last failed pod of each unfinished index that has no active pod."""
     owned = list(owned)
     active = {_index(pod) for pod in owned if pods.is_active(pod)}
-    found: dict[int, Pod] = {}
+    by_index: dict[int, Pod] = {}
     failed = (pod for pod in owned if is_tracked(pod) and has_failed(job.spec, pod))
     for pod in sorted(failed, key=lambda pod: (all_failures_before(pod), finish_time(pod))):
         if _index(pod) not in active and not indexes.has(finished, _index(pod)):
-            found[_index(pod)] = pod
-    return found
+            by_index[_index(pod)] = pod
+    return by_index

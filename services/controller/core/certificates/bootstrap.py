@@ -63,9 +63,9 @@ def sign(observed: Signatures) -> Iterator[Action]:
         return
     keys = dict(_keys(observed))
     desired = {f"{SIGNATURE}{id_}": _signature(data[KUBECONFIG], id_, keys[id_]) for id_ in keys}
-    present = {key: text for key, text in data.items() if key.startswith(SIGNATURE)}
-    if desired != present:
-        yield Patch(observed.info, {"data": {**dict.fromkeys(present), **desired}})
+    signatures = {key: text for key, text in data.items() if key.startswith(SIGNATURE)}
+    if desired != signatures:
+        yield Patch(observed.info, {"data": {**dict.fromkeys(signatures), **desired}})
     expirations = [
         when for secret in observed.tokens if (when := _expiration(secret)) and when > observed.now
     ]

@@ -47,9 +47,9 @@ def _delete_at(observed: Observed) -> datetime | None:
         deadlines.append(request.metadata.creation_timestamp + PENDING)
     approved_for = DECIDED if request.status.certificate else PENDING
     for type_, retention in (("Approved", approved_for), ("Denied", DECIDED), ("Failed", DECIDED)):
-        found = requests.condition(request, type_)
-        if found is not None and found.last_update_time is not None:
-            deadlines.append(found.last_update_time + retention)
+        condition = requests.condition(request, type_)
+        if condition is not None and condition.last_update_time is not None:
+            deadlines.append(condition.last_update_time + retention)
     if observed.expires is not None:
         deadlines.append(observed.expires)
     return min(deadlines, default=None)

@@ -101,9 +101,9 @@ def condition(
     """Return the CSR's condition of this type, unless its status is False."""
     return next(
         (
-            found
-            for found in request.status.conditions
-            if found.type == type_ and found.status != "False"
+            entry
+            for entry in request.status.conditions
+            if entry.type == type_ and entry.status != "False"
         ),
         None,
     )

@@ -150,9 +150,9 @@ def _validity(observed: Observed, ca_not_after: datetime) -> tuple[datetime, dat
 def _extensions(usages: Sequence[str]) -> "Iterator[tuple[x509.ExtensionType, bool]]":
     from cryptography import x509
 
-    named = {_USAGES[usage] for usage in usages if usage in _USAGES}
-    if named:
-        flags = {flag: flag in named for flag in _USAGES.values()}
+    key_usages = {_USAGES[usage] for usage in usages if usage in _USAGES}
+    if key_usages:
+        flags = {flag: flag in key_usages for flag in _USAGES.values()}
         if not flags["key_agreement"]:  # encipher_only and decipher_only require key_agreement
             flags |= {"encipher_only": False, "decipher_only": False}
         yield x509.KeyUsage(**flags), True

@@ -74,13 +74,17 @@ def deadline(observed: Observed) -> datetime | None:
     return min(deadlines, default=None)
 
 
-def no_execute_taints(found: ResourceSlice | None) -> dict[Device, tuple[DeviceTaint, ...]]:
+def no_execute_taints(
+    resource_slice: ResourceSlice | None,
+) -> dict[Device, tuple[DeviceTaint, ...]]:
     """Return the NoExecute taints of a ResourceSlice, by device."""
     taints = {}
-    if found is not None:
-        for device in found.spec.devices:
+    if resource_slice is not None:
+        for device in resource_slice.spec.devices:
             if no_execute := tuple(taint for taint in device.taints if taint.effect == "NoExecute"):
-                taints[found.spec.driver, found.spec.pool.name, device.name] = no_execute
+                taints[resource_slice.spec.driver, resource_slice.spec.pool.name, device.name] = (
+                    no_execute
+                )
     return taints
 
 
@@ -118,6 +122,6 @@ def _set_disruption_target(pod: Pod, now: datetime) -> Iterator[Patch]:
         condition.status,
         condition.reason,
     ):
-        others = (found for found in pod.status.conditions if found is not existing)
-        conditions = [tree_of(found) for found in (*others, condition)]
+        others = (entry for entry in pod.status.conditions if entry is not existing)
+        conditions = [tree_of(entry) for entry in (*others, condition)]
         yield Patch(pod, {"status": {"conditions": conditions}}, subresource="status")

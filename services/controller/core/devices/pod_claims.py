@@ -37,7 +37,7 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     pod = observed.pod
     if pod.metadata.deletion_timestamp is not None or pods.is_terminal(pod):
         return
-    found: dict[str, str] = {}
+    claim_names: dict[str, str] = {}
     for entry in pod.spec.resource_claims:
         if entry.resource_claim_template_name is None or _is_resolved(observed, entry):
             continue
@@ -45,11 +45,11 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         if generated is None:
             yield _create(observed, entry, entry.resource_claim_template_name)
         else:
-            found[entry.name] = generated.metadata.name
-    if found:
+            claim_names[entry.name] = generated.metadata.name
+    if claim_names:
         statuses = {each.name: tree_of(each) for each in pod.status.resource_claim_statuses}
         statuses |= {
-            name: {"name": name, "resourceClaimName": claim} for name, claim in found.items()
+            name: {"name": name, "resourceClaimName": claim} for name, claim in claim_names.items()
         }
         status: Json = {"resourceClaimStatuses": [*statuses.values()]}
         yield Patch(pod, {"status": status}, subresource="status")

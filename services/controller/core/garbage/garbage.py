@@ -104,7 +104,7 @@ def _with_owners(item: Object, refs: list[OwnerReference]) -> Patch:
 
 
 def _without_finalizer(item: Object, finalizer: str) -> Patch:
-    remaining = [found for found in item.metadata.finalizers if found != finalizer]
+    remaining = [name for name in item.metadata.finalizers if name != finalizer]
     return Patch(item, {"metadata": {"finalizers": remaining or None}})
 
 

@@ -94,7 +94,10 @@ def _write_status(
 ) -> Iterator[Action]:
     if (*conditions,) == namespace.status.conditions and namespace.status.phase == "Terminating":
         return
-    status = {"phase": "Terminating", "conditions": [tree_of(found) for found in conditions]}
+    status = {
+        "phase": "Terminating",
+        "conditions": [tree_of(condition) for condition in conditions],
+    }
     yield Patch(namespace, {"status": status}, subresource="status", is_versioned=False)
 
 
@@ -129,9 +132,11 @@ def _conditions(
         f"{resource.plural}.{resource.group} has {remaining.count} resource instances"
         for resource, remaining in current.items()
     ]
-    finalizers = Counter(found for remaining in current.values() for found in remaining.finalizers)
+    finalizers = Counter(
+        finalizer for remaining in current.values() for finalizer in remaining.finalizers
+    )
     finalizer_counts = [
-        f"{found} in {count} resource instances" for found, count in finalizers.items()
+        f"{finalizer} in {count} resource instances" for finalizer, count in finalizers.items()
     ]
     updated = (
         _condition(
@@ -160,7 +165,7 @@ def _conditions(
             finalizer_counts,
         ),
     )
-    conditions = {found.type: found for found in observed.namespace.status.conditions}
+    conditions = {finalizer.type: finalizer for finalizer in observed.namespace.status.conditions}
     for new in updated:
         conditions[new.type] = _with_transition_time(conditions.get(new.type), new, observed.now)
     return [*conditions.values()]
@@ -182,13 +187,13 @@ def _condition(
     reason: str,
     message: str,
     failure: tuple[str, str] = ("", ""),
-    found: Sequence[str] = (),
+    problems: Sequence[str] = (),
 ) -> NamespaceCondition:
-    """Return a True condition that lists the problems in `found`; False if there are none."""
-    if not found:
+    """Return a True condition that lists the problems in `problems`; False if there are none."""
+    if not problems:
         return NamespaceCondition(type=type_, status="False", reason=reason, message=message)
     reason, head = failure
-    message = head.replace("%d", str(len(found))) + ", ".join(sorted(found))
+    message = head.replace("%d", str(len(problems))) + ", ".join(sorted(problems))
     return NamespaceCondition(type=type_, status="True", reason=reason, message=message)
 
 

@@ -162,8 +162,8 @@ def _ip(address: EndpointAddress) -> str:
 
 
 def _labels(service: Service) -> dict[str, str]:
-    own = {MANAGED_BY: MANAGER}
+    managed_labels = {MANAGED_BY: MANAGER}
     if membership.is_headless(service):
-        own[HEADLESS] = ""
+        managed_labels[HEADLESS] = ""
     inherited = {key: value for key, value in service.metadata.labels.items() if key != HEADLESS}
-    return inherited | own
+    return inherited | managed_labels

@@ -65,9 +65,11 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         return
     desired = _desired_endpoints(observed)
     existing: dict[Group, list[EndpointSlice]] = {}
-    for found in sorted(observed.slices, key=lambda found: found.metadata.name):
-        if found.metadata.deletion_timestamp is None:
-            existing.setdefault(group_of(found), []).append(found)
+    for endpoint_slice in sorted(
+        observed.slices, key=lambda endpoint_slice: endpoint_slice.metadata.name
+    ):
+        if endpoint_slice.metadata.deletion_timestamp is None:
+            existing.setdefault(group_of(endpoint_slice), []).append(endpoint_slice)
     transitions = _transition_times(observed)
     for group in sorted(desired.keys() | existing.keys()):
         yield from _sync_group(
@@ -78,17 +80,17 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 def _transition_times(observed: Observed) -> dict[str, datetime]:
     """Return each pod's last readiness transition by uid, but not before the Service's creation."""
     created = observed.service.metadata.creation_timestamp
-    found = ((pod.metadata.uid, pods.ready_transition_time(pod)) for pod in observed.pods)
-    return {uid: max(at, created or at) for uid, at in found if at is not None}
+    ready_times = ((pod.metadata.uid, pods.ready_transition_time(pod)) for pod in observed.pods)
+    return {uid: max(at, created or at) for uid, at in ready_times if at is not None}
 
 
 def _desired_endpoints(observed: Observed) -> dict[Group, dict[str, Endpoint]]:
     """Return the endpoints of each group by pod uid; a family without any gets an empty group."""
     groups: dict[Group, dict[str, Endpoint]] = {}
-    found = membership.members(observed.service, observed.pods)
+    members = membership.members(observed.service, observed.pods)
     for family in membership.families(observed.service):
         empty: Group = (family, ())
-        for pod in found:
+        for pod in members:
             ip = membership.address(pod, family)
             if ip is not None:
                 group = (family, membership.ports_of(observed.service, pod))
@@ -110,31 +112,33 @@ def _sync_group(
 ) -> Iterator[Action]:
     """Distribute the endpoints of one group over slices, filling existing slices first."""
     if desired is None:
-        for found in existing:
-            yield Delete(found)
+        for endpoint_slice in existing:
+            yield Delete(endpoint_slice)
         return
     unassigned = dict(desired)
     assignments: list[tuple[EndpointSlice, list[Endpoint]]] = []
-    for found in existing:
+    for endpoint_slice in existing:
         assigned = [
-            unassigned.pop(uid) for uid in map(_uid_of, found.endpoints) if uid in unassigned
+            unassigned.pop(uid)
+            for uid in map(_uid_of, endpoint_slice.endpoints)
+            if uid in unassigned
         ]
-        assignments.append((found, assigned))
+        assignments.append((endpoint_slice, assigned))
     new = list(unassigned.values())
-    for found, assigned in assignments:
+    for endpoint_slice, assigned in assignments:
         capacity = ENDPOINTS_MAX - len(assigned)
-        is_touched = tuple(assigned) != found.endpoints
+        is_touched = tuple(assigned) != endpoint_slice.endpoints
         if new and (is_touched or capacity > 0):
             assigned.extend(new[:capacity])
             del new[:capacity]
     new_slices = [new[i : i + ENDPOINTS_MAX] for i in range(0, len(new), ENDPOINTS_MAX)]
     is_first = True
-    for found, assigned in assignments:
+    for endpoint_slice, assigned in assignments:
         if not assigned and (desired or not is_first):
-            yield Delete(found)
+            yield Delete(endpoint_slice)
             continue
         is_first = False
-        yield from _update_slice(service, found, tuple(assigned), transitions)
+        yield from _update_slice(service, endpoint_slice, tuple(assigned), transitions)
     if not desired and is_first:
         new_slices = [[]]
     for endpoints in new_slices:
@@ -146,23 +150,23 @@ def _sync_group(
 
 def _update_slice(
     service: Service,
-    found: EndpointSlice,
+    endpoint_slice: EndpointSlice,
     endpoints: tuple[Endpoint, ...],
     transitions: Mapping[str, datetime],
 ) -> Iterator[Action]:
     patch: Json = {}
     metadata: Json = {}
-    if endpoints != found.endpoints:
+    if endpoints != endpoint_slice.endpoints:
         patch["endpoints"] = [tree_of(endpoint) for endpoint in endpoints]
-        since = _trigger_time(found.endpoints, endpoints, transitions)
-        if since != found.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME):
+        since = _trigger_time(endpoint_slice.endpoints, endpoints, transitions)
+        if since != endpoint_slice.metadata.annotations.get(LAST_CHANGE_TRIGGER_TIME):
             metadata["annotations"] = {LAST_CHANGE_TRIGGER_TIME: since}
-    if labels := labels_patch(found.metadata.labels, _labels(service)):
+    if labels := labels_patch(endpoint_slice.metadata.labels, _labels(service)):
         metadata["labels"] = labels
     if metadata:
         patch["metadata"] = metadata
     if patch:
-        yield Patch(found, patch)
+        yield Patch(endpoint_slice, patch)
 
 
 def _trigger_time(
@@ -193,11 +197,11 @@ def _slice(service: Service, group: Group, endpoints: list[Endpoint]) -> Json:
 
 
 def _labels(service: Service) -> dict[str, str]:
-    own = {SERVICE_NAME: service.metadata.name, MANAGED_BY: MANAGER}
+    managed_labels = {SERVICE_NAME: service.metadata.name, MANAGED_BY: MANAGER}
     if membership.is_headless(service):
-        own[HEADLESS] = ""
+        managed_labels[HEADLESS] = ""
     inherited = {key: value for key, value in service.metadata.labels.items() if key != HEADLESS}
-    return inherited | own
+    return inherited | managed_labels
 
 
 def _endpoint(observed: Observed, pod: Pod, ip: str) -> Endpoint:
@@ -227,10 +231,10 @@ def _uid_of(endpoint: Endpoint) -> str:
     return endpoint.target_ref.uid if endpoint.target_ref else ""
 
 
-def group_of(found: EndpointSlice) -> Group:
+def group_of(endpoint_slice: EndpointSlice) -> Group:
     """Return the address family and ports of a slice."""
-    ports = (_port(port) for port in found.ports)
-    return (found.address_type, tuple(sorted(ports)))
+    ports = (_port(port) for port in endpoint_slice.ports)
+    return (endpoint_slice.address_type, tuple(sorted(ports)))
 
 
 def _port(port: EndpointPort) -> Port:

@@ -62,7 +62,7 @@ def hinted(
     zones = {uid: each.zone or "" for uid, each in ready.items()}
     if is_auto:
         zones = _balanced(zones, shares)
-    found = {}
+    with_hints = {}
     for uid, zone in zones.items():
         node = ready[uid].node_name if distribution == "PreferSameNode" and not is_auto else None
         if zone or node:
@@ -70,8 +70,8 @@ def hinted(
                 for_zones=(ForZone(name=zone),) if zone else (),
                 for_nodes=(ForNode(name=node),) if node else (),
             )
-            found[uid] = msgspec.structs.replace(ready[uid], hints=hints)
-    return found
+            with_hints[uid] = msgspec.structs.replace(ready[uid], hints=hints)
+    return with_hints
 
 
 def _balanced(endpoint_zones: Mapping[str, str], shares: Mapping[str, float]) -> dict[str, str]:

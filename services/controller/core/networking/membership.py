@@ -35,25 +35,25 @@ def is_headless(service: Service) -> bool:
 def members(service: Service, candidates: Iterable[Pod]) -> list[Pod]:
     """Return the selected, non-terminal pods that have an IP, sorted by name."""
     selector = service.spec.selector.items()
-    found = [
+    selected = [
         pod
         for pod in candidates
         if selector <= pod.metadata.labels.items()
         and pod.status.pod_ip
         and not pods.is_terminal(pod)
     ]
-    return sorted(found, key=lambda pod: pod.metadata.name)
+    return sorted(selected, key=lambda pod: pod.metadata.name)
 
 
 def ports_of(service: Service, pod: Pod) -> Ports:
     """Resolve the Service's target ports for a pod; omit named ports that the pod lacks."""
-    found = []
+    ports = []
     for port in service.spec.ports:
         number = _number(port, pod)
         if number is not None:
             protocol = port.protocol or "TCP"
-            found.append(Port(port.name, protocol, number, port.app_protocol or ""))
-    return tuple(sorted(found))
+            ports.append(Port(port.name, protocol, number, port.app_protocol or ""))
+    return tuple(sorted(ports))
 
 
 def families(service: Service) -> tuple[str, ...]:
@@ -63,9 +63,9 @@ def families(service: Service) -> tuple[str, ...]:
 
 def address(pod: Pod, family: str) -> str | None:
     """Return the pod's address of that family."""
-    for found in pod.status.pod_ips:
-        if (":" in found.ip) == (family == "IPv6"):
-            return found.ip
+    for pod_ip in pod.status.pod_ips:
+        if (":" in pod_ip.ip) == (family == "IPv6"):
+            return pod_ip.ip
     ip = pod.status.pod_ip
     return ip if not pod.status.pod_ips and (":" in ip) == (family == "IPv6") else None
 
@@ -92,4 +92,6 @@ def _number(port: ServicePort, pod: Pod) -> int | None:
 
 
 def _sidecars(pod: Pod) -> Iterable[Container]:
-    return (found for found in pod.spec.init_containers if found.restart_policy == "Always")
+    return (
+        container for container in pod.spec.init_containers if container.restart_policy == "Always"
+    )

@@ -42,46 +42,46 @@ class Observed:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Sync the mirrored EndpointSlices with the Endpoints; delete them if mirroring stops."""
-    found = observed.endpoints
+    source = observed.endpoints
     desired: dict[Group, list[Endpoint]] = {}
     skipped = 0
-    if found is not None and _is_mirrored(observed.service, found):
-        desired, skipped = _desired_endpoints(found)
+    if source is not None and _is_mirrored(observed.service, source):
+        desired, skipped = _desired_endpoints(source)
     existing: dict[Group, list[EndpointSlice]] = {}
     for each in sorted(observed.slices, key=lambda each: each.metadata.name):
         if each.metadata.deletion_timestamp is None:
             existing.setdefault(group_of(each), []).append(each)
     changes: list[Action] = []
     for group, endpoints in desired.items():
-        assert found is not None
+        assert source is not None
         mirror = existing[group].pop(0) if group in existing else None
-        changes += _sync_slice(found, group, tuple(endpoints), mirror)
+        changes += _sync_slice(source, group, tuple(endpoints), mirror)
     if changes and skipped:
         text = (
             f"A max of {ADDRESSES_MAX} addresses can be mirrored to EndpointSlices per Endpoints "
             f"subset. {skipped} addresses were skipped"
         )
-        assert found is not None
-        yield RecordEvent(found, "Warning", "TooManyAddressesToMirror", text)
+        assert source is not None
+        yield RecordEvent(source, "Warning", "TooManyAddressesToMirror", text)
     yield from changes
     for slices in existing.values():
         yield from map(Delete, slices)
 
 
-def _is_mirrored(service: Service | None, found: Endpoints) -> bool:
+def _is_mirrored(service: Service | None, source: Endpoints) -> bool:
     """Whether the Endpoints are user-managed, for a Service without a selector, and not
     opted out.
     """
-    meta = found.metadata
+    meta = source.metadata
     if meta.deletion_timestamp is not None or meta.labels.get(SKIP) == "true":
         return False
     return LEADER not in meta.annotations and service is not None and not service.spec.selector
 
 
-def _desired_endpoints(found: Endpoints) -> tuple[dict[Group, list[Endpoint]], int]:
+def _desired_endpoints(source: Endpoints) -> tuple[dict[Group, list[Endpoint]], int]:
     """Return the endpoints of each group, and the number of addresses over the limit."""
     addresses: dict[Ports, dict[str, Endpoint]] = {}
-    for subset in found.subsets:
+    for subset in source.subsets:
         ports = tuple(
             sorted(
                 Port(port.name, port.protocol or "TCP", port.port, port.app_protocol or "")
@@ -89,8 +89,11 @@ def _desired_endpoints(found: Endpoints) -> tuple[dict[Group, list[Endpoint]], i
             )
         )
         by_ip = addresses.setdefault(ports, {})
-        for is_ready, listed in ((True, subset.addresses), (False, subset.not_ready_addresses)):
-            for address in listed:
+        for is_ready, subset_addresses in (
+            (True, subset.addresses),
+            (False, subset.not_ready_addresses),
+        ):
+            for address in subset_addresses:
                 by_ip.setdefault(address.ip, _endpoint(address, is_ready=is_ready))
     groups: dict[Group, list[Endpoint]] = {}
     for ports, by_ip in sorted(addresses.items()):
@@ -111,10 +114,10 @@ def _endpoint(address: EndpointAddress, *, is_ready: bool) -> Endpoint:
 
 
 def _sync_slice(
-    found: Endpoints, group: Group, endpoints: tuple[Endpoint, ...], mirror: EndpointSlice | None
+    source: Endpoints, group: Group, endpoints: tuple[Endpoint, ...], mirror: EndpointSlice | None
 ) -> Iterator[Action]:
     """Create or update the EndpointSlice of one group."""
-    meta = found.metadata
+    meta = source.metadata
     labels = {**meta.labels, SERVICE_NAME: meta.name, MANAGED_BY: MANAGER}
     annotations = {key: text for key, text in meta.annotations.items() if key not in _NOT_COPIED}
     trees = [tree_of(endpoint) for endpoint in endpoints]
@@ -125,7 +128,7 @@ def _sync_slice(
             "namespace": meta.namespace,
             "labels": labels,
             "annotations": annotations,
-            "ownerReferences": [controller_reference(found)],
+            "ownerReferences": [controller_reference(source)],
         }
         ports_of_slice = [port_tree(port) for port in ports]
         tree = {"addressType": family, "endpoints": trees, "ports": ports_of_slice}

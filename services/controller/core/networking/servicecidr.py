@@ -63,9 +63,9 @@ def _is_in_use(observed: Observed) -> bool:
         if other.metadata.deletion_timestamp is None and _is_ready(other)
         for network in _networks(other)
     ]
-    own = _networks(observed.cidr)
+    networks = _networks(observed.cidr)
     return any(
-        any(address in network for network in own)
+        any(address in network for network in networks)
         and not any(address in network for network in other_networks)
         for address in map(ipaddress.ip_address, observed.addresses)
     )

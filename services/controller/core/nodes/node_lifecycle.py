@@ -105,20 +105,20 @@ def _evicts_at(observed: Observed) -> datetime | None:
 
 def _unknown_conditions(node: Node, now: datetime) -> tuple[NodeCondition, ...]:
     """Return the node's conditions with those that its agent reports set to Unknown."""
-    before = {found.type: found for found in node.status.conditions}
+    before = {condition.type: condition for condition in node.status.conditions}
     unknown = {type_: _unknown(before.get(type_), type_, node, now) for type_ in _REPORTED}
-    updated = tuple(unknown.pop(found.type, found) for found in node.status.conditions)
+    updated = tuple(unknown.pop(condition.type, condition) for condition in node.status.conditions)
     return (*updated, *unknown.values())
 
 
 def _unknown(old: NodeCondition | None, type_: str, node: Node, now: datetime) -> NodeCondition:
-    moment = now.replace(microsecond=0)
+    timestamp = now.replace(microsecond=0)
     if old is None:
         return NodeCondition(
             type=type_,
             status="Unknown",
             last_heartbeat_time=node.metadata.creation_timestamp,
-            last_transition_time=moment,
+            last_transition_time=timestamp,
             reason="NodeStatusNeverUpdated",
             message="Kubelet never posted node status.",
         )
@@ -127,7 +127,7 @@ def _unknown(old: NodeCondition | None, type_: str, node: Node, now: datetime) -
     return msgspec.structs.replace(
         old,
         status="Unknown",
-        last_transition_time=moment,
+        last_transition_time=timestamp,
         reason="NodeStatusUnknown",
         message="Kubelet stopped posting node status.",
     )
@@ -135,16 +135,16 @@ def _unknown(old: NodeCondition | None, type_: str, node: Node, now: datetime) -
 
 def _taints(node: Node, now: datetime, *, evicts: bool) -> tuple[Taint, ...]:
     """Return the desired taints: those that the conditions require, plus all unmanaged ones."""
-    present = {(taint.key, taint.effect): taint for taint in node.spec.taints}
+    existing_taints = {(taint.key, taint.effect): taint for taint in node.spec.taints}
     others = tuple(taint for taint in node.spec.taints if taint.key not in _MANAGED_TAINTS)
     managed = []
     for key, effect in _required_taints(node):
         if effect == "NoExecute" and not evicts:
             continue
         fresh = Taint(key=key, effect=effect, time_added=now.replace(microsecond=0))
-        managed.append(present.get((key, effect), fresh))
+        managed.append(existing_taints.get((key, effect), fresh))
     desired = (*others, *managed)
-    existing_keys = set(present.keys())
+    existing_keys = set(existing_taints.keys())
     is_same = existing_keys == {(taint.key, taint.effect) for taint in desired}
     return node.spec.taints if is_same else desired
 
@@ -172,10 +172,11 @@ def _mark_not_ready(observed: Observed) -> Iterator[Action]:
         ready = pods.condition(pod, "Ready")
         if ready is None or ready.status != "True":
             continue
-        moment = observed.now.replace(microsecond=0)
-        changed = msgspec.structs.replace(ready, status="False", last_transition_time=moment)
+        timestamp = observed.now.replace(microsecond=0)
+        changed = msgspec.structs.replace(ready, status="False", last_transition_time=timestamp)
         conditions = [
-            tree_of(changed if found is ready else found) for found in pod.status.conditions
+            tree_of(changed if condition is ready else condition)
+            for condition in pod.status.conditions
         ]
         status: Json = {"conditions": conditions}
         yield Patch(pod, {"status": status}, subresource="status")
@@ -183,5 +184,7 @@ def _mark_not_ready(observed: Observed) -> Iterator[Action]:
 
 
 def _status(node: Node, type_: str) -> str:
-    found = next((found for found in node.status.conditions if found.type == type_), None)
-    return "" if found is None else found.status
+    condition = next(
+        (condition for condition in node.status.conditions if condition.type == type_), None
+    )
+    return "" if condition is None else condition.status

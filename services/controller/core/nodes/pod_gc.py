@@ -67,7 +67,8 @@ def reconcile(observed: Observation) -> Iterator[Action]:
 def is_out_of_service(node: Node) -> bool:
     """Whether a node is not ready and has the out-of-service taint."""
     is_ready = any(
-        found.type == "Ready" and found.status == "True" for found in node.status.conditions
+        condition.type == "Ready" and condition.status == "True"
+        for condition in node.status.conditions
     )
     return not is_ready and any(taint.key == OUT_OF_SERVICE for taint in node.spec.taints)
 

@@ -91,10 +91,10 @@ def taint_key(taint: Taint) -> TaintKey:
 
 def _tolerated_until(pod: Pod, taint: Taint, observed: Observed) -> datetime | None:
     """Return until when the pod tolerates a taint; the first matching toleration wins."""
-    found = next((each for each in pod.spec.tolerations if covers(each, taint)), None)
+    toleration = next((each for each in pod.spec.tolerations if covers(each, taint)), None)
     is_readiness_taint = taint.key in (NOT_READY, UNREACHABLE)
-    if found is not None:
-        seconds = found.toleration_seconds
+    if toleration is not None:
+        seconds = toleration.toleration_seconds
     elif is_readiness_taint:
         seconds = _default_toleration_s(pod, observed)
     else:

@@ -105,10 +105,10 @@ def stale_at(pod: Pod) -> datetime | None:
     """
     if pod.metadata.deletion_timestamp is not None or pods.is_terminal(pod):
         return None
-    found = pods.condition(pod, TARGET)
-    if found is None or found.status != "True" or found.reason == _BY_KUBELET:
+    condition = pods.condition(pod, TARGET)
+    if condition is None or condition.status != "True" or condition.reason == _BY_KUBELET:
         return None
-    return (found.last_transition_time or _EPOCH) + STALE_AFTER
+    return (condition.last_transition_time or _EPOCH) + STALE_AFTER
 
 
 def _expected_counts(observed: Observed) -> tuple[int, int]:
@@ -151,7 +151,7 @@ def _conditions(
     """Return the PDB's conditions with DisruptionAllowed updated."""
     reason = "SufficientPods" if allowed else "InsufficientPods"
     existing = observed.pdb.status.conditions
-    old = next((found for found in existing if found.type == ALLOWED), None)
+    old = next((condition for condition in existing if condition.type == ALLOWED), None)
     status = str(allowed > 0)
     since = old.last_transition_time if old is not None and old.status == status else observed.now
     new = Condition(
@@ -164,7 +164,7 @@ def _conditions(
     )
     if old is None:
         return (*existing, new)
-    return tuple(new if found is old else found for found in existing)
+    return tuple(new if condition is old else condition for condition in existing)
 
 
 def _fail(observed: Observed, failure: str) -> Iterator[Action]:
@@ -174,7 +174,7 @@ def _fail(observed: Observed, failure: str) -> Iterator[Action]:
     if old.disruptions_allowed or updated != old.conditions:
         text = f"Failed to calculate the number of expected pods: {failure}"
         yield RecordEvent(observed.pdb, "Warning", "CalculateExpectedPodCountFailed", text)
-        conditions = [_tree(found) for found in updated]
+        conditions = [_tree(condition) for condition in updated]
         change = {"disruptionsAllowed": 0, "conditions": conditions}
         yield Patch(observed.pdb, {"status": change}, subresource="status")
 
@@ -210,13 +210,13 @@ def _status_patch(pdb: PodDisruptionBudget, status: PodDisruptionBudgetStatus) -
         "currentHealthy": status.current_healthy,
         "desiredHealthy": status.desired_healthy,
         "expectedPods": status.expected_pods,
-        "conditions": [_tree(found) for found in status.conditions],
+        "conditions": [_tree(condition) for condition in status.conditions],
     }
     return Patch(pdb, {"status": change}, subresource="status")
 
 
-def _tree(found: Condition) -> Json:
-    return {"message": "", **tree_of(found)}
+def _tree(condition: Condition) -> Json:
+    return {"message": "", **tree_of(condition)}
 
 
 def _reset_stale_condition(observed: DisruptedPod) -> Iterator[Action]:
@@ -227,6 +227,6 @@ def _reset_stale_condition(observed: DisruptedPod) -> Iterator[Action]:
     if when > observed.now:
         yield RecheckAt(when)
         return
-    existing = [tree_of(found) for found in observed.pod.status.conditions]
+    existing = [tree_of(condition) for condition in observed.pod.status.conditions]
     changed = conditions.put(existing, TARGET, "False", now=observed.now)
     yield Patch(observed.pod, {"status": {"conditions": changed}}, subresource="status")

@@ -33,10 +33,10 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     hard, status = observed.resource_quota.spec.hard, observed.resource_quota.status
     used: dict[str, str] = {}
     for resource, usages in observed.usages.items():
-        found = [*usages]
+        all_usages = [*usages]
         for name in hard:
             if resource in quota.consumers(name):
-                amounts = (usage.get(name, "0") for usage in found)
+                amounts = (usage.get(name, "0") for usage in all_usages)
                 used[name] = quota.total((used.get(name, "0"), *amounts))
     if hard != status.hard or not _amounts_equal(used, status.used):
         change = {
@@ -48,10 +48,12 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield RecheckAt(observed.recheck_at)
 
 
-def tracked(found: ResourceQuota) -> dict[quota.GroupResource, None]:
+def tracked(resource_quota: ResourceQuota) -> dict[quota.GroupResource, None]:
     """Return the resources whose objects a quota counts, as an ordered set."""
-    counted = (resource for name in found.spec.hard for resource in quota.consumers(name))
-    return {resource: None for resource in counted if quota.is_counted(resource)}
+    consumers = (
+        resource for name in resource_quota.spec.hard for resource in quota.consumers(name)
+    )
+    return {resource: None for resource in consumers if quota.is_counted(resource)}
 
 
 class Charges:
@@ -78,9 +80,9 @@ class Charges:
             if quantity.parse(amount) > quantity.parse(before.get(name, "0")):
                 last |= dict.fromkeys(quota.consumers(name), int(new.metadata.resource_version))
 
-    def last(self, found: ResourceQuota, resource: quota.GroupResource) -> int:
+    def last(self, resource_quota: ResourceQuota, resource: quota.GroupResource) -> int:
         """Return the revision of the quota's last charge for a resource; 0 if none is known."""
-        return self._last.get(found.metadata.uid, {}).get(resource, 0)
+        return self._last.get(resource_quota.metadata.uid, {}).get(resource, 0)
 
 
 def _amounts_equal(one: Mapping[str, str], other: Mapping[str, str]) -> bool:

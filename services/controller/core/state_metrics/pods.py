@@ -41,9 +41,11 @@ def _info(pod: Pod) -> Samples:
 
 def _reasons(pod: Pod) -> Samples:
     status = pod.status
-    found = [condition.reason for condition in status.conditions]
-    found += [c.state.terminated.reason for c in status.container_statuses if c.state.terminated]
-    reasons = [reason for reason in found if reason in _REASONS]
+    candidates = [condition.reason for condition in status.conditions]
+    candidates += [
+        c.state.terminated.reason for c in status.container_statuses if c.state.terminated
+    ]
+    reasons = [reason for reason in candidates if reason in _REASONS]
     if status.reason:
         reasons.append(status.reason if status.reason in _REASONS else "Other")
     return {(reason,): 1 for reason in reasons}

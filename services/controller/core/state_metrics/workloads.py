@@ -27,11 +27,11 @@ _DEPLOYMENT_REASONS: Final = frozenset(
 
 
 def _deployment_conditions(deployment: Deployment) -> Samples:
-    found: dict[tuple[str, ...], float] = {}
+    samples: dict[tuple[str, ...], float] = {}
     for each in deployment.status.conditions:
         reason = each.reason if each.reason in _DEPLOYMENT_REASONS else "unknown"
-        found.update(statuses(each, reason, each.type))
-    return found
+        samples.update(statuses(each, reason, each.type))
+    return samples
 
 
 DEPLOYMENTS: Final = Table[Deployment](

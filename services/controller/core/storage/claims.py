@@ -46,63 +46,63 @@ def reconcile(observed: Observed) -> Iterator[Action]:
 
 def _sync_bound(observed: Observed) -> Iterator[Action]:
     """Sync a bound PVC; mark it Lost if its PV is missing or bound to another PVC."""
-    claim, volume = observed.claim, observed.volume
-    if not claim.spec.volume_name:
+    pvc, volume = observed.claim, observed.volume
+    if not pvc.spec.volume_name:
         text = "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"
-        yield from _mark_lost(claim, "ClaimLost", text)
+        yield from _mark_lost(pvc, "ClaimLost", text)
     elif volume is None:
         text = "Bound claim has lost its PersistentVolume. Data on the volume is lost!"
-        yield from _mark_lost(claim, "ClaimLost", text)
-    elif volume.spec.claim_ref is None or volume.spec.claim_ref.uid == claim.metadata.uid:
-        yield from bind(volume, claim)
+        yield from _mark_lost(pvc, "ClaimLost", text)
+    elif volume.spec.claim_ref is None or volume.spec.claim_ref.uid == pvc.metadata.uid:
+        yield from bind(volume, pvc)
     else:
         text = "Two claims are bound to the same volume, this one is bound incorrectly"
-        yield from _mark_lost(claim, "ClaimMisbound", text)
+        yield from _mark_lost(pvc, "ClaimMisbound", text)
 
 
 def _bind_named(observed: Observed) -> Iterator[Action]:
     """Bind the PV in spec.volumeName, if it is available and compatible."""
-    claim, volume = observed.claim, observed.volume
+    pvc, volume = observed.claim, observed.volume
     if volume is None:
         return  # the PV may be created later
     name = volume.metadata.name
-    if volumes.is_for(volume, claim):
-        yield from bind(volume, claim)
+    if volumes.is_for(volume, pvc):
+        yield from bind(volume, pvc)
     elif volume.spec.claim_ref is not None:
         text = f'volume "{name}" already bound to a different claim.'
-        yield RecordEvent(claim, "Warning", "FailedBinding", text)
-    elif mismatch := volumes.mismatch_reason(volume, claim):
+        yield RecordEvent(pvc, "Warning", "FailedBinding", text)
+    elif mismatch := volumes.mismatch_reason(volume, pvc):
         text = f'Cannot bind to requested volume "{name}": {mismatch}'
-        yield RecordEvent(claim, "Warning", "VolumeMismatch", text)
+        yield RecordEvent(pvc, "Warning", "VolumeMismatch", text)
     else:
-        yield from bind(volume, claim)
+        yield from bind(volume, pvc)
 
 
 def _sync_unbound(observed: Observed) -> Iterator[Action]:
-    claim = observed.claim
+    pvc = observed.claim
     is_delayed = (
         observed.storage_class is not None
         and observed.storage_class.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
     )
-    found = volumes.best_match(claim, observed.candidates, only_reserved=is_delayed)
-    if found is not None:
-        yield from bind(found, claim)
-    elif observed.default_class and not volumes.has_explicit_class(claim):
-        yield Patch(claim, {"spec": {"storageClassName": observed.default_class}})
-    elif is_delayed and volumes.SELECTED_NODE not in claim.metadata.annotations:
+    pv = volumes.best_match(pvc, observed.candidates, only_reserved=is_delayed)
+    if pv is not None:
+        yield from bind(pv, pvc)
+    elif observed.default_class and not volumes.has_explicit_class(pvc):
+        yield Patch(pvc, {"spec": {"storageClassName": observed.default_class}})
+    elif is_delayed and volumes.SELECTED_NODE not in pvc.metadata.annotations:
         yield _wait_for_consumer(observed)
-    elif volumes.class_of(claim):
-        yield from provision(claim, observed.storage_class, observed.nodes)
+    elif volumes.class_of(pvc):
+        yield from provision(pvc, observed.storage_class, observed.nodes)
     else:
         text = "no persistent volumes available for this claim and no storage class is set"
-        yield RecordEvent(claim, "Normal", "FailedBinding", text)
+        yield RecordEvent(pvc, "Normal", "FailedBinding", text)
 
 
-def _mark_lost(claim: PersistentVolumeClaim, reason: str, message: str) -> Iterator[Action]:
-    if claim.status.phase != "Lost":
+def _mark_lost(pvc: PersistentVolumeClaim, reason: str, message: str) -> Iterator[Action]:
+    if pvc.status.phase != "Lost":
         status = {"phase": "Lost", "accessModes": None, "capacity": None}
-        yield Patch(claim, {"status": status}, subresource="status", is_versioned=False)
-        yield RecordEvent(claim, "Warning", reason, message)
+        yield Patch(pvc, {"status": status}, subresource="status", is_versioned=False)
+        yield RecordEvent(pvc, "Warning", reason, message)
 
 
 def _wait_for_consumer(observed: Observed) -> RecordEvent:

@@ -33,13 +33,13 @@ def reconcile(observed: Observed) -> Iterator[Action]:
             continue
         name = volumes.claim_name(pod, volume)
         text = f"ephemeral volume {volume.name}"
-        claim = observed.claims.get(name)
-        if claim is None:
+        pvc = observed.claims.get(name)
+        if pvc is None:
             failed = f"{text}: create PVC {name}: {{error}}"
             events = WriteEvents(pod, "", "", reason_failed="FailedBinding", message_failed=failed)
             yield Create(PersistentVolumeClaim, _claim(pod, volume, name), events)
             continue
-        owner = controller_of(claim.metadata)
+        owner = controller_of(pvc.metadata)
         if owner is None or owner.uid != pod.metadata.uid:
             namespace = pod.metadata.namespace
             error = (

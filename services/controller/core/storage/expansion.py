@@ -20,26 +20,26 @@ class Observed:
     volume: PersistentVolume
 
 
-def needs_expansion(claim: PersistentVolumeClaim) -> bool:
+def needs_expansion(pvc: PersistentVolumeClaim) -> bool:
     """Whether a bound PVC requests more than its current capacity."""
-    current = quantity.parse(claim.status.capacity.get("storage", "0"))
-    return claim.status.phase == "Bound" and volumes.requested(claim) > current
+    current = quantity.parse(pvc.status.capacity.get("storage", "0"))
+    return pvc.status.phase == "Bound" and volumes.requested(pvc) > current
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Set the new capacity on the PV and PVC; a local directory is limited only by its disk."""
-    claim, volume = observed.claim, observed.volume
-    if not needs_expansion(claim) or not volumes.is_for(volume, claim):
+    pvc, volume = observed.claim, observed.volume
+    if not needs_expansion(pvc) or not volumes.is_for(volume, pvc):
         return
     if volume.metadata.annotations.get(volumes.PROVISIONED_BY) != local_volumes.PROVISIONER:
         text = "waiting for an external controller to expand this PVC"
-        yield RecordEvent(claim, "Normal", "ExternalExpanding", text)
+        yield RecordEvent(pvc, "Normal", "ExternalExpanding", text)
         return
-    size = claim.spec.resources.requests["storage"]
-    if volumes.capacity(volume) < volumes.requested(claim):
+    size = pvc.spec.resources.requests["storage"]
+    if volumes.capacity(volume) < volumes.requested(pvc):
         yield Patch(volume, {"spec": {"capacity": {"storage": size}}})
     status = {"capacity": {"storage": size}}
-    yield Patch(claim, {"status": status}, subresource="status")
-    key = f"{claim.metadata.namespace}/{claim.metadata.name}"
+    yield Patch(pvc, {"status": status}, subresource="status")
+    key = f"{pvc.metadata.namespace}/{pvc.metadata.name}"
     text = f"ExpandVolume succeeded for volume {key}"
-    yield RecordEvent(claim, "Normal", "VolumeResizeSuccessful", text)
+    yield RecordEvent(pvc, "Normal", "VolumeResizeSuccessful", text)

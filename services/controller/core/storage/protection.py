@@ -63,10 +63,10 @@ def uses(pod: Pod, claim: PersistentVolumeClaim) -> bool:
 
 def attributes_of(obj: PersistentVolume | PersistentVolumeClaim) -> Iterator[str]:
     """Yield the current and pending VolumeAttributesClass names of a PV or PVC."""
-    found = {obj.spec.volume_attributes_class_name}
+    class_names = {obj.spec.volume_attributes_class_name}
     if isinstance(obj, PersistentVolumeClaim):
         status = obj.status
-        found.add(status.current_volume_attributes_class_name)
+        class_names.add(status.current_volume_attributes_class_name)
         if status.modify_volume_status is not None:
-            found.add(status.modify_volume_status.target_volume_attributes_class_name)
-    yield from sorted(name for name in found if name)
+            class_names.add(status.modify_volume_status.target_volume_attributes_class_name)
+    yield from sorted(name for name in class_names if name)

@@ -43,16 +43,16 @@ class Observed:
 
 def reconcile(observed: Observed) -> Iterator[Action]:
     """Update the PV's phase, and reclaim the PV once it is released."""
-    volume, claim = observed.volume, observed.claim
+    volume, pvc = observed.volume, observed.claim
     ref = volume.spec.claim_ref
     if ref is None or not ref.uid:
         yield from set_phase(volume, "Available", is_versioned=True)
-    elif claim is None or claim.metadata.uid != ref.uid:
+    elif pvc is None or pvc.metadata.uid != ref.uid:
         yield from _release(observed)
-    elif not claim.spec.volume_name:
-        if not volumes.has_same_mode(volume, claim):
-            yield from _mismatch(volume, claim)
-    elif claim.spec.volume_name == volume.metadata.name:
+    elif not pvc.spec.volume_name:
+        if not volumes.has_same_mode(volume, pvc):
+            yield from _mismatch(volume, pvc)
+    elif pvc.spec.volume_name == volume.metadata.name:
         yield from set_phase(volume, "Bound", is_versioned=True)
     elif _is_provisioned(volume) and volume.spec.persistent_volume_reclaim_policy == "Delete":
         yield from _release(observed)
@@ -181,14 +181,12 @@ def _fail(volume: PersistentVolume, reason: str, message: str) -> Iterator[Actio
         yield RecordEvent(volume, "Warning", reason, message)
 
 
-def _mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Action]:
+def _mismatch(volume: PersistentVolume, pvc: PersistentVolumeClaim) -> Iterator[Action]:
     detail = "due to incompatible volumeMode."
-    text = (
-        f'Cannot bind PersistentVolume to requested PersistentVolumeClaim "{claim.metadata.name}"'
-    )
+    text = f'Cannot bind PersistentVolume to requested PersistentVolumeClaim "{pvc.metadata.name}"'
     yield RecordEvent(volume, "Warning", "VolumeMismatch", f"{text} {detail}")
     text = f'Cannot bind PersistentVolume "{volume.metadata.name}" to requested'
-    yield RecordEvent(claim, "Warning", "VolumeMismatch", f"{text} PersistentVolumeClaim {detail}")
+    yield RecordEvent(pvc, "Warning", "VolumeMismatch", f"{text} PersistentVolumeClaim {detail}")
 
 
 def _remove_directory_finalizer(volume: PersistentVolume) -> Iterator[Action]:

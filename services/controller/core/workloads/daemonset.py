@@ -60,9 +60,9 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     owned = yield from claim(owner, selector, observed.pods)
     same: list[ControllerRevision] = []
     old: list[ControllerRevision] = []
-    for found in history.in_order(revisions):
-        is_same = history.template_of(found) == owner.spec.template
-        (same if is_same else old).append(found)
+    for revision in history.in_order(revisions):
+        is_same = history.template_of(revision) == owner.spec.template
+        (same if is_same else old).append(revision)
     revision_hash = yield from _current_revision(observed, same, history.next_number(old), owned)
     if revision_hash is None:
         return
@@ -249,9 +249,9 @@ def _truncate_history(
     if limit is None or len(old) <= limit:
         return
     in_use = {pod.metadata.labels.get(history.POD_HASH) for pod in owned}
-    unused = [found for found in old if _hash_of(found) not in in_use]
-    for found in unused[: len(old) - limit]:
-        yield Delete(found)
+    unused = [revision for revision in old if _hash_of(revision) not in in_use]
+    for revision in unused[: len(old) - limit]:
+        yield Delete(revision)
 
 
 def _hash_of(revision: ControllerRevision) -> str:

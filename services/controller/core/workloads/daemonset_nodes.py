@@ -78,7 +78,9 @@ def tolerations(spec: PodSpec) -> tuple[Toleration, ...]:
         added.append((_NO_NETWORK, "NoSchedule"))
     defaults = [Toleration(key=key, operator="Exists", effect=effect) for key, effect in added]
     from_template = [
-        found for found in spec.tolerations if not any(_is_same(found, t) for t in defaults)
+        toleration
+        for toleration in spec.tolerations
+        if not any(_is_same(toleration, t) for t in defaults)
     ]
     return (*from_template, *defaults)
 
@@ -102,7 +104,9 @@ class PodFactory:
         }
         self._meta = {key: value for key, value in meta.items() if value}
         self._spec = tree_of(template.spec)
-        self._spec["tolerations"] = [tree_of(found) for found in tolerations(template.spec)]
+        self._spec["tolerations"] = [
+            tree_of(toleration) for toleration in tolerations(template.spec)
+        ]
 
     def pod(self, node: str) -> Json:
         """Return a pod that is pinned to this node by node affinity."""
@@ -125,9 +129,13 @@ def target_node(pod: Pod) -> str | None:
     if pod.spec.node_name:
         return pod.spec.node_name
     for term in _required(pod.spec) or ():
-        for found in term.match_fields:
-            if found.key == _NAME and found.operator == "In" and len(found.values) == 1:
-                return found.values[0]
+        for requirement in term.match_fields:
+            if (
+                requirement.key == _NAME
+                and requirement.operator == "In"
+                and len(requirement.values) == 1
+            ):
+                return requirement.values[0]
     return None
 
 

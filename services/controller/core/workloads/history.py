@@ -42,13 +42,13 @@ def find(
     revisions: Iterable[ControllerRevision], template: PodTemplateSpec
 ) -> ControllerRevision | None:
     """Return the newest revision of a template."""
-    same = [found for found in revisions if template_of(found) == template]
+    same = [revision for revision in revisions if template_of(revision) == template]
     return max(same, key=_age, default=None)
 
 
 def next_number(revisions: Iterable[ControllerRevision]) -> int:
     """Return the next revision number."""
-    return max((found.revision for found in revisions), default=0) + 1
+    return max((revision.revision for revision in revisions), default=0) + 1
 
 
 def name_of(owner: StatefulSet | DaemonSet) -> str:
@@ -81,7 +81,7 @@ def surplus(
     revisions: Iterable[ControllerRevision], in_use: Container[str], limit: int | None
 ) -> Sequence[ControllerRevision]:
     """Return the oldest revisions beyond the history limit; those in use do not count."""
-    past = [found for found in in_order(revisions) if found.metadata.name not in in_use]
+    past = [revision for revision in in_order(revisions) if revision.metadata.name not in in_use]
     return past[: len(past) - limit] if limit is not None and len(past) > limit else ()
 
 

@@ -64,12 +64,12 @@ def status(
 ) -> DeploymentStatus:
     """Compute the Deployment's status."""
     new_status = _with_counts(deployment, all_sets, new)
-    moment = now.replace(microsecond=0)
+    timestamp = now.replace(microsecond=0)
     conditions = new_status.conditions
     if update is not None:
-        conditions = _set_condition(conditions, "Progressing", update, moment)
+        conditions = _set_condition(conditions, "Progressing", update, timestamp)
     conditions = _set_condition(
-        conditions, "Available", _availability(deployment, new_status), moment
+        conditions, "Available", _availability(deployment, new_status), timestamp
     )
     if not deployment.spec.paused:
         conditions = _copy_replica_failure(conditions, (new, *all_sets) if new else all_sets)
@@ -79,11 +79,11 @@ def status(
     new_status = msgspec.structs.replace(new_status, conditions=conditions)
     if deployment.spec.paused or _was_paused(new_status.conditions):
         conditions = _set_condition(
-            conditions, "Progressing", _pause_update(deployment, conditions), moment
+            conditions, "Progressing", _pause_update(deployment, conditions), timestamp
         )
         if deployment.spec.paused:
             return msgspec.structs.replace(new_status, conditions=conditions)
-    conditions = _progress(deployment, new_status, conditions, new, moment)
+    conditions = _progress(deployment, new_status, conditions, new, timestamp)
     return msgspec.structs.replace(new_status, conditions=conditions)
 
 

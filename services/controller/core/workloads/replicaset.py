@@ -153,8 +153,8 @@ def _conditions(
     """
     existing = observed.owner.status.conditions
     if not observed.last_error or missing == 0:
-        return tuple(found for found in existing if found.type != FAILURE)
-    if any(found.type == FAILURE for found in existing):
+        return tuple(condition for condition in existing if condition.type != FAILURE)
+    if any(condition.type == FAILURE for condition in existing):
         return existing
     is_replicaset = isinstance(observed.owner, ReplicaSet)
     failure = (ReplicaSetCondition if is_replicaset else ReplicationControllerCondition)(

@@ -56,8 +56,8 @@ def annotations(
 
 def _history(earlier: str, revision: str) -> str:
     """Append a revision to the history, dropping the oldest entries if it gets too long."""
-    listed = [part for part in earlier.split(",") if part]
-    listed.append(revision)
-    while len(",".join(listed)) > HISTORY_CHARACTERS_MAX:
-        del listed[0]
-    return ",".join(listed)
+    revisions = [part for part in earlier.split(",") if part]
+    revisions.append(revision)
+    while len(",".join(revisions)) > HISTORY_CHARACTERS_MAX:
+        del revisions[0]
+    return ",".join(revisions)

@@ -49,11 +49,13 @@ def reconcile(observed: Observed) -> Iterator[Action]:
         yield from statefulset_status.write_status(_replicas(observed, owned, current, update))
         return
     revisions = yield from _claim_revisions(owner, observed.revisions)
-    found = yield from _update_revision(observed, revisions)
-    if found is None:
+    update_version = yield from _update_revision(observed, revisions)
+    if update_version is None:
         return  # the write triggers another reconcile
-    replicas = _replicas(observed, owned, _current_version(owner, revisions) or found, found)
-    in_use = {replicas.current.name, found.name, *map(version_of, owned.values())}
+    replicas = _replicas(
+        observed, owned, _current_version(owner, revisions) or update_version, update_version
+    )
+    in_use = {replicas.current.name, update_version.name, *map(version_of, owned.values())}
     surplus = history.surplus(revisions, in_use, owner.spec.revision_history_limit)
     yield from _with_first_step(
         [*statefulset_status.write_status(replicas), *map(Delete, surplus)],
@@ -78,11 +80,11 @@ def _with_first_step(
 
 
 def _claim_pods(
-    owner: StatefulSet, found: Sequence[Pod]
+    owner: StatefulSet, candidates: Sequence[Pod]
 ) -> Generator[Action, None, dict[int, Pod]]:
     """Adopt and release pods; return the owned ones by ordinal. Misnamed pods are released."""
     members = []
-    for pod in found:
+    for pod in candidates:
         if ordinal_of(owner, pod.metadata.name) is not None:
             members.append(pod)
         elif _is_owned(owner, pod) and owner.metadata.deletion_timestamp is None:
@@ -92,11 +94,11 @@ def _claim_pods(
 
 
 def _claim_revisions(
-    owner: StatefulSet, found: Sequence[ControllerRevision]
+    owner: StatefulSet, candidates: Sequence[ControllerRevision]
 ) -> Generator[Action, None, list[ControllerRevision]]:
     """Adopt ControllerRevisions; return all owned ones, regardless of their labels."""
-    owned = [revision for revision in found if _is_owned(owner, revision)]
-    orphans = [revision for revision in found if controller_of(revision.metadata) is None]
+    owned = [revision for revision in candidates if _is_owned(owner, revision)]
+    orphans = [revision for revision in candidates if controller_of(revision.metadata) is None]
     adopted = yield from claim(owner, owner.spec.selector, orphans)
     return [*owned, *adopted]
 
@@ -110,11 +112,11 @@ def _update_revision(
     """
     owner = observed.owner
     template = owner.spec.template
-    found = history.find(revisions, template)
-    if found is not None:
-        if found is not history.in_order(revisions)[-1]:
-            yield Patch(found, {"revision": history.next_number(revisions)}, is_versioned=False)
-        return Version(found.metadata.name, template)
+    matching = history.find(revisions, template)
+    if matching is not None:
+        if matching is not history.in_order(revisions)[-1]:
+            yield Patch(matching, {"revision": history.next_number(revisions)}, is_versioned=False)
+        return Version(matching.metadata.name, template)
     if observed.colliding_revision is not None:
         count = (owner.status.collision_count or 0) + 1
         yield Patch(owner, {"status": {"collisionCount": count}}, subresource="status")
@@ -134,14 +136,16 @@ def _current_version(owner: StatefulSet, revisions: Sequence[ControllerRevision]
 def _replicas(
     observed: Observed, owned: dict[int, Pod], current: Version, update: Version
 ) -> Replicas:
-    taken = frozenset(_by_ordinal(observed.owner, observed.pods).keys() - owned.keys())
-    return Replicas(observed.owner, owned, taken, observed.claims, current, update, observed.now)
+    foreign_ordinals = frozenset(_by_ordinal(observed.owner, observed.pods).keys() - owned.keys())
+    return Replicas(
+        observed.owner, owned, foreign_ordinals, observed.claims, current, update, observed.now
+    )
 
 
-def _by_ordinal(owner: StatefulSet, found: Sequence[Pod]) -> dict[int, Pod]:
+def _by_ordinal(owner: StatefulSet, candidates: Sequence[Pod]) -> dict[int, Pod]:
     return {
         ordinal: pod
-        for pod in found
+        for pod in candidates
         if (ordinal := ordinal_of(owner, pod.metadata.name)) is not None
     }
 

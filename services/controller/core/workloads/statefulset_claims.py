@@ -21,7 +21,7 @@ Claims = Mapping[str, PersistentVolumeClaim]
 def names(owner: StatefulSet, ordinal: int) -> list[str]:
     """Return the names of an ordinal's PVCs."""
     templates = owner.spec.volume_claim_templates
-    return [claim_name(owner, claim.metadata.name, ordinal) for claim in templates]
+    return [claim_name(owner, template.metadata.name, ordinal) for template in templates]
 
 
 def create_missing(owner: StatefulSet, ordinal: int, existing: Claims) -> list[Create]:
@@ -37,10 +37,10 @@ def are_terminating(owner: StatefulSet, ordinal: int, existing: Claims) -> bool:
     """Whether an ordinal's PVCs are being deleted with its old pod; a new pod must not use them."""
     former = pod_name(owner, ordinal)
     return any(
-        claim.metadata.deletion_timestamp is not None
-        or any(_refers_to(ref, Pod, former) for ref in claim.metadata.owner_references)
+        pvc.metadata.deletion_timestamp is not None
+        or any(_refers_to(ref, Pod, former) for ref in pvc.metadata.owner_references)
         for name in names(owner, ordinal)
-        if (claim := existing.get(name)) is not None
+        if (pvc := existing.get(name)) is not None
     )
 
 
@@ -56,8 +56,8 @@ def sync_owners(
     for name in names(owner, ordinal):
         if name not in existing:
             continue
-        claim = existing[name]
-        refs = claim.metadata.owner_references
+        pvc = existing[name]
+        refs = pvc.metadata.owner_references
         managed = [
             ref
             for ref in refs
@@ -76,7 +76,7 @@ def sync_owners(
         trees = [tree_of(ref) for ref in others]
         if new_owner is not None:
             trees.append(controller_reference(new_owner))
-        yield Patch(claim, {"metadata": {"ownerReferences": trees or None}})
+        yield Patch(pvc, {"metadata": {"ownerReferences": trees or None}})
 
 
 def _desired_owner(owner: StatefulSet, ordinal: int, pod: Pod) -> Object | None:
@@ -97,12 +97,12 @@ def _is_owned_by(desired_owner: Object | None, managed: Sequence[OwnerReference]
     return [(ref.uid, bool(ref.controller)) for ref in managed] == expected
 
 
-def _conflict(owner: StatefulSet, claim: str) -> RecordEvent:
+def _conflict(owner: StatefulSet, pvc: str) -> RecordEvent:
     return RecordEvent(
         owner,
         "Warning",
         "ConflictingController",
-        f"PersistentVolumeClaim {claim} has a conflicting OwnerReference that acts as a manging "
+        f"PersistentVolumeClaim {pvc} has a conflicting OwnerReference that acts as a manging "
         "controller, the retention policy is ignored for this claim",  # the typo is upstream's
     )
 

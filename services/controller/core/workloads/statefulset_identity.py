@@ -62,7 +62,9 @@ def new_pod(owner: StatefulSet, ordinal: int, version: Version) -> Json:
     spec.pop("subdomain", None)
     if owner.spec.service_name:
         spec["subdomain"] = owner.spec.service_name
-    if claimed := {claim.metadata.name for claim in owner.spec.volume_claim_templates}:
+    if claimed := {
+        pvc_template.metadata.name for pvc_template in owner.spec.volume_claim_templates
+    }:
         others = [each for each in spec.get("volumes", ()) if each["name"] not in claimed]
         spec["volumes"] = [*_claimed_volumes(owner, ordinal), *others]
     metadata: Json = {
@@ -100,8 +102,10 @@ def available_at(owner: StatefulSet, pod: Pod) -> datetime | None:
 def _claimed_volumes(owner: StatefulSet, ordinal: int) -> list[Json]:
     return [
         {
-            "name": claim.metadata.name,
-            "persistentVolumeClaim": {"claimName": claim_name(owner, claim.metadata.name, ordinal)},
+            "name": pvc_template.metadata.name,
+            "persistentVolumeClaim": {
+                "claimName": claim_name(owner, pvc_template.metadata.name, ordinal)
+            },
         }
-        for claim in owner.spec.volume_claim_templates
+        for pvc_template in owner.spec.volume_claim_templates
     ]

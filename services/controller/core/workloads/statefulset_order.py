@@ -207,10 +207,12 @@ def _sync_identity(replicas: Replicas, ordinal: int) -> Iterator[Action]:
     if pod.status.phase in ("", "Pending"):
         yield from claims.create_missing(owner, ordinal, replicas.claims)
     yield from claims.sync_owners(owner, ordinal, pod, replicas.claims)
-    own = labels(owner, ordinal)
-    if not own.items() <= pod.metadata.labels.items():
+    identity_labels = labels(owner, ordinal)
+    if not identity_labels.items() <= pod.metadata.labels.items():
         events = _pod_events(owner, "Update", pod.metadata.name)
-        yield Patch(pod, {"metadata": {"labels": own}}, is_versioned=False, events=events)
+        yield Patch(
+            pod, {"metadata": {"labels": identity_labels}}, is_versioned=False, events=events
+        )
 
 
 def _sync_surplus_claims(replicas: Replicas, surplus: Iterable[int]) -> Iterator[Action]:

@@ -49,10 +49,10 @@ class MetricsClient:
     async def _usage(self, namespace: str, selector: str) -> list[PodMetrics] | str:
         """Return the PodMetrics of the selected pods, or an error message."""
         try:
-            found = await self._client.list(PodMetrics, namespace, label_selector=selector)
+            pod_metrics = await self._client.list(PodMetrics, namespace, label_selector=selector)
         except errors.ApiError as error:
             return f"unable to fetch metrics from resource metrics API: {error.message}"
-        return found.items or "no metrics returned from resource metrics API"
+        return pod_metrics.items or "no metrics returned from resource metrics API"
 
     async def _reading(
         self, metric: MetricSpec, usage: list[PodMetrics] | str, namespace: str, selector: str
@@ -88,12 +88,12 @@ class MetricsClient:
         return await self._custom(path, source.metric, labelSelector=selector)
 
     async def _object_metric(self, source: ObjectMetricSource, namespace: str) -> list[Json]:
-        described, metric = source.described_object, quote(source.metric.name)
-        if described.kind == "Namespace":
+        object_ref, metric = source.described_object, quote(source.metric.name)
+        if object_ref.kind == "Namespace":
             return await self._custom(f"namespaces/{namespace}/metrics/{metric}", source.metric)
-        resource = await self._scales.resource(described)
+        resource = await self._scales.resource(object_ref)
         plural = errors.qualified(resource.group, resource.plural)
-        path = f"namespaces/{namespace}/{plural}/{quote(described.name)}/{metric}"
+        path = f"namespaces/{namespace}/{plural}/{quote(object_ref.name)}/{metric}"
         return await self._custom(path, source.metric)
 
     async def _external_metric(self, source: ExternalMetricSource, namespace: str) -> list[Json]:

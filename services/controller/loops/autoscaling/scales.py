@@ -35,16 +35,16 @@ class Scales:
         if (resource.group, resource.kind) in WITHOUT_SCALE:
             tree = await self._client.get_raw(resource, target.name, namespace)
             return str(_selector(tree["spec"])), None
-        found = await self.get(namespace, target)
-        return found.status.selector, found.spec.replicas
+        scale = await self.get(namespace, target)
+        return scale.status.selector, scale.spec.replicas
 
     async def resource(self, target: Target) -> Resource:
         """Return the resource of an object's kind. Raises NotFound."""
         group = target.api_version.rpartition("/")[0]
-        found = await self._discovery.of_kind(group, target.kind)
-        if found is None:
+        resource = await self._discovery.of_kind(group, target.kind)
+        if resource is None:
             raise errors.NotFound(f'no matches for kind "{target.kind}" in group "{group}"')
-        return found
+        return resource
 
 
 def _selector(spec: Json) -> labels.Selector:

@@ -34,14 +34,14 @@ class Selections:
     def of(self, pods: Iterable[Pod]) -> list[str]:
         """Return the autoscalers that select any of the pods, each as namespace/name."""
         by_labels = {frozenset(pod.metadata.labels.items()): pod for pod in pods}
-        found = {
+        keys = {
             key
             for pod in by_labels.values()
             for index_key in label_keys(pod)
             for key, selector in self._selectors.get(index_key, {}).items()
             if selector.matches(pod.metadata.labels)
         }
-        return sorted("/".join(key) for key in found)
+        return sorted("/".join(key) for key in keys)
 
 
 def selector_of(text: str) -> Selector:

@@ -68,8 +68,8 @@ class VpaObserver:
         except errors.ApiError as api_error:
             error = f"Cannot read targetRef. Reason: {api_error.message}"
         selected = pods_of(self.pods, key[0], selector_of(selector)) if selector else []
-        found = [pod for pod in selected if pods.is_active(pod)]
-        metrics = await self._pod_metrics(key[0], selector) if found else ()
+        active = [pod for pod in selected if pods.is_active(pod)]
+        metrics = await self._pod_metrics(key[0], selector) if active else ()
         checkpoints = {
             each.spec.container_name: each
             for each in self.checkpoints.by_index("autoscaler", "/".join(key))
@@ -77,12 +77,12 @@ class VpaObserver:
         history = self._histories.get(key)
         if history is None:
             history = UsageHistory({name: usage_of(each) for name, each in checkpoints.items()})
-        history = self._histories[key] = update_history(history, found, metrics)
+        history = self._histories[key] = update_history(history, active, metrics)
         return vertical.Observed(
             vpa=vpa,
             error=error,
-            pods=found,
-            replicas=len(found) if replicas is None else replicas,
+            pods=active,
+            replicas=len(active) if replicas is None else replicas,
             usage=history.usage,
             checkpoints=StoredCheckpoints(checkpoints, CHECKPOINT_PERIOD),
             ranges=self.ranges.list(key[0]),
@@ -93,11 +93,11 @@ class VpaObserver:
     async def _pod_metrics(self, namespace: str, selector: str) -> Sequence[PodMetrics]:
         """Return the pods' metrics; none on an error, since the next sync retries."""
         try:
-            found = await self._client.list(PodMetrics, namespace, label_selector=selector)
+            pod_metrics = await self._client.list(PodMetrics, namespace, label_selector=selector)
         except errors.ApiError as error:
             log.warning("no metrics", namespace=namespace, selector=selector, why=error.message)
             return ()
-        return found.items
+        return pod_metrics.items
 
 
 def vertical_pod_autoscalers(context: ControllerContext, config: Config) -> Loop:

@@ -26,13 +26,13 @@ def orphan_pods(context: ControllerContext) -> Loop:
         ref = controller_of(pod.metadata)
         if ref is None or not is_job_reference(ref):
             return None
-        found = jobs.get(pod.metadata.namespace, ref.name)
-        if found is None or found.metadata.uid != ref.uid:
+        job = jobs.get(pod.metadata.namespace, ref.name)
+        if job is None or job.metadata.uid != ref.uid:
             try:
-                found = await context.client.get(Job, ref.name, pod.metadata.namespace)
+                job = await context.client.get(Job, ref.name, pod.metadata.namespace)
             except errors.NotFound:
                 return None
-        return found if found.metadata.uid == ref.uid else None
+        return job if job.metadata.uid == ref.uid else None
 
     controller = context.controller(
         "job-orphan-pods",
@@ -46,8 +46,8 @@ def orphan_pods(context: ControllerContext) -> Loop:
         if new is None or not is_tracked(new):
             return
         ref = controller_of(new.metadata)
-        found = None if ref is None else jobs.get(new.metadata.namespace, ref.name)
-        if found is None or job_conditions.finished(found) is not None:
+        job = None if ref is None else jobs.get(new.metadata.namespace, ref.name)
+        if job is None or job_conditions.finished(job) is not None:
             controller.queue.add(key_of(new))
 
     def job_changed(old: Job | None, new: Job | None) -> None:

@@ -19,28 +19,28 @@ def token_secrets(context: ControllerContext, config: Config) -> Loop:
     """Populate token Secrets, and delete them when their ServiceAccount is deleted."""
     accounts = context.caches.accounts
     secrets = context.caches.of(AccountToken, field_selector=f"type={account_tokens.TYPE}")
-    secrets.add_index("account", lambda found: (_account_of(found),))
+    secrets.add_index("account", lambda secret: (_account_of(secret),))
     accounts.add_index("secret", _secrets_of)
     ca = ClusterCa(config.cluster_ca)
 
     async def observe(key: Key) -> account_tokens.Observation | None:
         namespace, name = key
-        found = secrets.get(namespace, name)
-        if found is None:
+        secret = secrets.get(namespace, name)
+        if secret is None:
             referencing = accounts.by_index("secret", f"{namespace}/{name}")
             return account_tokens.DeletedSecret(name, referencing[0]) if referencing else None
-        account = await _find_account(context, found)
+        account = await _find_account(context, secret)
         token = ""
-        if account is not None and account_tokens.needs_token(found):
+        if account is not None and account_tokens.needs_token(secret):
             issued = await context.client.create_raw(
                 ServiceAccount.resource,
-                account_tokens.request(found),
+                account_tokens.request(secret),
                 namespace,
                 subresource="token",
                 name=account.metadata.name,
             )
             token = issued["status"]["token"]
-        return account_tokens.Observed(found, account, token, ca.pem)
+        return account_tokens.Observed(secret, account, token, ca.pem)
 
     controller: Controller[Key, account_tokens.Observation] = context.controller(
         "serviceaccount-token",
@@ -51,18 +51,18 @@ def token_secrets(context: ControllerContext, config: Config) -> Loop:
     )
 
     def token_changed(old: AccountToken | None, new: AccountToken | None) -> None:
-        found = new or old
-        assert found is not None
-        controller.queue.add(key_of(found))
+        secret = new or old
+        assert secret is not None
+        controller.queue.add(key_of(secret))
 
     def account_changed(old: ServiceAccount | None, new: ServiceAccount | None) -> None:
         if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
-            for found in secrets.by_index("account", "/".join(key_of(old))):
-                controller.queue.add(key_of(found))
+            for secret in secrets.by_index("account", "/".join(key_of(old))):
+                controller.queue.add(key_of(secret))
 
     def ca_changed() -> None:
-        for found in secrets.list():
-            controller.queue.add(key_of(found))
+        for secret in secrets.list():
+            controller.queue.add(key_of(secret))
 
     ca.follow(context.tasks, ca_changed)
     secrets.add_handler(token_changed)
@@ -70,9 +70,9 @@ def token_secrets(context: ControllerContext, config: Config) -> Loop:
     return controller
 
 
-async def _find_account(context: ControllerContext, found: Secret) -> ServiceAccount | None:
+async def _find_account(context: ControllerContext, secret: Secret) -> ServiceAccount | None:
     """Return a Secret's ServiceAccount; on a cache miss, get it from the API server."""
-    meta = found.metadata
+    meta = secret.metadata
     name, uid = (meta.annotations.get(key, "") for key in (account_tokens.NAME, account_tokens.UID))
     account = context.caches.accounts.get(meta.namespace, name)
     if account is None or uid not in ("", account.metadata.uid):
@@ -83,8 +83,8 @@ async def _find_account(context: ControllerContext, found: Secret) -> ServiceAcc
     return account if uid in ("", account.metadata.uid) else None
 
 
-def _account_of(found: Secret) -> str:
-    meta = found.metadata
+def _account_of(secret: Secret) -> str:
+    meta = secret.metadata
     return f"{meta.namespace}/{meta.annotations.get(account_tokens.NAME, '')}"
 
 

@@ -26,14 +26,14 @@ def token_cleaner(context: ControllerContext, _: Config) -> Loop:
     tokens = _tokens(context)
 
     async def observe(name: str) -> bootstrap.Token | None:
-        found = tokens.get(bootstrap.NAMESPACE, name)
-        return None if found is None else bootstrap.Token(found, context.clock.now())
+        secret = tokens.get(bootstrap.NAMESPACE, name)
+        return None if secret is None else bootstrap.Token(secret, context.clock.now())
 
     controller = context.controller(
         "token-cleaner",
         observe=observe,
         reconcile=bootstrap.clean,
-        keys=lambda: [found.metadata.name for found in tokens.list()],
+        keys=lambda: [secret.metadata.name for secret in tokens.list()],
         needs=(tokens,),
     )
 

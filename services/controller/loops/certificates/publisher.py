@@ -14,16 +14,16 @@ def root_ca_publisher(context: ControllerContext, config: Config) -> Loop:
     ca = ClusterCa(config.cluster_ca)
 
     async def observe(name: str) -> root_ca.Observed | None:
-        found = caches.namespaces.get("", name)
-        if found is None:
+        namespace = caches.namespaces.get("", name)
+        if namespace is None:
             return None
-        return root_ca.Observed(found, caches.root_cas.get(name, root_ca.NAME), ca.pem)
+        return root_ca.Observed(namespace, caches.root_cas.get(name, root_ca.NAME), ca.pem)
 
     controller = context.controller(
         "root-ca-certificate-publisher",
         observe=observe,
         reconcile=root_ca.reconcile,
-        keys=lambda: [found.metadata.name for found in caches.namespaces.list()],
+        keys=lambda: [namespace.metadata.name for namespace in caches.namespaces.list()],
         needs=(caches.namespaces, caches.root_cas),
     )
 
@@ -36,8 +36,8 @@ def root_ca_publisher(context: ControllerContext, config: Config) -> Loop:
             controller.queue.add(old.metadata.namespace)
 
     def ca_changed() -> None:
-        for found in caches.namespaces.list():
-            controller.queue.add(found.metadata.name)
+        for namespace in caches.namespaces.list():
+            controller.queue.add(namespace.metadata.name)
 
     ca.follow(context.tasks, ca_changed)
     caches.namespaces.add_handler(namespace_changed)

@@ -20,21 +20,19 @@ def csr_approver(context: ControllerContext, config: Config) -> Loop:
     requests = context.caches.of(CertificateSigningRequest)
 
     async def observe(name: str) -> approval.Observed | None:
-        found = requests.get("", name)
-        if found is None or not approval.is_pending(found):
+        csr = requests.get("", name)
+        if csr is None or not approval.is_pending(csr):
             return None
         ca = config.cluster_signing_cert
-        sufficient = approval.sufficient_permissions(found, b"" if ca is None else ca.read_bytes())
+        sufficient = approval.sufficient_permissions(csr, b"" if ca is None else ca.read_bytes())
         if not sufficient:
             return None
-        granted = [
-            permission for permission in sufficient if await is_authorized(found, permission)
-        ]
-        return approval.Observed(found, granted[0] if granted else "", context.clock.now())
+        granted = [permission for permission in sufficient if await is_authorized(csr, permission)]
+        return approval.Observed(csr, granted[0] if granted else "", context.clock.now())
 
-    async def is_authorized(found: CertificateSigningRequest, permission: str) -> bool:
+    async def is_authorized(csr: CertificateSigningRequest, permission: str) -> bool:
         """Check with a SubjectAccessReview whether the requester has a permission."""
-        requester = found.spec
+        requester = csr.spec
         access = {
             "verb": "create",
             "group": CertificateSigningRequest.resource.group,
@@ -56,7 +54,7 @@ def csr_approver(context: ControllerContext, config: Config) -> Loop:
         "certificatesigningrequest-approving",
         observe=observe,
         reconcile=approval.reconcile,
-        keys=lambda: [found.metadata.name for found in requests.list()],
+        keys=lambda: [csr.metadata.name for csr in requests.list()],
         needs=(requests,),
     )
 
@@ -77,23 +75,18 @@ def csr_signer(context: ControllerContext, config: Config) -> Loop:
     validity = timedelta(seconds=config.cluster_signing_duration_s)
 
     async def observe(name: str) -> signing.Observed | None:
-        found = requests.get("", name)
-        if (
-            found is None
-            or not signing.needs_signing(found)
-            or cert_file is None
-            or key_file is None
-        ):
+        csr = requests.get("", name)
+        if csr is None or not signing.needs_signing(csr) or cert_file is None or key_file is None:
             return None
         ca = signing.SigningCa(cert_file.read_bytes(), key_file.read_bytes())
         serial = int(context.ids.uid().replace("-", ""), 16)
-        return signing.Observed(found, ca, serial, context.clock.now(), validity)
+        return signing.Observed(csr, ca, serial, context.clock.now(), validity)
 
     controller = context.controller(
         "certificatesigningrequest-signing",
         observe=observe,
         reconcile=signing.reconcile,
-        keys=lambda: [found.metadata.name for found in requests.list()],
+        keys=lambda: [csr.metadata.name for csr in requests.list()],
         needs=(requests,),
     )
 
@@ -112,16 +105,16 @@ def csr_cleaner(context: ControllerContext, _: Config) -> Loop:
     requests = context.caches.of(CertificateSigningRequest)
 
     async def observe(name: str) -> cleaning.Observed | None:
-        found = requests.get("", name)
-        if found is None:
+        csr = requests.get("", name)
+        if csr is None:
             return None
-        return cleaning.Observed(found, _expiry_of(found), context.clock.now())
+        return cleaning.Observed(csr, _expiry_of(csr), context.clock.now())
 
     controller = context.controller(
         "certificatesigningrequest-cleaner",
         observe=observe,
         reconcile=cleaning.reconcile,
-        keys=lambda: [found.metadata.name for found in requests.list()],
+        keys=lambda: [csr.metadata.name for csr in requests.list()],
         needs=(requests,),
     )
 
@@ -135,9 +128,9 @@ def csr_cleaner(context: ControllerContext, _: Config) -> Loop:
     return controller
 
 
-def _expiry_of(found: CertificateSigningRequest) -> datetime | None:
+def _expiry_of(csr: CertificateSigningRequest) -> datetime | None:
     """Return when the issued certificate expires, if any; of a chain, the first certificate."""
-    if not found.status.certificate:
+    if not csr.status.certificate:
         return None
-    pem = base64.b64decode(found.status.certificate).decode()
+    pem = base64.b64decode(csr.status.certificate).decode()
     return end_of(ssl.PEM_cert_to_DER_cert(pem[: pem.index(END) + len(END)]))

@@ -27,8 +27,8 @@ def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
     tracking = caches.of(Tracking, field_selector=selector, namespace="kube-system")
 
     async def observe(key: Key) -> unused_tokens.Observed | None:
-        found = secrets.get(*key)
-        if found is None:
+        secret = secrets.get(*key)
+        if secret is None:
             return None
         config_map = tracking.get("kube-system", TRACKING)
         since = (
@@ -36,19 +36,19 @@ def unused_token_cleaner(context: ControllerContext, _: Config) -> Loop:
             if config_map and "since" in config_map.data
             else None
         )
-        named = is_named(found)
-        mounted = named and is_mounted(found)
-        return unused_tokens.Observed(found, named, mounted, since, context.clock.now())
+        is_referenced = is_named(secret)
+        mounted = is_referenced and is_mounted(secret)
+        return unused_tokens.Observed(secret, is_referenced, mounted, since, context.clock.now())
 
-    def is_named(found: Secret) -> bool:
-        meta = found.metadata
+    def is_named(secret: Secret) -> bool:
+        meta = secret.metadata
         account = caches.accounts.get(meta.namespace, meta.annotations.get(account_tokens.NAME, ""))
         return account is not None and any(ref.name == meta.name for ref in account.secrets)
 
-    def is_mounted(found: Secret) -> bool:
+    def is_mounted(secret: Secret) -> bool:
         """Whether the Secret's name appears anywhere in a pod's spec."""
-        quoted = msgspec.json.encode(found.metadata.name)
-        pods = caches.pods.list(found.metadata.namespace)
+        quoted = msgspec.json.encode(secret.metadata.name)
+        pods = caches.pods.list(secret.metadata.namespace)
         return any(quoted in msgspec.json.encode(pod.spec) for pod in pods)
 
     controller = context.controller(

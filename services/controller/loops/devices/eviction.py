@@ -19,8 +19,10 @@ def device_taint_evictions(context: ControllerContext, _: Config) -> Loop:
     claims, slices = context.caches.of(ResourceClaim), context.caches.of(ResourceSlice)
     claims.add_index("consumer", lambda claim: (each.uid for each in claim.status.reserved_for))
     claims.add_index("device", lambda claim: map("/".join, _devices(claim)))
-    slices.add_index("pool", lambda found: (_pool(found),))
-    slices.add_index("tainted device", lambda found: map("/".join, no_execute_taints(found)))
+    slices.add_index("pool", lambda resource_slice: (_pool(resource_slice),))
+    slices.add_index(
+        "tainted device", lambda resource_slice: map("/".join, no_execute_taints(resource_slice))
+    )
     pending_evictions: set[str] = set()
 
     async def observe(key: Key) -> eviction.Observed | None:
@@ -43,7 +45,9 @@ def device_taint_evictions(context: ControllerContext, _: Config) -> Loop:
         observe=observe,
         reconcile=eviction.reconcile,
         keys=lambda: {
-            key for found in slices.list() for key in _users_of(claims, no_execute_taints(found))
+            key
+            for resource_slice in slices.list()
+            for key in _users_of(claims, no_execute_taints(resource_slice))
         },
         needs=(pods, claims, slices),
     )
@@ -52,8 +56,8 @@ def device_taint_evictions(context: ControllerContext, _: Config) -> Loop:
         """Enqueue affected pods; a new pool generation also affects the pool's other slices."""
         affected = {**no_execute_taints(old), **no_execute_taints(new)}
         if old is None or new is None or old.spec.pool != new.spec.pool:
-            for found in filter(None, (old, new)):
-                for other in slices.by_index("pool", _pool(found)):
+            for resource_slice in filter(None, (old, new)):
+                for other in slices.by_index("pool", _pool(resource_slice)):
                     affected |= no_execute_taints(other)
         for key in _users_of(claims, affected):
             controller.queue.add(key)
@@ -79,10 +83,10 @@ def device_taint_evictions(context: ControllerContext, _: Config) -> Loop:
 
 def _taints_of(slices: Informer[ResourceSlice], device: Device) -> tuple[DeviceTaint, ...]:
     """Return a device's NoExecute taints in the newest generation of its pool."""
-    for found in slices.by_index("tainted device", "/".join(device)):
-        others = slices.by_index("pool", _pool(found))
-        if found.spec.pool.generation == max(each.spec.pool.generation for each in others):
-            return no_execute_taints(found)[device]
+    for resource_slice in slices.by_index("tainted device", "/".join(device)):
+        others = slices.by_index("pool", _pool(resource_slice))
+        if resource_slice.spec.pool.generation == max(each.spec.pool.generation for each in others):
+            return no_execute_taints(resource_slice)[device]
     return ()
 
 
@@ -93,8 +97,8 @@ def _users_of(claims: Informer[ResourceClaim], devices: Iterable[Device]) -> Ite
             yield from _consumers(claim)
 
 
-def _pool(found: ResourceSlice) -> str:
-    return f"{found.spec.driver}/{found.spec.pool.name}"
+def _pool(resource_slice: ResourceSlice) -> str:
+    return f"{resource_slice.spec.driver}/{resource_slice.spec.pool.name}"
 
 
 def _devices(claim: ResourceClaim | None) -> Iterator[Device]:

@@ -16,18 +16,18 @@ def service_accounts(context: ControllerContext, config: Config) -> Loop:
     is_published = config.cluster_ca is not None and config.is_enabled(PUBLISHER)
 
     async def observe(name: str) -> serviceaccount.Observed | None:
-        found = caches.namespaces.get("", name)
-        if found is None:
+        namespace = caches.namespaces.get("", name)
+        if namespace is None:
             return None
         account = caches.accounts.get(name, serviceaccount.DEFAULT)
         has_root_ca = not is_published or caches.root_cas.get(name, root_ca.NAME) is not None
-        return serviceaccount.Observed(found, account, has_root_ca, context.clock.now())
+        return serviceaccount.Observed(namespace, account, has_root_ca, context.clock.now())
 
     controller = context.controller(
         "serviceaccount",
         observe=observe,
         reconcile=serviceaccount.reconcile,
-        keys=lambda: [found.metadata.name for found in caches.namespaces.list()],
+        keys=lambda: [namespace.metadata.name for namespace in caches.namespaces.list()],
         needs=(caches.namespaces, caches.accounts, caches.root_cas),
     )
 

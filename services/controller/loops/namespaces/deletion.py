@@ -103,7 +103,7 @@ def _summarize(resource: Resource, remaining: list[Json]) -> namespace.Remaining
     metas = [tree["metadata"] for tree in remaining]
     return namespace.RemainingObjects(
         len(remaining),
-        finalizers=tuple(found for meta in metas for found in meta.get("finalizers") or ()),
+        finalizers=tuple(finalizer for meta in metas for finalizer in meta.get("finalizers") or ()),
         is_terminating=all("deletionTimestamp" in meta for meta in metas),
         grace_s=max(map(_grace_s, remaining)) if resource.kind == "Pod" else 0,
     )

@@ -35,8 +35,8 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
         try:
             if not _is_available(api_service):
                 raise errors.Unavailable(group_version)
-            listed = await client.ask(f"/apis/{group_version}")
-            for each in listed.get("resources") or ():
+            resource_list = await client.ask(f"/apis/{group_version}")
+            for each in resource_list.get("resources") or ():
                 if not each.get("namespaced") or not _REQUIRED_VERBS.issubset(
                     each.get("verbs") or ()
                 ):
@@ -44,11 +44,11 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
                 resource = Resource(
                     spec["group"], spec["version"], each["kind"], each["name"], namespaced=True
                 )
-                found = await client.ask(
+                object_list = await client.ask(
                     f"/apis/{group_version}/namespaces/{namespace}/{each['name']}"
                 )
-                if found.get("items"):
-                    objects[resource] = found["items"]
+                if object_list.get("items"):
+                    objects[resource] = object_list["items"]
         except errors.ApiError:
             undiscovered.append(group_version)
     return ExtensionObjects(objects, tuple(undiscovered))

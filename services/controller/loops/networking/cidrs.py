@@ -12,25 +12,25 @@ def service_cidrs(context: ControllerContext, _: Config) -> Loop:
     caches = context.caches
 
     async def observe(name: str) -> servicecidr.Observed | None:
-        found = caches.cidrs.get("", name)
-        if found is None:
+        cidr = caches.cidrs.get("", name)
+        if cidr is None:
             return None
         others = tuple(other for other in caches.cidrs.list() if other.metadata.name != name)
         addresses = tuple(address.metadata.name for address in caches.addresses.list())
-        return servicecidr.Observed(found, others, addresses, context.clock.now())
+        return servicecidr.Observed(cidr, others, addresses, context.clock.now())
 
     controller = context.controller(
         "service-cidr",
         observe=observe,
         reconcile=servicecidr.reconcile,
-        keys=lambda: [found.metadata.name for found in caches.cidrs.list()],
+        keys=lambda: [cidr.metadata.name for cidr in caches.cidrs.list()],
         needs=(caches.cidrs, caches.addresses),
     )
 
     def enqueue_terminating() -> None:
-        for found in caches.cidrs.list():
-            if found.metadata.deletion_timestamp is not None:
-                controller.queue.add(found.metadata.name)
+        for cidr in caches.cidrs.list():
+            if cidr.metadata.deletion_timestamp is not None:
+                controller.queue.add(cidr.metadata.name)
 
     def cidr_changed(old: ServiceCIDR | None, new: ServiceCIDR | None) -> None:
         if new is not None:

@@ -30,15 +30,15 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
         service = caches.services.get(*key)
         if service is None:
             return None
-        found = _candidates(caches, service)
+        candidates = _candidates(caches, service)
         zones: dict[str, str] = {}
-        for name in dict.fromkeys(pod.spec.node_name for pod in found):
+        for name in dict.fromkeys(pod.spec.node_name for pod in candidates):
             node = caches.nodes.get("", name)
             if node is not None and ZONE in node.metadata.labels:
                 zones[name] = node.metadata.labels[ZONE]
         slices = tuple(caches.slices.by_index("service", "/".join(key)))
         shares = zone_shares() if hints.is_automatic(service) else {}
-        return endpointslice.Observed(service, found, slices, zones, shares)
+        return endpointslice.Observed(service, candidates, slices, zones, shares)
 
     controller = context.controller(
         "endpoint-slice",
@@ -50,11 +50,11 @@ def endpoint_slices(context: ControllerContext, _: Config) -> Loop:
     )
 
     def slice_changed(old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        for found in (old, new):
-            if found is not None:
-                name = found.metadata.labels.get(endpointslice.SERVICE_NAME, "")
-                if caches.services.get(found.metadata.namespace, name) is not None:
-                    controller.queue.add((found.metadata.namespace, name))
+        for candidates in (old, new):
+            if candidates is not None:
+                name = candidates.metadata.labels.get(endpointslice.SERVICE_NAME, "")
+                if caches.services.get(candidates.metadata.namespace, name) is not None:
+                    controller.queue.add((candidates.metadata.namespace, name))
 
     def node_changed(old: Node | None, new: Node | None) -> None:
         if hints.capacity(old) != hints.capacity(new):

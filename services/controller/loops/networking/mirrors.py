@@ -32,21 +32,21 @@ def endpoint_mirrors(context: ControllerContext, _: Config) -> Loop:
     )
 
     def endpoints_changed(old: Endpoints | None, new: Endpoints | None) -> None:
-        found = new or old
-        if found is not None:
-            controller.queue.add(key_of(found))
+        obj = new or old
+        if obj is not None:
+            controller.queue.add(key_of(obj))
 
     def service_changed(old: Service | None, new: Service | None) -> None:
         has_selector = [bool(each.spec.selector) if each else None for each in (old, new)]
-        found = new or old
-        if found is not None and has_selector[0] != has_selector[1]:
-            controller.queue.add(key_of(found))
+        obj = new or old
+        if obj is not None and has_selector[0] != has_selector[1]:
+            controller.queue.add(key_of(obj))
 
     def slice_changed(old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        for found in (old, new):
-            if found is not None:
-                for name in _endpoints_of(found):
-                    controller.queue.add((found.metadata.namespace, name.partition("/")[2]))
+        for obj in (old, new):
+            if obj is not None:
+                for name in _endpoints_of(obj):
+                    controller.queue.add((obj.metadata.namespace, name.partition("/")[2]))
 
     caches.endpoints.add_handler(endpoints_changed)
     caches.services.add_handler(service_changed)
@@ -54,9 +54,9 @@ def endpoint_mirrors(context: ControllerContext, _: Config) -> Loop:
     return controller
 
 
-def _endpoints_of(found: EndpointSlice) -> tuple[str, ...]:
+def _endpoints_of(endpoint_slice: EndpointSlice) -> tuple[str, ...]:
     """Return the key of the Endpoints that a slice mirrors, if it does."""
-    meta = found.metadata
+    meta = endpoint_slice.metadata
     if meta.labels.get(endpointslice.MANAGED_BY) != mirroring.MANAGER:
         return ()
     return (f"{meta.namespace}/{meta.labels.get(endpointslice.SERVICE_NAME, '')}",)

@@ -100,10 +100,10 @@ class _Monitor:
             self.loop.queue.add(name)
 
     def _node_changed(self, old: Node | None, new: Node | None) -> None:
-        found = new or old
-        if found is None:
+        node = new or old
+        if node is None:
             return
-        name, had_ready = found.metadata.name, bool(self._ready)
+        name, had_ready = node.metadata.name, bool(self._ready)
         if name in self._not_ready and new is not None and node_lifecycle.is_ready(new):
             self._heartbeats[name] = (
                 self._context.clock.now()

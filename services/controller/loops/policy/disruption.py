@@ -40,13 +40,13 @@ def disruption_budgets(context: ControllerContext, _: Config) -> Loop:
         pdb = pdbs.get(*key)
         if pdb is None:
             return None
-        found = _selected(caches.pods, pdb)
+        selected = _selected(caches.pods, pdb)
         replicas: dict[str, int | str] = {}
         if disruption.needs_scales(pdb):
-            refs = {ref.uid: ref for pod in found if (ref := controller_of(pod.metadata))}
+            refs = {ref.uid: ref for pod in selected if (ref := controller_of(pod.metadata))}
             for uid, ref in refs.items():
                 replicas[uid] = await scales.of(ref, pdb.metadata.namespace)
-        return disruption.Observed(pdb, found, replicas, clock.now())
+        return disruption.Observed(pdb, selected, replicas, clock.now())
 
     controller: Controller[ObjectKey, disruption.Observation] = context.controller(
         "disruption",

@@ -25,9 +25,9 @@ class Scales:
             ReplicaSet.resource.api_version,
             ReplicaSet.resource.kind,
         ):
-            found = self._of_replicaset(ref, namespace)
-            if found is not None:
-                return found
+            scale = self._of_replicaset(ref, namespace)
+            if scale is not None:
+                return scale
         return await self._from_scale_subresource(ref, namespace)
 
     def _of_replicaset(self, ref: OwnerReference, namespace: str) -> int | None:

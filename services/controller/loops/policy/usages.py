@@ -117,8 +117,8 @@ class Usages:
             is_extended = claim.metadata.annotations.get(device_claims.EXTENDED_CLAIM) == "true"
             if is_extended and (pod := owners.pop(device_claims.owner_uid(claim), None)):
                 charged = self._of_object(quota.PODS, pod, now).usage
-            own = self._of_object(quota.DEVICE_CLAIMS, claim, now).usage
-            yield device_quota.with_extended(own, names, charged)
+            claim_usage = self._of_object(quota.DEVICE_CLAIMS, claim, now).usage
+            yield device_quota.with_extended(claim_usage, names, charged)
 
     def _of_object(self, resource: quota.GroupResource, obj: Object, now: datetime) -> _CachedUsage:
         meta = obj.metadata
@@ -169,6 +169,8 @@ def _has_same_usage(old: Object, new: Object) -> bool:
 def _resource_status(pod: Pod) -> object:
     """Return the resource-related status fields of a pod's containers."""
     running = (*pod.status.init_container_statuses, *pod.status.container_statuses)
-    found = [(each.name, each.resources, each.allocated_resources) for each in running]
+    container_resources = [
+        (each.name, each.resources, each.allocated_resources) for each in running
+    ]
     pending = pods.condition(pod, "PodResizePending")
-    return found, pending.reason if pending else ""
+    return container_resources, pending.reason if pending else ""

@@ -13,7 +13,7 @@ from ..parts import ControllerContext, Loop
 def attacher(context: ControllerContext, _: Config) -> Loop:
     """Create and delete VolumeAttachments, which the CSI drivers act on."""
     caches = context.caches
-    claims, volumes = caches.of(PersistentVolumeClaim), caches.of(PersistentVolume)
+    pvcs, volumes = caches.of(PersistentVolumeClaim), caches.of(PersistentVolume)
     attachments, drivers = caches.of(VolumeAttachment), caches.of(CSIDriver)
     attachments.add_index("volume", lambda each: (each.spec.source.persistent_volume_name or "",))
 
@@ -38,7 +38,7 @@ def attacher(context: ControllerContext, _: Config) -> Loop:
         observe=observe,
         reconcile=attachment.reconcile,
         keys=lambda: [key_of(volume) for volume in volumes.list() if volume.spec.csi is not None],
-        needs=(claims, volumes, attachments, drivers, caches.pods),
+        needs=(pvcs, volumes, attachments, drivers, caches.pods),
         component="attachdetach-controller",
     )
 
@@ -60,9 +60,9 @@ def attacher(context: ControllerContext, _: Config) -> Loop:
         pod = new or old
         for key in () if pod is None else consumers.claim_keys(pod):
             namespace, _, name = key.partition("/")
-            claim = claims.get(namespace, name)
-            if claim is not None:
-                enqueue(claim.spec.volume_name)
+            pvc = pvcs.get(namespace, name)
+            if pvc is not None:
+                enqueue(pvc.spec.volume_name)
 
     volumes.add_handler(volume_changed)
     attachments.add_handler(attachment_changed)

@@ -33,10 +33,10 @@ def binder(context: ControllerContext, _: Config) -> Loop:
     )
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
-        claim = new or old
-        if claim is not None:
-            controller.queue.add(key_of(claim))
-            for volume in observer.volumes.by_index("claim", "/".join(key_of(claim))):
+        pvc = new or old
+        if pvc is not None:
+            controller.queue.add(key_of(pvc))
+            for volume in observer.volumes.by_index("claim", "/".join(key_of(pvc))):
                 controller.queue.add(key_of(volume))
 
     def volume_changed(old: PersistentVolume | None, new: PersistentVolume | None) -> None:
@@ -44,8 +44,8 @@ def binder(context: ControllerContext, _: Config) -> Loop:
             if volume is None:
                 continue
             controller.queue.add(key_of(volume))
-            for claim in observer.claims.by_index("volume", volume.metadata.name):
-                controller.queue.add(key_of(claim))
+            for pvc in observer.claims.by_index("volume", volume.metadata.name):
+                controller.queue.add(key_of(pvc))
             if (ref := volume.spec.claim_ref) is not None:
                 controller.queue.add((ref.namespace, ref.name))
         if new is not None and new.spec.claim_ref is None and new.status.phase == "Available":
@@ -58,8 +58,8 @@ def binder(context: ControllerContext, _: Config) -> Loop:
                 enqueue_pending(NO_CLASS)
 
     def enqueue_pending(class_name: str) -> None:
-        for claim in observer.claims.by_index("pending", class_name):
-            controller.queue.add(key_of(claim))
+        for pvc in observer.claims.by_index("pending", class_name):
+            controller.queue.add(key_of(pvc))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         """Enqueue PVs whose recycling waits for this pod, or is done by it."""

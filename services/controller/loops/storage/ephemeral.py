@@ -12,22 +12,22 @@ from ..parts import ControllerContext, Loop
 def ephemeral_volumes(context: ControllerContext, _: Config) -> Loop:
     """Create a PVC for each generic ephemeral volume."""
     caches = context.caches
-    claims = caches.of(PersistentVolumeClaim)
+    pvcs = caches.of(PersistentVolumeClaim)
 
     async def observe(key: Key) -> ephemeral.Observed | None:
         pod = caches.pods.get(*key)
         if pod is None:
             return None
         names = [volumes.claim_name(pod, volume) for volume in pod.spec.volumes]
-        found = (claims.get(key[0], name) for name in names if name)
-        return ephemeral.Observed(pod, {each.metadata.name: each for each in found if each})
+        pod_pvcs = (pvcs.get(key[0], name) for name in names if name)
+        return ephemeral.Observed(pod, {each.metadata.name: each for each in pod_pvcs if each})
 
     controller = context.controller(
         "ephemeral-volume",
         observe=observe,
         reconcile=ephemeral.reconcile,
         keys=lambda: [key_of(pod) for pod in caches.pods.list() if _has_ephemeral_volume(pod)],
-        needs=(caches.pods, claims),
+        needs=(caches.pods, pvcs),
         component="ephemeral_volume",
     )
 
@@ -44,7 +44,7 @@ def ephemeral_volumes(context: ControllerContext, _: Config) -> Loop:
                     controller.queue.add(key_of(pod))
 
     caches.pods.add_handler(pod_changed)
-    claims.add_handler(claim_changed)
+    pvcs.add_handler(claim_changed)
     return controller
 
 

@@ -10,20 +10,20 @@ from ..parts import ControllerContext, Loop
 
 def expander(context: ControllerContext, _: Config) -> Loop:
     """Expand bound PVCs to their requested size."""
-    claims = context.caches.of(PersistentVolumeClaim)
+    pvcs = context.caches.of(PersistentVolumeClaim)
     volumes = context.caches.of(PersistentVolume)
 
     async def observe(key: Key) -> expansion.Observed | None:
-        claim = claims.get(*key)
-        volume = None if claim is None else volumes.get("", claim.spec.volume_name)
-        return None if claim is None or volume is None else expansion.Observed(claim, volume)
+        pvc = pvcs.get(*key)
+        volume = None if pvc is None else volumes.get("", pvc.spec.volume_name)
+        return None if pvc is None or volume is None else expansion.Observed(pvc, volume)
 
     controller = context.controller(
         "persistentvolume-expander",
         observe=observe,
         reconcile=expansion.reconcile,
-        keys=lambda: [key_of(claim) for claim in claims.list() if expansion.needs_expansion(claim)],
-        needs=(claims, volumes),
+        keys=lambda: [key_of(pvc) for pvc in pvcs.list() if expansion.needs_expansion(pvc)],
+        needs=(pvcs, volumes),
         component="volume_expand",
     )
 
@@ -31,5 +31,5 @@ def expander(context: ControllerContext, _: Config) -> Loop:
         if new is not None and expansion.needs_expansion(new):
             controller.queue.add(key_of(new))
 
-    claims.add_handler(claim_changed)
+    pvcs.add_handler(claim_changed)
     return controller

@@ -27,7 +27,7 @@ class Observer:
         self.volumes = context.caches.of(PersistentVolume)
         self.classes = context.caches.of(StorageClass)
         self.claims.add_index("pending", _pending_keys)
-        self.claims.add_index("volume", lambda claim: (claim.spec.volume_name,))
+        self.claims.add_index("volume", lambda pvc: (pvc.spec.volume_name,))
         self.volumes.add_index("free", _free_keys)
         self.volumes.add_index("claim", _claim_keys)
         self.volumes.add_index("node", lambda v: (v.metadata.labels.get(local_volumes.NODE, ""),))
@@ -40,26 +40,26 @@ class Observer:
     async def observe(self, key: Key) -> Observation | None:
         """Return the inputs of one reconcile; None if the object does not exist."""
         if key[0]:
-            claim = self.claims.get(*key)
-            return None if claim is None else await self._claim(claim)
+            pvc = self.claims.get(*key)
+            return None if pvc is None else await self._claim(pvc)
         volume = self.volumes.get(*key)
         return None if volume is None else await self._volume(volume)
 
-    async def _claim(self, claim: PersistentVolumeClaim) -> claims.Observed:
-        if name := claim.spec.volume_name:
+    async def _claim(self, pvc: PersistentVolumeClaim) -> claims.Observed:
+        if name := pvc.spec.volume_name:
             volume = self.volumes.get("", name)
-            if volume is None and volumes.BIND_COMPLETED in claim.metadata.annotations:
+            if volume is None and volumes.BIND_COMPLETED in pvc.metadata.annotations:
                 volume = await self._live(PersistentVolume, name)
-            return claims.Observed(claim, volume)
-        class_name, key = volumes.class_of(claim), "/".join(key_of(claim))
+            return claims.Observed(pvc, volume)
+        class_name, key = volumes.class_of(pvc), "/".join(key_of(pvc))
         storage_class = self.classes.get("", class_name)
         reserved = self.volumes.by_index("claim", key)
         return claims.Observed(
-            claim,
+            pvc,
             candidates=(*reserved, *self.volumes.by_index("free", class_name)),
             storage_class=storage_class,
             default_class=self._default_class(),
-            nodes=tuple(self._nodes(claim, storage_class)),
+            nodes=tuple(self._nodes(pvc, storage_class)),
             waiting=tuple(
                 sorted(
                     pod.metadata.name
@@ -73,13 +73,13 @@ class Observer:
         ref = volume.spec.claim_ref
         if ref is None or not ref.uid:
             return reclaiming.Observed(volume)
-        claim = self.claims.get(ref.namespace, ref.name)
-        if claim is None or claim.metadata.uid != ref.uid:
-            claim = await self._live(PersistentVolumeClaim, ref.name, ref.namespace)
+        pvc = self.claims.get(ref.namespace, ref.name)
+        if pvc is None or pvc.metadata.uid != ref.uid:
+            pvc = await self._live(PersistentVolumeClaim, ref.name, ref.namespace)
         node = volume.metadata.labels.get(local_volumes.NODE)
         return reclaiming.Observed(
             volume,
-            claim,
+            pvc,
             users=tuple(
                 "/".join(key_of(pod))
                 for pod in self._caches.pods.by_index("claim", f"{ref.namespace}/{ref.name}")
@@ -104,12 +104,12 @@ class Observer:
         )
 
     def _nodes(
-        self, claim: PersistentVolumeClaim, storage_class: StorageClass | None
+        self, pvc: PersistentVolumeClaim, storage_class: StorageClass | None
     ) -> Iterator[Node]:
         """Yield the candidate nodes for provisioning a local directory."""
         if storage_class is None or storage_class.provisioner != local_volumes.PROVISIONER:
             return
-        selected = claim.metadata.annotations.get(volumes.SELECTED_NODE)
+        selected = pvc.metadata.annotations.get(volumes.SELECTED_NODE)
         if (
             selected is None
             and storage_class.volume_binding_mode != volumes.WAIT_FOR_FIRST_CONSUMER
@@ -119,10 +119,10 @@ class Observer:
             yield node
 
 
-def _pending_keys(claim: PersistentVolumeClaim) -> Iterator[str]:
-    if not claim.spec.volume_name:
-        yield volumes.class_of(claim)
-        if not volumes.has_explicit_class(claim):
+def _pending_keys(pvc: PersistentVolumeClaim) -> Iterator[str]:
+    if not pvc.spec.volume_name:
+        yield volumes.class_of(pvc)
+        if not volumes.has_explicit_class(pvc):
             yield NO_CLASS
 
 

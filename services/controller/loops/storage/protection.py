@@ -15,32 +15,32 @@ from ..parts import ControllerContext, Loop
 def claim_protection(context: ControllerContext, _: Config) -> Loop:
     """Remove the finalizer of a deleted PVC once no pod uses it."""
     caches = context.caches
-    claims = caches.of(PersistentVolumeClaim)
+    pvcs = caches.of(PersistentVolumeClaim)
 
     async def observe(key: Key) -> protection.Observed | None:
-        claim = claims.get(*key)
-        if claim is None:
+        pvc = pvcs.get(*key)
+        if pvc is None:
             return None
-        return protection.Observed(claim, protection.PVC_FINALIZER, await is_used(claim))
+        return protection.Observed(pvc, protection.PVC_FINALIZER, await is_used(pvc))
 
-    async def is_used(claim: PersistentVolumeClaim) -> bool:
+    async def is_used(pvc: PersistentVolumeClaim) -> bool:
         """Whether a pod uses the PVC; confirmed by a live list, since the cache may miss a
         new pod.
         """
-        if claim.metadata.deletion_timestamp is None:
+        if pvc.metadata.deletion_timestamp is None:
             return True
-        cached = caches.pods.by_index("claim", "/".join(key_of(claim)))
-        if any(protection.uses(pod, claim) for pod in cached):
+        cached = caches.pods.by_index("claim", "/".join(key_of(pvc)))
+        if any(protection.uses(pod, pvc) for pod in cached):
             return True
-        live = await context.client.list(Pod, claim.metadata.namespace)
-        return any(protection.uses(pod, claim) for pod in live.items)
+        live = await context.client.list(Pod, pvc.metadata.namespace)
+        return any(protection.uses(pod, pvc) for pod in live.items)
 
     controller = context.controller(
         "persistentvolumeclaim-protection",
         observe=observe,
         reconcile=protection.reconcile,
-        keys=lambda: map(key_of, claims.list()),
-        needs=(claims, caches.pods),
+        keys=lambda: map(key_of, pvcs.list()),
+        needs=(pvcs, caches.pods),
     )
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
@@ -52,11 +52,11 @@ def claim_protection(context: ControllerContext, _: Config) -> Loop:
             return
         for key in consumers.claim_keys(old):
             namespace, _, name = key.partition("/")
-            claim = claims.get(namespace, name)
-            if claim is not None and claim.metadata.deletion_timestamp is not None:
+            pvc = pvcs.get(namespace, name)
+            if pvc is not None and pvc.metadata.deletion_timestamp is not None:
                 controller.queue.add((namespace, name))
 
-    claims.add_handler(claim_changed)
+    pvcs.add_handler(claim_changed)
     caches.pods.add_handler(pod_changed)
     return controller
 
@@ -100,11 +100,11 @@ def attributes_protection(context: ControllerContext, _: Config) -> Loop:
         informer.add_index("attributes", protection.attributes_of)
 
     async def observe(key: Key) -> protection.Observed | None:
-        found = classes.get(*key)
-        if found is None:
+        attributes_class = classes.get(*key)
+        if attributes_class is None:
             return None
         is_used = any(informer.by_index("attributes", key[1]) for informer in users)
-        return protection.Observed(found, protection.VAC_FINALIZER, is_used)
+        return protection.Observed(attributes_class, protection.VAC_FINALIZER, is_used)
 
     controller = context.controller(
         "volumeattributesclass-protection",

@@ -34,14 +34,14 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
         if owner is None:
             failures.pop(key, None)
             return None
-        found = candidates(caches.pods, owner, owner.spec.selector)
-        failed = [pod for pod in found if pod.status.phase == "Failed"]
+        candidate_pods = candidates(caches.pods, owner, owner.spec.selector)
+        failed = [pod for pod in candidate_pods if pod.status.phase == "Failed"]
         now = clock.now()
         namespace, _ = key
         return daemonset.Observed(
             owner=owner,
             nodes=tuple(caches.nodes.list()),
-            pods=found,
+            pods=candidate_pods,
             revisions=(
                 *revisions.by_index(_OWNER, owner.metadata.uid),
                 *revisions.by_index(_OWNER, selector_key(owner, owner.spec.selector)),

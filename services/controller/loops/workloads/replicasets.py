@@ -38,11 +38,11 @@ def _replica_controller(
         owner = owners.get(*key)
         if owner is None:
             return None
-        found = candidates(caches.pods, owner, replicaset.selector_of(owner))
-        active = sum(pods.is_active(pod) for pod in found)
+        candidate_pods = candidates(caches.pods, owner, replicaset.selector_of(owner))
+        active = sum(pods.is_active(pod) for pod in candidate_pods)
         related = _related(owner) if active > replicaset.desired_replicas(owner) else ()
         return replicaset.Observed(
-            owner, found, related, context.clock.now(), controller.rejection_message(key)
+            owner, candidate_pods, related, context.clock.now(), controller.rejection_message(key)
         )
 
     def _related(owner: ReplicaSet | ReplicationController) -> tuple[Pod, ...]:

@@ -24,7 +24,7 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
     sets.add_index("selector", lambda owner: (selector_key(owner, owner.spec.selector),))
     revisions = caches.of(ControllerRevision)
     revisions.add_index(_OWNER, _owner_keys)
-    claims = caches.of(PersistentVolumeClaim)
+    pvcs = caches.of(PersistentVolumeClaim)
 
     async def observe(key: Key) -> statefulset.Observed | None:
         owner = sets.get(*key)
@@ -40,9 +40,9 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
             ),
             colliding_revision=revisions.get(namespace, history.name_of(owner)),
             claims={
-                name: claim
+                name: pvc
                 for name in _claim_names(owner, pods)
-                if (claim := claims.get(namespace, name)) is not None
+                if (pvc := pvcs.get(namespace, name)) is not None
             },
             now=context.clock.now(),
         )
@@ -52,7 +52,7 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
         observe=observe,
         reconcile=statefulset.reconcile,
         keys=lambda: map(key_of, sets.list()),
-        needs=(sets, revisions, claims, caches.pods),
+        needs=(sets, revisions, pvcs, caches.pods),
         size=lambda observed: len(observed.pods),
     )
 
@@ -73,9 +73,9 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
             enqueue(old.metadata.namespace, old.metadata.name.rpartition("-")[0])
 
     def claim_changed(old: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
-        if (claim := new or old) is not None:
-            for name in _set_names(claim.metadata.name):
-                enqueue(claim.metadata.namespace, name)
+        if (pvc := new or old) is not None:
+            for name in _set_names(pvc.metadata.name):
+                enqueue(pvc.metadata.namespace, name)
 
     def enqueue(namespace: str, name: str) -> None:
         if sets.get(namespace, name) is not None:
@@ -83,7 +83,7 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
 
     sets.add_handler(set_changed)
     revisions.add_handler(child_changed)
-    claims.add_handler(claim_changed)
+    pvcs.add_handler(claim_changed)
     for handler in (child_changed, name_freed):
         caches.pods.add_handler(handler)
     return controller
@@ -91,8 +91,8 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
 
 def _pods_of(owner: StatefulSet, caches: Caches) -> dict[str, Pod]:
     """Return the owner's candidate pods, and any other pods that have its pod names."""
-    found = candidates(caches.pods, owner, owner.spec.selector)
-    pods = {pod.metadata.name: pod for pod in found}
+    candidate_pods = candidates(caches.pods, owner, owner.spec.selector)
+    pods = {pod.metadata.name: pod for pod in candidate_pods}
     for ordinal in desired_ordinals(owner):
         name = pod_name(owner, ordinal)
         if name not in pods and (pod := caches.pods.get(owner.metadata.namespace, name)):
@@ -100,9 +100,9 @@ def _pods_of(owner: StatefulSet, caches: Caches) -> dict[str, Pod]:
     return pods
 
 
-def _set_names(claim: str) -> Iterator[str]:
+def _set_names(pvc: str) -> Iterator[str]:
     """Yield the possible StatefulSet names in a PVC name: `<template>-<set>-<ordinal>`."""
-    rest = claim.rpartition("-")[0]
+    rest = pvc.rpartition("-")[0]
     while rest := rest.partition("-")[2]:
         yield rest
 

@@ -46,10 +46,10 @@ def requests(pod: Pod, resources: Container[str]) -> Iterator[Request]:
     """Yield a pod's requests for these resources, in start order, unless DRA provides them."""
     by_dra = pod.status.extended_resource_claim_status
     mappings = by_dra.request_mappings if by_dra else ()
-    served = {(each.container_name, each.resource_name) for each in mappings}
+    allocated = {(each.container_name, each.resource_name) for each in mappings}
     for container in (*pod.spec.init_containers, *pod.spec.containers):
         for name, amount in sorted(container.resources.limits.items()):
-            if name not in resources or (container.name, name) in served:
+            if name not in resources or (container.name, name) in allocated:
                 continue
             if count := int(quantity.parse(amount)):
                 is_init = container in pod.spec.init_containers and not is_sidecar(container)
@@ -79,11 +79,11 @@ def choose(
 
 def health(allocation: Allocation, healthy: Container[str]) -> ResourceStatus:
     """Return the entry of a container's `allocatedResourcesStatus`."""
-    found = (
+    resources = (
         ResourceHealth(resource_id=each, health=HEALTHY if each in healthy else UNHEALTHY)
         for each in sorted(allocation.ids)
     )
-    return ResourceStatus(name=allocation.resource, resources=tuple(found))
+    return ResourceStatus(name=allocation.resource, resources=tuple(resources))
 
 
 def cdi_names(annotations: Mapping[str, str]) -> Iterator[str]:

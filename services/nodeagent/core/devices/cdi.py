@@ -42,17 +42,17 @@ class Edits:
     """CDI devices that are still to be resolved."""
 
 
-def edits(names: Iterable[str], files: Iterable[Json], found: Edits | None = None) -> Edits:
+def edits(names: Iterable[str], files: Iterable[Json], merged: Edits | None = None) -> Edits:
     """Resolve CDI device names (`vendor.com/class=name`) to edits. Raises ConfigError.
 
-    The edits are added to `found`. If two spec files define a device, the later one wins.
+    The edits are added to `merged`. If two spec files define a device, the later one wins.
     """
     devices = {
         f"{file.get('kind')}={device.get('name')}": (file, device)
         for file in files
         for device in file.get("devices") or ()
     }
-    found = found or Edits()
+    merged = merged or Edits()
     applied: list[Json] = []
     for name in dict.fromkeys(names):
         if name not in devices:
@@ -60,22 +60,22 @@ def edits(names: Iterable[str], files: Iterable[Json], found: Edits | None = Non
         for part in devices[name]:
             if all(part is not each for each in applied):  # apply spec-wide edits only once
                 applied.append(part)
-                _add(found, name, part.get("containerEdits") or {})
-    return found
+                _add(merged, name, part.get("containerEdits") or {})
+    return merged
 
 
-def _add(found: Edits, name: str, container_edits: Json) -> None:
+def _add(merged: Edits, name: str, container_edits: Json) -> None:
     for key in UNSUPPORTED_EDITS:
         if container_edits.get(key):
             raise ConfigError(f"{FAILED}: {name} has {key}, which require a CRI runtime")
     try:
-        found.env.update(_pairs(container_edits.get("env") or ()))
+        merged.env.update(_pairs(container_edits.get("env") or ()))
         for mount in container_edits.get("mounts") or ():
             read_only = "ro" in (mount.get("options") or ())
-            found.mounts.append(HostPath(mount["hostPath"], mount["containerPath"], read_only))
+            merged.mounts.append(HostPath(mount["hostPath"], mount["containerPath"], read_only))
         for node in container_edits.get("deviceNodes") or ():
-            found.devices[node["path"]] = node.get("hostPath") or node["path"]
-        found.groups += container_edits.get("additionalGids") or ()
+            merged.devices[node["path"]] = node.get("hostPath") or node["path"]
+        merged.groups += container_edits.get("additionalGids") or ()
     except KeyError as error:
         raise ConfigError(f"{FAILED}: the CDI spec of {name} lacks {error}") from error
 

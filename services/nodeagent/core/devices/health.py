@@ -36,7 +36,7 @@ def statuses(
     names = {each.name: device_claims.claim_name(pod, each) for each in pod.spec.resource_claims}
     for container in pod.spec.containers:
         for reference in container.resources.claims:
-            found: dict[str, ResourceHealth] = {}
+            by_id: dict[str, ResourceHealth] = {}
             for device in claims.get(names.get(reference.name) or "", ()):
                 if (
                     not reference.request
@@ -46,7 +46,7 @@ def statuses(
                     id = device.cdi_name or "/".join(device.key)
                     health, message = health_by_device.get(device.key, UNKNOWN)
                     entry = ResourceHealth(resource_id=id, health=health, message=message or None)
-                    found.setdefault(id, entry)
-            if found:
+                    by_id.setdefault(id, entry)
+            if by_id:
                 name = f"claim:{reference.name}/{reference.request}".rstrip("/")
-                yield container.name, ResourceStatus(name=name, resources=tuple(found.values()))
+                yield container.name, ResourceStatus(name=name, resources=tuple(by_id.values()))

@@ -59,12 +59,12 @@ def check_layer_count(count: int) -> None:
 
 def choose(document: Any, machine: str) -> Blob | None:
     """Select the platform's manifest from an image index; None if `document` is no index."""
-    listed = _mapping(document).get("manifests")
-    if listed is None:
+    entries = _mapping(document).get("manifests")
+    if entries is None:
         return None
     architecture, variant = normalise(machine)
-    found = []
-    for each in _sequence(listed):
+    candidates = []
+    for each in _sequence(entries):
         platform = _mapping(each.get("platform") or {"os": "linux", "architecture": architecture})
         entry_architecture, entry_variant = normalise(
             str(platform.get("architecture")), str(platform.get("variant") or "")
@@ -73,15 +73,15 @@ def choose(document: Any, machine: str) -> Blob | None:
             "linux",
             architecture,
         ) and entry_variant <= variant:
-            found.append((entry_variant or variant, _blob(each)))
-    if not found:
-        platforms = sorted({_platform(each) for each in listed} - {"unknown/unknown"})
+            candidates.append((entry_variant or variant, _blob(each)))
+    if not candidates:
+        platforms = sorted({_platform(each) for each in entries} - {"unknown/unknown"})
         raise ImageError(
             f"no match for platform in manifest: it has {', '.join(platforms) or 'nothing'}, and"
             f" this machine is linux/{architecture}"
         )
-    best = max(entry_variant for entry_variant, _ in found)
-    return next(blob for entry_variant, blob in found if entry_variant == best)
+    best = max(entry_variant for entry_variant, _ in candidates)
+    return next(blob for entry_variant, blob in candidates if entry_variant == best)
 
 
 def parse(document: Any) -> Manifest:
@@ -98,8 +98,8 @@ def parse(document: Any) -> Manifest:
 
 def diff_ids(config: Any, layers: int) -> tuple[str, ...]:
     """Return the digests of the uncompressed layers from an image config, base layer first."""
-    found = _mapping(_mapping(config).get("rootfs") or {}).get("diff_ids") or []
-    ids = tuple(_digest(each) for each in _sequence(found))
+    raw_ids = _mapping(_mapping(config).get("rootfs") or {}).get("diff_ids") or []
+    ids = tuple(_digest(each) for each in _sequence(raw_ids))
     if len(ids) != layers:
         raise ImageError(
             f"the image config lists {len(ids)} layers, but the manifest lists {layers}"
@@ -120,8 +120,8 @@ def digest_of(data: bytes) -> str:
     return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 
-def _platform(listed: Any) -> str:
-    platform = _mapping(listed).get("platform") or {}
+def _platform(entry: Any) -> str:
+    platform = _mapping(entry).get("platform") or {}
     variant = f"/{platform['variant']}" if platform.get("variant") else ""
     return f"{platform.get('os')}/{platform.get('architecture')}{variant}"
 

@@ -34,14 +34,14 @@ def logins_of(secrets: Iterable[Mapping[str, bytes]]) -> dict[str, tuple[Login, 
 
     Credentials from several secrets for the same registry are all kept, in order.
     """
-    found: dict[str, tuple[Login, ...]] = {}
+    logins: dict[str, tuple[Login, ...]] = {}
     for data in secrets:
         for url, entry in _entries(data).items():
             login = _login(entry) if isinstance(entry, Mapping) else None
             if login is not None:
                 key = _key(url)
-                found[key] = (*found.get(key, ()), login)
-    return found
+                logins[key] = (*logins.get(key, ()), login)
+    return logins
 
 
 def matching(image: Reference, logins: Mapping[str, Sequence[Login]]) -> tuple[Login, ...]:
@@ -105,10 +105,10 @@ def _matches(key: str, name: str) -> bool:
     """Match the host label by label, with wildcards, and the path by prefix."""
     host_pattern, _, prefix = key.partition("/")
     host, _, path = name.partition("/")
-    parts, found = host_pattern.split("."), host.split(".")
+    parts, host_parts = host_pattern.split("."), host.split(".")
     return (
         host_pattern.partition(":")[2] == host.partition(":")[2]
-        and len(parts) == len(found)
-        and all(map(fnmatchcase, found, parts))
+        and len(parts) == len(host_parts)
+        and all(map(fnmatchcase, host_parts, parts))
         and path.startswith(prefix)
     )

@@ -113,7 +113,7 @@ class Registration:
 
 def labels(values: Iterable[str]) -> dict[str, str]:
     """Parse `key=value` pairs. Raises ValueError for labels that a node may not set."""
-    found = {}
+    parsed = {}
     for pair in values:
         key, _, value = pair.partition("=")
         if not node_labels.is_settable_by_node(key):
@@ -124,23 +124,23 @@ def labels(values: Iterable[str]) -> dict[str, str]:
             )
         if errors := (*names.qualified_name(key), *names.label_value(value)):
             raise ValueError(f"--node-labels: Invalid value: {pair!r}: {'; '.join(errors)}")
-        found[key] = value
-    return found
+        parsed[key] = value
+    return parsed
 
 
 def taints(values: Iterable[str], setting: str = "--register-with-taints") -> tuple[Json, ...]:
     """Parse taints of the form `key=value:effect` or `key:effect`. Raises ValueError."""
-    found: dict[tuple[str, str], Json] = {}
+    parsed: dict[tuple[str, str], Json] = {}
     for text in values:
         pair, _, effect = text.partition(":")
         key, _, value = pair.partition("=")
         errors = [*names.qualified_name(key), *names.label_value(value)]
         if effect not in EFFECTS:
             errors.append(f"the effect must be one of {', '.join(EFFECTS)}")
-        if (key, effect) in found:
+        if (key, effect) in parsed:
             errors.append("duplicate taint key and effect")
         if errors:
             message = "; ".join(errors)
             raise ValueError(f"{setting}: Invalid value: {text!r}: {message}")
-        found[key, effect] = {"key": key, "effect": effect} | ({"value": value} if value else {})
-    return tuple(found.values())
+        parsed[key, effect] = {"key": key, "effect": effect} | ({"value": value} if value else {})
+    return tuple(parsed.values())

@@ -197,16 +197,16 @@ def settings_of(tree: object) -> tuple[Settings, tuple[str, ...]]:
         if tree.get(name) != value:
             raise ValueError(f"{name}: must be {value}, got {tree.get(name)!r}")
     supported = {field.encode_name for field in msgspec.structs.fields(Settings)}
-    present = tree.keys() - type_meta.keys()
-    if unknown := present - supported - set(_IGNORED_FIELDS.split()):
+    keys = tree.keys() - type_meta.keys()
+    if unknown := keys - supported - set(_IGNORED_FIELDS.split()):
         raise ValueError(f"{min(unknown, key=str)}: unknown field")
-    values = {name: tree[name] for name in present & supported if tree[name] is not None}
+    values = {name: tree[name] for name in keys & supported if tree[name] is not None}
     try:
         settings = msgspec.convert(values, Settings, dec_hook=_convert)
     except msgspec.ValidationError as error:
         text, _, path = str(error).partition(" - at `$.")
         raise ValueError(f"{path.rstrip('`')}: {text}" if path else text) from error
-    return settings, tuple(sorted(present - supported))
+    return settings, tuple(sorted(keys - supported))
 
 
 def _convert(type_: type, value: Any) -> Any:

@@ -51,13 +51,13 @@ def periods(settings: Settings) -> tuple[Period, ...]:
 
 def groups(grace_periods: Sequence[Period], pods: Iterable[Pod]) -> list[Group]:
     """Group pods by grace period in shutdown order, omitting empty groups."""
-    found: list[list[Pod]] = [[] for _ in grace_periods]
+    buckets: list[list[Pod]] = [[] for _ in grace_periods]
     priorities = [period.priority for period in grace_periods]
     for pod in pods:
-        found[max(0, bisect_right(priorities, pod.spec.priority or 0) - 1)].append(pod)
+        buckets[max(0, bisect_right(priorities, pod.spec.priority or 0) - 1)].append(pod)
     return [
         Group(period.seconds, pods)
-        for period, pods in zip(grace_periods, found, strict=True)
+        for period, pods in zip(grace_periods, buckets, strict=True)
         if pods
     ]
 

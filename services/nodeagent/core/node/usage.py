@@ -88,9 +88,9 @@ def process_tree(pid: int, children: Mapping[int, list[int]]) -> Iterator[int]:
     """Yield a process and all its descendants."""
     stack = [pid]
     while stack:
-        found = stack.pop()
-        yield found
-        stack += children.get(found, ())
+        current_pid = stack.pop()
+        yield current_pid
+        stack += children.get(current_pid, ())
 
 
 def nanocores(current: Reading, previous: Reading, run: Run | None = None) -> int:

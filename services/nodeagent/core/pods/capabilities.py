@@ -40,8 +40,8 @@ def numbers(names: Iterable[str]) -> list[int]:
 
 
 def _normalize(field: str, names: Iterable[str]) -> frozenset[str]:
-    found = frozenset(each.upper().removeprefix("CAP_") for each in names)
-    if unknown := found - {"ALL", *NAMES}:
+    capabilities = frozenset(each.upper().removeprefix("CAP_") for each in names)
+    if unknown := capabilities - {"ALL", *NAMES}:
         text = f'securityContext.capabilities.{field}: unknown capability "{min(unknown)}"'
         raise ValueError(text)
-    return found
+    return capabilities

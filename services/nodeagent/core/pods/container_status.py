@@ -105,8 +105,8 @@ def _final_status(pod: Pod, name: str) -> ContainerStatus | None:
         *status.container_statuses,
         *status.ephemeral_container_statuses,
     )
-    found = (each for each in reported if each.name == name and each.state.terminated)
-    return next(found, None) if is_terminal(pod) else None
+    terminated = (each for each in reported if each.name == name and each.state.terminated)
+    return next(terminated, None) if is_terminal(pod) else None
 
 
 def _waiting_state(report: Report, waiting: tuple[str, str] | None) -> ContainerStateWaiting:

@@ -36,5 +36,5 @@ def deferral(pod: Pod, others: Iterable[Pod], host: Host, queue: Sequence[str]) 
         rest = [pod, *(other for other in active.values() if other is not each)]
         if rank(each) < rank(pod) and insufficient_resource(each, rest, host) is None:
             active[each.metadata.uid] = granted(each)
-    found = insufficient_resource(pod, [*active.values()], host)
-    return found.message if found else ""
+    shortage = insufficient_resource(pod, [*active.values()], host)
+    return shortage.message if shortage else ""

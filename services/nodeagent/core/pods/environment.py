@@ -78,12 +78,12 @@ def environment(
     pod: Pod, container: Container, references: References, host_ip: str, pod_ip: str
 ) -> dict[str, str]:
     """Return a container's environment. Raises ConfigError for an unresolvable reference."""
-    found: dict[str, str] = {}
+    env: dict[str, str] = {}
     links = service_variables(references.services, pod.metadata.namespace)
     if pod.spec.enable_service_links is not False:
-        found |= links
+        env |= links
     else:
-        found |= {k: v for k, v in links.items() if k.startswith("KUBERNETES_")}
+        env |= {k: v for k, v in links.items() if k.startswith("KUBERNETES_")}
     for source in container.env_from:
         if source.config_map_ref is not None:
             ref = source.config_map_ref
@@ -98,22 +98,22 @@ def environment(
             }
         else:
             continue
-        found |= {source.prefix + key: value for key, value in data.items()}
+        env |= {source.prefix + key: value for key, value in data.items()}
     total = 0
     for variable in container.env:
-        value = _value(pod, container, variable, references, (host_ip, pod_ip), found)
+        value = _value(pod, container, variable, references, (host_ip, pod_ip), env)
         if value is not None:
-            found[variable.name] = value
+            env[variable.name] = value
             total = _within_total(total + len(value), "environment variables")
-    if invalid := next((name for name, value in found.items() if "\0" in name + value), None):
+    if invalid := next((name for name, value in env.items() if "\0" in name + value), None):
         raise ConfigError(f"environment variable {invalid!r} holds a NUL byte")
-    return found
+    return env
 
 
-def expand(text: str, variables: Mapping[str, str], what: str = "a value") -> str:
+def expand(text: str, variables: Mapping[str, str], subject: str = "a value") -> str:
     """Replace $(NAME) by its value; $$ escapes, an unknown name stays as it is.
 
-    Raises ConfigError, which names `what`, if references make the text longer than EXPANDED_MAX.
+    Raises ConfigError, which names `subject`, if references make the text longer than EXPANDED_MAX.
     """
     growth = 0
 
@@ -125,7 +125,7 @@ def expand(text: str, variables: Mapping[str, str], what: str = "a value") -> st
             raise ConfigError(too_long)
         return value
 
-    too_long = f"{what} expands to more than {EXPANDED_MAX >> 10} KiB"
+    too_long = f"{subject} expands to more than {EXPANDED_MAX >> 10} KiB"
     expanded = REFERENCE.sub(replacement, text)
     if growth > 0 and len(expanded) > EXPANDED_MAX:
         raise ConfigError(too_long)
@@ -140,9 +140,9 @@ def _expand_words(words: Sequence[str], variables: Mapping[str, str], field: str
     return expanded
 
 
-def _within_total(total: int, what: str) -> int:
+def _within_total(total: int, subject: str) -> int:
     if total > EXPANDED_TOTAL_MAX:
-        raise ConfigError(f"the {what} expand to more than {EXPANDED_TOTAL_MAX >> 20} MiB")
+        raise ConfigError(f"the {subject} expand to more than {EXPANDED_TOTAL_MAX >> 20} MiB")
     return total
 
 
@@ -162,22 +162,22 @@ def probe_command(container: Container, words: Sequence[str]) -> list[str]:
 
 def config_map_data(references: References, name: str, *, optional: bool) -> dict[str, str]:
     """Return a ConfigMap's data. Raises ConfigError if it is required and missing."""
-    found = references.config_maps.get(name)
-    if found is None:
+    config_map = references.config_maps.get(name)
+    if config_map is None:
         if optional:
             return {}
         raise ConfigError(f'configmap "{name}" not found')
-    return dict(found.data)
+    return dict(config_map.data)
 
 
 def secret_data(references: References, name: str, *, optional: bool) -> dict[str, bytes]:
     """Return a Secret's decoded data. Raises ConfigError if it is required and missing."""
-    found = references.secrets.get(name)
-    if found is None:
+    secret = references.secrets.get(name)
+    if secret is None:
         if optional:
             return {}
         raise ConfigError(f'secret "{name}" not found')
-    return {key: base64.b64decode(value) for key, value in found.data.items()}
+    return {key: base64.b64decode(value) for key, value in secret.data.items()}
 
 
 def field_value(pod: Pod, path: str, host_ip: str, pod_ip: str) -> str:
@@ -237,11 +237,11 @@ def _value(
     variable: EnvVar,
     references: References,
     ips: tuple[str, str],
-    found: Mapping[str, str],
+    env: Mapping[str, str],
 ) -> str | None:
     source = variable.value_from
     if source is None:
-        return expand(variable.value, found, f"environment variable {variable.name}")
+        return expand(variable.value, env, f"environment variable {variable.name}")
     if source.field_ref is not None:
         return field_value(pod, source.field_ref.field_path, *ips)
     if source.resource_field_ref is not None:

@@ -82,13 +82,13 @@ class ContainerRun:
         """Return whether the pod spec now has a different image."""
         return bool(image and self.spec_image) and self.spec_image != image
 
-    def started_before(self, moment: datetime) -> bool:
-        """Return whether the run predates `moment`.
+    def started_before(self, timestamp: datetime) -> bool:
+        """Return whether the run predates `timestamp`.
 
         Docker may report a short run as finishing before it started, so both times are checked.
         """
-        has_finished = self.finished_at is not None and self.finished_at <= moment
-        return has_finished or self.started_at < moment
+        has_finished = self.finished_at is not None and self.finished_at <= timestamp
+        return has_finished or self.started_at < timestamp
 
 
 @dataclass(frozen=True, slots=True)

@@ -203,10 +203,11 @@ def _summary(pod: Pod, prefix: str, error: str = "") -> str:
     lists = {"initContainers": pod.spec.init_containers, "containers": pod.spec.containers}
     tree: Json = {
         name: [
-            {"name": each.name, "resources": msgspec.to_builtins(each.resources)} for each in found
+            {"name": each.name, "resources": msgspec.to_builtins(each.resources)}
+            for each in resources
         ]
-        for name, found in lists.items()
-        if found
+        for name, resources in lists.items()
+        if resources
     }
     tree["generation"] = pod.metadata.generation
     if error:

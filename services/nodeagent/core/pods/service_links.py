@@ -10,7 +10,7 @@ from pybernetes.api.core_v1 import Service
 
 def service_variables(services: Iterable[Service], namespace: str) -> dict[str, str]:
     """Return the variables for the namespace's Services and the `kubernetes` Service."""
-    found: dict[str, str] = {}
+    variables: dict[str, str] = {}
     for service in services:
         meta, ip = service.metadata, service.spec.cluster_ip
         master = meta.namespace == "default" and meta.name == "kubernetes"
@@ -20,18 +20,18 @@ def service_variables(services: Iterable[Service], namespace: str) -> dict[str, 
         ports = service.spec.ports
         if not ports:
             continue
-        found[f"{prefix}_SERVICE_HOST"] = ip
-        found[f"{prefix}_SERVICE_PORT"] = str(ports[0].port)
+        variables[f"{prefix}_SERVICE_HOST"] = ip
+        variables[f"{prefix}_SERVICE_PORT"] = str(ports[0].port)
         first = ports[0].protocol.lower() or "tcp"
-        found[f"{prefix}_PORT"] = f"{first}://{ip}:{ports[0].port}"
+        variables[f"{prefix}_PORT"] = f"{first}://{ip}:{ports[0].port}"
         for port in ports:
             protocol = port.protocol or "TCP"
             if port.name:
                 port_name = port.name.upper().replace("-", "_")
-                found[f"{prefix}_SERVICE_PORT_{port_name}"] = str(port.port)
+                variables[f"{prefix}_SERVICE_PORT_{port_name}"] = str(port.port)
             base = f"{prefix}_PORT_{port.port}_{protocol}"
-            found[base] = f"{protocol.lower()}://{ip}:{port.port}"
-            found[f"{base}_PROTO"] = protocol.lower()
-            found[f"{base}_PORT"] = str(port.port)
-            found[f"{base}_ADDR"] = ip
-    return found
+            variables[base] = f"{protocol.lower()}://{ip}:{port.port}"
+            variables[f"{base}_PROTO"] = protocol.lower()
+            variables[f"{base}_PORT"] = str(port.port)
+            variables[f"{base}_ADDR"] = ip
+    return variables

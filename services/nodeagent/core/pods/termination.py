@@ -18,9 +18,9 @@ def falls_back_to_log(container: Container, run: ContainerRun, written: bytes) -
     return has_fallback and not written and run.exit_code != 0 and run.reason != START_ERROR
 
 
-def from_log(pieces: list[bytes]) -> str:
+def from_log(chunks: list[bytes]) -> str:
     """Return the termination message from the tail of a log."""
-    return b"".join(pieces)[-LOG_BYTES_MAX:].decode(errors="replace")
+    return b"".join(chunks)[-LOG_BYTES_MAX:].decode(errors="replace")
 
 
 def from_file(data: bytes) -> str:

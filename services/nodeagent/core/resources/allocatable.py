@@ -18,13 +18,13 @@ _EVICTION_SIGNALS: Final = {"memory": signals.MEMORY, "ephemeral-storage": signa
 
 def allocatable(capacity: Mapping[str, str], settings: Settings) -> dict[str, str]:
     """Return the capacity minus reservations and hard eviction thresholds."""
-    found = {}
+    amounts = {}
     for name, amount in capacity.items():
         total = quantity.parse(amount)
         withheld = reserved(name, settings) + _eviction_reserve(name, total, settings)
         remaining = max(Decimal(0), total - withheld)
-        found[name] = quantity.format_like(remaining, amount) if withheld else amount
-    return found
+        amounts[name] = quantity.format_like(remaining, amount) if withheld else amount
+    return amounts
 
 
 def reserved(name: str, settings: Settings) -> Decimal:

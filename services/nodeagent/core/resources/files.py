@@ -231,5 +231,5 @@ def _number(text: str | None) -> int:
 
 
 def _limit(text: str | None) -> int:
-    found = _number(text)
-    return 0 if found >= UNLIMITED else found
+    limit = _number(text)
+    return 0 if limit >= UNLIMITED else limit

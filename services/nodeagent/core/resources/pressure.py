@@ -48,24 +48,24 @@ class Pressure:
 
 def observe(node: NodeStats) -> Mapping[str, Availability]:
     """Return the availability of each signal that has statistics."""
-    found: dict[str, Availability] = {}
+    availability: dict[str, Availability] = {}
     if node.memory is not None and node.memory.available_bytes is not None:
         available, used = node.memory.available_bytes, node.memory.working_set_bytes or 0
-        found[signals.MEMORY] = Availability(available, available + used)
+        availability[signals.MEMORY] = Availability(available, available + used)
     for each in node.system_containers:
         memory = each.memory
         if each.name == ALL_PODS and memory is not None and memory.available_bytes is not None:
             capacity = memory.available_bytes + (memory.working_set_bytes or 0)
-            found[signals.PODS_MEMORY] = Availability(memory.available_bytes, capacity)
+            availability[signals.PODS_MEMORY] = Availability(memory.available_bytes, capacity)
     if node.rlimit is not None and node.rlimit.maxpid is not None:
         free = node.rlimit.maxpid - (node.rlimit.curproc or 0)
-        found[signals.PIDS] = Availability(free, node.rlimit.maxpid)
+        availability[signals.PIDS] = Availability(free, node.rlimit.maxpid)
     images = node.runtime.image_fs if node.runtime else None
     layers = node.runtime.container_fs if node.runtime else None
-    found |= _disk(node.fs, signals.NODE_DISK, signals.NODE_INODES)
-    found |= _disk(images, signals.IMAGE_DISK, signals.IMAGE_INODES)
-    found |= _disk(layers, signals.CONTAINER_DISK, signals.CONTAINER_INODES)
-    return found
+    availability |= _disk(node.fs, signals.NODE_DISK, signals.NODE_INODES)
+    availability |= _disk(images, signals.IMAGE_DISK, signals.IMAGE_INODES)
+    availability |= _disk(layers, signals.CONTAINER_DISK, signals.CONTAINER_INODES)
+    return availability
 
 
 def evaluate(

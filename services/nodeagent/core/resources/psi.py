@@ -22,14 +22,14 @@ def stalls_of(contents: Mapping[str, str]) -> Stalls:
 
 
 def _read(text: str) -> PsiStats:
-    found = {}
+    by_kind = {}
     for line in text.splitlines():
         name, *pairs = line.split()
         values = dict(pair.split("=") for pair in pairs)
-        found[name] = PsiData(
+        by_kind[name] = PsiData(
             total=int(values["total"]) * _NANOS_OF_MICRO,
             avg10=float(values["avg10"]),
             avg60=float(values["avg60"]),
             avg300=float(values["avg300"]),
         )
-    return PsiStats(full=found.get("full", _NONE), some=found.get("some", _NONE))
+    return PsiStats(full=by_kind.get("full", _NONE), some=by_kind.get("some", _NONE))

@@ -128,28 +128,28 @@ def node_stats(
     )
 
 
-def pod_stats(pod: Pod, measured: PodMeasurements, disk: Disk, at: datetime) -> PodStats:
+def pod_stats(pod: Pod, measurements: PodMeasurements, disk: Disk, at: datetime) -> PodStats:
     """Build a pod's part of the Summary."""
     meta = pod.metadata
-    usage = measured.usage or total(each.usage for each in measured.containers)
-    disk_usage = [each for container in measured.containers for each in container.storage]
+    usage = measurements.usage or total(each.usage for each in measurements.containers)
+    disk_usage = [each for container in measurements.containers for each in container.storage]
     disk_usage += [
-        each for name, each in measured.volumes.items() if name not in measured.in_memory
+        each for name, each in measurements.volumes.items() if name not in measurements.in_memory
     ]
     return PodStats(
         pod_ref=PodReference(name=meta.name, namespace=meta.namespace, uid=meta.uid),
         start_time=pod.status.start_time or at,
-        containers=tuple(_container(each, disk, at) for each in measured.containers),
+        containers=tuple(_container(each, disk, at) for each in measurements.containers),
         cpu=msgspec.structs.replace(
-            _cpu(usage, sum(each.nanocores for each in measured.containers), at),
-            psi=measured.stalls.get("cpu"),
+            _cpu(usage, sum(each.nanocores for each in measurements.containers), at),
+            psi=measurements.stalls.get("cpu"),
         ),
-        memory=msgspec.structs.replace(_memory(usage, at), psi=measured.stalls.get("memory")),
-        io=_io(measured.stalls, at),
-        network=measured.network,
+        memory=msgspec.structs.replace(_memory(usage, at), psi=measurements.stalls.get("memory")),
+        io=_io(measurements.stalls, at),
+        network=measurements.network,
         volumes=tuple(
             _volume(pod, name, disk_usage, disk, at)
-            for name, disk_usage in measured.volumes.items()
+            for name, disk_usage in measurements.volumes.items()
         ),
         ephemeral_storage=_fs(
             disk, at, sum(k.bytes for k in disk_usage), sum(k.inodes for k in disk_usage)
@@ -163,15 +163,15 @@ def _io(stalls: Stalls, at: datetime) -> IoStats | None:
     return IoStats(time=at, psi=stalls["io"]) if "io" in stalls else None
 
 
-def _container(measured: Container, disk: Disk, at: datetime) -> ContainerStats:
+def _container(measurements: Container, disk: Disk, at: datetime) -> ContainerStats:
     return ContainerStats(
-        name=measured.name,
-        start_time=measured.started_at,
-        cpu=_cpu(measured.usage, measured.nanocores, at),
-        memory=_memory(measured.usage, at),
-        rootfs=_fs(disk, at, *measured.storage.layer),
-        logs=_fs(disk, at, *measured.storage.logs),
-        swap=SwapStats(time=at, swap_usage_bytes=measured.usage.swap_bytes),
+        name=measurements.name,
+        start_time=measurements.started_at,
+        cpu=_cpu(measurements.usage, measurements.nanocores, at),
+        memory=_memory(measurements.usage, at),
+        rootfs=_fs(disk, at, *measurements.storage.layer),
+        logs=_fs(disk, at, *measurements.storage.logs),
+        swap=SwapStats(time=at, swap_usage_bytes=measurements.usage.swap_bytes),
     )
 
 
@@ -202,12 +202,12 @@ def _memory(usage: Usage, at: datetime, limit_bytes: int = 0) -> MemoryStats:
 
 
 def _volume(pod: Pod, name: str, disk_usage: DiskUsage, disk: Disk, at: datetime) -> VolumeStats:
-    claims = {
+    pvc_names = {
         each.name: each.persistent_volume_claim.claim_name
         for each in pod.spec.volumes
         if each.persistent_volume_claim is not None
     }
-    claim = claims.get(name)
+    pvc_name = pvc_names.get(name)
     namespace = pod.metadata.namespace
     return VolumeStats(
         name=name,
@@ -218,7 +218,7 @@ def _volume(pod: Pod, name: str, disk_usage: DiskUsage, disk: Disk, at: datetime
         inodes_free=disk.inodes_free,
         inodes=disk.inodes,
         inodes_used=disk_usage.inodes,
-        pvc_ref=ClaimReference(name=claim, namespace=namespace) if claim else None,
+        pvc_ref=ClaimReference(name=pvc_name, namespace=namespace) if pvc_name else None,
     )
 
 

@@ -75,25 +75,25 @@ def thresholds(
     reclaimed = {
         signal: _amount("evictionMinimumReclaim", signal, text) for signal, text in reclaims.items()
     }
-    found = []
+    parsed = []
     for signal, text in hard.items():
         if text not in _OFF:
             minimum = _positive("evictionHard", signal, text)
-            found.append(Threshold(signal, minimum, 0.0, reclaimed.get(signal, Amount())))
+            parsed.append(Threshold(signal, minimum, 0.0, reclaimed.get(signal, Amount())))
     for signal, text in soft.items():
         if signal not in grace_periods:
             raise ValueError(f"evictionSoftGracePeriod.{signal}: required for a soft threshold")
         if text not in _OFF:
             minimum = _positive("evictionSoft", signal, text)
-            found.append(
+            parsed.append(
                 Threshold(signal, minimum, grace_periods[signal], reclaimed.get(signal, Amount()))
             )
     allocatable = [
         Threshold(PODS_MEMORY, each.minimum, 0.0, each.reclaim)
-        for each in found
+        for each in parsed
         if each.signal == MEMORY and each.is_hard
     ]
-    return (*found, *allocatable)
+    return (*parsed, *allocatable)
 
 
 def _graces(periods: Mapping[str, str]) -> Iterator[tuple[str, float]]:

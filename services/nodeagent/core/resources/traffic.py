@@ -27,13 +27,13 @@ class Traffic(NamedTuple):
 
 def traffic_of(text: str) -> list[Traffic]:
     """Parse /proc/PID/net/dev."""
-    found = []
+    interfaces = []
     for line in text.splitlines()[2:]:
         name, _, numbers = line.partition(":")
         if not name.strip().startswith(IGNORED):
             counters = [int(each) for each in numbers.split()]
-            found.append(Traffic(name.strip(), *counters[:4], *counters[8:12]))
-    return found
+            interfaces.append(Traffic(name.strip(), *counters[:4], *counters[8:12]))
+    return interfaces
 
 
 def network_of(text: str, at: datetime) -> NetworkStats | None:

@@ -32,9 +32,9 @@ def _runs(status: ContainerStatus, limits: Limits | None) -> tuple[ContainerRun,
     newest, before = status.state, status.last_state
     if newest.waiting is not None:  # waiting to restart, so lastState is the newest run
         newest, before = before, ContainerState()
-    found = [_run(status, newest, status.restart_count, limits)]
-    found.insert(0, _run(status, before, status.restart_count - 1, limits))
-    return tuple(run for run in found if run is not None)
+    runs = [_run(status, newest, status.restart_count, limits)]
+    runs.insert(0, _run(status, before, status.restart_count - 1, limits))
+    return tuple(run for run in runs if run is not None)
 
 
 def _run(

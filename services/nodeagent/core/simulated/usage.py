@@ -49,8 +49,8 @@ class Loads:
 
 
 @lru_cache(maxsize=_CACHE_MAX)
-def _intern(found: PodUsage) -> PodUsage:
-    return found
+def _intern(usage: PodUsage) -> PodUsage:
+    return usage
 
 
 NO_USAGE: Final = PodUsage()

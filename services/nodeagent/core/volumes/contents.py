@@ -65,10 +65,10 @@ def _content(pod: Pod, volume: Volume, references: References, ips: tuple[str, s
         return remote(name, volume.nfs, (), read_only=volume.nfs.read_only)
     if volume.csi is not None:
         return _inline(pod, volume)
-    found = written(pod, volume, references, ips)
-    if found is None:
+    content = written(pod, volume, references, ips)
+    if content is None:
         raise _unsupported_error(volume)
-    return found
+    return content
 
 
 def remote(name: str, nfs: NFSVolumeSource, options: tuple[str, ...], *, read_only: bool) -> Remote:

@@ -39,7 +39,7 @@ def mounts(
     Volumes whose files the agent writes are always mounted read-only.
     """
     read_only_volumes = {each.name for each in contents if is_read_only(each)}
-    found = [
+    volume_mounts = [
         Mount(
             volume=each.name,
             target=posixpath.normpath(posixpath.join("/", each.mount_path)),
@@ -51,7 +51,7 @@ def mounts(
         )
         for each in container.volume_mounts
     ]
-    return sorted(found, key=lambda mount: mount.target)
+    return sorted(volume_mounts, key=lambda mount: mount.target)
 
 
 def devices(container: Container, host_paths: Mapping[str, PurePath]) -> dict[str, str]:

@@ -19,22 +19,22 @@ def resolve_pvc(pod: Pod, volume: Volume, references: References) -> Host | Loca
     """Resolve a PVC to its volume. Raises NotMounted while that is not possible."""
     name = volumes.claim_name(pod, volume)
     prefix = f"error processing PVC {pod.metadata.namespace}/{name}"
-    claim = references.claims.get(name)
-    if claim is None:
+    pvc = references.claims.get(name)
+    if pvc is None:
         text = f'failed to fetch PVC from API server: persistentvolumeclaims "{name}" not found'
         raise unmounted_error(volume, f"{prefix}: {text}")
-    if reason := _pvc_error(pod, volume, claim):
+    if reason := _pvc_error(pod, volume, pvc):
         raise unmounted_error(volume, f"{prefix}: {reason}")
-    pv = references.persistent_volumes.get(claim.spec.volume_name)
-    if pv is None or not volumes.is_for(pv, claim):
-        text = f'PV "{claim.spec.volume_name}" is not bound to the claim'
+    pv = references.persistent_volumes.get(pvc.spec.volume_name)
+    if pv is None or not volumes.is_for(pv, pvc):
+        text = f'PV "{pvc.spec.volume_name}" is not bound to the claim'
         raise unmounted_error(volume, f"{prefix}: {text}")
     for reason in _volume_mode_errors(pod, volume, pv):
         raise unmounted_error(volume, reason)
     source = volume.persistent_volume_claim
     mounted = _volume(pod, volume, pv, read_only=source is not None and source.read_only)
     if isinstance(mounted, Csi):
-        return replace(mounted, claim=name, grown_to=_grown_to(claim, pv))
+        return replace(mounted, claim=name, grown_to=_grown_to(pvc, pv))
     return mounted
 
 

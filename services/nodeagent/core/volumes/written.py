@@ -59,12 +59,12 @@ def written(
         )
     if (projected := volume.projected) is not None:
         mode = _or(projected.default_mode, DEFAULT_MODE)
-        found = {  # if two sources have the same path, the last one wins
+        by_path = {  # if two sources have the same path, the last one wins
             file.path: file
             for source in projected.sources
             for file in _projected(pod, source, references, mode, ips)
         }
-        return Written(name, tuple(found.values()), in_memory=True)
+        return Written(name, tuple(by_path.values()), in_memory=True)
     return None
 
 
@@ -134,9 +134,9 @@ def _config_map(
 ) -> Iterator[File]:
     texts = config_map_data(references, name, optional=optional)
     data = {key: value.encode() for key, value in texts.items()}
-    found = references.config_maps.get(name)
-    if found is not None:
-        data |= {key: base64.b64decode(value) for key, value in found.binary_data.items()}
+    config_map = references.config_maps.get(name)
+    if config_map is not None:
+        data |= {key: base64.b64decode(value) for key, value in config_map.binary_data.items()}
     return _pick(data, items, mode, optional, "configmap references non-existent config key")
 
 

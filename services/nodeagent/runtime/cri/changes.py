@@ -55,8 +55,8 @@ class Changes:
             self._fault(f"container runtime is down: {error.details()}")
             return set()
         self._fault("")
-        found = {(each.id, each.labels[POD], int(each.state)) for each in sandboxes}
-        found |= {(each.id, each.labels[POD], int(each.state)) for each in containers}
-        for uid in {uid for _, uid, _ in before ^ found}:
+        states = {(each.id, each.labels[POD], int(each.state)) for each in sandboxes}
+        states |= {(each.id, each.labels[POD], int(each.state)) for each in containers}
+        for uid in {uid for _, uid, _ in before ^ states}:
             self._on_change(uid)
-        return found
+        return states

@@ -69,8 +69,8 @@ class CriClient:
         """Return this node's containers, those of a pod, or the runs of one of its containers."""
         selector = pb.ContainerFilter(label_selector=labels_of(self._config, uid))
         request = pb.ListContainersRequest(filter=selector)
-        found = (await self.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)).containers
-        return [each for each in found if name in ("", each.metadata.name)]
+        containers = (await self.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)).containers
+        return [each for each in containers if name in ("", each.metadata.name)]
 
     async def running(self, uid: str, name: str) -> str:
         """Return the ID of a running container. Raises StartError."""

@@ -67,8 +67,8 @@ class CriImages:
             except grpc.aio.AioRpcError as error:
                 failure = error.details() or error.code().name
                 continue
-            if found := await self.find_image(config.image):
-                return found
+            if image := await self.find_image(config.image):
+                return image
             failure = f"{config.image} was removed right after it was pulled"
         raise StartError("ErrImagePull", failure)
 

@@ -67,8 +67,8 @@ class Logs:
         while True:
             await asyncio.sleep(ROTATE_INTERVAL_S)
             try:
-                found = await self._client.containers()
-                for each in found:
+                containers = await self._client.containers()
+                for each in containers:
                     if each.state == pb.CONTAINER_RUNNING:
                         await self._rotate_if_needed(each)
             except RpcError:  # the runtime is down, or the container has just exited
@@ -108,6 +108,6 @@ def rotate_files(log: Path, files_max: int) -> None:
             newer.replace(older)
 
 
-def _remove(folder: Path) -> None:
-    if folder.exists():
-        rmtree(folder)
+def _remove(directory: Path) -> None:
+    if directory.exists():
+        rmtree(directory)

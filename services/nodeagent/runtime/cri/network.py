@@ -51,8 +51,8 @@ def cni_dirs(info: Mapping[str, str]) -> CniDirs:
 
 def install(dirs: CniDirs) -> None:
     """Install our CNI plugin and configuration. Idempotent."""
-    for folder in (dirs.plugins, dirs.configurations):
-        folder.mkdir(parents=True, exist_ok=True)
+    for directory in (dirs.plugins, dirs.configurations):
+        directory.mkdir(parents=True, exist_ok=True)
     _write(dirs.plugins / PLUGIN, SCRIPT, 0o755)
     if not (dirs.plugins / LOOPBACK).exists():  # required by containerd before 2.0
         _write(dirs.plugins / LOOPBACK, SCRIPT, 0o755)

@@ -110,7 +110,8 @@ class CriRuntime(ContainerRuntime):
                     run = await self._client.run(each.id)
                     runs.setdefault(run.name, []).append(run)
         ordered = {
-            name: tuple(sorted(found, key=lambda run: run.attempt)) for name, found in runs.items()
+            name: tuple(sorted(container_runs, key=lambda run: run.attempt))
+            for name, container_runs in runs.items()
         }
         return Observed(await self._sandboxes.observe(uid), ordered)
 
@@ -165,8 +166,8 @@ class CriRuntime(ContainerRuntime):
             )
         except StartError:
             status = pb.ContainerStatusRequest(container_id=id)
-            found = await stub.ContainerStatus(status, timeout=CALL_TIMEOUT_S)
-            if found.status.state == pb.CONTAINER_CREATED:  # the runtime recorded no run
+            response = await stub.ContainerStatus(status, timeout=CALL_TIMEOUT_S)
+            if response.status.state == pb.CONTAINER_CREATED:  # the runtime recorded no run
                 await self._remove(id)
             raise
         if log_link:
@@ -177,11 +178,11 @@ class CriRuntime(ContainerRuntime):
 
     async def _remove_old_runs(self, uid: str, config: ContainerConfig) -> None:
         """Remove all runs but the previous one, and any leftover of the new attempt."""
-        found = sorted(
+        containers = sorted(
             await self._client.containers(uid, config.name), key=lambda each: each.metadata.attempt
         )
-        old = [each.id for each in found[: -KEPT_RUNS + 1]]
-        for each in found:
+        old = [each.id for each in containers[: -KEPT_RUNS + 1]]
+        for each in containers:
             if each.id in old or each.metadata.attempt == config.attempt:
                 await self._remove(each.id)
                 await in_thread(self._logs.forget, uid, config.name, each.metadata.attempt)
@@ -224,8 +225,8 @@ class CriRuntime(ContainerRuntime):
 
     async def remove_image(self, id: str) -> None:
         request = pb.ListContainersRequest()  # all: other nodes may share the runtime
-        found = await self._client.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)
-        if not any(id in (each.image_id, each.image_ref) for each in found.containers):
+        response = await self._client.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)
+        if not any(id in (each.image_id, each.image_ref) for each in response.containers):
             await self._images.remove(id)
 
     async def image_layers(

@@ -69,19 +69,19 @@ class CriSandboxes:
 
     async def ready(self, uid: str) -> pb.PodSandbox | None:
         """Return the pod's ready sandbox, if any."""
-        found = await self._client.sandboxes(uid)
-        return next((each for each in found if each.state == pb.SANDBOX_READY), None)
+        sandboxes = await self._client.sandboxes(uid)
+        return next((each for each in sandboxes if each.state == pb.SANDBOX_READY), None)
 
     async def observe(self, uid: str) -> Sandbox | None:
         """Return the ready sandbox, unless its network setup never finished."""
-        found = await self.ready(uid)
-        if found is None:
+        sandbox = await self.ready(uid)
+        if sandbox is None:
             return None
         pod = self._files.load(uid)
         is_joined = pod.host_network or not self.uses_bridge
         if not is_joined:
             is_joined = await in_thread(bridges.is_joined, bridges.interface_of(uid))
-        return Sandbox(pod.ip, from_nanos(found.created_at)) if is_joined else None
+        return Sandbox(pod.ip, from_nanos(sandbox.created_at)) if is_joined else None
 
     def describe(self, pod: SandboxConfig, attempt: int) -> pb.PodSandboxConfig:
         """Return the sandbox config, which is sent on creation and with each container."""

@@ -33,9 +33,9 @@ UNPROTECTED_SINCE = 28
 class UnusableEngine(ConnectionError):
     """No engine responds, or the Docker runtime cannot work with the one that does."""
 
-    def __init__(self, why: Restriction, *, answered: bool = False) -> None:
-        super().__init__(str(why))
-        self.why = why
+    def __init__(self, restriction: Restriction, *, answered: bool = False) -> None:
+        super().__init__(str(restriction))
+        self.why = restriction
         self.answered = answered
 
 
@@ -84,12 +84,12 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
     """
     mode = UNPROTECTED if major_version >= UNPROTECTED_SINCE else {}
 
-    def fits(found: Mapping[str, Any] | None) -> bool:
-        if found is None or _subnets(found) != [config.cluster_cidr]:
+    def fits(network: Mapping[str, Any] | None) -> bool:
+        if network is None or _subnets(network) != [config.cluster_cidr]:
             return False
-        return mode.items() <= (found["Options"] or {}).items() or _has_nodes(config.bridge)
+        return mode.items() <= (network["Options"] or {}).items() or _has_nodes(config.bridge)
 
-    if fits(found := await _network(docker, config.bridge)):
+    if fits(network := await _network(docker, config.bridge)):
         return
     tree = {
         "Name": config.bridge,
@@ -102,8 +102,8 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
         },
     }
     try:
-        if found is not None:  # by ID: another node may have replaced it already
-            await (await docker.networks.get(found["Id"])).delete()
+        if network is not None:  # by ID: another node may have replaced it already
+            await (await docker.networks.get(network["Id"])).delete()
         await docker.networks.create(tree)
     except DockerError as error:
         # Another node may be creating it: its subnet is reserved before it is listed.

@@ -67,8 +67,8 @@ class DockerImages:
         failure = ""
         for login in matching(reference, config.logins) or (None,):
             failure = await self._pull(str(reference), reference.registry, login)
-            if not failure and (found := await self.find_image(config.image)):
-                return found
+            if not failure and (image := await self.find_image(config.image)):
+                return image
         raise StartError(
             "ErrImagePull", failure or f"{config.image} was removed right after it was pulled"
         )
@@ -93,7 +93,7 @@ class DockerImages:
 
         store, name = Store(directory), f"localhost/volume:{id.partition(':')[2]}"
         await in_thread(store.open)
-        if (found := store.find(name)) is None:
+        if (stored := store.find(name)) is None:
             archive = directory / "export.tar"
             try:
                 await self._export(id, archive)
@@ -103,9 +103,9 @@ class DockerImages:
                 raise StartError("CreateContainerError", text) from error
             finally:
                 archive.unlink(missing_ok=True)
-            found = store.find(name)
-            assert found is not None  # `load` has just tagged it
-        return [store.layer(each) for each in found.layers]
+            stored = store.find(name)
+            assert stored is not None  # `load` has just tagged it
+        return [store.layer(each) for each in stored.layers]
 
     async def _export(self, id: str, path: Path) -> None:
         query = self._docker._query(f"images/{id}/get", timeout=PULL_TIMEOUT)

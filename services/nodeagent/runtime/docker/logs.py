@@ -24,8 +24,8 @@ class LogParser:
     def feed(self, data: bytes) -> Iterator[LogLine]:
         """Add data and yield the complete messages."""
         self._buffer += data
-        while (found := self._next()) is not None:
-            yield found
+        while (line := self._next()) is not None:
+            yield line
 
     def end(self) -> Iterator[LogLine]:
         """Yield the final message if it has no newline."""
@@ -53,9 +53,9 @@ class LogParser:
         return size or (end if begin and len(self._buffer) >= end else 0)
 
     def _take(self, size: int) -> bytes:
-        taken = bytes(self._buffer[:size])
+        chunk = bytes(self._buffer[:size])
         del self._buffer[:size]
-        return taken
+        return chunk
 
 
 def _line(stream: str, message: bytes) -> LogLine:

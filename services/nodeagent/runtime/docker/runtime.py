@@ -117,8 +117,10 @@ class DockerRuntime(ContainerRuntime):
             engine["CgroupDriver"] == "cgroupfs"
         )
         self._sandboxes.has_userns = has_userns
-        folder = Path(engine["DockerRootDir"])
-        self.folder = folder if await in_thread(folder.is_dir) else None  # may be on another host
+        directory = Path(engine["DockerRootDir"])
+        self.folder = (
+            directory if await in_thread(directory.is_dir) else None
+        )  # may be on another host
         await ensure_network(self._docker, self._config, major)
         node = network.within(self._config.node_ip, self._config.cluster_cidr)
         await in_thread(network.ensure_bridge, self._config.bridge, node)
@@ -152,8 +154,8 @@ class DockerRuntime(ContainerRuntime):
         await self._docker.close()
 
     async def pods(self) -> set[str]:
-        found = {each["Labels"][POD] for each in await self._containers.list({})}
-        return found | self._files.pods()
+        uids = {each["Labels"][POD] for each in await self._containers.list({})}
+        return uids | self._files.pods()
 
     async def inspect(self, uid: str) -> Observed:
         sandbox: Sandbox | None = None
@@ -169,18 +171,19 @@ class DockerRuntime(ContainerRuntime):
                     run = replace(run, pid=verified_pid(run.pid, each["Id"]))
                     runs.setdefault(run.name, []).append(run)
         ordered = {
-            name: tuple(sorted(found, key=lambda run: run.attempt)) for name, found in runs.items()
+            name: tuple(sorted(container_runs, key=lambda run: run.attempt))
+            for name, container_runs in runs.items()
         }
         return Observed(sandbox, ordered)
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
         """Start the pause container, first stopping the containers of a dead sandbox."""
-        found = await self._containers.list({POD: config.uid})
-        before = [each for each in found if is_sandbox(each)]
+        containers = await self._containers.list({POD: config.uid})
+        before = [each for each in containers if is_sandbox(each)]
         for each in before:
             if await self._sandboxes.observe(config.uid, each):
                 return
-        for name in {each["Labels"][NAME] for each in found if not is_sandbox(each)}:
+        for name in {each["Labels"][NAME] for each in containers if not is_sandbox(each)}:
             await self.stop_container(config.uid, name, 0)
         await self._images.ensure_pause()  # unused images may have been pruned
         await self._sandboxes.create(config, before)
@@ -254,15 +257,15 @@ class DockerRuntime(ContainerRuntime):
 
     async def storage(self, uid: str) -> Mapping[str, Storage]:
         """Return each container's disk usage; logs count only if they are readable."""
-        found: dict[str, Storage] = {}
+        by_container: dict[str, Storage] = {}
         for each in await self._containers.list({POD: uid}, with_sizes=True):
             if name := each["Labels"].get(NAME):
-                before = found.get(name, Storage())
+                before = by_container.get(name, Storage())
                 layer = DiskUsage(each.get("SizeRw", 0))
-                folder = (self.folder or Path()) / "containers" / each["Id"]
-                logs = await in_thread(files_usage, folder.glob("*-json.log*"))
-                found[name] = Storage(before.layer.plus(layer), before.logs.plus(logs))
-        return found
+                directory = (self.folder or Path()) / "containers" / each["Id"]
+                logs = await in_thread(files_usage, directory.glob("*-json.log*"))
+                by_container[name] = Storage(before.layer.plus(layer), before.logs.plus(logs))
+        return by_container
 
     async def images(self) -> list[Image]:
         try:
@@ -332,10 +335,12 @@ class DockerRuntime(ContainerRuntime):
 
     async def _remove_old_runs(self, uid: str, config: ContainerConfig) -> None:
         """Remove all runs but the previous one, and any leftover of the new attempt."""
-        found = await self._containers.list({POD: uid, NAME: config.name})
-        found.sort(key=lambda each: int(each["Labels"][ATTEMPT]))
-        for each in found:
-            if each in found[: -KEPT_RUNS + 1] or each["Labels"][ATTEMPT] == str(config.attempt):
+        containers = await self._containers.list({POD: uid, NAME: config.name})
+        containers.sort(key=lambda each: int(each["Labels"][ATTEMPT]))
+        for each in containers:
+            if each in containers[: -KEPT_RUNS + 1] or each["Labels"][ATTEMPT] == str(
+                config.attempt
+            ):
                 await self._containers.remove(each["Id"])
 
 

@@ -194,13 +194,15 @@ class PodFiles:
 
     def storage(self) -> dict[str, Storage]:
         """Return the disk usage of each container."""
-        found: dict[str, Storage] = {}
+        by_container: dict[str, Storage] = {}
         for run in self.all_runs():
-            before = found.get(run.path.parent.name, Storage())
+            before = by_container.get(run.path.parent.name, Storage())
             layer = directory_usage(run.path / "scratch" / "upper")
             logs = files_usage(run.path.glob("log*"))
-            found[run.path.parent.name] = Storage(before.layer.plus(layer), before.logs.plus(logs))
-        return found
+            by_container[run.path.parent.name] = Storage(
+                before.layer.plus(layer), before.logs.plus(logs)
+            )
+        return by_container
 
     def observe(self) -> Observed:
         """Return the pod's observed state."""
@@ -212,7 +214,7 @@ class PodFiles:
                 runs.setdefault(run.name, []).append(run)
         return Observed(
             sandbox=Sandbox(sandbox["ip"], self._created_at()) if sandbox else None,
-            runs={name: tuple(found) for name, found in runs.items()},
+            runs={name: tuple(container_runs) for name, container_runs in runs.items()},
         )
 
 

@@ -69,8 +69,8 @@ def host_view(node: Config, config: ContainerConfig, mode: str, path: str) -> di
 
 def _masked(node: Config) -> list[Path]:
     credentials = [home / name for home in _own_homes() for name in CREDENTIALS]
-    found = [each.resolve() for each in credentials if os.path.isdir(each)]
-    return [*private_dirs.own(node), *private_dirs.registered(), *found]
+    credential_dirs = [each.resolve() for each in credentials if os.path.isdir(each)]
+    return [*private_dirs.own(node), *private_dirs.registered(), *credential_dirs]
 
 
 def _own_homes() -> frozenset[Path]:
@@ -104,9 +104,9 @@ def _named_paths(config: ContainerConfig, path: str) -> Iterator[Path]:
     """Yield the host paths that a container mentions, and the interpreters of its virtualenvs."""
     words = (*config.command, config.working_dir, *config.args, *config.env.values())
     program = shutil.which(config.command[0], path=path) or ""
-    named = dict.fromkeys([program, *words[:NAMED_MAX]])
-    found = (match[0] for word in words for match in PATH_IN_TEXT.finditer(word))
-    for each in named | dict.fromkeys(islice(found, NAMED_MAX)):
+    arguments = dict.fromkeys([program, *words[:NAMED_MAX]])
+    embedded_paths = (match[0] for word in words for match in PATH_IN_TEXT.finditer(word))
+    for each in arguments | dict.fromkeys(islice(embedded_paths, NAMED_MAX)):
         for variant in _path_variants(each):
             if variant.parent not in TEMPORARY or _may_be_program(variant):
                 yield variant
@@ -182,8 +182,8 @@ def _is_public(path: Path) -> bool:
 
 def _shareable_entries(directory: Path) -> Iterator[Path]:
     """Yield the shareable entries of a closed directory, which cannot be shared whole."""
-    found = (each for each in _children(directory) if not (_is_closed(each) or is_private(each)))
-    return islice((each for each in found if each.is_dir() or each.is_file()), NAMED_MAX)
+    entries = (each for each in _children(directory) if not (_is_closed(each) or is_private(each)))
+    return islice((each for each in entries if each.is_dir() or each.is_file()), NAMED_MAX)
 
 
 def _children(directory: Path) -> list[Path]:
@@ -205,5 +205,5 @@ def _is_below(path: Path, roots: Iterable[Path]) -> bool:
 
 def _outermost(paths: Iterable[Path]) -> list[str]:
     """Return the paths that are not inside another one."""
-    found = set(paths)
-    return sorted(str(each) for each in found if found.isdisjoint(each.parents))
+    unique = set(paths)
+    return sorted(str(each) for each in unique if unique.isdisjoint(each.parents))

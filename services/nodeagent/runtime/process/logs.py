@@ -87,7 +87,7 @@ class LogReader:
 
     def _open(self, after: BinaryIO | None = None) -> list[BinaryIO]:
         """Open the log's files, oldest first; with `after`, only the newer ones."""
-        found: list[BinaryIO] = []
+        files: list[BinaryIO] = []
         # Newest first, so that a concurrent rotation yields a duplicate instead of a gap.
         for path in self._paths():
             try:
@@ -97,11 +97,11 @@ class LogReader:
             if after is not None and os.path.sameopenfile(file.fileno(), after.fileno()):
                 file.close()
                 break
-            if any(os.path.sameopenfile(file.fileno(), each.fileno()) for each in found):
+            if any(os.path.sameopenfile(file.fileno(), each.fileno()) for each in files):
                 file.close()
             else:
-                found.append(file)
-        return found[::-1]
+                files.append(file)
+        return files[::-1]
 
     def _paths(self) -> list[Path]:
         """Return the candidate paths of the log's files, newest first."""

@@ -318,12 +318,12 @@ class ProcessRuntime(ContainerRuntime):
         """Return an image's layers, locked until the sandbox is removed. Raises StartError."""
         refuse("volumes", await self._restriction())
         with ExitStack() as locks:
-            found = await self._images.layers_of(config, locks, emit)
+            layers = await self._images.layers_of(config, locks, emit)
             volumes = self._mounted.setdefault(uid, {})
             previous, volumes[config.name] = volumes.get(config.name), locks.pop_all()
         if previous is not None:
             previous.close()
-        return found
+        return layers
 
     def logs(
         self, uid: str, name: str, attempt: int, *, follow: bool, tail: int | None = None

@@ -90,9 +90,9 @@ class ShimServer:
             not response.isdigit()
         ):  # fork failed or the probe was killed; the container start will show
             return None
-        found = namespaces.explain(int(response))
-        self._has_namespaces = found is None
-        return found
+        restriction = namespaces.explain(int(response))
+        self._has_namespaces = restriction is None
+        return restriction
 
     async def _call(self, verb: str, directory: Path, **fields: int) -> str:
         reader, writer = await self.request(verb, directory, (), **fields)

@@ -159,7 +159,7 @@ class CsiMounter:
     async def _tokens(self, pod: Pod, csi_driver: CSIDriver | None) -> dict[str, str]:
         """Return the service account tokens in the CSIDriver's `tokenRequests`."""
         token_requests = csi_driver.spec.token_requests if csi_driver is not None else ()
-        found = {
+        tokens = {
             each.audience: await request(
                 self._client,
                 pod,
@@ -167,7 +167,7 @@ class CsiMounter:
             )
             for each in token_requests
         }
-        return {csi.TOKENS: json.dumps(found)} if found else {}
+        return {csi.TOKENS: json.dumps(tokens)} if tokens else {}
 
     async def unmount_all(self, root: Path) -> None:
         """Unpublish a pod's CSI volumes, and unstage the unused ones. Raises OSError."""
@@ -192,11 +192,11 @@ class CsiMounter:
                 raise OSError(errno.EBUSY, text) from error
 
     def _driver(self, name: str) -> Driver:
-        found = self._registry.find(name)
-        if found is None:
+        driver = self._registry.find(name)
+        if driver is None:
             message = f"driver name {name} not found in the list of registered CSI drivers"
             raise ConfigError(f"kubernetes.io/csi: failed to get CSI client: {message}")
-        return found
+        return driver
 
     async def _publish_context(
         self, volume: Csi, csi_driver: CSIDriver | None
@@ -205,13 +205,13 @@ class CsiMounter:
         if not csi.requires_attach(volume, csi_driver):
             return {}
         name = csi.attachment_of(volume, self._config.node_name)
-        found = await self._get(VolumeAttachment, name)
-        if found is None:
+        attachment = await self._get(VolumeAttachment, name)
+        if attachment is None:
             detail = f'volumeattachments.storage.k8s.io "{name}" not found'
             text = f"volume {volume.handle} has GET error for volume attachment {name}: {detail}"
             raise ConfigError(text)
-        if not found.status.attached:
-            error = found.status.attach_error
+        if not attachment.status.attached:
+            error = attachment.status.attach_error
             if error and csi.is_limit_exceeded(error, csi_driver):
                 # so that no other pod is scheduled here
                 await self._registry.refresh(volume.driver)
@@ -219,18 +219,18 @@ class CsiMounter:
                 raise Rejected(text, "VolumeAttachmentLimitExceeded")
             text = f"volume {volume.handle} is not attached yet"
             raise ConfigError(error.message if error and error.message else text)
-        metadata: Mapping[str, str] = found.status.attachment_metadata
+        metadata: Mapping[str, str] = attachment.status.attachment_metadata
         return metadata
 
     async def _secret(self, ref: tuple[str, str] | None) -> dict[str, str]:
         if ref is None:
             return {}
-        found = await self._get(Secret, ref[1], ref[0])
-        if found is None:
+        secret = await self._get(Secret, ref[1], ref[0])
+        if secret is None:
             raise ConfigError(
                 f'failed to get secret {ref[0]}/{ref[1]}: secrets "{ref[1]}" not found'
             )
-        return {key: base64.b64decode(value).decode() for key, value in found.data.items()}
+        return {key: base64.b64decode(value).decode() for key, value in secret.data.items()}
 
     async def _get(self, kind: Any, name: str, namespace: str = "") -> Any:
         try:
@@ -265,13 +265,13 @@ def in_use(data_dir: Path) -> list[str]:
 
     They are reported in `status.volumesInUse`, which prevents their detachment.
     """
-    found = {
+    volume_names = {
         f"kubernetes.io/csi/{record.driver}^{record.handle}"
         for path in (data_dir / "volumes").glob(f"*/{RECORDS_DIR}")
         for _, record in _records(path.parent)
         if record.is_attached
     }
-    return sorted(found)
+    return sorted(volume_names)
 
 
 def _write_record(target: Path, record: _VolumeRecord) -> None:

@@ -16,10 +16,10 @@ _AUTHORITY: Final = re.compile(rb"([\w.-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::(\d
 @lru_cache(maxsize=AUTHORITIES_MAX)
 def parse_authority(authority: bytes) -> tuple[str, bytes]:
     """Return the host name in lower case, and the port if there is one. Raises HttpError."""
-    found = _AUTHORITY.fullmatch(authority)
-    if found is None:
+    match = _AUTHORITY.fullmatch(authority)
+    if match is None:
         raise HttpError(400, "malformed Host header")
-    return found[1].decode().lower().removesuffix("."), found[2] or b""
+    return match[1].decode().lower().removesuffix("."), match[2] or b""
 
 
 class HostTable(Generic[T]):
@@ -34,17 +34,17 @@ class HostTable(Generic[T]):
 
     def matches(self, host: str) -> list[T]:
         """Return the values for a host, the most specific first. The list must not be changed."""
-        found = self._values.get(host)
+        values = self._values.get(host)
         if not self._has_wildcards:
-            return self._any if found is None else found + self._any
-        found = [*found] if found else []
+            return self._any if values is None else values + self._any
+        values = [*values] if values else []
         dot = host.find(".", 1)
         while dot > 0:
-            found += self._values.get("*" + host[dot:], ())
+            values += self._values.get("*" + host[dot:], ())
             dot = host.find(".", dot + 1)
-        return found + self._any
+        return values + self._any
 
     def best(self, host: str) -> T | None:
         """Return the most specific value for a host."""
-        found = self.matches(host)
-        return found[0] if found else None
+        values = self.matches(host)
+        return values[0] if values else None

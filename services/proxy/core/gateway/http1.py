@@ -42,10 +42,10 @@ def _cut(tail: bytes, data: bytes, start: int) -> int:
 
     Both a head and a chunked body end with one.
     """
-    if tail and (found := (tail + data[start : start + 3]).find(_BLANK_LINE)) >= 0:
-        return start + found + 4 - len(tail)
-    found = data.find(_BLANK_LINE, start)
-    return len(data) if found < 0 else found + 4
+    if tail and (position := (tail + data[start : start + 3]).find(_BLANK_LINE)) >= 0:
+        return start + position + 4 - len(tail)
+    position = data.find(_BLANK_LINE, start)
+    return len(data) if position < 0 else position + 4
 
 
 class _Chunks:
@@ -65,15 +65,15 @@ class _Chunks:
         """Return the body bytes in `data`, and what follows the body. Raises HttpError."""
         start = 0
         while start < len(data) and not self.is_complete:
-            end, known = _cut(self._tail, data, start), len(self._pieces)
-            piece, start = data[start:end], end
-            self._tail = (self._tail + piece[-3:])[-3:]
+            end, chunks_before = _cut(self._tail, data, start), len(self._pieces)
+            chunk, start = data[start:end], end
+            self._tail = (self._tail + chunk[-3:])[-3:]
             try:
-                self._parser.feed_data(piece)
+                self._parser.feed_data(chunk)
             except (httptools.HttpParserError, httptools.HttpParserUpgrade):
                 raise HttpError(400, "malformed chunked encoding") from None
-            has_data = len(self._pieces) > known
-            self._framing_bytes = 0 if has_data else self._framing_bytes + len(piece)
+            has_data = len(self._pieces) > chunks_before
+            self._framing_bytes = 0 if has_data else self._framing_bytes + len(chunk)
             if self._framing_bytes > HEAD_BYTES_MAX or len(self.trailers) > HEADERS_MAX:
                 raise HttpError(400, "chunk extensions or trailers are too large")
         body = b"".join(self._pieces)
@@ -166,11 +166,11 @@ class _Reader:
         elif connection == b"keep-alive":
             self.keeps_alive = True
         else:
-            named = set(tokens(connection))
-            self.keeps_alive = b"close" not in named and (
-                version == "1.1" or b"keep-alive" in named
+            connection_options = set(tokens(connection))
+            self.keeps_alive = b"close" not in connection_options and (
+                version == "1.1" or b"keep-alive" in connection_options
             )
-            headers = [field for field in headers if field[0].lower() not in named]
+            headers = [field for field in headers if field[0].lower() not in connection_options]
         length = consumed.get(b"content-length")
         if b"transfer-encoding" in consumed:
             is_chunked = tokens(consumed[b"transfer-encoding"]) == [b"chunked"]
@@ -236,17 +236,17 @@ class RequestReader(_Reader):
             self.trailers = []
         return request
 
-    def on_url(self, piece: bytes) -> None:
+    def on_url(self, chunk: bytes) -> None:
         """Take a piece of the request target from llhttp."""
-        self._target += piece
+        self._target += chunk
 
 
 def _upgrade(consumed: dict[bytes, bytes]) -> bytes:
     """Return the protocol that a client asks for. Never HTTP/2: it would bypass the routes."""
-    wanted = consumed[b"upgrade"].rstrip()
-    is_http = any(each.startswith((b"h2", b"http", b"tls")) for each in tokens(wanted))
+    protocol = consumed[b"upgrade"].rstrip()
+    is_http = any(each.startswith((b"h2", b"http", b"tls")) for each in tokens(protocol))
     is_named = b"upgrade" in tokens(consumed.get(b"connection", b""))
-    return wanted if is_named and not is_http else b""
+    return protocol if is_named and not is_http else b""
 
 
 class ResponseReader(_Reader):

@@ -48,8 +48,8 @@ def normalize(path: str) -> str:
     return "/" + "/".join(resolved)
 
 
-def _canonical(found: re.Match[str]) -> str:
-    text = found[0]
+def _canonical(match: re.Match[str]) -> str:
+    text = match[0]
     code = ord(text) if len(text) == 1 else int(text[1:], 16)
     return chr(code) if _UNRESERVED.match(chr(code)) else f"%{code:02X}"
 
@@ -74,7 +74,7 @@ def escape(text: str) -> str:
 @lru_cache(maxsize=RULE_PATHS_MAX)
 def rule_path(path: str) -> str:
     """Return a rule's path in the form that `normalize` gives to the requests for it."""
-    return normalize(_MALFORMED.sub(lambda found: "%25" + found[0][1:], _bytewise(path)))
+    return normalize(_MALFORMED.sub(lambda match: "%25" + match[0][1:], _bytewise(path)))
 
 
 def _bytewise(text: str) -> str:

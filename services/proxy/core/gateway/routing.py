@@ -137,16 +137,16 @@ def _check_characters(target: bytes) -> None:
 def _split_absolute(request: Request) -> tuple[bytes, bytes]:
     if request.method == b"CONNECT":
         raise HttpError(405, "CONNECT is not supported")
-    found = _ABSOLUTE_FORM.fullmatch(request.target)
-    if found is None:
+    regex_match = _ABSOLUTE_FORM.fullmatch(request.target)
+    if regex_match is None:
         raise HttpError(400, "malformed request target")
-    return found[1], b"/" + found[2]
+    return regex_match[1], b"/" + regex_match[2]
 
 
 def path_groups(match: Match, path: str) -> tuple[str | None, ...] | None:
     """Return the groups of a regex path, or None if it does not match."""
-    found = _regex(match.path).compiled.search(path)
-    return None if found is None else tuple(found.groups())
+    regex_match = _regex(match.path).compiled.search(path)
+    return None if regex_match is None else tuple(regex_match.groups())
 
 
 def _matches_path(match: Match, path: str) -> bool:

@@ -90,8 +90,11 @@ class _Grant(NamedTuple):
     within: tuple[Prefix, ...] | None = None
 
     def to(self, peer: Endpoint) -> Iterator[Element]:
-        named = [each for each in peer.ports if (each.name, each.protocol) in self.names]
-        ports = [*self.ports, *(elements.port_key(each.protocol, each.number) for each in named)]
+        named_ports = [each for each in peer.ports if (each.name, each.protocol) in self.names]
+        ports = [
+            *self.ports,
+            *(elements.port_key(each.protocol, each.number) for each in named_ports),
+        ]
         if ports and (self.within is None or covers(self.within, peer.address)):
             peer_prefix = elements.host(peer.address)
             yield from elements.grants(self.direction, self.group, peer_prefix, ports)
@@ -128,8 +131,10 @@ class Compiler:
         """Return the policies that select a pod."""
         memberships = (self._memberships.get((each, pod.address)) for each in (INGRESS, EGRESS))
         groups = (group for each in memberships if each is not None for group in each.groups)
-        found = (item.selection.policies.items() for item in groups if item.port_name == UNNAMED)
-        return dict(chain(*found)).values()
+        policy_items = (
+            item.selection.policies.items() for item in groups if item.port_name == UNNAMED
+        )
+        return dict(chain(*policy_items)).values()
 
     def count_node(self, address: str, step: int) -> None:
         """Add (1) or remove (-1) an address of a node."""
@@ -199,8 +204,12 @@ class Compiler:
 
     def _grouping(self, direction: str, selector: Selector) -> frozenset[PortName] | None:
         """Return the port names that determine the groups of a selector's pods."""
-        found = self._selections[direction].get(selector)
-        return frozenset(found.port_names) if found is not None and found.policies else None
+        selection = self._selections[direction].get(selector)
+        return (
+            frozenset(selection.port_names)
+            if selection is not None and selection.policies
+            else None
+        )
 
     def _reselect(
         self, direction: str, selector: Selector, before: frozenset[PortName] | None
@@ -231,17 +240,19 @@ class Compiler:
 
     def _join_all(self, direction: str, pod: Endpoint) -> _Membership:
         """Groups without rules share one step, so refused policies do not lengthen the chains."""
-        groups, named = list[_Group](), list[Element]()
+        groups, named_ports = list[_Group](), list[Element]()
         for selector in [*self._index.matching[pod.address]]:  # joining can add selectors
             if (selection := self._selections[direction].get(selector)) and selection.policies:
                 groups.append(self._join(direction, selection, UNNAMED))
                 for port in pod.ports:
                     if (name := (port.name, port.protocol)) in selection.port_names:
                         groups.append(self._join(direction, selection, name))
-                        named.append(elements.named_port(pod.address, groups[-1].id, port))
+                        named_ports.append(elements.named_port(pod.address, groups[-1].id, port))
         ids = sorted({each.id for each in groups if each.selection.port_names})
-        listed = elements.groups_of(direction, pod.address, ids or [EMPTY_GROUP] if groups else [])
-        return _Membership(groups, [*listed, *named], len(ids) or 1)
+        group_elements = elements.groups_of(
+            direction, pod.address, ids or [EMPTY_GROUP] if groups else []
+        )
+        return _Membership(groups, [*group_elements, *named_ports], len(ids) or 1)
 
     def _join(self, direction: str, selection: _Selection, name: PortName) -> _Group:
         if (group := selection.groups.get(name)) is None:

@@ -31,12 +31,14 @@ class Index:
 
     def add_pod(self, pod: Endpoint) -> None:
         """Add a pod whose IP is not in the index yet."""
-        labels, found = pod.labels or {}, set[Selector]()
+        labels, matching = pod.labels or {}, set[Selector]()
         for term in _terms(labels):
             self._pods_with.setdefault(term, set()).add(pod.address)
-            found.update(each for each in self._selectors_at.get(term, ()) if each.matches(labels))
-        self.pods[pod.address], self.matching[pod.address] = pod, found
-        for selector in found:
+            matching.update(
+                each for each in self._selectors_at.get(term, ()) if each.matches(labels)
+            )
+        self.pods[pod.address], self.matching[pod.address] = pod, matching
+        for selector in matching:
             self.members[selector].add(pod.address)
 
     def remove_pod(self, address: str) -> None:
@@ -53,13 +55,13 @@ class Index:
         choices = [*_choices(selector)] or [[_EVERY_POD]]
         for term in min(choices, key=lambda terms: _size(self._selectors_at, terms)):
             self._selectors_at.setdefault(term, set()).add(selector)
-        found = self.members[selector] = {
+        addresses = self.members[selector] = {
             address
             for term in min(choices, key=lambda terms: _size(self._pods_with, terms))
             for address in self._pods_with.get(term, ())
             if selector.matches(self.pods[address].labels or {})
         }
-        for address in found:
+        for address in addresses:
             self.matching[address].add(selector)
 
     def remove_selector(self, selector: Selector) -> None:

@@ -129,8 +129,8 @@ def gateway_fronts(service: Service) -> tuple[Front, ...] | None:
     """Return the gateway's frontends if the Service belongs to the gateway, else None."""
     if service.metadata.labels.get(_PROXY_NAME_LABEL) != _GATEWAY_NAME:
         return None
-    found = (service.spec.cluster_ip, *(each.ip for each in service.status.load_balancer.ingress))
-    addresses = dict.fromkeys(each for each in found if "." in each and ":" not in each)
+    ips = (service.spec.cluster_ip, *(each.ip for each in service.status.load_balancer.ingress))
+    addresses = dict.fromkeys(each for each in ips if "." in each and ":" not in each)
     return tuple(Front(address, each.port) for address in addresses for each in service.spec.ports)
 
 
@@ -180,16 +180,16 @@ def parse(key: Key, spec: NetworkPolicySpec, error: str = "") -> Policy:
     """
     namespace, name, entries = key[0], "/".join(key), 0
     pods = _selector(namespace, NetworkPolicyPeer(pod_selector=spec.pod_selector))
-    listed = {
+    by_direction = {
         INGRESS: ((each.from_, each.ports) for each in spec.ingress),
         EGRESS: ((each.to, each.ports) for each in spec.egress),
     }
-    rules = {each: list[Rule]() for each in listed if each.title() in spec.policy_types}
+    rules = {each: list[Rule]() for each in by_direction if each.title() in spec.policy_types}
     if error:
         return Policy(name, pods, dict.fromkeys(rules, ()), error)
     try:
         for direction, parsed in rules.items():
-            for peers, ports in listed[direction]:
+            for peers, ports in by_direction[direction]:
                 rule, size = _rule(namespace, peers, ports, ENTRIES_MAX - entries)
                 parsed.append(rule)
                 entries += size
@@ -241,8 +241,8 @@ def _rule(
     port_count = sum(1 for _ in islice(expanded, budget + 1)) or 1
     selectors = tuple(_selector(namespace, each) for each in peers if each.ip_block is None)
     blocks = (each.ip_block for each in peers if each.ip_block is not None)
-    found = (network for block in blocks for network in _networks(block))
-    networks = tuple(islice(found, budget // port_count + 1)) if peers else (Prefix(0, 0),)
+    block_networks = (network for block in blocks for network in _networks(block))
+    networks = tuple(islice(block_networks, budget // port_count + 1)) if peers else (Prefix(0, 0),)
     entries = port_count * max(len(networks) + ENTRIES_PER_SELECTOR * len(selectors), 1)
     if entries > budget:
         raise _TooLarge
@@ -259,14 +259,14 @@ def _selector(namespace: str, peer: NetworkPolicyPeer) -> Selector:
 
 
 def _networks(block: IPBlock) -> Iterator[Prefix]:
-    whole = ip_network(block.cidr, strict=False)
-    if not isinstance(whole, IPv4Network):
+    cidr = ip_network(block.cidr, strict=False)
+    if not isinstance(cidr, IPv4Network):
         return
-    first = int(whole.network_address)
+    first = int(cidr.network_address)
     for hole in sorted(IPv4Network(each, strict=False) for each in block.except_):
         yield from prefixes(first, int(hole.network_address) - 1, ADDRESS_BITS)
         first = max(first, int(hole.broadcast_address) + 1)
-    yield from prefixes(first, int(whole.broadcast_address), ADDRESS_BITS)
+    yield from prefixes(first, int(cidr.broadcast_address), ADDRESS_BITS)
 
 
 def _ports(entry: NetworkPolicyPort) -> Ports:

@@ -248,8 +248,12 @@ def _grant(shape: Shape, pod: _Field, peer: _Field, port: _Field) -> bytes:
     fields = [_POSITION, peer.prefix(shape.address_bits, ADDRESS_BITS)]
     if shape.port_bits >= 0:
         fields += [_L4PROTO, port.prefix(shape.port_bits, PORT_BITS)]
-    named = _in(NAMED_PORTS, pod, _POSITION, _L4PROTO, port) if shape.port_bits == BY_NAME else b""
-    return named + _in(_name(shape), *fields) + _POSITION.set(ALLOWED) + nft.verdict(RETURN)
+    named_port_match = (
+        _in(NAMED_PORTS, pod, _POSITION, _L4PROTO, port) if shape.port_bits == BY_NAME else b""
+    )
+    return (
+        named_port_match + _in(_name(shape), *fields) + _POSITION.set(ALLOWED) + nft.verdict(RETURN)
+    )
 
 
 def _name(name: Shape | str) -> str:

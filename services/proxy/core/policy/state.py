@@ -111,11 +111,11 @@ class State:
     def allows(self, client_ip: str, backend: Backend, protocol: str, via_gateway: bool) -> bool:
         """Return whether the proxy may connect a client to a backend."""
         key = (client_ip, backend, protocol, via_gateway)
-        if (found := self._decisions.get(key)) is None:
+        if (is_allowed := self._decisions.get(key)) is None:
             if len(self._decisions) >= DECISIONS_MAX:
                 self._decisions.clear()
-            found = self._decisions[key] = self._decide(*key)
-        return found
+            is_allowed = self._decisions[key] = self._decide(*key)
+        return is_allowed
 
     def _steps(self, update: Update) -> Iterator[tuple[Key, str]]:
         for key, addresses in update.nodes:
@@ -251,8 +251,8 @@ class State:
         """Return None for a pod that is not known yet."""
         if address in self._nodes_at:
             return Endpoint(address)
-        found = self.compiler.pod(address)
-        return found if found or covers(self._pod_network, address) else Endpoint(address)
+        endpoint = self.compiler.pod(address)
+        return endpoint if endpoint or covers(self._pod_network, address) else Endpoint(address)
 
     def _assign(self, address: str) -> None:
         candidates = [self.pods[key] for key in self._at_address.get(address, ())]

@@ -113,8 +113,8 @@ def addresses_of(service: Service | None) -> list[str]:
     """Return a Service's IPv4 addresses; the first is the one to publish."""
     if service is None:
         return []
-    found = (*(each.ip for each in service.status.load_balancer.ingress), service.spec.cluster_ip)
-    return [*dict.fromkeys(each for each in found if "." in each and ":" not in each)]
+    ips = (*(each.ip for each in service.status.load_balancer.ingress), service.spec.cluster_ip)
+    return [*dict.fromkeys(each for each in ips if "." in each and ":" not in each)]
 
 
 def urls(ports: Iterable[Port], on_host: Mapping[int, int]) -> Iterator[str]:

@@ -93,10 +93,10 @@ def _seconds(text: str) -> float:
 
 
 def _size(text: str) -> int:
-    found = re.fullmatch(r"([0-9]{1,15})([kmg]?)", text.lower())
-    if found is None:
+    match = re.fullmatch(r"([0-9]{1,15})([kmg]?)", text.lower())
+    if match is None:
         raise Invalid(f"{text!r} must be a size such as 512k or 8m, or 0 for no limit")
-    return int(found[1]) << _SIZE_SHIFTS[found[2]]
+    return int(match[1]) << _SIZE_SHIFTS[match[2]]
 
 
 def _protocol(text: str) -> BackendProtocol:

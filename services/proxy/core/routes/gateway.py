@@ -108,11 +108,11 @@ def _compile(
                 )
     if refused is None and all(each.refused or each.conflict for each in listeners):
         refused = Problem("ListenersNotValid", "no listener is valid")
-    served: dict[tuple[int, bool], list[Listener]] = {}
+    by_port: dict[tuple[int, bool], list[Listener]] = {}
     for each in listeners:
         if each.is_served and refused is None:
             port = (each.spec.port, each.spec.protocol != "HTTP")
-            served.setdefault(port, []).append(listening.model_of(each))
+            by_port.setdefault(port, []).append(listening.model_of(each))
     owner = owner_of(meta.namespace, meta.name)
     return Compiled(
         generation=meta.generation,
@@ -121,7 +121,7 @@ def _compile(
         listeners=tuple(listeners),
         ports=tuple(
             Port(owner=owner, number=number, addresses=(), is_tls=is_tls, listeners=tuple(models))
-            for (number, is_tls), models in served.items()
+            for (number, is_tls), models in by_port.items()
         ),
         parents=parents,
     )

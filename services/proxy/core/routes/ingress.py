@@ -92,8 +92,8 @@ def is_managed(ingress: Ingress, classes: Collection[IngressClass]) -> bool:
     written its status.
     """
     if name := class_name(ingress):
-        named = [each for each in classes if each.metadata.name == name]
-        return named[0].spec.controller == CONTROLLER if named else name == CLASS
+        matching = [each for each in classes if each.metadata.name == name]
+        return matching[0].spec.controller == CONTROLLER if matching else name == CLASS
     defaults = {
         each.spec.controller
         for each in classes
@@ -153,12 +153,12 @@ def _compile(ingress: Ingress, cluster: Cluster) -> Compiled:
             "*" + host[at:] in tls_hosts for at, each in enumerate(host) if each == "."
         )
         redirects = settings.force_ssl_redirect or (settings.ssl_redirect and has_tls)
-        plain = rule
+        http_rule = rule
         if redirects and not rule.status and not rule.match.path.startswith(_ACME_PATH):
-            plain = Rule(owner=rule.owner, match=rule.match, redirect=_TO_HTTPS)
+            http_rule = Rule(owner=rule.owner, match=rule.match, redirect=_TO_HTTPS)
         elif not settings.allow_http:
-            plain = Rule(owner=rule.owner, match=rule.match, status=403)
-        entries.append(Entry(host, rank, plain, rule, is_implied))
+            http_rule = Rule(owner=rule.owner, match=rule.match, status=403)
+        entries.append(Entry(host, rank, http_rule, rule, is_implied))
 
     def forwarding(backend: IngressBackend) -> Rule:
         target = _target(meta.namespace, backend, settings, cluster, problems)
@@ -243,8 +243,8 @@ def _stem_match(path: HTTPIngressPath, settings: Settings) -> Match:
     """Return a match that includes all requests for a path, even if its regex is invalid."""
     if not _is_regex(path, settings):
         return _literal_match(path)
-    found, depth = _STEM.match(path.path), 0
-    stem = found[0] if found else ""
+    stem_match, depth = _STEM.match(path.path), 0
+    stem = stem_match[0] if stem_match else ""
     for token in re.findall(r"\\.|\[[^\]]{0,200}\]|[()|]", path.path):
         depth += (token == "(") - (token == ")")
         if token == "|" and depth <= 0:
@@ -325,13 +325,13 @@ def merge(
                 messages.append(f"{host or '*'} uses the certificate of Ingress {owner}")
         if messages:
             conflicts[namespace, name] = [Problem("Conflict", text) for text in messages]
-    plain, secure = [], []
+    http_hosts, secure = [], []
     for host, by_match in hosts.items():
         entries = sorted(by_match.values(), key=lambda each: each.rank)
-        plain.append(_virtual_host(host, (each.over_http for each in entries)))
+        http_hosts.append(_virtual_host(host, (each.over_http for each in entries)))
         secure.append(_virtual_host(host, (each.over_https for each in entries)))
     by_name = {"": default} | {host: each for host, (each, _) in certificates.items()}
-    http = Listener(hosts=tuple(plain))
+    http = Listener(hosts=tuple(http_hosts))
     https = Listener(hosts=tuple(secure), certificates=tuple(by_name.items()))
     return (
         Port(owner=OWNER, number=HTTP_PORT, addresses=(), listeners=(http,)),

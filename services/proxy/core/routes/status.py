@@ -73,5 +73,5 @@ def _with_conditions(new: Json, old: Json, now: datetime) -> Json:
 
 
 def _entries(tree: Json, name: str) -> list[Json]:
-    found = tree.get(name)
-    return [each for each in found if isinstance(each, dict)] if isinstance(found, list) else []
+    entries = tree.get(name)
+    return [each for each in entries if isinstance(each, dict)] if isinstance(entries, list) else []

@@ -43,5 +43,5 @@ def by_domain(tally: Tally, codes: Codes) -> Ints:
 def at_nodes(tally: Tally, topology_key: str, table: Table) -> Ints:
     """Return the pod count in each node's topology domain."""
     domains, codes = table.domains(topology_key)
-    found: Ints = by_domain(tally, codes)[domains]
-    return found
+    counts: Ints = by_domain(tally, codes)[domains]
+    return counts

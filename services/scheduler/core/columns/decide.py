@@ -74,14 +74,14 @@ class Columns:
             rows = self._filter_per_node(pod, rows, per_node, filtered, FEASIBLE_NODES_MIN)
         if not len(rows):
             self._fix_reason_order(pod, per_node, filtered, vectorised_count)
-            found = Unschedulable(Rejections(table.names, filtered))
+            unschedulable = Unschedulable(Rejections(table.names, filtered))
             if not per_node and not nominated_node and all(map(self._form, profile.prefilters)):
-                self._cache.put(pod, profile, found)
-            return found
+                self._cache.put(pod, profile, unschedulable)
+            return unschedulable
         totals = self._totals(pod, profile, rows)
         best = np.flatnonzero(totals == totals.max())
-        chosen = rows[best[rng.randrange(len(best))]]
-        return Assigned(table.names[chosen], Totals(table.names, rows, totals))
+        best_row = rows[best[rng.randrange(len(best))]]
+        return Assigned(table.names[best_row], Totals(table.names, rows, totals))
 
     def evaluate(
         self, pod: PodInfo, profile: Profile, nominations: Nominations
@@ -161,15 +161,15 @@ class Columns:
         limit: int,
     ) -> Ints:
         """Run the per-node filters until `limit` feasible nodes are found."""
-        found: list[int] = []
+        feasible: list[int] = []
         for row in rows.tolist():
             if rejection := _first_rejection(pod, self.table.nodes[row], per_node):
                 filtered.reject_one(row, rejection)
                 continue
-            found.append(row)
-            if len(found) == limit:
+            feasible.append(row)
+            if len(feasible) == limit:
                 break
-        return np.array(found, np.int64)
+        return np.array(feasible, np.int64)
 
     def _fix_reason_order(
         self,

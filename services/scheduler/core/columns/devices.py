@@ -18,8 +18,8 @@ class DynamicResourcesForm:
         """Reject nodes without devices; the plugin checks the others if the pod needs devices."""
         if not self._plugin.concerns(pod):
             return True
-        if (found := self._plugin.device_nodes(pod)) is not None:
-            nodes, resources = found
+        if (device_nodes := self._plugin.device_nodes(pod)) is not None:
+            nodes, resources = device_nodes
             lacking = np.ones(len(table), np.bool_)
             lacking[[row for row in map(table.row, nodes) if row >= 0]] = False
             for name in resources:

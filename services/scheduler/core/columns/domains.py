@@ -50,20 +50,20 @@ class DomainCounter:
         eligible.
         """
         domains, codes = table.domains(spec.topology_key)
-        counted: Flags = domains > 0
+        is_counted: Flags = domains > 0
         for key in keys - {spec.topology_key}:
-            counted = counted & (table.domains(key)[0] > 0)
+            is_counted = is_counted & (table.domains(key)[0] > 0)
         if spec.node_affinity_policy != "Ignore" and restricts_nodes(pod):
-            counted = counted & selected_by(pod.pod, table)
+            is_counted = is_counted & selected_by(pod.pod, table)
         if spec.node_taints_policy == "Honor":
             filtered = FilterResults(len(table))
             self._taints.reject(pod, table, filtered)
-            counted = counted & (filtered.codes == 0)
-        is_eligible = np.bincount(domains[counted], minlength=len(codes)) > 0
+            is_counted = is_counted & (filtered.codes == 0)
+        is_eligible = np.bincount(domains[is_counted], minlength=len(codes)) > 0
         if not is_by_node:
             return by_domain(tally, codes), is_eligible
         per_node = at_nodes(tally, NODE, table)
-        pods = np.bincount(domains[counted], weights=per_node[counted], minlength=len(codes))
+        pods = np.bincount(domains[is_counted], weights=per_node[is_counted], minlength=len(codes))
         return pods.astype(np.int64), is_eligible
 
     def eligible(

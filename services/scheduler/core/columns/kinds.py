@@ -82,11 +82,11 @@ class Kinds:
 
 def _evaluate(kinds: Ints, results: _Results, table: Table, evaluate: Any) -> Ints:
     """Return the result for each node, evaluating groups that are not cached yet."""
-    found: Ints = results.values[kinds]
-    unknown = np.flatnonzero(found == _UNKNOWN)
+    values: Ints = results.values[kinds]
+    unknown = np.flatnonzero(values == _UNKNOWN)
     if len(unknown):
         new, first = np.unique(kinds[unknown], return_index=True)
         for kind, index in zip(new.tolist(), first.tolist(), strict=True):
             results.values[kind] = evaluate(table.nodes[unknown[index]])
-        found = results.values[kinds]
-    return found
+        values = results.values[kinds]
+    return values

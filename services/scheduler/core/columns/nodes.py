@@ -85,22 +85,22 @@ def allowed_by(affinity: NodeAffinity, table: Table) -> Flags:
 
 def match_any_term(terms: tuple[NodeSelectorTerm, ...], table: Table) -> Flags:
     """Return which nodes match at least one of the terms."""
-    found = np.zeros(len(table), np.bool_)
+    mask = np.zeros(len(table), np.bool_)
     for term in terms:
-        found |= match_term(term, table)
-    return found
+        mask |= match_term(term, table)
+    return mask
 
 
 def match_term(term: NodeSelectorTerm, table: Table) -> Flags:
     """Return which nodes match a term; an empty term matches none."""
     if not (term.match_expressions or term.match_fields):
         return np.zeros(len(table), np.bool_)
-    found = np.ones(len(table), np.bool_)
+    mask = np.ones(len(table), np.bool_)
     for each in term.match_expressions:
-        found &= _match_requirement(each, each.key, table)
+        mask &= _match_requirement(each, each.key, table)
     for each in term.match_fields:
-        found &= _match_requirement(each, NODE if each.key == "metadata.name" else _NO_FIELD, table)
-    return found
+        mask &= _match_requirement(each, NODE if each.key == "metadata.name" else _NO_FIELD, table)
+    return mask
 
 
 def _match_requirement(requirement: NodeSelectorRequirement, key: str, table: Table) -> Flags:
@@ -119,5 +119,5 @@ def _match_requirement(requirement: NodeSelectorRequirement, key: str, table: Ta
     is_match = np.zeros(len(codes), np.bool_)
     for label_value, code in codes.items():
         is_match[code] = code > 0 and matches(term, "", {requirement.key: str(label_value)})
-    found: Flags = is_match[value_codes]
-    return found
+    mask: Flags = is_match[value_codes]
+    return mask

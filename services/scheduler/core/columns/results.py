@@ -41,9 +41,11 @@ class FilterResults:
 
     def by_name(self, names: Sequence[str]) -> dict[str, Rejection]:
         """Return the rejections by node name."""
-        found = zip(names, self.codes.tolist(), strict=True)
+        node_codes = zip(names, self.codes.tolist(), strict=True)
         return {
-            name: rejection for name, code in found if (rejection := self.reasons[code]) is not None
+            name: rejection
+            for name, code in node_codes
+            if (rejection := self.reasons[code]) is not None
         }
 
     @property

@@ -28,9 +28,9 @@ class PodTopologySpreadForm:
         """Reject nodes on which the pod would exceed maxSkew."""
         if not self._plugin.needs_labels(pod):
             return True
-        found = self._plugin.constraints(pod, "DoNotSchedule")
-        keys = {each.key for each in found}
-        for each in found:
+        constraints = self._plugin.constraints(pod, "DoNotSchedule")
+        keys = {each.key for each in constraints}
+        for each in constraints:
             domains, _ = table.domains(each.key)
             pods, is_eligible = self._pods(pod, each, keys, table)
             counts = pods[is_eligible]
@@ -45,19 +45,19 @@ class PodTopologySpreadForm:
 
     def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
         """Score nodes higher the fewer matching pods their topology domains have."""
-        found = self._plugin.constraints(pod, "ScheduleAnyway")
+        constraints = self._plugin.constraints(pod, "ScheduleAnyway")
         scores = np.zeros(len(rows), np.int64)
-        if not found:
+        if not constraints:
             return scores
-        keys = {each.key for each in found} if self._plugin.needs_labels(pod) else set()
-        domains = {each.key: table.domains(each.key)[0][rows] for each in found}
+        keys = {each.key for each in constraints} if self._plugin.needs_labels(pod) else set()
+        domains = {each.key: table.domains(each.key)[0][rows] for each in constraints}
         scored = np.ones(len(rows), np.bool_)
         for key in keys:
             scored &= domains[key] > 0
         if not scored.any():
             return scores
         total = np.zeros(len(rows), np.float64)
-        for each in found:
+        for each in constraints:
             node_domains = domains[each.key]
             if each.key == HOSTNAME:
                 size = int(scored.sum())
@@ -67,10 +67,10 @@ class PodTopologySpreadForm:
                 pods = self._pods(pod, each, keys, table)[0][node_domains]
             contribution = pods * math.log(size + 2) + each.spec.max_skew - 1
             total += np.where(node_domains > 0, contribution, 0.0)
-        counted = np.floor(total + 0.5).astype(np.int64)
-        minimum, maximum = int(counted[scored].min()), int(counted[scored].max())
+        raw_scores = np.floor(total + 0.5).astype(np.int64)
+        minimum, maximum = int(raw_scores[scored].min()), int(raw_scores[scored].max())
         if maximum:
-            scores[scored] = SCORE_MAX * (maximum + minimum - counted[scored]) // maximum
+            scores[scored] = SCORE_MAX * (maximum + minimum - raw_scores[scored]) // maximum
         else:
             scores[scored] = SCORE_MAX
         return scores

@@ -128,20 +128,20 @@ class Table:
     ) -> Ints:
         """Like `column`, but vectorised: `compute` takes an array of rows."""
         changes = self._pod_changes if with_pods else self._node_changes
-        found = self._columns.get(key)
-        if found is None or found.position < changes.start:
-            found = self._columns[key] = _Column(compute(np.arange(len(self))), changes.end)
+        column = self._columns.get(key)
+        if column is None or column.position < changes.start:
+            column = self._columns[key] = _Column(compute(np.arange(len(self))), changes.end)
             if len(self._columns) > COLUMNS_MAX:
                 self._codes.pop(self._columns.popitem(last=False)[0], None)
-        elif found.position < changes.end:
-            if len(found.rows) < len(self):
-                found.rows = _grow(found.rows, len(self))
-            changed = set(changes.rows[found.position - changes.start :])
+        elif column.position < changes.end:
+            if len(column.rows) < len(self):
+                column.rows = _grow(column.rows, len(self))
+            changed = set(changes.rows[column.position - changes.start :])
             rows = np.array([row for row in changed if row < len(self)], np.int64)
-            found.rows[rows] = compute(rows)
-            found.position = changes.end
+            column.rows[rows] = compute(rows)
+            column.position = changes.end
         self._columns.move_to_end(key)
-        return found.rows[: len(self)]
+        return column.rows[: len(self)]
 
     def coded(
         self, key: Hashable, compute: Callable[[NodeInfo], Hashable], *, with_pods: bool = False
@@ -213,8 +213,8 @@ class Table:
         index = self._resources.get(resource)
         if index is None:
             return np.zeros(len(self), np.int64)
-        found: Ints = self._amounts[kind, index, : len(self)]
-        return found
+        amounts: Ints = self._amounts[kind, index, : len(self)]
+        return amounts
 
 
 def _grow(column: Ints, size: int) -> Ints:

@@ -129,10 +129,10 @@ class _Search:
         """Choose `number` devices from index `start` on, such that `after` also succeeds."""
         if not number:
             return after()
-        found = self._devices(claim, class_request)
+        candidates = self._devices(claim, class_request)
         failed: set[tuple[object, ...]] = set()
-        for index in range(start, len(found) - number + 1):
-            candidate = self._checked(claim, class_request, found[index])
+        for index in range(start, len(candidates) - number + 1):
+            candidate = self._checked(claim, class_request, candidates[index])
             if failed and self._equivalence_key(candidate) in failed:
                 continue
             allocated = self.chosen.evaluate(claim, class_request, candidate)
@@ -167,9 +167,9 @@ class _Search:
                 self._found[key] = [*self._all(claim, class_request)]
             else:
                 lists = [
-                    found
+                    candidates
                     for part in self._parts()
-                    if (found := self._candidates_in(part, class_request))
+                    if (candidates := self._candidates_in(part, class_request))
                 ]
                 self._found[key] = lists[0] if len(lists) == 1 else [*chain(*lists)]
         return self._found[key]
@@ -206,14 +206,14 @@ class _Search:
                         yield candidate
 
     def _checked(
-        self, claim: int, class_request: ClassRequest, found: Candidate | SelectorError
+        self, claim: int, class_request: ClassRequest, candidate: Candidate | SelectorError
     ) -> Candidate:
         """Return the candidate, or abort the search if its selector failed to evaluate."""
-        if isinstance(found, Candidate):
-            return found
+        if isinstance(candidate, Candidate):
+            return candidate
         name = class_request.device_class.metadata.name
-        source = f"class {name}" if found.is_of_class else f"claim {self._claims[claim].key}"
-        raise _SearchAborted(f"{source}: {found.text}")
+        source = f"class {name}" if candidate.is_of_class else f"claim {self._claims[claim].key}"
+        raise _SearchAborted(f"{source}: {candidate.text}")
 
     def _equivalence_key(self, candidate: Candidate) -> tuple[object, ...]:
         """Return a key that is equal for free devices that are interchangeable in this search."""

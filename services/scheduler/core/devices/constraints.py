@@ -15,10 +15,10 @@ from .slices import Candidate
 class Constraint:
     """One constraint, and the attribute values of the devices chosen under it."""
 
-    def __init__(self, found: DeviceConstraint) -> None:
-        self._requests = found.requests
-        self._is_distinct = found.match_attribute is None
-        self._attribute = found.match_attribute or found.distinct_attribute or ""
+    def __init__(self, constraint: DeviceConstraint) -> None:
+        self._requests = constraint.requests
+        self._is_distinct = constraint.match_attribute is None
+        self._attribute = constraint.match_attribute or constraint.distinct_attribute or ""
         self._values: list[Any] = []
 
     def concerns(self, request: ClassRequest) -> bool:
@@ -43,12 +43,12 @@ class Constraint:
     def value(self, candidate: Candidate) -> tuple[str, object] | None:
         """Return a device's attribute, with its type; None if it has none."""
         attributes = candidate.device.attributes
-        found = attributes.get(self._attribute)
+        attribute = attributes.get(self._attribute)
         domain, _, name = self._attribute.partition("/")
-        if found is None and domain == candidate.id[0]:
-            found = attributes.get(name)
-        if found is not None:
+        if attribute is None and domain == candidate.id[0]:
+            attribute = attributes.get(name)
+        if attribute is not None:
             for kind in ("string", "int_", "bool_", "version"):
-                if (value := getattr(found, kind)) is not None:
+                if (value := getattr(attribute, kind)) is not None:
                     return kind, value
         return None

@@ -54,9 +54,9 @@ class ExtendedResources:
             return {}
         names = sorted(name for name in requests if requests[name] and name in self)
         return {
-            name: max((found[each] for each in sorted(found)), key=_created_s)
+            name: max((device_class[each] for each in sorted(device_class)), key=_created_s)
             for name in names
-            if (found := self._classes[name])
+            if (device_class := self._classes[name])
         }
 
 
@@ -77,8 +77,8 @@ def claim_for(pod: Pod, classes: Mapping[str, DeviceClass]) -> ExtendedClaim:
     """Build the ResourceClaim for a pod's extended resources from their DeviceClasses."""
     requests: list[DeviceRequest] = []
     mappings: list[RequestMapping] = []
-    for resource, found in classes.items():
-        more, mapped = _requests(pod, resource, found.metadata.name)
+    for resource, device_class in classes.items():
+        more, mapped = _requests(pod, resource, device_class.metadata.name)
         requests += more
         mappings += mapped
     requests.sort(key=lambda each: each.name)
@@ -155,12 +155,12 @@ def _amount(container: Container, resource: str) -> int:
     return quantity.value(requests[resource]) if resource in requests else 0
 
 
-def _names(found: DeviceClass) -> Iterator[str]:
-    yield f"{IMPLICIT}{found.metadata.name}"
-    if found.spec.extended_resource_name:
-        yield found.spec.extended_resource_name
+def _names(device_class: DeviceClass) -> Iterator[str]:
+    yield f"{IMPLICIT}{device_class.metadata.name}"
+    if device_class.spec.extended_resource_name:
+        yield device_class.spec.extended_resource_name
 
 
-def _created_s(found: DeviceClass) -> float:
-    created = found.metadata.creation_timestamp
+def _created_s(device_class: DeviceClass) -> float:
+    created = device_class.metadata.creation_timestamp
     return created.timestamp() if created is not None else 0.0

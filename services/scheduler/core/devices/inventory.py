@@ -75,20 +75,20 @@ class Devices:
             self._assumed.pop(old.metadata.uid, None)
             self._count(old.metadata.uid, None)
 
-    def set_class(self, found: DeviceClass) -> None:
+    def set_class(self, device_class: DeviceClass) -> None:
         """Add or update a DeviceClass."""
-        self.extended.set(self.classes.get(found.metadata.name), found)
-        self.classes[found.metadata.name] = found
+        self.extended.set(self.classes.get(device_class.metadata.name), device_class)
+        self.classes[device_class.metadata.name] = device_class
 
-    def remove_class(self, found: DeviceClass) -> None:
-        self.extended.set(self.classes.pop(found.metadata.name, None), None)
+    def remove_class(self, device_class: DeviceClass) -> None:
+        self.extended.set(self.classes.pop(device_class.metadata.name, None), None)
 
-    def set_slice(self, found: ResourceSlice) -> None:
+    def set_slice(self, resource_slice: ResourceSlice) -> None:
         """Add or update a ResourceSlice."""
-        self._pools.set(found)
+        self._pools.set(resource_slice)
 
-    def remove_slice(self, found: ResourceSlice) -> None:
-        self._pools.remove(found.metadata.name)
+    def remove_slice(self, resource_slice: ResourceSlice) -> None:
+        self._pools.remove(resource_slice.metadata.name)
 
     def claims_error(self, pod: Pod) -> str:
         """Return why a pod's ResourceClaims are not usable; empty if they are."""
@@ -130,10 +130,10 @@ class Devices:
                 allocated.append(claim)
             elif self.assumed_allocation(claim.metadata.uid) is not None:
                 return f"resource claim {_key(claim)} is in the process of being allocated"
-            elif isinstance(found := resolve_claim(claim, self.classes), str):
-                return found
+            elif isinstance(resolved := resolve_claim(claim, self.classes), str):
+                return resolved
             else:
-                pending.append(found)
+                pending.append(resolved)
         extended = self.extended.classes_for(info.requests)
         return Needs(pod, tuple(allocated), tuple(pending), extended)
 
@@ -144,22 +144,22 @@ class Devices:
 
     def find(self, needs: Needs, node: NodeInfo) -> list[list[AllocatedDevice]] | str:
         """Allocate devices on a node for all unallocated ResourceClaims, or return the failure."""
-        found: list[list[AllocatedDevice]] | str = []
+        allocations: list[list[AllocatedDevice]] | str = []
         if pending := needs.at(node):
-            found = allocate(pending, node, self._pools, self._usage, needs.budget)
-        if not isinstance(found, str) and not all(
+            allocations = allocate(pending, node, self._pools, self._usage, needs.budget)
+        if not isinstance(allocations, str) and not all(
             is_available_on(each, node) for each in needs.allocated
         ):
             return NOT_AVAILABLE
-        return found
+        return allocations
 
     def assume(self, info: PodInfo, node: NodeInfo) -> None:
         """Assume the allocation of a pod's devices on a node."""
         needs = self.needs(info)
-        found = self.find(needs, node) if isinstance(needs, Needs) else needs
-        if isinstance(needs, str) or isinstance(found, str):
-            raise ValueError(f"{node.name} cannot run {info.uid}: {found}")
-        for each, allocated in zip(needs.at(node), found, strict=True):
+        allocations = self.find(needs, node) if isinstance(needs, Needs) else needs
+        if isinstance(needs, str) or isinstance(allocations, str):
+            raise ValueError(f"{node.name} cannot run {info.uid}: {allocations}")
+        for each, allocated in zip(needs.at(node), allocations, strict=True):
             uid, result = each.claim.metadata.uid, allocation(each.claim, allocated, node.name)
             self._assumed[uid] = info.uid, result
             self._count(uid, result)
@@ -177,8 +177,8 @@ class Devices:
 
     def assumed_allocation(self, uid: str) -> AllocationResult | None:
         """Return a ResourceClaim's assumed allocation that is not written yet."""
-        _, found = self._assumed.get(uid, ("", None))
-        return found
+        _, allocation = self._assumed.get(uid, ("", None))
+        return allocation
 
     def claim_to_create(self, pod_uid: str) -> PendingClaim | None:
         """Return the ResourceClaim to create for a pod's extended resources, if any."""
@@ -204,7 +204,7 @@ class Devices:
 
     def has_binding_conditions(self, info: PodInfo) -> bool:
         """Whether any of a pod's devices has binding conditions."""
-        assumed = (found for owner, found in self._assumed.values() if owner == info.uid)
+        assumed = (allocation for owner, allocation in self._assumed.values() if owner == info.uid)
         allocated = (claim.status.allocation for claim in self.claims_of(info.pod))
         return any(
             result.binding_conditions
@@ -242,8 +242,8 @@ class Devices:
         if allocated is not None:
             self._counted[uid] = allocated
             self._usage.add(allocated)
-        results = [found for each in (old, allocated) if each for found in each.devices.results]
-        for pool_id in dict.fromkeys((found.driver, found.pool) for found in results):
+        results = [result for each in (old, allocated) if each for result in each.devices.results]
+        for pool_id in dict.fromkeys((result.driver, result.pool) for result in results):
             if (pool := self._pools.get(pool_id)) is not None:
                 pool.invalidate_usage()
 

@@ -34,7 +34,9 @@ class Needs:
         if lacking not in self._claims:
             extended = claim_for(self.pod, {name: self.extended[name] for name in lacking})
             classes = {each.metadata.name: each for each in self.extended.values()}
-            found = resolve_claim(extended.claim, classes)
-            assert isinstance(found, PendingClaim)
-            self._claims[lacking] = PendingClaim(found.claim, found.requests, extended.mappings)
+            resolved = resolve_claim(extended.claim, classes)
+            assert isinstance(resolved, PendingClaim)
+            self._claims[lacking] = PendingClaim(
+                resolved.claim, resolved.requests, extended.mappings
+            )
         return *self.pending, self._claims[lacking]

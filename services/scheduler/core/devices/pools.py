@@ -90,11 +90,11 @@ class Pools:
         self._slices: dict[str, Pool] = {}
         self._by_node: dict[str, Counter[PoolId]] = {}  # by node name; "" for multi-node slices
 
-    def set(self, found: ResourceSlice) -> None:
+    def set(self, resource_slice: ResourceSlice) -> None:
         """Add or update a ResourceSlice."""
-        self.remove(found.metadata.name)
-        parsed = Slice(found)
-        pool_id = (found.spec.driver, found.spec.pool.name)
+        self.remove(resource_slice.metadata.name)
+        parsed = Slice(resource_slice)
+        pool_id = (resource_slice.spec.driver, resource_slice.spec.pool.name)
         pool = self._pools.setdefault(pool_id, Pool(pool_id))
         pool.slices[parsed.name] = parsed
         pool.change()
@@ -126,14 +126,14 @@ class Pools:
 
     def at(self, node: NodeInfo) -> list[tuple[Pool, Sequence[Part]]]:
         """Return the pools that a node can access, in allocation order."""
-        found: list[tuple[Pool, Sequence[Part]]] = []
+        pool_parts: list[tuple[Pool, Sequence[Part]]] = []
         for pool_id in {**self._by_node.get("", {}), **self._by_node.get(node.name, {})}:
             pool = self._pools[pool_id]
             if parts := [part for part in pool.content.parts if part.reaches(node)]:
-                found.append((pool, parts))
-        if len(found) > 1:
-            found.sort(key=lambda each: (each[0].content.is_last, each[0].id))
-        return found
+                pool_parts.append((pool, parts))
+        if len(pool_parts) > 1:
+            pool_parts.sort(key=lambda each: (each[0].content.is_last, each[0].id))
+        return pool_parts
 
 
 def consumed(device: Device) -> Counters:
@@ -169,7 +169,7 @@ def _content(slices: Sequence[Slice]) -> Content:
 
 
 def _counters(slices: Sequence[Slice]) -> Iterator[tuple[tuple[str, str], Decimal]]:
-    for found in slices:
-        for each in found.spec.shared_counters:
+    for resource_slice in slices:
+        for each in resource_slice.spec.shared_counters:
             for name, counter in each.counters.items():
                 yield (each.name, name), quantity.parse(counter.value)

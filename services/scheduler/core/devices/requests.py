@@ -66,10 +66,10 @@ def resolve_claim(claim: ResourceClaim, classes: Mapping[str, DeviceClass]) -> P
     for request in claim.spec.devices.requests:
         alternatives = []
         for name, each in _alternatives(request.name, request.exactly, request.first_available):
-            found = classes.get(each.device_class_name)
-            if found is None:
+            device_class = classes.get(each.device_class_name)
+            if device_class is None:
                 return f"request {name}: device class {each.device_class_name} does not exist"
-            alternatives.append(_class_request(name, each, found))
+            alternatives.append(_class_request(name, each, device_class))
         requests.append(tuple(alternatives))
     return PendingClaim(claim, tuple(requests))
 
@@ -84,16 +84,16 @@ def _alternatives(
 
 
 def _class_request(
-    name: str, found: ExactDeviceRequest | DeviceSubRequest, device_class: DeviceClass
+    name: str, request: ExactDeviceRequest | DeviceSubRequest, device_class: DeviceClass
 ) -> ClassRequest:
     return ClassRequest(
         name,
         device_class,
-        (_expressions(device_class.spec.selectors), _expressions(found.selectors)),
-        None if found.allocation_mode == ALL else found.count,
-        found.tolerations,
-        found.capacity.requests if found.capacity is not None else None,
-        isinstance(found, ExactDeviceRequest) and bool(found.admin_access),
+        (_expressions(device_class.spec.selectors), _expressions(request.selectors)),
+        None if request.allocation_mode == ALL else request.count,
+        request.tolerations,
+        request.capacity.requests if request.capacity is not None else None,
+        isinstance(request, ExactDeviceRequest) and bool(request.admin_access),
     )
 
 

@@ -84,8 +84,14 @@ def _selector(allocated: Sequence[AllocatedDevice], node: str) -> NodeSelector |
             on_node = NodeSelectorRequirement(key="metadata.name", operator="In", values=(node,))
             return NodeSelector(node_selector_terms=(NodeSelectorTerm(match_fields=(on_node,)),))
         for term in selector.node_selector_terms if selector is not None else ():
-            fields += [found for found in term.match_fields if found not in fields]
-            expressions += [found for found in term.match_expressions if found not in expressions]
+            fields += [
+                requirement for requirement in term.match_fields if requirement not in fields
+            ]
+            expressions += [
+                requirement
+                for requirement in term.match_expressions
+                if requirement not in expressions
+            ]
     if not (fields or expressions):
         return None
     term = NodeSelectorTerm(match_fields=tuple(fields), match_expressions=tuple(expressions))

@@ -29,8 +29,8 @@ class Candidate:
     @property
     def node_selection(self) -> NodeSelection:
         """The nodes that can access the device."""
-        found = self.device if self.spec.per_device_node_selection else self.spec
-        return found.node_name, found.all_nodes, found.node_selector
+        source = self.device if self.spec.per_device_node_selection else self.spec
+        return source.node_name, source.all_nodes, source.node_selector
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,9 +45,9 @@ class SelectorError:
 class Slice:
     """A ResourceSlice, with cached selector results."""
 
-    def __init__(self, found: ResourceSlice) -> None:
-        self.name = found.metadata.name
-        self.spec = spec = found.spec
+    def __init__(self, resource_slice: ResourceSlice) -> None:
+        self.name = resource_slice.metadata.name
+        self.spec = spec = resource_slice.spec
         pool = (spec.driver, spec.pool.name)
         self.candidates = [Candidate((*pool, each.name), each, spec) for each in spec.devices]
         self._selected: dict[Selectors, Sequence[Candidate | SelectorError]] = {}
@@ -89,14 +89,19 @@ class Part:
             return reaches(self._node_selection, node)
         return any(
             reaches(each.node_selection, node)
-            for found in self._slices
-            for each in found.candidates
+            for resource_slice in self._slices
+            for each in resource_slice.candidates
         )
 
     def selected(self, selectors: Selectors, node: NodeInfo) -> Sequence[Candidate | SelectorError]:
         """Return the matching devices on a node, whether or not they are allocated."""
         return self._at(
-            node, [each for found in self._slices for each in found.selected(selectors)]
+            node,
+            [
+                each
+                for resource_slice in self._slices
+                for each in resource_slice.selected(selectors)
+            ],
         )
 
     def free(
@@ -106,20 +111,20 @@ class Part:
         if selectors not in self._free:
             self._free[selectors] = [
                 each
-                for found in self._slices
-                for each in found.selected(selectors)
+                for resource_slice in self._slices
+                for each in resource_slice.selected(selectors)
                 if isinstance(each, SelectorError) or not usage.is_exclusive(each.id)
             ]
         return self._at(node, self._free[selectors])
 
     def _at(
-        self, node: NodeInfo, found: Sequence[Candidate | SelectorError]
+        self, node: NodeInfo, candidates: Sequence[Candidate | SelectorError]
     ) -> Sequence[Candidate | SelectorError]:
         if self._node_selection is not None:
-            return found
+            return candidates
         return [
             each
-            for each in found
+            for each in candidates
             if isinstance(each, SelectorError) or reaches(each.node_selection, node)
         ]
 

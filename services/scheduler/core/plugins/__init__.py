@@ -108,8 +108,8 @@ def profile_of(
         return enabled_at(point, settings.plugins, multi_point, implements)
 
     def plugins_at(point: str) -> tuple[Any, ...]:
-        found = (plugins.get(name) for name in at(point))
-        return tuple(each for each in found if hasattr(each, METHODS[point]))
+        enabled = (plugins.get(name) for name in at(point))
+        return tuple(each for each in enabled if hasattr(each, METHODS[point]))
 
     for point, name in _REQUIRED.items():
         if name not in at(point):

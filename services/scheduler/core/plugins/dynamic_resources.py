@@ -54,13 +54,13 @@ class DynamicResources:
         needs = self._needs_of(pod)
         if isinstance(needs, str):
             return Rejection(self.name, (needs,), is_final=True)
-        found = self._devices.find(needs, node)
-        if isinstance(found, str):
-            return Rejection(self.name, (found,), is_final=True)
+        allocations = self._devices.find(needs, node)
+        if isinstance(allocations, str):
+            return Rejection(self.name, (allocations,), is_final=True)
         if any(map(_has_alternatives, needs.pending)):
             self._ranks[node.name] = sum(
                 _rank(pending, {each.request.name for each in allocated})
-                for pending, allocated in zip(needs.at(node), found, strict=True)
+                for pending, allocated in zip(needs.at(node), allocations, strict=True)
             )
         return None
 

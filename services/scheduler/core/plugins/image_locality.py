@@ -43,11 +43,11 @@ def shares(pod: PodInfo, images: Images) -> dict[str, float]:
     spec = pod.pod.spec
     names = [each.image for each in (*spec.init_containers, *spec.containers)]
     names += [each.image.reference for each in spec.volumes if each.image is not None]
-    found: dict[str, float] = {}
+    by_image: dict[str, float] = {}
     for name in map(_tagged, names):
         if share := images.share_with(name):
-            found[name] = found.get(name, 0) + share
-    return found
+            by_image[name] = by_image.get(name, 0) + share
+    return by_image
 
 
 def max_size_of(pod: PodInfo) -> int:

@@ -161,12 +161,12 @@ class PodTopologySpread:
 
     def prescore(self, pod: PodInfo, nodes: Sequence[NodeInfo]) -> None:
         """Count the matching pods per domain, and the domains among the feasible nodes."""
-        found = self.constraints(pod, "ScheduleAnyway")
-        keys = {each.key for each in found} if self.needs_labels(pod) else set()
+        constraints = self.constraints(pod, "ScheduleAnyway")
+        keys = {each.key for each in constraints} if self.needs_labels(pod) else set()
         scored = [node for node in nodes if keys <= node.labels.keys()]
         self._unscored = frozenset({node.name for node in nodes} - {node.name for node in scored})
         soft_constraints = []
-        for each in found:
+        for each in constraints:
             if each.key == HOSTNAME:
                 size = len(scored)
                 pods: DomainCounts = self.count(pod, each.selector, NODE)
@@ -190,10 +190,10 @@ class PodTopologySpread:
 
     def normalise(self, scores: Mapping[str, int]) -> Mapping[str, int]:
         """Scale scores so that fewer pods score higher; nodes without the labels get 0."""
-        counted = [score for name, score in scores.items() if name not in self._unscored]
-        if not self._soft_constraints or not counted:
+        raw_scores = [score for name, score in scores.items() if name not in self._unscored]
+        if not self._soft_constraints or not raw_scores:
             return dict.fromkeys(scores, 0)
-        minimum, maximum = min(counted), max(counted)
+        minimum, maximum = min(raw_scores), max(raw_scores)
         return {
             name: 0
             if name in self._unscored
@@ -222,9 +222,9 @@ class PodTopologySpread:
         """
         revision = self._cluster.counts.revision + self._cluster.owners.revision
         if self._last is None or self._last[0] is not pod or self._last[1] != revision:
-            found = self.constraints(pod, "DoNotSchedule")
-            keys = {each.key for each in found}
-            hard = tuple(self._hard_constraint(pod, each, keys) for each in found)
+            constraints = self.constraints(pod, "DoNotSchedule")
+            keys = {each.key for each in constraints}
+            hard = tuple(self._hard_constraint(pod, each, keys) for each in constraints)
             self._last = pod, revision, hard
         return self._last[2]
 

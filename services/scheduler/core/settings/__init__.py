@@ -49,8 +49,8 @@ class ProfileSettings(msgspec.Struct, frozen=True):
 
     def args_of(self, type_: type[A]) -> A:
         """Return the arguments of a built-in plugin."""
-        found = self.args.get(type_.__name__.removesuffix("Args"))
-        return found if isinstance(found, type_) else type_()
+        args = self.args.get(type_.__name__.removesuffix("Args"))
+        return args if isinstance(args, type_) else type_()
 
 
 class Settings(msgspec.Struct, frozen=True):

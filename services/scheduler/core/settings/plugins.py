@@ -68,14 +68,14 @@ class Plugins(Part, frozen=True):
 
     def validate(self, path: str) -> FieldErrors:
         for field in self.__struct_fields__:
-            found: PluginSet = getattr(self, field)
-            yield from found.validate(f"{path}.{json_name(field)}")
+            plugin_set: PluginSet = getattr(self, field)
+            yield from plugin_set.validate(f"{path}.{json_name(field)}")
 
     def named(self) -> Iterator[tuple[str, str, str]]:
         """Yield the name, extension point and field path of every explicitly enabled plugin."""
         for field in self.__struct_fields__:
-            found: PluginSet = getattr(self, field)
-            for index, each in enumerate(found.enabled):
+            plugin_set: PluginSet = getattr(self, field)
+            for index, each in enumerate(plugin_set.enabled):
                 yield each.name, field, f"{json_name(field)}.enabled[{index}].name"
 
 
@@ -95,9 +95,11 @@ def json_name(field: str) -> str:
 def multi_point_plugins(defaults: tuple[PluginRef, ...], plugins: Plugins) -> tuple[PluginRef, ...]:
     """Return a profile's multiPoint plugins: the defaults merged with its own."""
     plugin_set = plugins.multi_point
-    own = {each.name: each for each in plugin_set.enabled}
-    merged = [own.pop(each.name, each) for each in defaults if not plugin_set.disables(each.name)]
-    return (*merged, *own.values())
+    configured = {each.name: each for each in plugin_set.enabled}
+    merged = [
+        configured.pop(each.name, each) for each in defaults if not plugin_set.disables(each.name)
+    ]
+    return (*merged, *configured.values())
 
 
 def enabled_at(
@@ -114,6 +116,6 @@ def enabled_at(
         for each in multi_point
         if implements(each.name, point) and not plugin_set.disables(each.name)
     }
-    found = {name: each for name, each in explicit.items() if name in inherited}
-    found |= {name: each for name, each in inherited.items() if name not in explicit}
-    return {name: each.weight or 1 for name, each in (found | explicit).items()}
+    ordered = {name: each for name, each in explicit.items() if name in inherited}
+    ordered |= {name: each for name, each in inherited.items() if name not in explicit}
+    return {name: each.weight or 1 for name, each in (ordered | explicit).items()}

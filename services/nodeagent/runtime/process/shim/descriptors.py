@@ -13,4 +13,4 @@ def receive(connection: socket.socket, size: int, descriptors_max: int) -> tuple
     """
     ancillary_size = socket.CMSG_SPACE(descriptors_max * DESCRIPTOR.size)
     data, ancillary, _, _ = connection.recvmsg(size, ancillary_size, socket.MSG_CMSG_CLOEXEC)
-    return data, [found for _, _, each in ancillary for (found,) in DESCRIPTOR.iter_unpack(each)]
+    return data, [fd for _, _, each in ancillary for (fd,) in DESCRIPTOR.iter_unpack(each)]

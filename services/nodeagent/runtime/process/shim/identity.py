@@ -21,9 +21,9 @@ def complete(spec: Spec) -> None:
     if spec["uid"] is not None:
         user, group = str(spec["uid"]), ""
     passwd = table("/etc/passwd")
-    found = next((each for each in passwd if each[0] == user), None)
-    found = found or next((each for each in passwd if each[2] == user), None)
-    name, _, uid, gid, *rest = found or ("", "", user, "0")
+    passwd_entry = next((each for each in passwd if each[0] == user), None)
+    passwd_entry = passwd_entry or next((each for each in passwd if each[2] == user), None)
+    name, _, uid, gid, *rest = passwd_entry or ("", "", user, "0")
     groups = table("/etc/group")
     gid = next((each[2] for each in groups if group and group in (each[0], each[2])), group or gid)
     if not uid.isdigit():

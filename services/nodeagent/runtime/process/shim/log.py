@@ -55,8 +55,10 @@ class Log:
     def begin_file(self) -> None:
         """Open the current file, and link it for log collectors."""
         self.file = open(self.path, "ab", buffering=0)  # noqa: SIM115 (open until it is full)
-        folder = os.path.dirname(self.link)
-        if self.link and os.path.realpath(folder) == folder:  # a pod may have put a symlink there
+        directory = os.path.dirname(self.link)
+        if (
+            self.link and os.path.realpath(directory) == directory
+        ):  # a pod may have put a symlink there
             with suppress(OSError):  # a pod may have removed the directory; the log must go on
                 if os.path.lexists(self.link):
                     os.unlink(self.link)

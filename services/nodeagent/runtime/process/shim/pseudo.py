@@ -82,14 +82,14 @@ def mask() -> None:
 
 def cgroup_mounts(mounted: Sequence[Mounted]) -> list[Mounted]:
     """Return (path, type, options) of each hierarchy of the cgroup version in use, as runc."""
-    found = []
+    mounts = []
     for path, kind, options in mounted:
         if kind in ("cgroup", "cgroup2") and path.startswith(CGROUPS):
             valid = [each for each in options.split(",") if not each.startswith(IGNORED)]
-            found.append((path, kind, ",".join(valid)))
+            mounts.append((path, kind, ",".join(valid)))
     # On a hybrid host, programs that find a cgroup2 mount would look for their limits there.
-    unified = [each for each in found if each[0] == CGROUPS]
-    return unified or [each for each in found if each[1] == "cgroup"]
+    unified = [each for each in mounts if each[0] == CGROUPS]
+    return unified or [each for each in mounts if each[1] == "cgroup"]
 
 
 def devices(spec: Spec) -> dict[str, int]:
@@ -101,27 +101,27 @@ def devices(spec: Spec) -> dict[str, int]:
     sources = {f"/dev/{name}": f"/dev/{name}" for name in DEVICES}
     sources.update(spec.get("devices") or {})
     mount("tmpfs", spec["scratch"], "tmpfs", MS_NOSUID | MS_NOEXEC, "size=64k")
-    found = {}
+    mount_fds = {}
     for number, (target, source) in enumerate(sources.items()):
         path, device = f"{spec['scratch']}/{number}", os.stat(source)
         if not (stat.S_ISCHR(device.st_mode) or stat.S_ISBLK(device.st_mode)):
-            found[target] = copy_mount(source)
+            mount_fds[target] = copy_mount(source)
             continue
         try:
             os.mknod(path, device.st_mode, device.st_rdev)
         except PermissionError:  # in a user namespace
-            found[target] = copy_mount(source, MS_RDONLY)
+            mount_fds[target] = copy_mount(source, MS_RDONLY)
         else:
             os.chown(path, device.st_uid, device.st_gid)
             os.chmod(path, stat.S_IMODE(device.st_mode))
-            found[target] = copy_mount(path)
+            mount_fds[target] = copy_mount(path)
     call("umount2", os.fsencode(spec["scratch"]), MNT_DETACH)
-    return found
+    return mount_fds
 
 
 def host_devices() -> list[Device]:
     """Return (path, mode, device number) of all host devices."""
-    found = []
+    device_nodes = []
     for directory, names, files in os.walk("/dev"):
         names[:] = [each for each in names if f"{directory}/{each}" not in PRIVATE_DEVICES]
         for name in files:
@@ -130,8 +130,8 @@ def host_devices() -> list[Device]:
             if path not in PRIVATE_DEVICES and stat.S_ISCHR(info.st_mode) | stat.S_ISBLK(
                 info.st_mode
             ):
-                found.append((path, info.st_mode, info.st_rdev))
-    return found
+                device_nodes.append((path, info.st_mode, info.st_rdev))
+    return device_nodes
 
 
 def make_devices(spec: Spec, extra: Sequence[Device]) -> None:

@@ -67,15 +67,15 @@ def mount(
 
 def read_mounts() -> list[Mounted]:
     """Return (path, type, options) of every mount in this namespace."""
-    found = []
+    mounts = []
     with open("/proc/self/mountinfo", "rb") as file:
         for line in file:
             left, _, right = line.partition(b" - ")
             path, (kind, _, options) = left.split(b" ")[4], right.rstrip().split(b" ")
             if b"\\" in path:  # separator characters are escaped as octal
                 path = path.decode("unicode_escape").encode("latin-1")
-            found.append((os.fsdecode(path), kind.decode(), options.decode()))
-    return found
+            mounts.append((os.fsdecode(path), kind.decode(), options.decode()))
+    return mounts
 
 
 def copy_mount(
