@@ -41,5 +41,5 @@ def policy(
 
 
 def app(name: str) -> Json:
-    """Return the selector of the pod that `pod` gave this name."""
+    """Return a selector that matches the pod created by `pod` with this name."""
     return {"matchLabels": {"app": name}}

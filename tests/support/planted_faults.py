@@ -69,9 +69,9 @@ def deploy_storefront(cluster: LocalCluster) -> None:
 
 @contextmanager
 def planted(cluster: LocalCluster, *names: str) -> Iterator[None]:
-    """Plant some of FAULTS, or all, and wait until each shows in the API.
+    """Inject some or all of FAULTS, and wait until each is visible in the API.
 
-    The objects remain after the block, but the registry and the webhook stop.
+    The objects remain after the context exits, but the registry and the webhook stop.
     """
     faults = {name: FAULTS[name] for name in names or FAULTS}
     if "image-pull" in faults and cluster.spec.images == "never":

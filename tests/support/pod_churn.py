@@ -75,7 +75,7 @@ class Churn:
     pods: int
     concurrency: int
     kill_every_s: float
-    """Counted from the agent's first heartbeat."""
+    """The interval between agent kills, measured from the agent's first heartbeat."""
     seed: int = 1
 
 
@@ -87,7 +87,7 @@ class Outcome:
     reached: int = 0
     """Successful requests of the long-running client to its Service."""
     failures: list[str] = field(default_factory=list)
-    """Log lines of its failed requests."""
+    """Log lines of the long-running client's failed requests."""
     restarts: int = 0
     """Container restarts of the long-running pods."""
     leaked: list[str] = field(default_factory=list)

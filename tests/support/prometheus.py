@@ -29,7 +29,7 @@ PACKAGE: Final = Path(configuration.__file__).parent
 
 
 class Prometheus:
-    """A client of its HTTP API."""
+    """A client of the Prometheus HTTP API."""
 
     def __init__(self, address: str) -> None:
         self._address = address
@@ -53,7 +53,7 @@ class Prometheus:
         return [each for each in series if not math.isnan(each[1])]
 
     def alerts(self) -> list[Json]:
-        """Return the pending and firing alerts, except those of latency."""
+        """Return the pending and firing alerts, excluding latency alerts."""
         active_alerts = self.get("alerts")["alerts"]
         return [each for each in active_alerts if each["labels"]["alertname"] not in LATENCY_ALERTS]
 
@@ -89,7 +89,9 @@ def until_empty(problems: Callable[[], Any]) -> None:
 
 
 def shorten(directory: Path) -> None:
-    """Shorten the intervals and the alerts' `for`; everything else stays as it was written."""
+    """Shorten the intervals and the alerts' `for` durations, leaving the rest of the configuration
+    unchanged.
+    """
     config, alerts = directory / configuration.PROMETHEUS, directory / configuration.ALERTS
     config.write_text(config.read_text().replace(f": {configuration.INTERVAL}", f": {INTERVAL}"))
     alerts.write_text(re.sub(r"(?m)^( +for): \w+$", rf"\1: {INTERVAL}", alerts.read_text()))

@@ -75,7 +75,7 @@ def _content() -> Iterator[tuple[Path, str]]:
         yield path, f"{name}/{relative}"
         if path.suffix == ".so":
             binaries.append(path)
-    libraries = {  # those of conda and uv are found relative to the binary that links them
+    libraries = {  # conda and uv builds resolve their libraries relative to the linking binary
         f"usr/local/lib/{Path(each).name}" if "/../" in each else each.lstrip("/"): Path(each)
         for each in sorted(shared_libraries(binaries))
     }

@@ -1,7 +1,7 @@
-"""What this repository's tests need from the machine, and how to get it.
+"""The host requirements of this repository's tests, and how to install them.
 
-A test declares it with `@pytest.mark.needs("etcd", "root")`; a fixture calls `require("etcd")`.
-A test with an unmet requirement is skipped, or fails if the environment has `CI=true`.
+A test declares them with `@pytest.mark.needs("etcd", "root")`; a fixture calls `require("etcd")`. A
+test with an unmet requirement is skipped, or fails if the environment has `CI=true`.
 """
 
 import functools
@@ -32,7 +32,7 @@ class Requirement:
     """A program, library or privilege. By default: a program of the same name on the PATH."""
 
     package: str = ""
-    """The Debian package that provides it."""
+    """The Debian package that provides the requirement."""
     advice: str = ""
     """Instructions other than installing a package."""
     check: Callable[[], bool] | None = None

@@ -131,7 +131,10 @@ class Scene:
         meta: Json | None = None,
         **options: Any,
     ) -> Any:
-        """Add a pod labelled with its name up to the first hyphen. `status` is its container's."""
+        """Add a pod labelled with its name up to the first hyphen.
+
+        `status` is its container status.
+        """
         status = {"name": "main", **(status or {"state": running(), "ready": True})}
         age = options.get("age", OLD_S)
         ready = condition("Ready", str(bool(status.get("ready"))), age=age)
@@ -203,7 +206,7 @@ class Scene:
         last: int = 1,
         count: int = 3,
     ) -> Any:
-        """Add a Warning event; that of a pod is about its container."""
+        """Add a Warning event; a pod's event refers to its container."""
         meta = obj.metadata
         involved = {"kind": obj.kind, "namespace": meta.namespace, "name": meta.name}
         return self.add(

@@ -44,7 +44,7 @@ def storefront(version: str) -> list[Json]:
 
 
 def faulty(registry: str) -> dict[str, list[Json]]:
-    """Return the objects of each fault. `registry` is the address of one without images."""
+    """Return the objects of each fault. `registry` is the address of an empty image registry."""
     crash = f"echo '{CRASH_LOG[0]}'; echo '{CRASH_LOG[1]}' >&2; exit 1"
     memory_hog = {
         "command": ["python3", "-uIS", "-c", _MEMORY_HOG],

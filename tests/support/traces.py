@@ -11,7 +11,7 @@ from pybernetes.component.pids import read_proc_file
 
 def interfaces(spec: ClusterSpec) -> set[str]:
     """Return the names of a running cluster's bridge and of its ports."""
-    ports = _ip("-brief", "link", "show", "master", spec.bridge)  # without root there is none
+    ports = _ip("-brief", "link", "show", "master", spec.bridge)  # a rootless cluster has no bridge
     return {spec.bridge, *(line.split()[0].partition("@")[0] for line in ports)}
 
 

@@ -1,4 +1,4 @@
-"""A client of the typed gRPC services that knows them only from server reflection."""
+"""A client of the typed gRPC services that discovers their schemas through server reflection."""
 
 from collections.abc import Iterator
 from typing import Any

@@ -8,13 +8,13 @@ from typing import Any
 
 STALL_S = 90.0
 STALLS_MAX = 10
-"""A state that never stops changing is given this many times `stall_s` in all."""
+"""The overall timeout for a state that keeps changing, as a multiple of `stall_s`."""
 POLL_MIN_S, POLL_MAX_S = 0.005, 0.25
 TRUTHY: Any = object()
 
 
 class Progress:
-    """Detects a stall: no state that has not been seen before, for `stall_s`."""
+    """Detects a stall: no new state has been observed for `stall_s`."""
 
     def __init__(self, stall_s: float = STALL_S) -> None:
         self._stall_s = stall_s

@@ -53,7 +53,8 @@ def _guarded(function: Callable[..., Any]) -> Any:
 
 
 def _main() -> None:
-    for name in ("shutil", "urllib.request", "uuid"):  # they would look for parts of the real macOS
+    # import these first, or they would load real macOS components
+    for name in ("shutil", "urllib.request", "uuid"):
         import_module(name)
     sysconfig.get_config_vars()
     for module, prefixes in LINUX_ONLY.items():

@@ -50,7 +50,7 @@ def test_relative_links_and_their_anchors_resolve() -> None:
 
 
 def test_source_paths_in_pages_exist() -> None:
-    """ADRs are exempt: they describe the code of their time."""
+    """ADRs are exempt: they describe the code as it was when they were written."""
     missing = [
         f"{page.relative_to(ROOT)}: {path}"
         for page in files("*.md", ":!docs/adr")

@@ -27,7 +27,7 @@ IMPORTS = {
     "LocalContainerd": {"containerd"},
     "running_kube_scheduler": {"kube-scheduler"},
 }
-"""Names in tests.support that run a program."""
+"""Helpers in tests.support that run an external program."""
 FIXTURES = {"helm": "helm", "containerd": "containerd"} | dict.fromkeys(
     ("kubectl", "cluster", "small_cluster", "kube", "session"), "kubectl"
 )

@@ -121,8 +121,8 @@ def test_every_module_has_a_docstring() -> None:
     undocumented = [
         path
         for path in source_files()
-        if not path.startswith("tests/unit/")  # these mirror a module and are named after it
-        and not outline(path).has_docstring
+        # unit test files mirror a module and are named after it
+        if not path.startswith("tests/unit/") and not outline(path).has_docstring
     ]
     assert undocumented == []
 

@@ -117,7 +117,7 @@ class Endpoint:
             return client.makefile("rb").read()
 
     def _tcp(self, server: socket.socket) -> None:
-        with suppress(OSError):  # it was shut down
+        with suppress(OSError):  # the socket was shut down
             while True:
                 connection, (client, _) = server.accept()
                 threading.Thread(target=self._respond, args=(connection, client)).start()

@@ -13,7 +13,7 @@ CLIENT_PORT, PEER_PORT = 2379, 2480
 
 
 class Etcd:
-    """Members are named like their machines. Needs `etcd` and `etcdctl`."""
+    """An etcd cluster whose members are named after their machines. Needs `etcd` and `etcdctl`."""
 
     def __init__(self, pki: Path, machines: Sequence[Machine]) -> None:
         """Start a new cluster; it serves once a quorum has started."""
@@ -26,7 +26,7 @@ class Etcd:
 
     @property
     def up_flags(self) -> tuple[str, ...]:
-        """The flags with which `pybernetes up` uses it."""
+        """The `pybernetes up` flags that select this etcd cluster."""
         return (
             f"--etcd-servers={','.join(_url(each, CLIENT_PORT) for each in self._members)}",
             f"--etcd-cafile={self._client.ca}",
@@ -35,7 +35,7 @@ class Etcd:
         )
 
     def etcdctl_env(self, machine: Machine) -> dict[str, str]:
-        """Return the variables with which etcdctl reaches the member of a machine."""
+        """Return the etcdctl environment variables for the member on a machine."""
         return {
             "ETCDCTL_ENDPOINTS": _url(machine, CLIENT_PORT),
             "ETCDCTL_CACERT": str(self._client.ca),
@@ -59,7 +59,8 @@ class Etcd:
             *(f"--initial-cluster={members}", f"--initial-cluster-state={state}"),
             *(f"--{prefix}{flag}" for prefix in ("", "peer-") for flag in tls),
             "--pre-vote",
-            "--strict-reconfig-check=false",  # or no member can be added for 5 s after a fault
+            # otherwise no member can be added for 5 s after a fault
+            "--strict-reconfig-check=false",
         )
 
     def replace(self, old: Machine, new: Machine, through: Machine) -> None:

@@ -13,7 +13,10 @@ from .lab import Lab, Machine
 CONTROL_PLANE = 3
 OURS, ETCD = STORES = ("ours", "etcd")
 SUBNET_OF = (0, 0, 1)
-"""So that some machines are neighbors and others are not. Repeats for workers."""
+"""The subnet of each machine, chosen to cover both same-subnet and routed traffic.
+
+The pattern repeats for workers.
+"""
 
 
 class HaCluster:
@@ -33,7 +36,7 @@ class HaCluster:
         self.machines = [
             lab.add(f"m{slot + 1}", SUBNET_OF[slot % len(SUBNET_OF)]) for slot in range(size)
         ]
-        """By slot: a replacement takes its predecessor's place."""
+        """The machines by slot index; a replacement takes its predecessor's slot."""
         self._programs = programs
         self._etcd = Etcd(lab.directory / "etcd", self.control_plane) if store == ETCD else None
         flags = (*up_flags, *(self._etcd.up_flags if self._etcd else ()))

@@ -1,6 +1,6 @@
-"""Process 1 of a lab machine, run as a script in new namespaces. The machine ends when it exits.
+"""PID 1 of a lab machine, run as a script in new namespaces. Its exit shuts the machine down.
 
-It exits at the end of its standard input, which is also when the test process dies.
+It exits on EOF of stdin, which also occurs when the test process dies.
 """
 
 import ctypes

@@ -31,9 +31,9 @@ class Lab:
         self.directory = directory
         self.machines: dict[str, Machine] = {}
         self.env: dict[str, str] = {}
-        """Added to the environment of the commands of all machines."""
+        """Extra environment variables for the commands of all machines."""
         self.bin = BIN
-        """Where `pybernetes` is installed on the machines that are added from now on."""
+        """The directory of the `pybernetes` executable for machines added later."""
         self.router = Router()
         self._dropped: list[tuple[Port | None, Port | None]] = []
         self._stack = ExitStack()
@@ -72,7 +72,7 @@ class Lab:
         self.router.drop(*self._dropped)
 
     def isolate(self, machine: Machine) -> None:
-        """Cut a machine off from all others, until `heal`."""
+        """Partition a machine from all others, until `heal`."""
         self._dropped += [(machine.port, None), (None, machine.port)]
         self.router.drop(*self._dropped)
 
@@ -82,5 +82,5 @@ class Lab:
         self.router.drop()
 
     def logs(self, lines: int = LOG_LINES) -> str:
-        """Return the end of every log of every machine."""
+        """Return the tail of every log of every machine."""
         return "".join(machine.logs(lines) for machine in self.machines.values())

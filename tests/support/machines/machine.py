@@ -52,7 +52,7 @@ class Machine:
         self.bin = BIN
         """The directory of its `pybernetes` executable."""
         self.env: dict[str, str] = {}
-        """Added to the environment of its commands, after the lab's."""
+        """Extra environment variables for the machine's commands; they override the lab's."""
         self._lab_env = env
         self._router = router
         self._id = hashlib.sha256(os.fsencode(directory)).hexdigest()[:32]
@@ -66,7 +66,7 @@ class Machine:
 
     @property
     def is_on(self) -> bool:
-        """Whether it has booted and has not been powered off since."""
+        """Whether the machine is powered on."""
         return self._power is not None
 
     @property
@@ -189,18 +189,21 @@ class Machine:
             os.close(process)
 
     def freeze(self) -> None:
-        """Stop all its processes. Its kernel still acknowledges packets and accepts connections."""
+        """Pause all of the machine's processes.
+
+        Its kernel still acknowledges packets and accepts connections.
+        """
         self._signal_each(signal.SIGSTOP)
 
     def thaw(self) -> None:
-        """Resume all its processes."""
+        """Resume all of the machine's processes."""
         self._signal_each(signal.SIGCONT)
 
     def _signal_each(self, number: int) -> None:
         done: set[int] = set()
         while pids := self.pids() - done:  # a process may have forked meanwhile
             for pid in sorted(pids):
-                with suppress(FileNotFoundError, ProcessLookupError):  # it has exited
+                with suppress(FileNotFoundError, ProcessLookupError):  # the process has exited
                     self.kill(pid, number)
             done |= pids
             if number == signal.SIGCONT:
@@ -272,7 +275,7 @@ class Machine:
 
     def _end_processes(self, init: "subprocess.Popen[str]") -> None:
         os.kill(self._init_pid, signal.SIGKILL)  # the kernel kills the rest of the namespace
-        while self._started:  # and the namespace ends only when these have been reaped
+        while self._started:  # the PID namespace is destroyed only after these processes are reaped
             self._started.pop().wait()
         init.wait()
 

@@ -15,7 +15,9 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def new_network() -> int:
-    """Return the descriptor of a new network namespace, which ends with its last user."""
+    """Return the file descriptor of a new network namespace, which is destroyed with its last
+    reference.
+    """
     with own_network():
         return os.open("/proc/thread-self/ns/net", os.O_RDONLY)
 

@@ -10,7 +10,7 @@ from .namespaces import entered, new_network, run_in
 SUBNETS = ("192.0.2", "198.51.100")
 """Two /24 networks that are reserved for documentation (RFC 5737)."""
 INTERFACE = "lan"
-"""The machine's end of its link."""
+"""The interface name of the machine's end of the link."""
 FILTER = """
 flush ruleset
 add table bridge lab
@@ -26,7 +26,7 @@ class Port:
 
     subnet: int
     host: int
-    """The last byte of its address."""
+    """The last octet of the machine's IP address."""
 
     @property
     def address(self) -> str:

@@ -1,7 +1,7 @@
-"""Run many seeds: `python -m tests.support.simulated_store 0-999`; fails if any of them does.
+"""Runs the simulation for a range of seeds: `python -m tests.support.simulated_store 0-999`.
 
 Prints one line per seed with the numbers of successful, rejected and indeterminate requests, watch
-events and membership changes. A failing seed prints its trace.
+events and membership changes. A failing seed prints its trace and fails the command.
 """
 
 import argparse

@@ -16,7 +16,7 @@ from .world import World, leaves
 
 FAULTS_S = 25.0
 SETTLE_S = 8.0
-"""Longer than the timeout of a request sent during the faults."""
+"""The settling time, which exceeds the timeout of a request sent during the faults."""
 
 CALM_S = 3.0
 CLIENTS = 4

@@ -102,7 +102,7 @@ class Truth:
     # Observer callbacks.
 
     def on_leader(self, id: str, term: int) -> None:
-        """I3: a term has one leader."""
+        """Check I3: each Raft term has at most one leader."""
         leader = self._leaders.setdefault(term, id)
         self.trace(f"{self.name_of(id)} leads term {term}")
         if leader != id:

@@ -26,7 +26,7 @@ from .truth import Truth, Violation
 T = TypeVar("T")
 
 CLIENT_TIMEOUT_S = 7.0
-"""Longer than a member's own request timeout."""
+"""The client request timeout, which exceeds a member's own request timeout."""
 
 POLL_S = 0.05
 RECOVER_S = 15.0
@@ -56,7 +56,7 @@ class Member:
 
     @property
     def is_on(self) -> bool:
-        """Whether its process exists, even if it is still starting or is frozen."""
+        """Whether the member's process exists, even if it is still starting or is frozen."""
         return self.process is not None
 
 

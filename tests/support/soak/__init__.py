@@ -1,1 +1,1 @@
-"""The soak test: a real cluster does the same work again and again, and must not grow."""
+"""The soak test: a real cluster repeats the same workload, and its resource usage must not grow."""

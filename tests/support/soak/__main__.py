@@ -1,4 +1,4 @@
-"""Soak a cluster: repeat upgrades, rotations and restarts, and check that nothing grows."""
+"""Runs the soak test: repeats upgrades, rotations and restarts, and checks for resource leaks."""
 
 import argparse
 import os
@@ -15,7 +15,7 @@ CLIENTS = Path(__file__).parents[3] / ".clients" / "bin"
 
 
 def main() -> int:
-    """Return 0 if everything worked and nothing grew."""
+    """Return 0 if all activities succeeded and no leak was detected."""
     parser = argparse.ArgumentParser(prog=f"python -m {__package__}", description=__doc__)
     parser.add_argument("--minutes", type=float, default=10, help="duration (default 10)")
     minutes = parser.parse_args().minutes
@@ -35,7 +35,7 @@ def main() -> int:
 
 
 def report(result: Result) -> str:
-    """Return the closing tables and the verdict."""
+    """Return the summary tables and the verdict."""
     lines = ["", f"{'activity':28}{'times':>6}{'median s':>10}{'slowest s':>11}"]
     for name, durations_s in result.durations_s.items():
         if durations_s:

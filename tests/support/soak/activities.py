@@ -1,4 +1,4 @@
-"""The activities of each soak round. Each asserts that it had its effect."""
+"""The activities of each soak round. Each activity verifies its own result."""
 
 import os
 import socket
@@ -118,7 +118,7 @@ class Activities:
         kubectl = self._cluster.kubectl
         if os.geteuid() == 0:
             token = kubectl("exec", "sleeper", "--", "cat", TOKEN_FILE)
-        else:  # a rootless pod has no volumes at their paths
+        else:  # a rootless pod's volumes are not mounted at their mountPaths
             kubectl("logs", "sleeper")
             token = kubectl("create", "token", "default").strip()
         review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview"}

@@ -17,9 +17,11 @@ DISK: Final = "disk MiB"
 DESCRIPTORS: Final = "file descriptors"
 
 NOISE: Final[Mapping[str, float]] = {MEMORY: 1.0, DISK: 0.02, DESCRIPTORS: 1.0}
-"""A rise from one window to the next must exceed this."""
+"""The noise threshold per measure: smaller increases between windows are ignored."""
 SWING_SHARE: Final = 0.25
-"""It must also exceed this share of the swing in a window: samples miss a sawtooth's tips."""
+"""An increase must also exceed this fraction of a window's range, because sampling misses a
+sawtooth's peaks.
+"""
 
 WINDOWS: Final = 3
 WINDOW_SAMPLES_MIN: Final = 5

@@ -38,7 +38,7 @@ class Result:
     durations_s: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
     """The duration of each successful activity, by name."""
     samples: dict[tuple[str, str], list[float]] = field(default_factory=lambda: defaultdict(list))
-    """By process or directory, and measure."""
+    """The sample series, keyed by (process or directory, measure)."""
     certificates: int = 0
     tokens: int = 0
     failure: str = ""
@@ -51,18 +51,21 @@ class Result:
 
     @property
     def problems(self) -> list[str]:
-        """Everything that makes the run fail."""
+        """The problems that make the run fail."""
         growing = [key for key, trend in self.trends.items() if trend.verdict is Verdict.GROWS]
         leaks = [f"{subject}: {measure} does not level off" for subject, measure in growing]
         return [self.failure, *leaks] if self.failure else leaks
 
 
 class _Failed(Exception):
-    """An activity failed; later ones would build on it."""
+    """An activity failed; the run stops because later activities depend on it."""
 
 
 def run(seconds: float, directory: Path, echo: Callable[[str], None]) -> Result:
-    """Run in an empty directory. The cluster is stopped afterwards; its files stay."""
+    """Run the soak test in an empty directory.
+
+    The cluster is stopped afterwards; its files are kept.
+    """
     result, cluster = Result(), LocalCluster(directory / "cluster")
     activities = Activities(cluster, directory)
     settings = {

@@ -47,7 +47,10 @@ def check_logs(spec: ClusterSpec) -> None:
 
 
 def _anonymous_mib(pid: int) -> float:
-    """Unlike PSS, this does not rise as a forked process copies the pages that it shared."""
+    """Return anonymous memory in MiB.
+
+    Unlike PSS, it does not grow with copy-on-write after a fork.
+    """
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return (
         sum(int(line.split()[1]) for line in lines if line.startswith(("RssAnon", "VmSwap"))) / 1024
@@ -58,6 +61,6 @@ def _bytes_below(directory: Path) -> int:
     size = 0
     for parent, directories, files in os.walk(directory):
         for name in (*directories, *files):
-            with suppress(FileNotFoundError):  # deleted meanwhile
+            with suppress(FileNotFoundError):  # the file was deleted concurrently
                 size += Path(parent, name).lstat().st_size
     return size

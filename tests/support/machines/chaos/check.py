@@ -27,13 +27,15 @@ class Observed:
 
     history: History = field(default_factory=History)
     registers: dict[str, list[RegisterOperation]] = field(default_factory=dict)
-    """By ConfigMap: the reads and writes that succeeded, and the writes of unknown outcome."""
+    """The successful reads and writes, and the writes of unknown outcome, keyed by ConfigMap."""
     states: dict[str, State] = field(default_factory=dict)
-    """By control-plane machine: the cluster as its API server shows it after the last fault."""
+    """The cluster state after the last fault as each API server reports it, keyed by machine."""
 
 
 def registers_are_linearizable(observed: Observed) -> Iterator[str]:
-    """Search for an order of each register's operations; it trusts no resourceVersion."""
+    """Check that each register's operations are linearizable, without relying on
+    resourceVersions.
+    """
     for name, operations in sorted(observed.registers.items()):
         result = linearizability.check(_without_unseen_writes(operations), Register())
         if result.verdict != Verdict.LINEARIZABLE:

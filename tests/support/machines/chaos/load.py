@@ -1,4 +1,7 @@
-"""The load of a run. It comes from the router, so it also reaches a machine that is cut off."""
+"""The load of a chaos run.
+
+Requests originate at the router, so they also reach partitioned machines.
+"""
 
 import asyncio
 import random
@@ -32,7 +35,7 @@ from .workload import WEB
 REGISTERS = ("register-0", "register-1")
 WORKLOADS = (f"{APPS}/deployments/{WEB}", f"{APPS}/statefulsets/{STATEFULSET}")
 TIMEOUT_S = 1.0
-"""Shorter than most faults, so that requests also begin during them."""
+"""The request timeout; shorter than most faults, so that new requests start during a fault."""
 CREATE_INTERVAL_S, REGISTER_INTERVAL_S, ROLLOUT_INTERVAL_S = 0.1, 0.04, 0.5
 RETRY_S = 0.1
 
@@ -50,7 +53,9 @@ class Load:
         self._revision = 0
         self._last_seen: dict[str, bytes | None] = dict.fromkeys(REGISTERS)
         self.acknowledged_s: list[list[float]] = [[] for _ in range(CONTROL_PLANE)]
-        """By slot: when each create began that its API server acknowledged."""
+        """The start times of the creates that each API server acknowledged, indexed by machine
+        slot.
+        """
         self.rollouts = 0
 
     async def prepare(self) -> None:
@@ -113,7 +118,8 @@ class Load:
             ]
         started_s = time.monotonic()
         unknown: Operation[RegisterRequest, RegisterAnswer] = Operation(request, None, started_s)
-        self._observed.registers[name].append(unknown)  # also if this task is cancelled
+        # recorded first, so that the write is kept even if this task is cancelled
+        self._observed.registers[name].append(unknown)
         try:
             await self._request(slot, "PATCH", f"{CONFIGMAPS}/{name}", patch)
         except aiohttp.ClientResponseError as error:
@@ -140,7 +146,7 @@ class Load:
             self.rollouts += 1
 
     async def watch(self) -> None:
-        """Follow the ConfigMaps; whenever a server fails or is silent, resume at the next one."""
+        """Watch the ConfigMaps, failing over to the next API server on an error or timeout."""
         log = None
         for slot in cycle(range(CONTROL_PLANE)):
             try:

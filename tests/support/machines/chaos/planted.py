@@ -1,4 +1,4 @@
-"""`pybernetes` with a planted bug for each check: those of the one-machine run, and two more."""
+"""Runs `pybernetes` with an injected bug per check: the single-machine bugs and two more."""
 
 import sys
 from dataclasses import replace
@@ -22,7 +22,7 @@ async def acknowledge_without_storing(
     options: Any,
     **keywords: Any,
 ) -> Any:
-    """Every fifth ConfigMap of the load is a dry run."""
+    """Turn every fifth ConfigMap create of the load into a dry run."""
     if tree["metadata"].get("name", "").startswith("write-") and next(_calls) % 5 == 0:
         options = replace(options, dry_run=True)
     return await create(self, served, namespace, tree, options, **keywords)

@@ -29,7 +29,7 @@ NODE_TIMEOUTS = {
     "PYBERNETES_CONTROLLER_DEFAULT_TOLERATION_S": "1",
     "PYBERNETES_APISERVER_DEFAULT_TOLERATION_S": "1",
 }
-"""Short enough that pods are evicted from a machine during its fault."""
+"""Timeouts short enough that pods are evicted from a machine during its fault."""
 WAIT_S = 120.0
 POLL_S, STATE_POLL_S = 0.1, 0.5
 
@@ -46,7 +46,7 @@ class Plan:
     stall_s: float = STALL_S
     """How long the cluster may make no progress towards convergence, after the last fault."""
     planted: tuple[str, ...] = ()
-    """Bugs to plant in the cluster's code, each named after the check that it must fail."""
+    """Bugs to inject into the cluster's code, each named after the check that must detect it."""
 
 
 @dataclass(slots=True)
@@ -59,7 +59,7 @@ class Result:
 
 
 def run(plan: Plan, lab: Lab, echo: Callable[[str], None]) -> Result:
-    """Run in an empty lab. Raises AssertionError if a command of the operator fails."""
+    """Run the chaos test in an empty lab. Raises AssertionError if an operator command fails."""
     witness = lab.directory / "witness"
     witness.mkdir(parents=True)
     lab.env.update(NODE_TIMEOUTS)
@@ -79,7 +79,7 @@ def run(plan: Plan, lab: Lab, echo: Callable[[str], None]) -> Result:
 
 
 def _planted(directory: Path, bugs: Sequence[str]) -> Path:
-    """Return a directory whose `pybernetes` has these bugs."""
+    """Return a directory with a `pybernetes` executable that has these bugs injected."""
     directory.mkdir()
     command = shlex.join((sys.executable, "-m", f"{__package__}.planted", ",".join(bugs)))
     (directory / "pybernetes").write_text(f'#!/bin/sh\nexec {command} "$@"\n')
@@ -100,7 +100,8 @@ async def _drive(
         started_s = time.monotonic()
         for each in plan.rounds:
             if each.faults[0].kind == REPLACE:
-                await _until_all_write(load)  # as an operator would
+                # wait until every API server accepts writes, as an operator would
+                await _until_all_write(load)
             echo(f"  {time.monotonic() - started_s:5.1f} s  {_describe(each, cluster.machines)}")
             await _perform(each, cluster)
             await asyncio.sleep(each.rest_s)
@@ -143,7 +144,7 @@ def _describe(planned: Round, machines: Sequence[Machine]) -> str:
 
 
 async def _perform(planned: Round, cluster: HaCluster) -> None:
-    """Begin the faults of a round, and end them."""
+    """Inject the faults of a round, then repair them."""
     targets = {fault: cluster.machines[fault.slot] for fault in planned.faults}
     for fault, machine in targets.items():
         await asyncio.to_thread(_begin, fault, machine, cluster)

@@ -9,13 +9,21 @@ KILL, FREEZE, ISOLATE, CUT, ONE_WAY, REPLACE = KINDS = (
     *("kill", "freeze", "isolate", "cut", "cut one way", "replace"),
 )
 DURATIONS_S = (0.5, 1.5, 1.5, 2.5, 5.0)
-"""Shorter than an election, longer than one, and long enough for the node's pods to be evicted."""
+"""Fault durations: shorter than a Raft election, longer than one, and long enough for pod
+eviction.
+"""
 LONG_S = 20.0
-"""Outlasts the Leases of the controller and the scheduler. Only in runs of twice its length."""
+"""A fault duration that outlasts the controller's and scheduler's Leases.
+
+Used only in runs at least twice as long.
+"""
 REST_S = (0.0, 1.0)
-"""After a round. Often too short to recover, so the next faults hit a recovering cluster."""
+"""The pause after a round.
+
+It is often too short for recovery, so the next faults hit a recovering cluster.
+"""
 ROUND_SIZES = (1, 1, 1, 2, 2)
-"""Two faults at once may cost the quorum."""
+"""The number of concurrent faults per round; two may cause quorum loss."""
 BLACKOUT_CHANCE = 0.2
 """The probability that a kill hits all machines."""
 REPLACE_S = 2.0
@@ -24,12 +32,12 @@ REPLACE_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """One fault. Machines are given by their slots."""
+    """One fault. Machines are identified by slot index."""
 
     kind: str
     slot: int
     other: int
-    """The other end of a cut; a one-way cut drops the packets to it."""
+    """The other machine of a partition; a one-way partition drops the packets sent to it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +52,10 @@ class Round:
 
 
 def schedule(seed: int, seconds: float, machines: int) -> list[Round]:
-    """Return rounds for about `seconds`. Each kind of fault leads a round before one does again."""
+    """Return fault rounds lasting about `seconds`.
+
+    The first fault of each round cycles through all kinds.
+    """
     rng = random.Random(seed)
     kinds = _shuffled_forever(rng)
     durations_s = (*DURATIONS_S, LONG_S) if seconds >= 2 * LONG_S else DURATIONS_S

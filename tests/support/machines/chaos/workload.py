@@ -1,7 +1,8 @@
-"""The pods of a run: a web server on each machine, and a StatefulSet of witnesses.
+"""The workloads of a chaos run: a web server on each machine, and a StatefulSet of witness pods.
 
-A witness locks a file that all machines share for as long as it runs, also while it is frozen or
-cut off. So the kernel's lock, not the cluster's status, shows whether an ordinal runs twice.
+A witness pod holds a lock on a file shared by all machines for as long as it runs, even while
+frozen or partitioned. So the kernel's lock, not the cluster's status, shows whether an ordinal runs
+twice.
 """
 
 from pathlib import Path

@@ -14,7 +14,8 @@ def test_protoc_compiles_the_written_files(tmp_path: Path) -> None:
     assert [main(["protos", str(out)]) for _ in range(2)] == [0, 0]
     files = [str(each) for each in out.rglob("*.proto")]
     assert str(out / "kube/apps/v1.proto") in files
-    standard = Path(grpc_tools.__file__).parent / "_proto"  # protoc finds these by itself
+    # protoc locates the well-known protos itself
+    standard = Path(grpc_tools.__file__).parent / "_proto"
     flags = [f"-I{out}", f"-I{standard}", f"--descriptor_set_out={tmp_path / 'all.fds'}"]
     assert protoc.main(["protoc", *flags, *files]) == 0
 

@@ -1,4 +1,4 @@
-"""Caches follow the server through changes, broken watches and restarts."""
+"""Informer caches stay in sync with the server across changes, broken watches and restarts."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable

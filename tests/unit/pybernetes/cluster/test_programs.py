@@ -1,4 +1,4 @@
-"""Programs as forks, as `ps` and their supervisor see them."""
+"""Forked programs: their process titles in `ps` and their behaviour under the supervisor."""
 
 import subprocess
 import sys

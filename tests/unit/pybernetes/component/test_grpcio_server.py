@@ -1,4 +1,4 @@
-"""grpc.aio behind a front: the caller's identity, large messages, and draining."""
+"""grpc.aio behind a front-end listener: client identity, large messages and draining."""
 
 import asyncio
 from collections.abc import AsyncIterator

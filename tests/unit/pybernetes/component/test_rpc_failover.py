@@ -32,7 +32,8 @@ async def responder(channel):
     stub = v1_pb2_grpc.ObjectsStub(channel)
     try:
         reply = await stub.Get(v1_pb2.GetRequest(), timeout=30, wait_for_ready=True)
-    except grpc.aio.AioRpcError:  # it was sent before the client saw its connection close
+    # the request was sent before the client noticed the closed connection
+    except grpc.aio.AioRpcError:
         reply = await stub.Get(v1_pb2.GetRequest(), timeout=30, wait_for_ready=True)
     return reply.object.decode()
 

@@ -1,4 +1,4 @@
-"""The value of the map view."""
+"""The data that the console's cluster map view returns."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The model's totals, the states of objects, and the value of the health view."""
+"""The console model: totals, object states and the health view's data."""
 
 import copy
 import random

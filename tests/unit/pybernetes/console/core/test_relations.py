@@ -1,4 +1,4 @@
-"""The value of the relations view."""
+"""The data that the console's relations view returns."""
 
 import msgspec
 import pytest

@@ -71,7 +71,8 @@ def test_the_diagnosis_never_raises(seed):
     scene, objects = Scene(*(item.resource.kind for item in KINDS if rng.random() < 0.1)), []
     for kind, name in ((kind, name) for kind in KINDS for name in NAMES):
         tree = generate(rng, info(kind))
-        owner, owner_name = rng.choice(WORKLOADS).resource, rng.choice(NAMES)  # cycles, too
+        # ownerReferences may form cycles
+        owner, owner_name = rng.choice(WORKLOADS).resource, rng.choice(NAMES)
         meta = {"name": name, "uid": f"{kind.resource.kind}-{name}", "labels": {"app": name}}
         meta["ownerReferences"] = [
             owners.reference(owner, owner_name, f"{owner.kind}-{owner_name}")
