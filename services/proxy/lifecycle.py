@@ -18,9 +18,9 @@ from .routes.wiring import Proxy
 
 RPC_GRACE_S: Final = 1.0
 RESPONSES_S: Final = 2.0
-"""After a handover, responses to datagrams are still passed on for this long."""
+"""How long UDP responses are still forwarded after a handover."""
 SETTLE_S: Final = 30.0
-"""The longest wait for Ingresses and Gateways that may want an inherited socket."""
+"""The timeout for Ingresses and Gateways to claim an inherited socket."""
 FIRST_REVISION: Final = 1
 """Every cache that has completed its initial list is past this revision."""
 
@@ -55,7 +55,7 @@ class Lifecycle:
             self._proxy.tasks.create_task(self._dns.run(), name="dns")
 
     async def run(self, predecessor: handover.Predecessor | None, opened: asyncio.Event) -> None:
-        """Follow the API server until a successor takes over; then drain, and end the process.
+        """Watch the API server until a successor takes over; then drain and exit.
 
         The proxy is ready only once the host's firewall is `opened`.
         """
@@ -90,7 +90,7 @@ class Lifecycle:
         log.info("synced", listeners=len(self._listeners.routes))
 
     async def _take_over(self, predecessor: handover.Predecessor) -> None:
-        """Accept nothing before the caches have synced, unless the predecessor dies."""
+        """Delay accepting connections until the caches have synced, unless the predecessor dies."""
         proxy = self._proxy
         if await predecessor.lasts_until(lambda: proxy.informers.wait_synced(None)):
             self._follow()

@@ -83,7 +83,7 @@ class Listeners:
     def connections(self, fronts: Iterable[Front]) -> list[int]:
         """Count the open connections or flows of each given frontend."""
         counts = Counter(chain(self._engine.choosers(), self._datagrams.balancers()))
-        balancers = map(self._balancers.get, fronts)  # a frontend without backends has none
+        balancers = map(self._balancers.get, fronts)  # a frontend without backends has no balancer
         return [0 if each is None else counts[each] for each in balancers]
 
     def apply(self, changes: Mapping[Front, Route | None]) -> None:
@@ -116,7 +116,9 @@ class Listeners:
         self._unbound.clear()
 
     async def drain_datagrams(self, grace_s: float) -> None:
-        """Leave new datagrams to the next proxy, and pass on responses for `grace_s` seconds."""
+        """Stop receiving datagrams, for the successor proxy, but forward responses for `grace_s`
+        seconds.
+        """
         self._datagrams.stop_receiving()
         await asyncio.sleep(grace_s)
         self.stop()
@@ -170,14 +172,14 @@ class Listeners:
             carrier = self._datagrams if front.protocol == UDP else self._engine
             carrier.open(sock, self._balancers[front])
         else:
-            from . import health_checks  # few clusters have one
+            from . import health_checks  # imported lazily: few clusters have a healthCheckNodePort
 
             carrier = self._health_checks = self._health_checks or health_checks.HealthChecks()
             carrier.open(sock, lambda: self.routes[front])
         self._sockets.setdefault(front, {})[place] = partial(carrier.close, sock)
 
     def _intercept(self, route: Route, sock: socket.socket) -> None:
-        """Make the packets for a route arrive at its socket. Raises OSError."""
+        """Redirect a route's packets to its socket. Raises OSError."""
         if route.origin is Origin.CLUSTER or is_local_address(route.front.address):
             return
         if route.origin is Origin.HOST:

@@ -1,6 +1,6 @@
 """Maintains this machine's routes, and its VXLAN tunnel, to pods on other machines.
 
-They outlive the process. Nothing is touched while all nodes are on one machine.
+The routes and the tunnel outlive the process. A single-machine cluster needs no changes.
 """
 
 import asyncio
@@ -70,7 +70,8 @@ class Machines:
                 sites = [machines.site_of(each) for each in self._nodes.list()]
                 if not is_watching and any(each.machine for each in sites):
                     is_watching = True
-                    groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE  # as when the bridge appears
+                    # route changes occur when the bridge appears, for example
+                    groups = RTMGRP_IPV4_IFADDR | RTMGRP_IPV4_ROUTE
                     resources.enter_context(watching(groups, self._changed.set))
                 await self._sync(sites if is_watching else [])
                 await asyncio.sleep(PAUSE_S)
@@ -121,7 +122,7 @@ class KernelRoutes:
         self._table = firewall.tunnel_table(self._pods)
         self._nftables = Nftables()
         self._admitted: frozenset[IPv4Address] = frozenset()
-        """The peers in the table, if this process has written it."""
+        """The peers allowed by the tunnel's nftables table, if this process has written it."""
 
     def addresses(self) -> set[IPv4Address]:
         """Return the machine's addresses, without the tunnel's copy of one. Raises OSError."""
@@ -135,7 +136,7 @@ class KernelRoutes:
             errors, tunnel = [], 0
             try:
                 tunnel = self._set_tunnel(links, plan)
-            except OSError as error:  # neighbors are still routed
+            except OSError as error:  # directly reachable peers are still routed
                 errors.append(f"VXLAN device {self._device} on UDP port {self._port}: {error}")
             errors += self._set_routes(links, plan.paths, tunnel, 0)
             errors += self._set_routes(links, relays, tunnel, int(self._pods.network_address))

@@ -33,7 +33,7 @@ BATCH_BEGIN, BATCH_END = 16, 17
 SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, NETLINK_CAP_ACK = 270, 1, 10
 SO_SNDBUFFORCE: Final = 32
 NFGENMSG: Final = struct.Struct(">BBH")
-"""Family, version, subsystem."""
+"""The nfgenmsg header: family, version, subsystem."""
 TABLE_PREFIX: Final = "pybernetes"
 """The name prefix of our tables."""
 NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL)
@@ -104,7 +104,7 @@ class Nftables:
 
     @contextmanager
     def notifications(self) -> Iterator[socket.socket]:
-        """Yield a socket that receives all changes from now on."""
+        """Yield a netlink socket subscribed to all ruleset changes."""
         with self._connect() as events:
             events.setblocking(False)
             events.bind((0, 0))

@@ -14,7 +14,7 @@ _F_SETPIPE_SZ = 1031
 """linux/fcntl.h; the fcntl module names it from Python 3.10 on, its type stubs do not."""
 
 Pipe = tuple[int, int]
-"""Reading end, writing end."""
+"""A pipe's file descriptors: (read end, write end)."""
 
 log = get_logger("engine")
 

@@ -1,4 +1,4 @@
-"""Enforces NetworkPolicies. `policies.py` imports this package with the first one.
+"""Enforces NetworkPolicies. `policies.py` imports this package when the first policy appears.
 
 informers, listeners ─▶ enforcer (core.policy) ─▶ kernel_table    nftables
                                                ├▶ Network.allows  choice of backends
