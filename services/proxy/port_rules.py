@@ -1,4 +1,4 @@
-"""Delivers one port of an address that this machine does not have to the proxy's listener.
+"""Routes one port of a non-local address to the proxy's listener.
 
 Making the address local would let any user who can create a Service cut the host off from it, and
 have the host answer ARP for it. A policy routing rule takes only the Service's port, as
@@ -7,7 +7,7 @@ kube-proxy's rules do:
     ip rule add to ADDRESS ipproto tcp dport PORT lookup TABLE
     ip route add local default dev lo src FIRST_SERVICE_IP table TABLE
 
-TABLE is the cluster's Service network as a number, which also finds the rules after a crash.
+TABLE is the cluster's Service network as a number, which also identifies the rules after a crash.
 Source: linux/fib_rules.h.
 """
 
@@ -33,9 +33,9 @@ from pybernetes.component.netlink import (
 from .core.table import TCP, UDP, Front
 
 RULES_MAX: Final = 1_024
-"""The kernel tries them one by one for every route lookup."""
+"""Maximum number of rules: the kernel scans them linearly on every route lookup."""
 PRIORITY: Final = 100
-"""After the table of local addresses, and before those of VPNs."""
+"""The rule priority: after the local routing table, and before the rules of VPNs."""
 
 RTM_NEWRULE, RTM_DELRULE, RTM_GETRULE = 32, 33, 34
 FRA_DST, FRA_PRIORITY, FRA_TABLE, FRA_IP_PROTO, FRA_DPORT_RANGE = 1, 6, 15, 22, 24
@@ -63,7 +63,7 @@ class PortRules:
         self._fronts: set[Front] = set()
 
     def add(self, front: Front, listener: socket.socket) -> None:
-        """Send a front's packets to a socket that is bound to it."""
+        """Route a frontend's packets to the socket that is bound to it."""
         if len(self._fronts) >= RULES_MAX:
             raise OSError(errno.ENOSPC, f"{RULES_MAX} ports are intercepted already")
         listener.setsockopt(socket.IPPROTO_IP, socket.IP_TRANSPARENT, 1)

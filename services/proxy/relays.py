@@ -24,7 +24,9 @@ API_SERVERS: Final = ("default", "kubernetes")
 
 
 class GatewayRelay:
-    """Follows the gateways' Services and the API servers, unless this proxy is a gateway."""
+    """Watches the gateways' Services and the API server endpoints, unless this proxy is a
+    gateway.
+    """
 
     def __init__(self, config: Config, informers: Informers, changed: Callable[[], None]) -> None:
         self._networks = cluster_networks(config)

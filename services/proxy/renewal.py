@@ -21,7 +21,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.transport.subjects import names_of, validity_of
 
 RENEWED_AT: Final = 0.6
-"""The part of a certificate's validity after which it is renewed."""
+"""The fraction of a certificate's lifetime after which it is renewed."""
 CHECK_MAX_S: Final = 60.0
 CHECKS_PER_LIFETIME: Final = 30
 
@@ -46,7 +46,8 @@ async def renew(kubeconfig: Path, files: TlsFiles, client: ObjectsClient, clock:
             if clock.now() >= not_before + (not_after - not_before) * RENEWED_AT:
                 tree, key = _request(user)
                 pair = (await ByClient(client).sign(tree), key)
-            if pair != in_use:  # without an await in between: connections see both or neither
+            # no await in between, so connections never see a mismatched certificate and key
+            if pair != in_use:
                 replace_file(files.key, pair[1])
                 replace_file(files.cert, pair[0])
                 in_use = pair

@@ -33,7 +33,7 @@ from .sockets import Network, Place
 
 TABLE: Final = "egress"
 EGRESS_PORT: Final = 15_001
-"""On 127.0.0.1 in the bridge's namespace, where nothing else listens."""
+"""The egress relay's port on 127.0.0.1 in the bridge's namespace, where nothing else listens."""
 DNS_PORT: Final = 53
 SO_ORIGINAL_DST: Final = 80
 SOCKADDR_IN: Final = struct.Struct(">2xH4s8x")
@@ -59,7 +59,7 @@ class BothNetworks(Network):
         return super().socket_for(address, kind)
 
     def places(self, front: Front) -> list[Place]:
-        """Return where to listen for a front."""
+        """Return the addresses to listen on for a frontend."""
         if IPv4Address(front.address) not in self._rootless.services:
             return super().places(front)
         on_host = super().places(front._replace(port=port_on_host(front.port)))
@@ -69,7 +69,8 @@ class BothNetworks(Network):
         return self._rootless.sockets(socket.SOCK_RAW, 1, socket.AF_NETLINK, NETLINK_NETFILTER)[0]
 
     def _pod_network_socket(self, kind: int) -> socket.socket:
-        if not self._spare.get(kind):  # one request to the holder serves many connections
+        # one request to the namespace holder fetches sockets for many connections
+        if not self._spare.get(kind):
             self._spare[kind] = self._rootless.sockets(kind, SOCKETS_MAX)
         return self._spare[kind].pop()
 

@@ -24,7 +24,7 @@ RTMGRP_IPV4_IFADDR, RTMGRP_IPV4_ROUTE, RTMGRP_IPV4_RULE = 0x10, 0x40, 0x80
 FRA_PROTOCOL: Final = 21
 PRIORITY_MAIN: Final = 32_766
 PAUSE_S: Final = 0.1
-"""Between two syncs, to batch changes."""
+"""The pause between syncs, to batch changes."""
 
 log = get_logger("routing-rules")
 
@@ -81,7 +81,7 @@ def set_pod_rule(pods: IPv4Network, *, is_wanted: bool = True) -> None:
         first = max(1, min(port_rules.PRIORITY, min(foreign, default=0) - 1))
         desired = {first} if foreign and is_wanted else set()
         for priority in desired - owned:
-            with suppress(FileExistsError):  # the previous proxy was faster
+            with suppress(FileExistsError):  # the previous proxy has already added the rule
                 kernel.change(
                     port_rules.RTM_NEWRULE, netlink.CREATE_EXCLUSIVE, _rule(pods, priority)
                 )

@@ -50,7 +50,7 @@ class ServiceNetworks:
                 kernel.disown_network(network, self._owner)
 
     async def run(self, synced: asyncio.Event, informers: Informers, events: EventRecorder) -> None:
-        """Follow the ServiceCIDRs until cancelled, from when the routing table is `synced`."""
+        """Watch the ServiceCIDRs until cancelled, starting once the routing table is `synced`."""
         await synced.wait()
         cidrs, changed = informers.of(ServiceCIDR), asyncio.Event()
         cidrs.add_handler(lambda old, new: changed.set())

@@ -15,7 +15,7 @@ from .listeners import Listeners
 
 BACKENDS_SHOWN_MAX = 100
 REVEALED = ("services", "endpointslices.discovery.k8s.io", "pods")
-"""Pods, because the route of a host port names its pod."""
+"""The resources that this API exposes. Includes pods, because a host port's route names its pod."""
 
 
 class RoutesServicer(pb_grpc.RoutesServicer):

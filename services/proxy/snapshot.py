@@ -38,13 +38,13 @@ class Observed(msgspec.Struct, frozen=True, kw_only=True):
     services: tuple[Service, ...] = ()
     slices: tuple[EndpointSlice, ...] = ()
     nodes: dict[str, NodeInfo | str] = {}
-    """By name. Earlier releases saved only the address."""
+    """Nodes by name. Earlier releases saved only the address."""
     host_ports: tuple[NodeClaims, ...] = ()
-    """Only those of the nodes on this machine."""
+    """The host ports of this machine's nodes only."""
     machine: tuple[str, ...] = (LOOPBACK,)
     """Addresses of the machine itself."""
     boot_id: str = ""
-    """The boot in which it was saved; empty in memory and in files of earlier releases."""
+    """The kernel boot ID at save time; empty in memory and in files of earlier releases."""
 
 
 class Entry(msgspec.Struct, frozen=True):
@@ -60,7 +60,7 @@ class Update(msgspec.Struct, frozen=True):
 
     entries: tuple[Entry, ...]
     nodes: Observed | None = None
-    """Without Services and EndpointSlices; None: unchanged."""
+    """The node state, without Services and EndpointSlices; None if unchanged."""
 
 
 def load(directory: Path) -> Update | None:
@@ -97,7 +97,9 @@ class Writer:
 
     @property
     def can_append(self) -> bool:
-        """False at first, after an error, and when the file has grown too much."""
+        """Whether an update can be appended: not before the first rewrite, after an error, or to an
+        oversized file.
+        """
         return self._room_bytes > 0
 
     def rewrite(self, entries: Iterable[Entry], nodes: Observed) -> None:

@@ -21,7 +21,9 @@ Create = Callable[[int], socket.socket]
 """Returns a non-blocking IPv4 socket of a type, in some network namespace."""
 
 Allows = Callable[[str, Backend, str, bool], bool]
-"""Takes the client's IP, a backend, the protocol, and whether it is through a gateway."""
+"""The NetworkPolicy check: takes the client IP, backend, protocol, and whether a gateway is in
+between.
+"""
 
 
 def host_socket(kind: int) -> socket.socket:
@@ -37,7 +39,7 @@ class Place(NamedTuple):
     create: Create = host_socket
 
     def key(self, kind: int = socket.SOCK_STREAM) -> Key:
-        """Return the key that identifies its socket in a handover to the next proxy."""
+        """Return the key that identifies the socket in a handover to the next proxy."""
         return Key(int(kind), self.address, self.port, self.create is host_socket)
 
 
@@ -64,9 +66,9 @@ class Network:
         self.clients = clients
         """None where pods share the host's network."""
         self.steering: _Steering | None = None
-        """Set where the proxy may load eBPF programs."""
+        """The eBPF socket steering; set only if the proxy may load eBPF programs."""
         self.allows: Allows | None = None
-        """Set while the cluster has NetworkPolicies."""
+        """The NetworkPolicy check; set only while the cluster has policies."""
         self.nftables: Nftables | None = None if clients is None else Nftables()
         """The ruleset of the namespace that has the pod bridge."""
         self.bound = bound or Bound()
@@ -109,7 +111,8 @@ class Network:
                 return self.steering.listen(place.address, place.port, inherited)
             if inherited is not None and inherited.getsockname() == place[:2]:
                 return inherited
-            if inherited is not None:  # the previous proxy had steering, and we do not
+            # the previous proxy used eBPF steering, but this one does not
+            if inherited is not None:
                 inherited.close()
             return listening_socket(*place)
 

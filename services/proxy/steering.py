@@ -29,7 +29,7 @@ MAP_CREATE, MAP_UPDATE, PROG_LOAD, LINK_CREATE = 0, 2, 5, 28
 MAP_SOCKHASH, PROG_SK_LOOKUP, ATTACH_SK_LOOKUP, NOEXIST = 18, 30, 36, 1
 KEY: Final = struct.Struct("=4sI")
 LISTENERS_MAX: Final = 32_768
-"""Further ones are bound in the ordinary way."""
+"""Maximum steered listeners; further ones use a plain bind(2)."""
 UNROUTED: Final = IPv4Address("240.0.0.0")
 """The start of a reserved range. Each listener gets its own address there."""
 

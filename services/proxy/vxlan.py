@@ -22,11 +22,11 @@ IFLA_VXLAN_ID, IFLA_VXLAN_LOCAL, IFLA_VXLAN_LEARNING, IFLA_VXLAN_PORT = 1, 4, 7,
 RTM_NEWNEIGH, RTM_DELNEIGH, RTM_GETNEIGH = 28, 29, 30
 NDA_DST, NDA_LLADDR, NUD_PERMANENT, NTF_SELF = 1, 2, 0x80, 2
 NDMSG: Final = struct.Struct("=BxxxiHBB")
-"""Family, index, state, flags, type."""
+"""The ndmsg header: family, index, state, flags, type."""
 FAMILIES: Final = (socket.AF_BRIDGE, socket.AF_INET)
-"""The forwarding database, and the neighbor table."""
+"""The address families of the forwarding database (FDB) and the neighbor table."""
 MAC_PREFIX: Final = b"\x0a\x59"
-"""Locally administered."""
+"""A locally administered MAC address prefix."""
 
 
 def ensure_device(links: Netlink, pods: IPv4Network, port: int, end: TunnelEnd) -> int:

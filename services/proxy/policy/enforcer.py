@@ -1,4 +1,4 @@
-"""Follows policies, pods, namespaces, nodes and routes, and keeps the kernel's table current."""
+"""Watches policies, pods, namespaces, nodes and routes, and keeps the nftables table in sync."""
 
 import asyncio
 import time
@@ -30,9 +30,12 @@ from .saved import SavedPolicies
 
 RETRY_S: Final = 1.0
 CATCH_UP_S: Final = 2.0
-"""For the caches to reach the API server's revision. Routes wait that long while it is down."""
+"""The timeout for the caches to reach the API server's revision.
+
+Routes wait this long while it is down.
+"""
 WORK_S: Final = 0.01
-"""After this much work, the event loop serves connections before the next object is applied."""
+"""The time slice for applying objects, after which the event loop serves connections."""
 
 V = TypeVar("V")
 
@@ -143,7 +146,9 @@ class Enforcer:
                 self._network.allows = self._state.allows
 
     def _fronts_changed(self, fronts: Iterable[Front]) -> None:
-        """The listeners are open already, so `allows` cannot wait for the next write."""
+        """Update `allows` immediately: the listeners are already open, so it cannot wait for the
+        next write.
+        """
         for front in fronts:
             route = self._listeners.routes.get(front)
             self._state.put_route(front, () if route is None else route.backends)
@@ -157,7 +162,7 @@ class Enforcer:
     async def _wait_synced(self, routes_synced: asyncio.Event) -> None:
         for each in (self._policies, self._namespaces, self._pods):
             await each.informer.synced.wait()
-        await routes_synced.wait()  # and with them, Services and nodes
+        await routes_synced.wait()  # implies that Services and nodes have synced
         self._changed.set()
 
     async def _watch_table(self) -> None:
@@ -195,7 +200,7 @@ class Enforcer:
         return True
 
     async def _catch_up(self) -> bool:
-        """Wait for all policies that were created before now: each watch has its own delay."""
+        """Wait until all existing policies are in the cache: each watch has its own lag."""
         try:
             async with asyncio.timeout(CATCH_UP_S):
                 revision = int(await self._client.request_progress())

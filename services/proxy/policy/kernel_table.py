@@ -16,13 +16,13 @@ from ..core.policy.elements import Changes, Element
 from ..nftables import Nftables
 
 PART_BYTES_MAX: Final = 200_000
-"""Fits into the send buffer that an unprivileged process gets with default sysctls."""
+"""The maximum batch size, which fits an unprivileged process's send buffer with default sysctls."""
 
 log = get_logger("policy")
 
 
 class KernelTable:
-    """One task at a time may call the methods. They raise OSError."""
+    """The NetworkPolicy nftables table. Not safe for concurrent tasks. Methods raise OSError."""
 
     def __init__(self, nftables: Nftables, pods: IPv4Network, bridge: str = "") -> None:
         self._bridge = bridge
@@ -31,7 +31,7 @@ class KernelTable:
         self._name = policy_table.name(pods)
         self._staging_name = policy_table.staging_name(pods)
         self._layout: Layout | None = None
-        """None: the content of the kernel's table is not known."""
+        """The layout of the kernel's table; None if its content is unknown."""
 
     def exists(self) -> bool:
         """Return whether the kernel has the table."""
@@ -42,7 +42,10 @@ class KernelTable:
         await self._nftables.missing(self._name)
 
     async def write(self, compiler: Compiler) -> None:
-        """Send the compiler's changes, or else its whole table. It must not change meanwhile."""
+        """Write the compiler's changes, or else its whole table.
+
+        The compiler must not change meanwhile.
+        """
         before, layout, changes = self._layout, compiler.layout, compiler.elements.take_changes()
         self._layout = None
         new_layout = None if layout == before else layout
@@ -69,7 +72,10 @@ class KernelTable:
         return True
 
     def _replace(self, layout: Layout, elements: Sequence[Element]) -> None:
-        """A table that is too large for one transaction is written twice, so one always filters."""
+        """Replace the table.
+
+        One too large for a transaction is written twice, so filtering never stops.
+        """
         table = ruleset.creation(self._name, self._pods, layout, elements, self._bridge)
         table += nft.deletion(self._staging_name)
         try:

@@ -31,7 +31,7 @@ class Gateways:
         self._clock = SystemClock()
         self._routes: dict[Key, Route] = {}
         self._children: dict[Key, dict[Key, Route]] = {}
-        """The routes that name each Gateway, whether or not it exists."""
+        """The routes that reference each Gateway, whether or not the Gateway exists."""
         self._parents: dict[Key, dict[Key, list[Json]]] = {}
         """For each of our Gateways, its entries in the status of each route."""
         self._statuses: dict[Key, tuple[object, Json]] = {}

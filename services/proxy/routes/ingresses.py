@@ -20,7 +20,7 @@ from .wiring import Proxy
 from .writer import Writer
 
 PORTS: Key = ("Ingress ports", "", "")
-"""Marked when the ports have to be published again."""
+"""The key that is marked dirty when the Ingress ports must be republished."""
 SERVING = "Serving"
 
 
@@ -141,7 +141,9 @@ class Ingresses:
             await self._writer.patch_status(obj, {"loadBalancer": {"ingress": entries}})
 
     async def _create_class(self) -> None:
-        """Not marked as the default, or admission would take Ingresses from other controllers."""
+        """Create the IngressClass, but not as the default: admission would take Ingresses from
+        other controllers.
+        """
         if self._classes.get("", CLASS) is None:
             tree = {"metadata": {"name": CLASS}, "spec": {"controller": CONTROLLER}}
             await self._writer.client.create(IngressClass, tree)

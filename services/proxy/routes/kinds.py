@@ -27,9 +27,9 @@ KINDS = {
         ("referencegrants", "ReferenceGrant"),
     )
 }
-"""By the name of the CRD."""
+"""The Gateway API kinds by CRD name."""
 VERSIONS = ("v1", "v1beta1", "v1alpha3", "v1alpha2")
-"""In order of preference."""
+"""The supported API versions, in order of preference."""
 
 
 class _Version(msgspec.Struct):
@@ -50,13 +50,13 @@ class _Crd(CrdMetadata, frozen=True):
 
 
 class Kinds:
-    """Follows the CRDs, which the user may add, upgrade and remove at any time."""
+    """Watches the Gateway API CRDs, which the user may add, upgrade and remove at any time."""
 
     def __init__(
         self, proxy: Proxy, lookups: Lookups, writer: Writer, changed: Callable[[Key], None]
     ) -> None:
         self.informers: dict[str, Informer[Object]] = {}
-        """By kind."""
+        """The running informers by kind."""
         self._proxy = proxy
         self._lookups = lookups
         self._writer = writer
@@ -67,7 +67,7 @@ class Kinds:
 
     @property
     def is_synced(self) -> bool:
-        """Whether every installed kind has a full cache."""
+        """Whether the cache of every installed kind has synced."""
         return not self._unread and self._lookups.is_synced(self._crds, *self.informers.values())
 
     def get(self, key: Key) -> Object | None:

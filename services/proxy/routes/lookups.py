@@ -26,7 +26,7 @@ class Lookups:
     ) -> None:
         self.namespaces: Informer[Namespace] | None = None
         self.reference_grants: Informer[Object] | None = None
-        """These two are set once Gateway API is in use."""
+        """This informer and the next are set once Gateway API is in use."""
         self._tasks = tasks
         self._wake = wake
         self._stale: dict[str, set[Key]] = {}

@@ -43,7 +43,7 @@ log = get_logger("routes")
 @dataclass(slots=True)
 class _Owner:
     key: Key
-    """Marked when the owner has to be published again."""
+    """The key that is marked dirty when the owner must be republished."""
     ports: tuple[Port, ...] = ()
     on_host: dict[int, int] = field(default_factory=dict)
     is_fixed: bool = False
@@ -60,7 +60,7 @@ class _Owner:
 
 
 class Publisher:
-    """Owns the gateway server."""
+    """Publishes Gateway and Ingress ports through the gateway server, which it owns."""
 
     def __init__(
         self, proxy: Proxy, claimed: Container[Front], lookups: Lookups, writer: Writer
@@ -158,7 +158,7 @@ class Publisher:
         self._writer.add(("Service", namespace, name), delete)
 
     def yield_port(self, front: Front) -> bool:
-        """Move an owner away from a port of the host; return False if none can move from it."""
+        """Move an owner off a conflicting host port; return False if no owner can be moved."""
         for owner in self._owners.values():
             is_held = any(Front(self._machine, each) == front for each in owner.on_machine)
             is_on_localhost = any(Front(LOOPBACK, each) == front for each in owner.on_host.values())

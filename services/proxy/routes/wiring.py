@@ -27,13 +27,13 @@ class Metadata(msgspec.Struct, frozen=True):
 
 
 class IngressMetadata(Metadata, frozen=True):
-    """An Ingress."""
+    """The metadata of an Ingress."""
 
     resource = Resource("networking.k8s.io", "v1", "Ingress", "ingresses", True)
 
 
 class CrdMetadata(Metadata, frozen=True):
-    """A CustomResourceDefinition."""
+    """The metadata of a CRD."""
 
     resource = Resource(
         "apiextensions.k8s.io", "v1", "CustomResourceDefinition", "customresourcedefinitions", False

@@ -21,4 +21,4 @@ class Backoff:
 
 
 BACKOFF = Backoff()
-"""The default, unless the configuration file overrides it."""
+"""The default backoff, unless the configuration file overrides it."""

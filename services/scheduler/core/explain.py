@@ -36,7 +36,7 @@ class Explanation:
     """The result of a dry-run scheduling of a pod."""
 
     rejections: Mapping[str, Rejection]
-    """By node."""
+    """The filter rejections by node name."""
     candidates: Sequence[Scored] = ()
     """The feasible nodes, best first."""
     scorers: Sequence[tuple[str, int]] = ()

@@ -1,4 +1,5 @@
 """Vectorised scheduling over thousands of nodes; all code that needs NumPy is here.
 
-Plugins define what is right, node by node. Here is the same for all nodes at once.
+The plugins are the per-node reference implementation; this package computes the same results for
+all nodes at once.
 """

@@ -15,7 +15,9 @@ class _Copy:
 
 
 SPARSE_RATIO = 8
-"""A tally with fewer than one in this many domains non-zero is cheap to convert, so not cached."""
+"""Counts with under 1/SPARSE_RATIO non-zero domains are cheap to convert, so they are not
+cached.
+"""
 
 
 def by_domain(tally: Tally, codes: Codes) -> Ints:

@@ -34,7 +34,7 @@ class _PerNodeFilter:
 
     plugin: Filter
     after: int
-    """The rejections of later plugins have codes above this."""
+    """The last rejection code before this filter; later plugins' rejections have higher codes."""
 
 
 class Columns:

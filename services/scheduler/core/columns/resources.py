@@ -15,7 +15,10 @@ from .results import FilterResults
 from .table import Flags, Floats, Ints, Table
 
 _LAST_BIT = 62
-"""Further resources share this bit, so nodes that lack different ones may get the same reason."""
+"""The last bit of the resource mask.
+
+Further resources share it, so nodes lacking different ones may get the same reason.
+"""
 
 
 class FitForm:

@@ -15,8 +15,9 @@ class FilterResults:
 
     def __init__(self, size: int) -> None:
         self.codes: Ints = np.zeros(size, np.int64)
-        """By row: 0 if not rejected, else an index into `reasons`; later filters have
-        larger codes.
+        """Rejection codes by row: 0 if feasible, else an index into `reasons`.
+
+        Later filters have larger codes.
         """
         self.reasons: list[Rejection | None] = [None]
 

@@ -20,7 +20,7 @@ Floats: TypeAlias = npt.NDArray[np.float64]
 Flags: TypeAlias = npt.NDArray[np.bool_]
 
 COLUMNS_MAX = 500
-"""The most cached columns; beyond it, the least recently used is evicted."""
+"""Maximum cached columns; beyond this, the least recently used is evicted."""
 
 CHANGES_MIN = 1000
 """The minimum number of row changes kept, for updating columns incrementally."""
@@ -79,9 +79,12 @@ class Table:
         self._cluster = cluster
         self._touched = cluster.track_changed_nodes()
         self.names: list[str] = []
-        """By row. Replaced, never mutated, when nodes are added or removed."""
+        """Node names by row index.
+
+        The list is replaced, never mutated, when nodes are added or removed.
+        """
         self.nodes: list[NodeInfo] = []
-        """By row."""
+        """Nodes by row index."""
         self._rows: dict[str, int] = {}
         self._sources: list[object] = []  # the Node object from which each row was read
         self._resources: dict[str, int] = {}

@@ -19,7 +19,7 @@ from .slices import Candidate, Part, SelectorError
 from .usage import DeviceId, Usage
 
 RESULTS_MAX = 32
-"""The most devices in one ResourceClaim."""
+"""Maximum devices per ResourceClaim."""
 BACKTRACKS_PER_NODE = 256
 """The backtracking steps allowed on every node."""
 BACKTRACKS_MAX = 10_000

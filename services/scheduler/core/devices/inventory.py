@@ -28,7 +28,7 @@ from .results import allocation
 from .usage import Usage
 
 CONSUMERS_MAX = 256
-"""The most pods that can reserve one ResourceClaim."""
+"""Maximum number of pods that can reserve one ResourceClaim."""
 NOT_AVAILABLE = "resourceclaim not available on the node"
 
 
@@ -37,7 +37,7 @@ class Devices:
 
     def __init__(self) -> None:
         self.claims: dict[str, ResourceClaim] = {}
-        """By namespace/name."""
+        """ResourceClaims by namespace/name."""
         self.classes: dict[str, DeviceClass] = {}
         self.extended = ExtendedResources()
         self._pools = Pools()

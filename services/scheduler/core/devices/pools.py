@@ -19,7 +19,7 @@ from .slices import Part, Slice
 from .usage import PoolId, Usage
 
 Counters = dict[tuple[str, str], Decimal]
-"""By counter set and counter name."""
+"""Shared counter amounts by (counter set, counter name)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,11 +25,11 @@ class ClassRequest:
     """A request or firstAvailable subrequest for devices of one DeviceClass."""
 
     name: str
-    """`gpu`, or `gpu/large`."""
+    """The request name, such as `gpu`, or `gpu/large` for a subrequest."""
     device_class: DeviceClass
     selectors: Selectors
     count: int | None
-    """None for allocationMode All."""
+    """The number of devices requested; None for allocationMode All."""
     tolerations: tuple[DeviceToleration, ...] = ()
     capacity: Mapping[str, str] | None = None
     is_admin: bool = False

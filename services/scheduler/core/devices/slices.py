@@ -12,7 +12,7 @@ from .requests import Selectors
 from .usage import DeviceId, Usage
 
 SELECTORS_MAX = 64
-"""The most selector sets whose results a slice caches."""
+"""Maximum number of selector sets whose results a slice caches."""
 
 NodeSelection = tuple[str | None, bool | None, NodeSelector | None]
 """The nodeName, allNodes and nodeSelector of a slice or device."""

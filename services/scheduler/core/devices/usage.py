@@ -8,7 +8,7 @@ from pybernetes.api.resource_v1 import AllocationResult, DeviceRequestAllocation
 from pybernetes.machinery import quantity
 
 DeviceId = tuple[str, str, str]
-"""Driver, pool and name."""
+"""A device's identity: (driver, pool, name)."""
 PoolId = tuple[str, str]
 
 
