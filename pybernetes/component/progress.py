@@ -59,7 +59,7 @@ class Progress:
 
     def __init__(self) -> None:
         self.writes = random.getrandbits(48)
-        """Increases with every write to the API server, except heartbeats."""
+        """A counter of writes to the API server, excluding heartbeats."""
         self._stands_by = False
         self._parts: weakref.WeakSet[Part] = weakref.WeakSet()
         self._caches: weakref.WeakSet[Cache] = weakref.WeakSet()

@@ -25,17 +25,19 @@ from .files import socket_address
 
 SOCKET: Final = "network.sock"
 FAILURE: Final = "network.failure"
-"""Created instead of a holder if the kernel does not allow one; contains the reason."""
+"""The file that records why the kernel refused to create the namespaces; written instead of
+starting a holder.
+"""
 MESSAGE_BYTES_MAX: Final = 1 << 14
 SOCKETS_MAX: Final = 32
-"""Per response."""
+"""The maximum number of sockets per response."""
 TIMEOUT_S: Final = 30.0
 
 UNPRIVILEGED_PORT_START: Final = 1024
 HOST_PORT_OFFSET: Final = 64_000
-"""Added on the host to the Service ports that only root may listen on: 80 becomes 64080."""
+"""The offset added to privileged Service ports on the host: 80 becomes 64080."""
 NODE_HOST_NUMBER: Final = 1
-"""The last byte of every node's address, and of no pod's."""
+"""The last byte of every node IP; no pod IP uses it."""
 
 
 def port_on_host(port: int) -> int:

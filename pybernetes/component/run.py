@@ -37,7 +37,7 @@ async def _no_drain() -> None:
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """A started service, as the runner sees it."""
+    """The runner's handle on a started service."""
 
     drain: Callable[[], Awaitable[None]] = _no_drain
     """Stops accepting requests and finishes those in flight."""

@@ -1,4 +1,4 @@
-"""The network between the machines of a cluster, as one machine sees it."""
+"""The underlay network between a cluster's machines, as seen from one machine."""
 
 from ipaddress import IPv4Address, IPv4Network
 from typing import Final, NamedTuple

@@ -7,9 +7,9 @@ import time
 from contextlib import suppress
 
 SETTLED_AFTER_S = 5.0
-"""A service's startup work is over after this time."""
+"""The time after which a service's startup is considered complete."""
 TRIMMED_EVERY_S = 60.0
-"""A trim takes a few milliseconds in a process of 100 MiB."""
+"""The heap trim interval. A trim takes a few milliseconds in a 100 MiB process."""
 
 COLLECTING_SHARE = 0.0002
 """The share of time for full garbage collections.

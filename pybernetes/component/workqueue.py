@@ -20,7 +20,9 @@ K = TypeVar("K", bound=Hashable)
 
 RETRY_INITIAL_S = 0.02
 RETRY_MAX_S = 30.0
-"""The retry backoff of one key: a lost race is retried at once, a broken object costs little."""
+"""The maximum per-key retry backoff: conflicts are retried quickly, and persistent failures stay
+cheap.
+"""
 
 
 DURATIONS_S = tuple(10.0**exponent for exponent in range(-8, 2))

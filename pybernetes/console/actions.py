@@ -1,4 +1,4 @@
-"""The calls that change objects as kubectl's commands of the same names do."""
+"""Console actions that modify objects like the kubectl commands of the same names."""
 
 from pybernetes.client.rest import path_of
 from pybernetes.machinery import labels, timestamps

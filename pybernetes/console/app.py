@@ -39,7 +39,7 @@ class Options:
     """A kubeconfig path, or already loaded credentials."""
     context: str
     ports: tuple[int, ...]
-    """The first free one is used."""
+    """Candidate ports; the first free one is used."""
     opens_browser: bool
     components: Callable[[Access], Addresses]
     """Finds the addresses of the controller and the proxy, whose reports the diagnosis uses."""

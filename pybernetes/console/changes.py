@@ -6,7 +6,7 @@ from contextlib import suppress
 
 
 class Changes:
-    """`async for` over it runs once at first, and again whenever there was a `notify` since."""
+    """A change notifier: `async for` yields once immediately, then again after any `notify`."""
 
     def __init__(self) -> None:
         self.version = 0

@@ -22,7 +22,7 @@ class View:
     run: Callable[[Cluster, Any], AsyncGenerator[Json, None]]
     params: type[params.Nothing]
     is_incremental: bool = False
-    """Whether a value adds to the earlier ones, so that it is sent even if it equals the last."""
+    """Whether each value appends to the earlier ones, so duplicates must still be sent."""
 
 
 @dataclass(frozen=True, slots=True)

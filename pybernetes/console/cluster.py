@@ -24,7 +24,7 @@ DISCOVERY_LIFETIME_S = 30.0
 
 
 class Cluster:
-    """One cluster as one user sees it."""
+    """A connection to one cluster with one user's credentials."""
 
     def __init__(
         self, clients: Connection, user: str, components: Addresses, tasks: asyncio.TaskGroup
@@ -43,7 +43,7 @@ class Cluster:
         self._discovered_s = 0.0
 
     async def kinds(self) -> dict[str, Kind]:
-        """Discover the server's resources. During an outage, wait for its end."""
+        """Discover the server's resources, retrying until any outage ends."""
         return await self.connection.retrying(self._discover)
 
     async def _discover(self) -> dict[str, Kind]:

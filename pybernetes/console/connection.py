@@ -1,4 +1,4 @@
-"""Whether the API server responds. It is probed only while a page is open."""
+"""Tracks API server availability, probing it only while a page is open."""
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable

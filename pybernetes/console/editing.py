@@ -1,4 +1,4 @@
-"""The calls `source` and `save`. Large YAML takes a while, so it is handled in a thread."""
+"""The `source` and `save` calls. Large YAML is slow to process, so they use a thread."""
 
 import asyncio
 
@@ -22,7 +22,7 @@ async def source(cluster: Cluster, ref: Ref) -> Json:
 
 
 async def save(cluster: Cluster, params: Save) -> Json:
-    """Apply the user's changes, or try them with a dry run; return what they change."""
+    """Apply the user's changes, optionally as a dry run; return the resulting changes."""
     kind, path = await cluster.locate(params)
     with_status = "status" not in kind.subresources
     edited = await asyncio.to_thread(parse, params.yaml)

@@ -20,7 +20,7 @@ _TRANSIENT: Final = (errors.Unavailable, errors.Timeout, errors.TooManyRequests,
 
 
 class Reader(Informer[Any]):
-    """An informer that is empty while its list is refused, and then waits for `recheck`."""
+    """An informer that stays empty while its list request is denied, and retries on `recheck`."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class Reader(Informer[Any]):
             self._set_access(is_readable=False, is_refused=self.is_refused)
             await self._apply_in_steps(Listed([], ""))
             self._set_access(is_readable=False, is_refused=True)
-        # A user who may list but not watch gets a new list at each recheck.
+        # Users with list but not watch permission fall back to relisting at each recheck.
         if is_list or self._is_watch_refused:
             await self._until_recheck(asyncio.Event().wait())
         self._is_watch_refused = not is_list

@@ -31,9 +31,11 @@ LINGER_S: Final = 60.0
 RECHECK_S: Final = 65.0
 """How often RBAC and the CRDs are checked again. A watch gets a bookmark within this time."""
 RECHECK_MIN_S: Final = 3.0
-"""They are also checked when a view opens or the API server returns, but at most this often."""
+"""The minimum interval between rechecks, which also occur when a view opens or the API server
+recovers.
+"""
 GC_THRESHOLDS: Final = (50_000, 20, 100)
-"""As in the services: the model has many objects, and hardly any of them become cyclic garbage."""
+"""GC thresholds, as in the services: the model has many objects but little cyclic garbage."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +88,7 @@ class Watcher:
             self.changes.notify()
 
     async def settled(self) -> None:
-        """Wait until every list has been read or refused."""
+        """Wait until every list request has completed or been denied."""
         while self.failure is None:
             if self._is_discovered and all(each.is_settled for each in self._feeds.values()):
                 return
@@ -112,7 +114,7 @@ class Watcher:
                 await self.changes.after(last.version)
 
     def use(self, namespace: str) -> None:
-        """Count a view of a namespace."""
+        """Increment the count of views that use a namespace."""
         self.users[namespace] += 1
         self._recheck_wanted.notify()
         self._want()

@@ -23,16 +23,20 @@ from .changes import Changes
 TICK_S: Final = 5.0
 """Findings have grace periods, so they are refreshed this often."""
 REPORTS_TICK_S: Final = 15.0
-"""Reports cannot be watched, and each read opens a connection to each component."""
+"""The polling interval for reports, which cannot be watched; each poll connects to every
+component.
+"""
 TICK_MAX_S: Final = 60.0
 IDLE_CPU_SHARE: Final = 0.003
-"""On a large cluster each tick slows down, to use at most this share of a core."""
+"""The maximum share of a core for periodic refreshes; ticks slow down on large clusters."""
 BUSY_CPU_SHARE: Final = 0.1
-"""While objects change, findings are reused for long enough to need at most this share."""
+"""The maximum share of a core while objects change; findings are cached long enough to stay within
+it.
+"""
 GRACE_MAX: Final = timedelta(hours=1)
-"""No rule waits longer before it reports a problem."""
+"""The longest grace period of any rule."""
 LOG_REFRESH_S: Final = 30.0
-"""For the log of a container that still runs, and after a failed read."""
+"""The refresh interval for a running container's log, and the retry delay after a failed read."""
 CACHED_LOGS_MAX: Final = 200
 
 
@@ -51,7 +55,7 @@ class Diagnosis(NamedTuple):
 
     @property
     def expires_s(self) -> float:
-        """When time alone may have changed the findings."""
+        """The time at which the findings may become stale even if no object changes."""
         return self.computed_s + _tick_s(self.cpu_s)
 
 
@@ -115,7 +119,7 @@ class LogTails:
         self._rest = rest
         self._tasks = tasks
         self._tails: dict[tuple[str, str], _Tail] = {}
-        """By pod UID and container; the oldest first."""
+        """Log tails by pod UID and container, oldest first."""
         self._reading: set[tuple[str, str]] = set()
 
     def added_to(self, findings: Sequence[Finding]) -> list[Finding]:

@@ -69,7 +69,10 @@ class _Metadata(msgspec.Struct, frozen=True):
 
 
 class _Other(Objects):
-    """A Store of one object that the snapshot lacks. Of other kinds it reads only metadata."""
+    """A Store for one object that is not in the snapshot.
+
+    For other kinds it reads only metadata.
+    """
 
     def __init__(self, kind: type[Any] | None, changes: Changes) -> None:
         super().__init__()

@@ -19,7 +19,9 @@ TAIL_LINES = 1000
 MESSAGE_LINES_MAX = 2000
 FULL_CHUNK_BYTES = 64 << 10
 FULL_CHUNKS_MAX = 12
-"""After this many in a row the view has fallen behind, and restarts at the end of the log."""
+"""After this many consecutive full chunks, the view has fallen behind and skips to the end of the
+log.
+"""
 RETRY_S = 2.0
 SKIPPED = "The container logs faster than the console shows; some lines were skipped."
 

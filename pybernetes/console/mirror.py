@@ -24,7 +24,7 @@ WATCH_S = 600
 REWATCH_PAUSE_S = 0.25
 POLL_OBJECT_S = 2.0
 POLL_LIST_S = 10.0
-"""Without the verb `watch`, or the permission for it."""
+"""The polling interval when `watch` is unsupported or forbidden."""
 LINGER_S = 30.0
 LINGERING_MAX = 4
 
@@ -49,7 +49,7 @@ class Selection:
 
 
 class Mirror(Generic[S]):
-    """One selection. It outlasts outages of the API server; any other error ends it."""
+    """Mirrors one selection. It survives API server outages; any other error stops it."""
 
     def __init__(self, rest: Rest, connection: ConnectionState, of: Selection, store: S) -> None:
         self.store = store
@@ -142,7 +142,7 @@ class Mirror(Generic[S]):
         self.changes.notify()
 
     async def _watch_until_stale(self) -> None:
-        """Return when only a new list can tell what has happened, as after 410 Gone."""
+        """Watch until a relist is required, as after 410 Gone."""
         try:
             while True:
                 await self._connection.retrying(self._watch)

@@ -61,7 +61,7 @@ async def _allowed_actions(cluster: Cluster, kind: Kind, ref: Ref) -> list[str]:
 
 
 async def _replicas(cluster: Cluster, kind: Kind, obj: Json, path: str) -> int | None:
-    if kind.resource.group not in ("", "apps"):  # a CRD chooses where its replicas are
+    if kind.resource.group not in ("", "apps"):  # a CRD defines its own replicas path
         try:
             obj = await cluster.rest.get(f"{path}/scale")
         except ApiError as error:

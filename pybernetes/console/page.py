@@ -53,7 +53,7 @@ class Page:
             await self._ws.close(code=WSCloseCode.POLICY_VIOLATION, message=problem.encode())
 
     async def _receive(self, tasks: asyncio.TaskGroup) -> str:
-        """Handle requests; return how the page broke the protocol, if it did."""
+        """Handle requests; return a description of the protocol violation, if any."""
         async for message in self._ws:
             if message.type is not WSMsgType.TEXT:
                 return "expected a text message"

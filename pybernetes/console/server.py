@@ -21,7 +21,9 @@ MESSAGE_BYTES_MAX = 8 << 20
 """An edit has two copies of an object of up to 1.5 MiB, as YAML in JSON."""
 PAGES_MAX = 64
 ANONYMOUS_CONNECTIONS_MAX = 128
-"""Beyond this the oldest is closed, so that silent connections cannot lock the user out."""
+"""The limit on unauthenticated connections; the oldest is closed so that idle ones cannot lock the
+user out.
+"""
 CLOSE_TIMEOUT_S = 1.0
 NOT_LOGGED_IN = 4401
 
@@ -38,7 +40,10 @@ HEADERS = {
 }
 
 _HOST = re.compile(r"(127\.0\.0\.1|localhost)(:[0-9]{1,5})?")
-"""Any other name could be DNS rebinding. Any port is allowed, because `ssh -L` may change it."""
+"""Allowed Host headers, to prevent DNS rebinding.
+
+Any port is allowed, because `ssh -L` may change it.
+"""
 
 
 @asynccontextmanager

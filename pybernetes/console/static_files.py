@@ -19,7 +19,7 @@ _TYPES = {
 
 
 class StaticFiles:
-    """A request's path is only ever a key in a table, never part of a file name."""
+    """Serves static files by table lookup; a request path never becomes part of a file name."""
 
     def __init__(self) -> None:
         self._files = {

@@ -1,1 +1,1 @@
-"""Finds what is wrong in a cluster, and why: for `pybernetes why`, the console and `pyb.wait`."""
+"""Root-cause diagnosis of cluster problems, for `pybernetes why`, the console and `pyb.wait`."""

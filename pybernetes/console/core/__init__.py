@@ -1,1 +1,1 @@
-"""What the console shows and changes, as pure functions of API objects."""
+"""The console's views and edits, as pure functions of API objects."""

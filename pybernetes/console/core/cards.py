@@ -1,4 +1,4 @@
-"""The states that the views show: an object's own, or a finding's if that is worse."""
+"""Computes displayed object states: the worse of an object's own state and its findings."""
 
 from collections.abc import Collection, Iterable
 from typing import Final
@@ -22,7 +22,7 @@ def key_of(ref: Ref) -> Key:
 
 
 class Cards:
-    """Valid until the model changes."""
+    """Builds the cards of objects; an instance is valid until the model changes."""
 
     def __init__(self, model: Model, findings: Iterable[Finding]) -> None:
         self.model = model
@@ -66,7 +66,10 @@ class Cards:
         return card | {"state": self.state(key, summary.state), "detail": summary.detail}
 
     def summary(self, key: Key) -> Summary:
-        """Summarize any object. One that has not been read is ok, unless a finding names it."""
+        """Summarize any object.
+
+        An object that is not loaded is ok unless a finding refers to it.
+        """
         if (route := self.model.routes.get(key)) is not None:
             return route.summary
         if (workload := self.model.workloads.get(key)) is not None:

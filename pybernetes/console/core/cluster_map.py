@@ -19,9 +19,11 @@ from .workloads import Batch, Key, Workload
 CARDS_MAX: Final = 50
 """The limit for each of routes, Services and workloads."""
 PODS_MAX: Final = 60
-"""Per workload."""
+"""The maximum number of pods shown per workload."""
 PODS_TOTAL_MAX: Final = 600
-"""Shared equally between the workloads. A browser takes long to lay out thousands of squares."""
+"""The total pod limit, split evenly between workloads; browsers lay out thousands of squares
+slowly.
+"""
 
 MAPPED_RESOURCES: Final = frozenset(
     {
@@ -152,7 +154,7 @@ def _workload(cards: Cards, workload: Workload, limit: int) -> Json:
 
 
 def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
-    """Give a finding's severity to its pod, and to those that are starting in the same status."""
+    """Apply a finding's severity to its pod and to starting pods with the same status."""
     stuck: dict[str, State] = {}
     for pod in pods:
         state = cards.state(Key(pod["name"], namespace, "Pod", ""), pod["state"])
@@ -165,7 +167,9 @@ def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
 
 
 def _sample(batches: list[Batch], limit: int) -> Iterator[tuple[Batch, Pod]]:
-    """Yield the pods to show: those that are not ok, then a share of each revision's others."""
+    """Yield the pods to show: unhealthy ones first, then a sample of the rest from each
+    revision.
+    """
     remaining = sum(len(each.pods) for each in batches if each.state == "ok")
     for batch in sorted(
         batches, key=lambda item: (item.state == "ok", RANK[item.state], item.is_outdated)

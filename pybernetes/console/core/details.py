@@ -35,7 +35,8 @@ class Permission(NamedTuple):
 
 def required_permissions(kind: Kind, ref: Ref) -> dict[str, tuple[Permission, ...]]:
     """Return the actions that apply to a kind, each with the permissions that it needs."""
-    namespace = ref.name if kind.name == "namespaces" else ref.namespace  # as in its requests
+    # matches the attributes of API requests for a Namespace
+    namespace = ref.name if kind.name == "namespaces" else ref.namespace
     get = Permission("get", kind.resource.group, kind.resource.plural, namespace, ref.name)
     patch = get._replace(verb="patch")
     permissions: dict[str, tuple[Permission, ...]] = {}

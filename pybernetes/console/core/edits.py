@@ -19,12 +19,12 @@ from pybernetes.machinery.resource import Json
 _SERVER_METADATA = ("managedFields", "resourceVersion", "generation", "creationTimestamp", "uid")
 _IDENTITY = ("apiVersion", "kind", "metadata.name", "metadata.namespace")
 _ITEM_KEYS = ("name", "mountPath", "containerPort", "port", "key", "type")
-"""The first of these that is unique among a list's items identifies them."""
+"""Candidate merge keys; the first that is unique among a list's items is used."""
 _MISSING: Any = object()
 
 
 def source(obj: Json, *, with_status: bool = False) -> str:
-    """Return the YAML to edit. It keeps the UID, by which a replaced object is noticed."""
+    """Return the YAML to edit, including the UID so that a recreated object is detected."""
     tree = _editable(obj, with_status)
     tree["metadata"]["uid"] = obj["metadata"].get("uid", "")
     return _dump(tree)
@@ -80,7 +80,7 @@ def _editable(obj: Json, with_status: bool) -> Json:
 
 
 def _same(one: Any, other: Any) -> bool:
-    """Unlike `==`, this distinguishes 1 from true."""
+    """Compare two values, distinguishing 1 from true unlike `==`."""
     if one is _MISSING or other is _MISSING:
         return one is other
     option = orjson.OPT_SORT_KEYS

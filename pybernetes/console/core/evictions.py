@@ -34,7 +34,7 @@ def choose(pods: Iterable[Json], *, force: bool) -> list[Json]:
 
 
 def eviction(pod: Json) -> Json:
-    """Return the Eviction of this pod, and not of a successor with its name."""
+    """Return an Eviction with a UID precondition, so that a recreated pod is not evicted."""
     meta = pod["metadata"]
     return {
         "apiVersion": "policy/v1",

@@ -18,7 +18,7 @@ class Kind:
 
     @property
     def name(self) -> str:
-        """Such as `pods` or `deployments.apps`."""
+        """The group-qualified resource name, such as `pods` or `deployments.apps`."""
         return qualified(self.resource.group, self.resource.plural)
 
 

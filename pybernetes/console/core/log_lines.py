@@ -11,7 +11,7 @@ _STATUSES = ("containerStatuses", "initContainerStatuses", "ephemeralContainerSt
 
 
 class Lines:
-    """Holds back an unfinished line. Invalid UTF-8 becomes U+FFFD."""
+    """Splits a byte stream into lines, buffering a partial line. Invalid UTF-8 becomes U+FFFD."""
 
     def __init__(self) -> None:
         self._rest = b""
@@ -43,11 +43,11 @@ class Run:
     """The latest run of a container."""
 
     identity: tuple[object, ...]
-    """Changes whenever there may be another log to read."""
+    """A key that changes whenever a new log may be available."""
     is_running: bool
     has_log: bool
     message: str = field(compare=False)
-    """Why no lines are coming."""
+    """The reason that no log lines are available."""
 
 
 def latest_run(pod: Json | None, container: str) -> Run:

@@ -18,7 +18,7 @@ from .workloads import Key, Workloads
 
 
 class Model:
-    """The objects that the user may list."""
+    """An in-memory model of the objects that the user may list."""
 
     def __init__(self) -> None:
         self.snapshot = Snapshot()
@@ -70,7 +70,9 @@ class Model:
         return sorted(resource_name(each.resource) for each in missing)
 
     def scope(self, selected: str, own_namespace: str) -> str:
-        """Return the namespace to show: instead of all, the user's own if only that is readable."""
+        """Return the namespace to show, falling back from all namespaces to the user's own if only
+        that is readable.
+        """
         return selected or ("" if self.snapshot.has_read(Pod) else own_namespace)
 
     def pod_states(self, namespace: str) -> Mapping[State, int]:

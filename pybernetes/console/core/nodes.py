@@ -19,9 +19,12 @@ class Nodes:
     def __init__(self) -> None:
         self.states: Counter[State] = Counter()
         self._nodes: dict[str, tuple[State, int, int]] = {}
-        """The state and the allocatable CPU and memory."""
+        """Each node's state and allocatable CPU and memory."""
         self._totals: dict[str, list[int]] = {}
-        """Pods, unhealthy pods, requested CPU and memory. Pods may arrive before their node."""
+        """Per-node totals: pods, unhealthy pods, requested CPU and memory.
+
+        Pods may arrive before their node.
+        """
         self._rows: dict[str, Row] = {}
         self._order: list[str] | None = None
         self._last_spec = PodSpec()
@@ -69,7 +72,10 @@ class Nodes:
         return row
 
     def _requests(self, spec: PodSpec) -> tuple[int, int]:
-        """Return CPU and memory. Consecutive pods usually share their containers."""
+        """Return a pod's CPU and memory requests.
+
+        Consecutive pods usually share their containers.
+        """
         last = self._last_spec
         if not (
             spec.containers is last.containers

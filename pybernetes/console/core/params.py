@@ -36,7 +36,7 @@ class Request(Struct, frozen=True):
 
 
 class Nothing(Struct, frozen=True, kw_only=True):
-    """No parameters. Unknown ones are allowed, so that a `Named` can be passed as a `Ref`."""
+    """Empty parameters. Unknown fields are allowed, so that a `Named` can be passed as a `Ref`."""
 
 
 class Scope(Nothing, frozen=True, kw_only=True):
@@ -74,7 +74,7 @@ class _Object(Scope, frozen=True, kw_only=True):
 
 
 class Ref(_Object, frozen=True, kw_only=True):
-    """One object."""
+    """A reference to one object."""
 
     resource: Name
 
@@ -87,7 +87,9 @@ class Logs(_Object, frozen=True, kw_only=True):
 
 
 class Drain(Ref, frozen=True, kw_only=True):
-    """`force` also evicts pods that have no controller or have an emptyDir volume."""
+    """Drain parameters; `force` also evicts pods without a controller or with an emptyDir
+    volume.
+    """
 
     force: bool = False
 

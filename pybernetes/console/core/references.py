@@ -1,4 +1,4 @@
-"""The objects that an object's own fields name."""
+"""Finds the objects that an object's fields reference."""
 
 from collections.abc import Iterator
 from typing import Any, Final
@@ -23,7 +23,7 @@ ROOT_CA: Final = "kube-root-ca.crt"
 
 
 def named(api_version: str, kind: str, namespace: str, name: str) -> Key:
-    """Return the key for an owner reference or the like."""
+    """Return the key for an ownerReference or a similar object reference."""
     return Key(name, namespace, kind, api_version.rpartition("/")[0])
 
 

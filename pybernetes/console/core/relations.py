@@ -132,7 +132,7 @@ def _used(model: Model, object_key: Key, obj: Any) -> Iterator[Key]:
 
 
 def _pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key], int]:
-    """Return the first of an object's pods, unhealthy ones preferred, and how many it has."""
+    """Return a limited sample of an object's pods, unhealthy ones first, and their total count."""
     snapshot = model.snapshot
     workload = None if ref.resource == "pods" else model.workloads.get(key_of(ref))
     if workload is not None:

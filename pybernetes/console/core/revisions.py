@@ -16,7 +16,7 @@ HISTORY = {
     "statefulsets.apps": _REVISIONS,
     "daemonsets.apps": _REVISIONS,
 }
-"""The workloads that have rollouts, and where their revisions are."""
+"""The workload resources that support rollouts, and the resources that store their revisions."""
 
 JSON_PATCH = "application/json-patch+json"
 STRATEGIC_PATCH = "application/strategic-merge-patch+json"
@@ -98,7 +98,7 @@ def _annotations(obj: Json) -> dict[str, str]:
 
 
 def _template(revision: Json) -> Json:
-    """Return a revision's pod template as its workload had it."""
+    """Return a revision's pod template as it appeared in the workload."""
     template: Json = dict(revision.get("data", revision)["spec"]["template"])
     template.pop("$patch", None)
     if "data" not in revision:

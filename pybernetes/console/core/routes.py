@@ -33,7 +33,7 @@ class Route(NamedTuple):
     obj: Any
     summary: Summary
     services: frozenset[tuple[str, str]]
-    """Namespaces and names."""
+    """The (namespace, name) of each backend Service."""
     gateways: frozenset[tuple[str, str]] = frozenset()
 
 

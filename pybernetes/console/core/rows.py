@@ -22,7 +22,7 @@ from .tables import Column, Key, TableRow, cell_text
 PAGE_ROWS = 100
 CELL_CHARS_MAX = 1024
 ORDERS_MAX = 3
-"""Sort orders that are kept up to date at once."""
+"""The maximum number of sort orders maintained at once."""
 CACHED_KEYS_MAX = 8192
 
 _DIGITS = re.compile(r"([0-9]+)")
@@ -46,7 +46,7 @@ class Row(Struct, frozen=True, gc=False):
     text: str
     """The searchable text, in lower case."""
     order: str
-    """Sorts by namespace and name."""
+    """The default sort key: namespace, then name."""
 
 
 class _Metadata(Struct, rename="camel", gc=False):
@@ -86,7 +86,9 @@ def cell_key(text: str, is_duration: bool) -> tuple[int, float, str]:
 
 
 def shown_cell(cell: object, column: Column) -> str:
-    """Return a cell's text. "3 (5m ago)" loses its age, which no watch event would update."""
+    """Return a cell's text, dropping the age from "3 (5m ago)" because no watch event would update
+    it.
+    """
     text = cell_text(cell)[:CELL_CHARS_MAX]
     return _AGO.sub("", text) if column.name == "Restarts" else text
 
@@ -154,7 +156,8 @@ class Rows:
     def page(self, params: Listing) -> Json:
         """Return the rows that match, and how many there are. Raises BadRequest."""
         ordered = self._sorted(params.sort) if self._rows else ()
-        is_reversed = params.descending != (params.sort == "Age")  # the youngest is the newest
+        # the smallest age is the latest timestamp
+        is_reversed = params.descending != (params.sort == "Age")
         rows: Iterable[Row] = reversed(ordered) if is_reversed else ordered
         matched = len(ordered)
         for word in dict.fromkeys(params.search.lower().split()):

@@ -9,7 +9,9 @@ from .params import Hello
 LOGIN_LIFETIME_S = 300
 LOGINS_MAX = 16
 SESSIONS_MAX = 64
-"""Beyond these, the oldest unused code and the least recently used session are revoked."""
+"""The session limit; beyond it the oldest unused code and the least recently used session are
+revoked.
+"""
 
 
 class Sessions:
@@ -41,6 +43,6 @@ class Sessions:
 
 
 def _find(token: str, valid_tokens: Iterable[str]) -> str | None:
-    """Compare in constant time, so that a refusal's timing reveals nothing about a token."""
+    """Look up a token with constant-time comparison, to prevent timing attacks."""
     matches = [each for each in valid_tokens if hmac.compare_digest(each.encode(), token.encode())]
     return matches[0] if matches else None

@@ -73,7 +73,7 @@ def of_workload(obj: Any, pods: PodCounts) -> Summary:
 
 
 def of_pods(pods: PodCounts) -> Summary:
-    """Summarize an owner of which only the pods are known."""
+    """Summarize an owner from its pods alone."""
     ready, active = pods.get("ok", 0), sum(pods.values()) - pods.get("idle", 0)
     detail = f"{ready}/{active} ready"
     if _has_failing(pods):
@@ -134,6 +134,6 @@ def _ports(service: Service) -> str:
 
 
 def first_of(words: list[str], limit: int) -> str:
-    """Return the first words, and how many more there are."""
+    """Return the first few items and the number of remaining ones."""
     more = f" +{len(words) - limit}" if len(words) > limit else ""
     return ", ".join(words[:limit]) + more

@@ -21,7 +21,7 @@ _WORKLOADS = (
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """The metrics with a name, or those that a label selector matches."""
+    """A metrics query, by object name or by label selector."""
 
     resource: Resource
     name: str = ""

@@ -35,7 +35,7 @@ class Key(NamedTuple):
 
 
 class Batch(NamedTuple):
-    """Pods of one workload that have the same state and revision."""
+    """A group of one workload's pods with the same state and revision."""
 
     state: State
     is_outdated: bool
@@ -50,12 +50,12 @@ class Workload:
     def __init__(self, key: Key) -> None:
         self.key = key
         self.obj: Any = None
-        """None for a pod, and for an owner that is not in the snapshot."""
+        """The workload object; None for a bare pod or an owner that is not in the snapshot."""
         self.parent: Workload | None = None
         """The owner of a ReplicaSet, or the CronJob of a Job."""
         self.children: dict[Key, Workload] = {}
         self.pods: dict[tuple[State, str], dict[str, Pod]] = {}
-        """By state and revision, then by name."""
+        """The pods, indexed by state and revision, then by name."""
         self._summary: Summary | None = None
 
     def changed(self) -> None:
@@ -71,7 +71,7 @@ class Workload:
         return self._summary
 
     def counts(self) -> dict[State, int]:
-        """Return how many pods have each state, those of its children included."""
+        """Return pod counts by state, including the pods of child workloads."""
         by_state: dict[State, int] = {}
         for each in (self, *self.children.values()):
             for (state, _), pods in each.pods.items():
@@ -115,7 +115,9 @@ class Workloads:
     def __init__(self) -> None:
         self._all: dict[Key, Workload] = {}
         self._labelled: dict[tuple[str, str, str], Counter[Workload]] = {}
-        """By namespace, key and value: how many pods and templates of a workload have the label."""
+        """Label index: (namespace, key, value) to the number of each workload's pods and templates
+        with that label.
+        """
 
     def get(self, key: Key) -> Workload | None:
         """Return one workload, which may have a parent."""

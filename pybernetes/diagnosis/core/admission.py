@@ -1,4 +1,4 @@
-"""Why the API server refuses to create a controller's pods."""
+"""Diagnoses admission failures that keep a controller from creating pods."""
 
 import re
 from datetime import datetime

@@ -73,7 +73,10 @@ def check(inquiry: Inquiry, hpa: HorizontalPodAutoscaler) -> Iterator[Cause]:
 def _missing_request(
     inquiry: Inquiry, hpa: HorizontalPodAutoscaler, workload: Any
 ) -> tuple[str, str] | None:
-    """Return a container and resource. A pod decides, since admission may add requests to it."""
+    """Return a container and resource without a request.
+
+    A pod is checked, since admission may add requests.
+    """
     template = template_of(workload)
     pods = inquiry.snapshot.selected_by(hpa.metadata.namespace, template.metadata.labels)
     pod: Pod | None = next((each for each in pods if each.status.phase == "Running"), None)

@@ -62,7 +62,7 @@ class _LocatedCause(NamedTuple):
 
     cause: Cause
     path: Path
-    """Leads to the examined object, and excludes it."""
+    """The dependency path to the inspected object, excluding the object itself."""
     affected: frozenset[Ref]
 
 
@@ -96,7 +96,7 @@ def explain(snapshot: Snapshot, ref: Ref, now: datetime) -> list[Finding]:
         below |= {Ref.of(each): (ref,) for each in content}
     causes = [item for each in below for item in _examine(inquiry, snapshot.find(each))]
     causes += (each for each in other.sync_errors(inquiry) if each.chain[0] in below)
-    # `everything` leaves these out once they have been replaced.
+    # `everything` omits failed pods once they have been replaced.
     if not causes and isinstance(obj, Pod) and obj.status.phase == "Failed":
         causes.append(pods.failure(inquiry, obj))
     elif not causes and isinstance(obj, Job):

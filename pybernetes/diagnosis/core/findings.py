@@ -32,10 +32,10 @@ class Ref(NamedTuple):
     """Names an object, which need not exist."""
 
     resource: str
-    """As `resource_name` returns it."""
+    """The resource name, as returned by `resource_name`."""
     kind: str
     namespace: str
-    """Empty if the resource is cluster-scoped."""
+    """The namespace; empty if the resource is cluster-scoped."""
     name: str
 
     @classmethod
@@ -75,18 +75,18 @@ class Finding:
 
     severity: Severity
     reason: str
-    """Such as `CrashLoopBackOff`."""
+    """A machine-readable reason, such as `CrashLoopBackOff`."""
     summary: str
     """One sentence that names the root cause."""
     chain: tuple[Ref, ...]
-    """From the affected object to the one that has the cause; never empty."""
+    """The causal chain from the affected object to the root cause; never empty."""
     evidence: tuple[str, ...] = ()
     next: str = ""
     count: int = 1
     """How many pods or objects have this same cause."""
     wants_log: LogRequest | None = None
     log: tuple[str, ...] = ()
-    """Filled in by the caller from `wants_log`, with `dataclasses.replace`."""
+    """The last log lines, which the caller fills in from `wants_log` with `dataclasses.replace`."""
     also_affects: tuple[Ref, ...] = ()
     """Further Ingresses, Services and workloads with this cause, which are not in `chain`."""
 

@@ -12,11 +12,15 @@ from .snapshot import Snapshot
 T = TypeVar("T")
 
 APPLY_GRACE: Final = timedelta(seconds=5)
-"""Objects that are applied together may refer to each other before all of them exist."""
+"""The grace period for references between objects that are applied together but do not all exist
+yet.
+"""
 CONTROLLER_GRACE: Final = timedelta(seconds=10)
-"""How long a provisioner, a finalizer's controller or the like may take."""
+"""The grace period for a provisioner, finalizer controller or similar to act."""
 EVENT_LIFETIME: Final = timedelta(minutes=20)
-"""A retry that keeps failing renews its event within this time, despite backoff and rate limits."""
+"""How long an event is considered current; a failing retry renews it sooner despite backoff and
+rate limits.
+"""
 EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 """The placeholder for an unset timestamp."""
 _TIME_MAX: Final = datetime(9000, 1, 1, tzinfo=UTC)
@@ -35,19 +39,21 @@ class Cause(NamedTuple):
 
     reason: str
     summary: str
-    """Identical for all pods of one workload."""
+    """A description of the cause, identical for all pods of one workload."""
     chain: tuple[Ref, ...]
-    """From the object that was examined to the root."""
+    """The causal chain from the inspected object to the root cause."""
     evidence: Sequence[str] = ()
     next: str = ""
     severity: Severity = ERROR
     due: datetime = EPOCH
-    """The end of its grace period. Until then only `explain` reports it, as a warning."""
+    """The end of the grace period; until then only `explain` reports the cause, as a warning."""
     log: LogRequest | None = None
     unless: Ref | None = None
     """The cause is only a symptom if another cause affects this object."""
     is_shared: bool = False
-    """The summary names the root, which is the same for all objects and is not in the chain."""
+    """Whether the root is shared by all objects; it is then named in the summary and not in the
+    chain.
+    """
 
     def through(self, ref: Ref) -> "Cause":
         """Return the cause as it affects an object that depends on the examined one."""
@@ -60,7 +66,7 @@ def waiting(ref: Ref, summary: str, evidence: Iterable[str] = (), next: str = ""
 
 
 class Inquiry:
-    """One diagnosis. Valid until the snapshot changes."""
+    """The state of one diagnosis; valid until the snapshot changes."""
 
     def __init__(self, snapshot: Snapshot, now: datetime, *, is_explaining: bool) -> None:
         self.snapshot = snapshot
@@ -77,13 +83,13 @@ class Inquiry:
         return cached
 
     def owners(self, obj: Object) -> tuple[Ref, ...]:
-        """Return the controllers above an object, the outermost first."""
+        """Return an object's chain of controller owners, top-level first."""
         if not (references := obj.metadata.owner_references):
             return ()
         return self.once((obj.metadata.namespace, references), lambda: self._owners(obj))
 
     def top(self, obj: Object) -> Ref:
-        """Return the object that a user edits to change `obj`."""
+        """Return the top-level owner, which a user edits to change `obj`."""
         owners = self.owners(obj)
         return owners[0] if owners else Ref.of(obj)
 

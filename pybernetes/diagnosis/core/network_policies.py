@@ -1,6 +1,7 @@
-"""NetworkPolicies that cut a Service off from all clients, or from the Ingress controller.
+"""Finds NetworkPolicies that block all clients of a Service, or the Ingress controller.
 
-The proxy's own core decides. A policy that admits only some clients is deliberate, and no fault.
+Policies are evaluated with the proxy's own core. A policy that allows only some clients is
+deliberate, not a fault.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -97,7 +98,7 @@ def _is_allowed(
     target, protocol = port.target_port or port.port, port.protocol or TCP
     port_numbers = (each.number for each in server.ports if each[:2] == (target, protocol))
     if not (number := target if isinstance(target, int) else next(port_numbers, 0)):
-        return True  # the fault is the port's name
+        return True  # the real fault is the port name
     gateway = GATEWAY.endpoint(_labels(inquiry, GATEWAY.namespace))
     connection = verdicts.Connection(gateway, server, protocol, number)
     return verdicts.ingress(lambda _: policies, connection).is_allowed

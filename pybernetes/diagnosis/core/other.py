@@ -23,7 +23,7 @@ _BY_CONTROLLER: Final[dict[str, type[Any]]] = {
     **dict.fromkeys(("endpoints", "endpointslice"), Service),
     "persistentvolumebinder": PersistentVolumeClaim,
 }
-"""The kind whose names are a controller's keys, by the controller's name without hyphens."""
+"""The kind that each controller reconciles, keyed by controller name without hyphens."""
 
 
 def check(inquiry: Inquiry, ref: Ref, obj: Json) -> Iterator[Cause]:

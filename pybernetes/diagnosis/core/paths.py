@@ -16,7 +16,7 @@ Path = tuple[Ref, ...]
 
 
 def below(inquiry: Inquiry, obj: Any) -> dict[Ref, Path]:
-    """Return an object and all that it depends on, each with the path that leads to it."""
+    """Return an object and its transitive dependencies, each with its path."""
     paths_by_ref: dict[Ref, Path] = {Ref.of(obj): ()}
     stack = [obj]
     while stack:

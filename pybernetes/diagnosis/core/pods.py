@@ -27,9 +27,9 @@ from .probes import Run
 from .snapshot import controller_reference, is_plainly_healthy, is_ready
 
 SCHEDULER_GRACE: Final = timedelta(minutes=1)
-"""For a pod that no scheduler has processed: thousands may be queued before it."""
+"""The grace period for a pod that no scheduler has processed; thousands may be queued before it."""
 START_GRACE: Final = timedelta(minutes=5)
-"""For a pod that shows no error: pulling an image or running a migration takes long."""
+"""The grace period for a starting pod without errors; image pulls and migrations can be slow."""
 
 _NO_NODES: Final = re.compile(r"0/\d+ nodes are available: (.*?)\.(?: [a-z]|$)")
 _COUNT: Final = re.compile(r"(?:^|(?<=, ))\d+ ")
@@ -71,7 +71,7 @@ def failure(inquiry: Inquiry, pod: Pod) -> Cause:
     """Return why a pod has failed."""
     ref, status = Ref.of(pod), pod.status
     if not status.reason:
-        # A sidecar is stopped because the pod has failed, not the other way round.
+        # Sidecars are checked last: they are stopped as a result of the pod's failure.
         for run in sorted(_runs(pod), key=lambda each: each.container.restart_policy == "Always"):
             if (end := run.status.state.terminated) is not None and end.exit_code:
                 return containers.ended(inquiry, run, end)

@@ -28,13 +28,15 @@ from .inquiry import (
 )
 
 READINESS_GRACE_S: Final = 10
-"""After the initial delay. It is longer if the probe's period allows no second attempt in it."""
+"""The grace period after the initial delay; extended if the probe's period allows no second attempt
+within it.
+"""
 SLACK_S: Final = 2
-"""Timestamps have whole seconds, and a status takes a moment to be written."""
+"""Tolerance for second-resolution timestamps and status update latency."""
 SIGNALLED_EXIT_CODES: Final = (137, 143)
 """SIGKILL and SIGTERM."""
 _PERIOD_S, _FAILURES = 10, 3
-"""The API's defaults."""
+"""The default periodSeconds and failureThreshold."""
 
 
 class Run(NamedTuple):

@@ -15,7 +15,7 @@ from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created, waiting
 from .snapshot import WORKLOADS, is_ready, template_of
 
 CANDIDATES_MAX: Final = 1_000
-"""Per kind, for the search for similar labels."""
+"""The maximum candidates per kind in the search for similar labels."""
 SEARCHES_MAX: Final = 10
 """One diagnosis searches for similar labels for at most this many Services."""
 SIMILARITY_MIN: Final = 0.6
@@ -28,7 +28,7 @@ _POD_LABELS: Final = (
     "apps.kubernetes.io/pod-index",
     "batch.kubernetes.io/job-completion-index",
 )
-"""Controllers add these to the labels of the template."""
+"""Labels that controllers add to those of the pod template."""
 
 
 def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:

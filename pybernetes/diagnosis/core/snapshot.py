@@ -56,7 +56,7 @@ KINDS: Final[tuple[type[Any], ...]] = (
 Never Secrets or ConfigMaps: a missing one shows in the pod's status.
 """
 FIELD_SELECTORS: Final[Mapping[type[Any], str]] = {Event: "type=Warning"}
-"""The rules need no other objects of these kinds."""
+"""Field selectors that limit these kinds to the objects that the rules need."""
 BY_RESOURCE: Final = {resource_name(each.resource): each for each in KINDS}
 BY_KIND: Final = {(each.resource.api_version, each.resource.kind): each for each in KINDS}
 
@@ -69,7 +69,7 @@ class RouteReport(NamedTuple):
     backend_count: int
     healthy_backend_count: int
     unhealthy_backends: tuple[str, ...] = ()
-    """As address:port."""
+    """The unhealthy backends, as address:port."""
     error: str = ""
 
 
@@ -90,9 +90,9 @@ class Snapshot:
 
     def __init__(self) -> None:
         self.routes: Mapping[str, Sequence[RouteReport]] = {}
-        """By the Service's `namespace/name`. Optional."""
+        """Optional proxy route reports, keyed by the Service's `namespace/name`."""
         self.sync_errors: Sequence[SyncError] = ()
-        """Optional."""
+        """Optional sync errors reported by the controllers."""
         self.unreadable: set[str] = set()
         """The resources that the caller may not list."""
         self._read: set[tuple[type[Any], str]] = set()
@@ -218,11 +218,11 @@ class Snapshot:
         return self._members(("events", ref.kind, ref.namespace, ref.name))
 
     def suspect_pods(self) -> Collection[Pod]:
-        """Return the pods that are not plainly healthy."""
+        """Return the pods for which `is_plainly_healthy` is false."""
         return self._members("suspect")
 
     def doubtful_pods(self) -> Iterator[Pod]:
-        """Yield the pods that are plainly healthy, but have failed a liveness probe."""
+        """Yield the pods that look healthy but have failed a liveness probe."""
         involved = (each.involved_object for each in self._members("liveness"))
         for namespace, name in dict.fromkeys((each.namespace, each.name) for each in involved):
             if (pod := self.get(Pod, namespace, name)) is not None and is_plainly_healthy(pod):

@@ -23,7 +23,7 @@ from .inquiry import (
 )
 
 FAILED_POD_LIFETIME: Final = timedelta(minutes=1)
-"""How long a pod that its node rejected or evicted explains why a replica is missing."""
+"""How long a rejected or evicted pod is reported as the cause of a missing replica."""
 
 
 def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause]:
