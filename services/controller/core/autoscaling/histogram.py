@@ -20,7 +20,7 @@ EXPONENT_MAX = 100
 """Weights grow exponentially with time; beyond this exponent all are rescaled to avoid overflow."""
 
 WEIGHT_MIN = 1e-5
-"""Lighter buckets are dropped: this is less than the weight of a two-week-old sample."""
+"""Buckets with less weight are dropped: this is below the weight of a two-week-old sample."""
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 

@@ -52,7 +52,7 @@ class Observed:
     selecting_hpas: Sequence[str]
     """All HPAs that select any of these pods, this one included."""
     readings: Sequence[Reading]
-    """One per metric, if `uses_metrics` is true."""
+    """The metric readings, one per metric, if `uses_metrics` is true."""
     history: History
     settings: Settings
     now: datetime

@@ -42,7 +42,7 @@ class Reading:
     samples: Samples | None = None
     """Per-pod samples, for Resource, ContainerResource and Pods metrics."""
     values_milli: Sequence[int] = ()
-    """For Object and External metrics."""
+    """The values of an Object or External metric, in milli-units."""
     error: str = ""
     """Why the metric could not be fetched."""
 
@@ -200,7 +200,8 @@ def _propose_object(source: ObjectMetricSource, reading: Reading, target: Target
     is_average = source.target.type == "AverageValue"
     if reading.error:
         where = (
-            f"{object_ref.kind} on {target.namespace} {object_ref.name}"  # in Kubernetes' own order
+            # the word order matches Kubernetes' message
+            f"{object_ref.kind} on {target.namespace} {object_ref.name}"
         )
         raise MetricError(f"unable to get metric {name}: {where}/{reading.error}")
     desired, current = _propose_single_value(source.target, reading, target)

@@ -18,7 +18,7 @@ CPU_CORES = Buckets(first=0.001, max_value=1_000)
 MEMORY_BYTES = Buckets(first=1e7, max_value=1e12)
 
 TARGET, LOWER, UPPER = 0.9, 0.5, 0.95
-"""Percentiles."""
+"""The usage percentiles for the target, the lower bound and the upper bound."""
 MARGIN = 0.15
 POD_CPU_MILLI_MIN = 25
 POD_MEMORY_BYTES_MIN = 250 << 20
@@ -31,7 +31,7 @@ OOM_BYTES_MIN = 100 << 20
 """The minimum memory increase after an OOM kill."""
 
 AMOUNT_MAX = 10**14
-"""Millicores or bytes. Source: MaxResourceAmount."""
+"""The maximum resource amount, in millicores or bytes. Source: MaxResourceAmount."""
 
 Resources = dict[str, str]
 

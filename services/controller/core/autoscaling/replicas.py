@@ -30,13 +30,13 @@ class Sample:
     """One pod's metric value."""
 
     milli: int
-    """In milli-units."""
+    """The metric value, in milli-units."""
     at: datetime
     window_s: float
 
 
 Samples = Mapping[str, Sample]
-"""By pod name."""
+"""Metric samples by pod name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class PodGroups:
     """The target's pods, grouped by readiness and availability of metrics."""
 
     samples: Samples
-    """Without those of unready, failed and terminating pods."""
+    """The samples, excluding those of unready, failed and terminating pods."""
     ready: int
     unready: frozenset[str]
     missing: frozenset[str]

@@ -14,7 +14,7 @@ class Target(Protocol):
 
     @property
     def api_version(self) -> str:
-        """Only the group is used."""
+        """The target's apiVersion; only its group is used."""
         ...
 
     @property

@@ -42,7 +42,7 @@ class UpdatePriority:
     """Whether a request is outside the recommended bounds."""
     grows: bool
     difference: float
-    """Relative, summed over the resources."""
+    """The relative difference between requests and recommendation, summed over the resources."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -37,7 +37,7 @@ class Observed:
     replicas: int
     """The target's desired replica count."""
     usage: Mapping[str, Usage]
-    """By container name."""
+    """The aggregated usage by container name."""
     checkpoints: StoredCheckpoints
     ranges: Sequence[LimitRange]
     """The LimitRanges of the namespace."""

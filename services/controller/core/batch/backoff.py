@@ -18,7 +18,7 @@ from .job_pods import has_failed, was_removed
 INITIAL = timedelta(seconds=10)
 LONGEST = timedelta(minutes=10)
 COUNTED_MAX = 7
-"""More failures in a row do not lengthen the wait."""
+"""The number of consecutive failures beyond which the backoff no longer grows."""
 
 _NEVER = datetime.min.replace(tzinfo=UTC)
 

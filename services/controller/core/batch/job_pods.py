@@ -79,7 +79,7 @@ def failures_before(pod: Pod, annotation: str = FAILURES) -> int:
 
 
 def all_failures_before(pod: Pod) -> int:
-    """As `failures_before`, with those that the failure policy ignores."""
+    """Like `failures_before`, but including the failures that the podFailurePolicy ignores."""
     return failures_before(pod) + failures_before(pod, IGNORED_FAILURES)
 
 

@@ -13,7 +13,7 @@ from pybernetes.machinery.dataclass import dataclass
 _MINUTE = timedelta(minutes=1)
 
 MISSED_MAX = 100
-"""More missed starts indicate clock skew or a long controller outage."""
+"""The missed-start threshold; exceeding it indicates clock skew or a long controller outage."""
 
 
 @dataclass(frozen=True, slots=True)

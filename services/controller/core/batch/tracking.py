@@ -48,7 +48,7 @@ class Counts:
     """The indexes in status.completedIndexes."""
     completed_indexes: Ranges = ()
     failed_indexes: Ranges | None = None
-    """None if the Job has no backoffLimitPerIndex."""
+    """The failed indexes; None if the Job has no backoffLimitPerIndex."""
     replaced: Mapping[int, Pod] = field(default_factory=dict)
     """The last failed pod of each index awaiting a replacement, which inherits its failure
     count.

@@ -19,7 +19,7 @@ TYPE = "kubernetes.io/service-account-token"
 NAME = "kubernetes.io/service-account.name"
 UID = "kubernetes.io/service-account.uid"
 LIFETIME_S = 1 << 32
-"""136 years."""
+"""The token lifetime: 136 years."""
 
 
 @dataclass(frozen=True, slots=True)

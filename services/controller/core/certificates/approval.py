@@ -15,7 +15,9 @@ from ..actions import Action, Patch, RecheckAt, tree_of
 from . import requests
 
 RECHECK_AFTER = timedelta(minutes=1)
-"""The requester may have been granted the permission by then."""
+"""The requeue delay for an unauthorized CSR, whose requester may be granted the permission
+later.
+"""
 
 _MESSAGES = {
     "selfnodeclient": "Auto approving self kubelet client certificate after SubjectAccessReview.",

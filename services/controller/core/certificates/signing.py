@@ -22,7 +22,7 @@ VALIDITY = timedelta(days=365)
 """The default maximum lifetime. Source: --cluster-signing-duration."""
 VALIDITY_MIN = timedelta(minutes=10)
 BACKDATE = timedelta(minutes=5)
-"""Allows for clock skew."""
+"""How far a certificate's notBefore is backdated, to allow for clock skew."""
 SHORT = timedelta(hours=8)
 """Shorter lifetimes are not reduced by BACKDATE: they count in full from now."""
 

@@ -15,7 +15,7 @@ from pybernetes.machinery.dataclass import dataclass
 from ..actions import Action, Delete, Patch, RecheckAt
 
 UNUSED = timedelta(days=365)
-"""Source: --legacy-service-account-token-clean-up-period."""
+"""The clean-up period for unused tokens. Source: --legacy-service-account-token-clean-up-period."""
 CHECK_AFTER = timedelta(days=1)
 LAST_USED = "kubernetes.io/legacy-token-last-used"
 INVALID_SINCE = "kubernetes.io/legacy-token-invalid-since"

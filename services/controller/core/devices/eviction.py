@@ -27,7 +27,7 @@ from ..actions import Action, Delete, Patch, RecheckAt, RecordEvent, tree_of
 REASON = "DeviceTaintManagerEviction"
 
 Device: TypeAlias = tuple[str, str, str]
-"""Driver, pool and name."""
+"""A device's identity: driver, pool and device name."""
 Taints: TypeAlias = Mapping[Device, tuple[DeviceTaint, ...]]
 
 

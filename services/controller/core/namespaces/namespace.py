@@ -43,7 +43,7 @@ class Observed:
 
     namespace: Namespace
     contents: Mapping[Resource, RemainingObjects]
-    """Freshly listed, for every resource with at least one object in the namespace."""
+    """The remaining objects of each non-empty resource in the namespace, freshly listed."""
     now: datetime
     failures: tuple[str, ...] = ()
     """Errors from listing resources, or from deleting them in the previous reconcile."""

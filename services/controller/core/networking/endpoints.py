@@ -23,7 +23,10 @@ from . import membership
 from .membership import Ports
 
 ADDRESSES_MAX = 1_000
-"""Per Endpoints object; any more are truncated and OVER_CAPACITY is set. Source: maxCapacity."""
+"""Maximum addresses per Endpoints object; more are truncated and OVER_CAPACITY is set.
+
+Source: maxCapacity.
+"""
 
 OVER_CAPACITY = "endpoints.kubernetes.io/over-capacity"
 MANAGED_BY = "endpoints.kubernetes.io/managed-by"
@@ -38,7 +41,7 @@ class Observed:
     """The inputs of one reconcile."""
 
     service: Service | None
-    """None if the Service does not exist."""
+    """The Service; None if it does not exist."""
     endpoints: Endpoints | None
     pods: tuple[Pod, ...]
     """The pods in the namespace whose labels may match."""

@@ -29,7 +29,7 @@ from . import hints, membership
 from .membership import Port, Ports
 
 ENDPOINTS_MAX = 100
-"""Per EndpointSlice. Source: --max-endpoints-per-slice."""
+"""Maximum endpoints per EndpointSlice. Source: --max-endpoints-per-slice."""
 
 SERVICE_NAME = "kubernetes.io/service-name"
 MANAGED_BY = "endpointslice.kubernetes.io/managed-by"

@@ -32,7 +32,7 @@ def is_automatic(service: Service) -> bool:
 
 
 def capacity(node: Node | None) -> tuple[str, int] | None:
-    """Return a node's zone and millicores; None if it sends no traffic."""
+    """Return a node's zone and CPU millicores; None if the node sends no traffic."""
     if node is None or not CONTROL_PLANE_LABELS.isdisjoint(node.metadata.labels):
         return None
     if not any(each.type == "Ready" and each.status == "True" for each in node.status.conditions):
@@ -75,7 +75,9 @@ def hinted(
 
 
 def _balanced(endpoint_zones: Mapping[str, str], shares: Mapping[str, float]) -> dict[str, str]:
-    """Return the zone that each endpoint serves: its own, unless another has too few."""
+    """Return the zone hint of each endpoint: its own zone, unless another zone has too few
+    endpoints.
+    """
     minimums = {
         zone: math.ceil(share * len(endpoint_zones) / OVERLOAD_MAX)
         for zone, share in shares.items()

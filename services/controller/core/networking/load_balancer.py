@@ -30,7 +30,7 @@ class Observed:
     reserved: tuple[IPAddress, ...]
     """The IPAddresses that this controller reserved for a Service of this name."""
     pool: IPv4Network | None
-    """None: the load balancer is switched off."""
+    """The address pool; None if the load balancer is disabled."""
     is_taken: Callable[[str], bool]
     """Whether an address has an IPAddress object."""
     is_contested: bool = False

@@ -20,7 +20,7 @@ from .endpointslice import MANAGED_BY, SERVICE_NAME, Group, group_of, port_tree
 from .membership import Port, Ports
 
 ADDRESSES_MAX = 1_000
-"""Per subset; any more are not mirrored. Source: --mirroring-max-endpoints-per-subset."""
+"""Maximum addresses mirrored per subset. Source: --mirroring-max-endpoints-per-subset."""
 
 MANAGER = "endpointslicemirroring-controller.k8s.io"
 SKIP = "endpointslice.kubernetes.io/skip-mirror"

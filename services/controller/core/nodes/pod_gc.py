@@ -36,7 +36,7 @@ class Observed:
     node: Node | None
     """The pod's node, if it has one and that exists."""
     node_missing_since: datetime | None
-    """None: the pod's node exists, or the pod has none."""
+    """When the pod's node was first found missing; None if it exists or the pod is unscheduled."""
     now: datetime
 
 

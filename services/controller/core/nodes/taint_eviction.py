@@ -38,7 +38,7 @@ class Observed:
     default_toleration_s: int = 0
     """How long pods without a matching toleration stay on a not-ready node."""
     controlled_toleration_s: int | None = None
-    """The same for pods that have a controller; None means the same value."""
+    """The default toleration for pods with a controller; None means `default_toleration_s`."""
     not_before: datetime = _MIN_TIME
     """No pod is evicted for node readiness before this time, because the node cache may be
     stale.

@@ -28,7 +28,7 @@ class Family(Generic[T]):
     name: str
     help: str
     labels: tuple[str, ...]
-    """In addition to those that identify the object."""
+    """The family's label names, in addition to those that identify the object."""
     samples: Callable[[T], Samples]
 
 

@@ -1,4 +1,4 @@
-"""The kube_node_* families."""
+"""The kube_node_* metric families."""
 
 from collections.abc import Mapping
 from typing import Final

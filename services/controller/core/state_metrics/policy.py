@@ -1,4 +1,4 @@
-"""The families of namespaces, ResourceQuotas, HPAs and PDBs."""
+"""The metric families of namespaces, ResourceQuotas, HPAs and PDBs."""
 
 from typing import Final
 

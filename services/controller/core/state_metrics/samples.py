@@ -28,12 +28,12 @@ class Condition(Protocol):
 
     @property
     def type(self) -> str:
-        """Such as Ready."""
+        """The condition type, such as Ready."""
         ...
 
     @property
     def status(self) -> str:
-        """True, False or Unknown."""
+        """The condition status: True, False or Unknown."""
         ...
 
 

@@ -1,4 +1,4 @@
-"""The families of PVs and PVCs."""
+"""The metric families of PVs and PVCs."""
 
 from typing import Final
 

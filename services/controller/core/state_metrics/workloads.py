@@ -1,4 +1,4 @@
-"""The families of Deployments, ReplicaSets, StatefulSets, DaemonSets and Jobs."""
+"""The metric families of Deployments, ReplicaSets, StatefulSets, DaemonSets and Jobs."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Attach/detach: a VolumeAttachment for each CSI volume and node; the driver does the rest.
+"""Attach/detach: manages a VolumeAttachment per CSI volume and node, which the CSI driver acts on.
 
 Source: Kubernetes pkg/controller/volume/attachdetach, pkg/volume/csi/csi_attacher.go.
 """
