@@ -174,7 +174,7 @@ def force_needs_apply() -> Exception:
 
 
 def set_managed_fields(new: Json, managed_fields: list[Json], old: Json | None = None) -> None:
-    """# a patched object includes the stored managedFields"""
+    """Set an object's managedFields, keeping the old ones if only timestamps would change."""
     metadata = trees.ensure(new, "metadata")
     before = _entries(old) if old is not None else None
     if (
