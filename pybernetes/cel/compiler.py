@@ -251,11 +251,11 @@ class _Compiler:
             result = Object()
             result.cel_type = kind
             for key, value, optional in parts:
-                found = value(frame)
+                evaluated = value(frame)
                 if not optional:
-                    result[key] = found
-                elif found.present:
-                    result[key] = found.value
+                    result[key] = evaluated
+                elif evaluated.present:
+                    result[key] = evaluated.value
             return result
 
         return Code(run, sum(code.cost for code in codes) + _OBJECT)

@@ -35,12 +35,12 @@ def duration(nanoseconds: int) -> Duration:
 def parse_timestamp(text: str) -> Timestamp:
     """Parse an RFC 3339 date-time or, for JSON trees, a date."""
     try:
-        moment = timestamps.parse(text if len(text) > 10 else f"{text}T00:00:00Z")
+        parsed = timestamps.parse(text if len(text) > 10 else f"{text}T00:00:00Z")
     except ValueError:
         raise EvaluationError(
             "type conversion error from 'string' to 'google.protobuf.Timestamp'"
         ) from None
-    seconds = (moment - _EPOCH) // timedelta(seconds=1)
+    seconds = (parsed - _EPOCH) // timedelta(seconds=1)
     digits = _FRACTION.search(text)
     fraction = int(digits[1][:9].ljust(9, "0")) if digits else 0
     offset_minutes = 0

@@ -93,17 +93,17 @@ async def usage(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
     cpu_limit, memory_limit = 0.0, 0
     with cluster.mirrors.private(Selection(kind, ref.namespace, ref.name), Objects()) as mirror:
         while True:
-            found: list[Json] = []
+            usage_entries: list[Json] = []
             message = "The object does not exist."
             if obj := (await mirror.current()).only():
-                found, message = await _measure(cluster, kind, obj)
-            if obj and found:
+                usage_entries, message = await _measure(cluster, kind, obj)
+            if obj and usage_entries:
                 now_s = round(cluster.clock.now().timestamp(), 1)
-                samples.append((now_s, *metrics.total(found)))
-                cpu_limit, memory_limit = metrics.limits(kind, obj, len(found))
+                samples.append((now_s, *metrics.total(usage_entries)))
+                cpu_limit, memory_limit = metrics.limits(kind, obj, len(usage_entries))
             limits = {"cpuLimit": cpu_limit, "memoryLimit": memory_limit}
             yield {"samples": list(samples), **limits, "message": message}
-            await asyncio.sleep(max(SAMPLE_INTERVAL_S, len(found) / PODS_PER_SECOND_MAX))
+            await asyncio.sleep(max(SAMPLE_INTERVAL_S, len(usage_entries) / PODS_PER_SECOND_MAX))
 
 
 async def _measure(cluster: Cluster, kind: Kind, obj: Json) -> tuple[list[Json], str]:

@@ -90,8 +90,8 @@ def inherited(supplied_managers: Managers, creators: Managers) -> Managers:
     result = dict(creators)
     for key, owned in supplied_managers.items():
         fields = owned.fields
-        for own in creators.values():
-            fields = fieldsets.difference(fields, own.fields)
+        for creator_fields in creators.values():
+            fields = fieldsets.difference(fields, creator_fields.fields)
         if key in creators:
             result[key] = Owned(fieldsets.union(creators[key].fields, fields), creators[key].time)
         elif fields:

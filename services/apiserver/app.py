@@ -116,7 +116,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     transactor = _transactor(config, etcd, caches, clock, ids, rng)
     hooks = WebhookSettings(webhooks, served_resources, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
-    registry, registry_without_admission = (
+    registry, raw_registry = (
         Registry(transactor, clock, ids, admission),
         Registry(transactor, clock, ids),
     )
@@ -130,14 +130,12 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     operations = _operations(
         served_resources, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
-    roles = DefaultRoles(
-        served_resources, registry_without_admission, transactor, caches, clock, ids
-    )
-    bootstrap = _bootstrap(config, served_resources, registry_without_admission, caches, clock)
+    roles = DefaultRoles(served_resources, raw_registry, transactor, caches, clock, ids)
+    bootstrap = _bootstrap(config, served_resources, raw_registry, caches, clock)
     addresses = partial(
         ensure_addresses,
         served_resources,
-        registry_without_admission,
+        raw_registry,
         caches,
         clock,
         config.service_cidr,
@@ -152,7 +150,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     auditor = optional.auditor(config, clock, tasks, resources)
     recorder = Recorder(served_resources, clock.monotonic_s)
     flow_control = optional.flow_control(
-        config, served_resources, registry_without_admission, caches, watches, clock, tasks
+        config, served_resources, raw_registry, caches, watches, clock, tasks
     )
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids, recorder)
     rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
@@ -173,9 +171,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
-        trust = ClusterTrust(
-            served_resources, registry_without_admission, reader, watches, clock, tls, config
-        )
+        trust = ClusterTrust(served_resources, raw_registry, reader, watches, clock, tls, config)
         _supervise(tasks, "cluster-trust", trust.run)
     local = LocalServices(served_resources, registry, transactor, caches, clock, ids)
     parts = (
@@ -325,7 +321,7 @@ def _computed(etcd: Etcd, caches: Caches, nodes: Nodes, clock: Clock) -> Compute
 
 
 def _operations(
-    served_resources: ServedResources,
+    resources: ServedResources,
     registry: Registry,
     templates: TemplateCache,
     reader: Reader,
@@ -337,13 +333,13 @@ def _operations(
     clock: Clock,
 ) -> Operations:
     return Operations(
-        resources=served_resources,
+        resources=resources,
         registry=registry,
         templates=templates,
         reader=reader,
         computed=_computed(etcd, caches, nodes, clock),
         watches=watches,
-        evictions=Evictions(served_resources, registry, reader, caches, clock),
+        evictions=Evictions(resources, registry, reader, caches, clock),
         reviews=Reviews(identity.authenticators, identity.authorizers, clock),
         tokens=identity.tokens,
         unsafe=UnsafeDeletions(etcd, caches, identity.authorizers),
@@ -353,14 +349,14 @@ def _operations(
 
 def _bootstrap(
     config: Config,
-    served_resources: ServedResources,
+    resources: ServedResources,
     registry: Registry,
     caches: Caches,
     clock: Clock,
 ) -> Bootstrap:
     is_only_endpoint = config.endpoint_reconciler_type == "master-count"
     return Bootstrap(
-        served_resources,
+        resources,
         registry,
         caches,
         clock,
@@ -374,7 +370,7 @@ async def _create_system_objects(
     addresses: Callable[[], Awaitable[None]],
     roles: DefaultRoles,
     bootstrap: Bootstrap,
-    served_resources: ServedResources,
+    resources: ServedResources,
     caches: Caches,
     tasks: asyncio.TaskGroup,
 ) -> None:
@@ -384,18 +380,18 @@ async def _create_system_objects(
         creating.create_task(roles.create_missing())
         creating.create_task(bootstrap.run())
     _supervise(tasks, "default-roles", roles.reconcile)
-    _supervise(tasks, "essentials", SystemObjects(served_resources, caches, bootstrap).run)
+    _supervise(tasks, "essentials", SystemObjects(resources, caches, bootstrap).run)
 
 
 def _documents(
     config: Config,
-    served_resources: ServedResources,
+    resources: ServedResources,
     caches: Caches,
     clock: Clock,
     metrics: Metrics,
 ) -> Documents:
     targets = partial(scrape_targets, metrics_targets.parse(config.metrics_targets), caches)
-    return Documents(served_resources, Health.of(caches), clock, metrics.text, targets, config)
+    return Documents(resources, Health.of(caches), clock, metrics.text, targets, config)
 
 
 def _openid(config: Config, identity: Identity) -> OpenId:
@@ -428,8 +424,8 @@ def _rpc_server(
 
 
 def _fields_of(
-    served_resources: ServedResources, group: str, plural: str
+    resources: ServedResources, group: str, plural: str
 ) -> Callable[[Json], Mapping[str, str]]:
-    if not served_resources.is_built_in(group, plural):
-        return served_resources.custom.fields_of(group, plural)
+    if not resources.is_built_in(group, plural):
+        return resources.custom.fields_of(group, plural)
     return strategies.for_resource(group, plural).selectable_fields

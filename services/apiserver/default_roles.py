@@ -72,20 +72,25 @@ class DefaultRoles:
     async def reconcile(self) -> None:
         """Restore missing rules and subjects in the existing objects."""
         for each in self._defaults:
-            found = self._cached(each)
-            if found is None:
+            existing = self._cached(each)
+            if existing is None:
                 continue
-            reconciled = default_roles.reconciled(found.tree(), each.tree)
+            reconciled = default_roles.reconciled(existing.tree(), each.tree)
             if reconciled is None:
                 continue
-            served, namespace, name = self._locate(each)
+            resource_type, namespace, name = self._locate(each)
             try:
                 if trees.text(reconciled, "metadata.uid"):
-                    await self._registry.update(served, namespace, name, reconciled, Options())
+                    await self._registry.update(
+                        resource_type, namespace, name, reconciled, Options()
+                    )
                 else:  # roleRef is immutable: recreate the binding
-                    await self._registry.delete(served, namespace, name, {})
+                    await self._registry.delete(resource_type, namespace, name, {})
                     await self._registry.create(
-                        served, namespace, complete_object(served, reconciled), Options()
+                        resource_type,
+                        namespace,
+                        complete_object(resource_type, reconciled),
+                        Options(),
                     )
             except ApiError as error:
                 log.warning("cannot reconcile a default RBAC object", name=name, why=error.message)
@@ -94,29 +99,29 @@ class DefaultRoles:
 
     def _new(self, default: DefaultObject) -> tuple[Resource, Json]:
         """Return an object in its stored form; the defaults are already complete and canonical."""
-        served, namespace, _ = self._locate(default)
-        resource = served.resource
+        resource_type, namespace, _ = self._locate(default)
+        resource = resource_type.resource
         tree = {"kind": resource.kind, "apiVersion": resource.api_version, **default.tree}
         tree["metadata"] = {**tree["metadata"]}
         fields = (default.plural, *tree, *tree["metadata"]["labels"])
         if fields not in self._entries:
-            self._entries[fields] = self._ownership.created(served, tree, Options().manager)
+            self._entries[fields] = self._ownership.created(resource_type, tree, Options().manager)
         meta.prepare_metadata_for_create(tree, resource, namespace, self._clock.now(), self._ids)
         set_managed_fields(tree, self._entries[fields])
         return resource, tree
 
     def _is_missing(self, default: DefaultObject) -> bool:
-        served, namespace, name = self._locate(default)
-        key = paths.key(served.resource, namespace, name)
+        resource_type, namespace, name = self._locate(default)
+        key = paths.key(resource_type.resource, namespace, name)
         return self._cached(default) is None and key not in self._caches.unreadable.of(
-            served.resource
+            resource_type.resource
         )
 
     def _cached(self, default: DefaultObject) -> Entry | None:
-        served, namespace, name = self._locate(default)
-        resource = served.resource
+        resource_type, namespace, name = self._locate(default)
+        resource = resource_type.resource
         return self._caches.of(resource).get(paths.key(resource, namespace, name))
 
     def _locate(self, default: DefaultObject) -> tuple[ResourceType, str, str]:
-        served = self._resources.find(GROUP, "v1", default.plural)
-        return served, trees.namespace_of(default.tree), trees.name_of(default.tree)
+        resource_type = self._resources.find(GROUP, "v1", default.plural)
+        return resource_type, trees.namespace_of(default.tree), trees.name_of(default.tree)

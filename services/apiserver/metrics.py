@@ -91,8 +91,8 @@ class ApiServerMetrics:
 
     def _apiservices(self) -> "Iterator[tuple[tuple[str], int]]":
         """Yield each APIService's name, with 1 if it is unavailable."""
-        found = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
-        for entry in found:
+        entries = self._caches.of(API_SERVICES).select(paths.prefix(API_SERVICES), Selection())
+        for entry in entries:
             yield (entry.name,), 0 if is_available(entry.tree()) else 1
 
     def _requests(self) -> "Iterator[Metric]":

@@ -121,10 +121,10 @@ class Operations:
 
         Raises NotFound.
         """
-        found = self.resources.at(group, version, plural)
-        if found is None and "." in group:
+        resource_type = self.resources.at(group, version, plural)
+        if resource_type is None and "." in group:
             await self._watches.catch_up()
-        return found or self.resources.find(group, version, plural)
+        return resource_type or self.resources.find(group, version, plural)
 
     async def get(self, target: Target, resource_version: str = "") -> bytes:
         """Return an object, or a subresource of it, as JSON."""
@@ -166,15 +166,15 @@ class Operations:
         media_type: str = JSON_TYPE,
     ) -> Written:
         """Create an object, or handle a create on a subresource such as binding or eviction."""
-        served, plural = target.served, target.served.resource.plural
-        check_verb(served, target.subresource, "create")
+        resource_type, plural = target.served, target.served.resource.plural
+        check_verb(resource_type, target.subresource, "create")
         if target.subresource == "binding" or plural == "bindings":
             return await self._bind(target, body, media_type, options)
         if target.subresource == "eviction":
             decoded = self._decode_subresource(target, body, media_type, options)
             await self._admit(target, decoded.tree, options)
             return await self._evictions.evict(
-                served, target.namespace, target.name, decoded.tree, dry_run=options.dry_run
+                resource_type, target.namespace, target.name, decoded.tree, dry_run=options.dry_run
             )
         if target.subresource == "token":
             decoded = self._decode_subresource(target, body, media_type, options)
@@ -185,28 +185,36 @@ class Operations:
             raise MethodNotAllowed(
                 "the server does not allow this method on the requested resource"
             )
-        request_body = read(body, media_type, served.type, options.validation)
-        if self._reviews.is_review(served.resource):
-            decoded = complete(request_body, served.type, options.validation)
+        request_body = read(body, media_type, resource_type.type, options.validation)
+        if self._reviews.is_review(resource_type.resource):
+            decoded = complete(request_body, resource_type.type, options.validation)
             review = await self._reviews.evaluate(
-                served.resource, target.namespace, decoded.tree, user
+                resource_type.resource, target.namespace, decoded.tree, user
             )
             return Written(orjson.dumps(review), is_new=True, warnings=decoded.warnings)
         options = replace(options, user=user)
-        return await self._create(served, target.namespace, request_body, options)
+        return await self._create(resource_type, target.namespace, request_body, options)
 
     async def _create(
-        self, served: ResourceType, namespace: str, request_body: RequestBody, options: Options
+        self,
+        resource_type: ResourceType,
+        namespace: str,
+        request_body: RequestBody,
+        options: Options,
     ) -> Written:
-        key = self._templates.key(served, namespace, request_body, options)
+        key = self._templates.key(resource_type, namespace, request_body, options)
         if key is not None:
-            written = await self._templates.create(key, served, namespace, request_body, options)
+            written = await self._templates.create(
+                key, resource_type, namespace, request_body, options
+            )
             if written is not None:
                 return written
-        decoded = complete(request_body, served.type, options.validation)
+        decoded = complete(request_body, resource_type.type, options.validation)
         try:
             with warn_on_error(decoded.warnings):
-                written = await self._registry.create(served, namespace, decoded.tree, options)
+                written = await self._registry.create(
+                    resource_type, namespace, decoded.tree, options
+                )
         except Invalid:
             self._templates.forget(request_body)
             raise
@@ -273,8 +281,8 @@ class Operations:
 
     async def _apply(self, target: Target, request: PatchRequest, options: Options) -> Written:
         """Server-side apply a configuration to an object or its scale."""
-        served, part = target.served, ""
-        kind = served.type
+        resource_type, part = target.served, ""
+        kind = resource_type.type
         if target.subresource == "scale":
             kind, part = self._kind_of(target), "scale"
         if not options.manager:
@@ -283,17 +291,17 @@ class Operations:
         config = decoded.tree
         if part:
             replicas = trees.at(config, "spec.replicas")
-            resource = served.resource
+            resource = resource_type.resource
             config = {
                 "apiVersion": resource.api_version,
                 "kind": resource.kind,
                 "metadata": {"name": trees.name_of(config) or target.name},
             }
             if replicas is not None:
-                config = scale.with_replicas(config, replicas, served)
+                config = scale.with_replicas(config, replicas, resource_type)
         with warn_on_error(decoded.warnings):
             written = await self._registry.apply(
-                served,
+                resource_type,
                 target.namespace,
                 target.name,
                 config,
@@ -302,7 +310,7 @@ class Operations:
                 part=part,
             )
         if part:
-            view = scale.view(orjson.loads(written.raw), served)
+            view = scale.view(orjson.loads(written.raw), resource_type)
             written = replace(written, raw=orjson.dumps(view))
         return replace(written, warnings=[*decoded.warnings, *written.warnings])
 
@@ -345,8 +353,8 @@ class Operations:
         options = self.delete_options(body, overrides, media_type)
         deletion.is_unsafe(options, dry_run=dry_run, is_collection=True)
         selected = self._selection(target, selectors)
-        listed = await self._reader.list(target.served, selected, ListOptions())
-        entries = listed.items
+        list_result = await self._reader.list(target.served, selected, ListOptions())
+        entries = list_result.items
 
         async def work() -> None:
             for entry in entries:
@@ -367,7 +375,7 @@ class Operations:
         except* ApiError as failures:
             failure = failures.exceptions[0]
         else:
-            return listed
+            return list_result
         raise failure  # raising inside except* would wrap it in a group again
 
     async def connect(self, target: Target, options_of_kind: Callable[[Type], Json]) -> None:
@@ -404,9 +412,9 @@ class Operations:
         tree = options_of(body, media_type, type_)
         return tree | (overrides or {})
 
-    def _reader_of(self, served: ResourceType) -> Reader | Computed:
+    def _reader_of(self, resource_type: ResourceType) -> Reader | Computed:
         """Return a resource's reader; resources without `watch` are computed, not stored."""
-        return self._reader if "watch" in served.verbs else self._computed
+        return self._reader if "watch" in resource_type.verbs else self._computed
 
     async def _bind(
         self, target: Target, body: bytes, media_type: str, options: Options
@@ -415,10 +423,10 @@ class Operations:
         assert type_ is not None
         decoded = decode(body, media_type, type_, options.validation)
         await self._admit(target, decoded.tree, options)
-        served = self.resources.find("", "v1", "pods")
+        resource_type = self.resources.find("", "v1", "pods")
         name = target.name or str(decoded.tree.get("metadata", {}).get("name", ""))
         await self._registry.modify(
-            served,
+            resource_type,
             target.namespace,
             name,
             lambda pod: pods.bind(pod, decoded.tree, self._clock.now()),

@@ -19,9 +19,9 @@ log = get_logger("settings")
 class ReloadedSettings(Generic[T]):
     """Holds the latest valid settings from a file."""
 
-    def __init__(self, what: str, file: Path, read: Callable[[], T], clock: Clock) -> None:
+    def __init__(self, description: str, file: Path, read: Callable[[], T], clock: Clock) -> None:
         """`read` raises ValueError for an invalid file; at startup that error propagates."""
-        self._what = what
+        self._what = description
         self._file = file
         self._read = read
         self._clock = clock

@@ -49,9 +49,13 @@ class _Trimmed(Scheme):
 
     def __init__(self, full_scheme: Scheme) -> None:
         super().__init__(full_scheme.types)
-        served = list(_implemented(full_scheme))
-        self._by_plural = {(*_group_version(each), each.resource.plural): each for each in served}
-        self._by_kind = {(*_group_version(each), each.resource.kind): each for each in served}
+        resource_types = list(_implemented(full_scheme))
+        self._by_plural = {
+            (*_group_version(each), each.resource.plural): each for each in resource_types
+        }
+        self._by_kind = {
+            (*_group_version(each), each.resource.kind): each for each in resource_types
+        }
 
 
 def _group_version(served: ResourceType) -> tuple[str, str]:
@@ -73,17 +77,17 @@ class ServedResources:
     def all(self) -> Sequence[ResourceType]:
         """Return every resource served."""
         custom = (
-            served
+            resource_type
             for definition in self.custom.definitions.values()
             if self.adds(definition)
-            for served in self.custom.discoverable(definition)
+            for resource_type in self.custom.discoverable(definition)
         )
         return (*self.scheme.resources(), *custom)
 
     def group_versions(self) -> Sequence[tuple[str, str]]:
         """Return every (group, version) that has a resource; the core group first."""
-        found = ((each.resource.group, each.resource.version) for each in self.all())
-        return tuple(sorted(dict.fromkeys(found), key=lambda pair: pair[0] != ""))
+        pairs = ((each.resource.group, each.resource.version) for each in self.all())
+        return tuple(sorted(dict.fromkeys(pairs), key=lambda pair: pair[0] != ""))
 
     def adds(self, definition: Definition) -> bool:
         """Return whether a CRD defines a resource that is not built in."""
@@ -95,17 +99,17 @@ class ServedResources:
 
     def at(self, group: str, version: str, plural: str) -> ResourceType | None:
         """Return a resource, or None."""
-        found = self.scheme.by_plural(group, version, plural)
-        if found is None and (group, plural) not in self._built_in:
+        resource_type = self.scheme.by_plural(group, version, plural)
+        if resource_type is None and (group, plural) not in self._built_in:
             return self.custom.at(group, version, plural)
-        return found
+        return resource_type
 
     def find(self, group: str, version: str, plural: str) -> ResourceType:
         """Return a resource. Raises NotFound."""
-        found = self.at(group, version, plural)
-        if found is None:
+        resource_type = self.at(group, version, plural)
+        if resource_type is None:
             raise NotFound(NOT_FOUND_TEXT)
-        return found
+        return resource_type
 
 
 def check_verb(served: ResourceType, subresource: str, verb: str) -> None:
@@ -128,12 +132,12 @@ def deprecation_warning(served: ResourceType) -> str:
 
 
 def _implemented(scheme: Scheme) -> Iterator[ResourceType]:
-    for served in scheme.resources():
+    for resource_type in scheme.resources():
         yield dataclasses.replace(
-            served,
+            resource_type,
             subresources={
                 name: subresource
-                for name, subresource in sorted(served.subresources.items())
+                for name, subresource in sorted(resource_type.subresources.items())
                 if name in _SUBRESOURCES
             },
         )

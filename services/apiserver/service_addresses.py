@@ -36,13 +36,13 @@ log = get_logger("addresses")
 def ready_cidrs(caches: Caches) -> tuple[str, ...]:
     """Return the ranges from which ClusterIPs can currently be allocated."""
     prefix = paths.prefix(SERVICE_CIDRS)
-    found: list[str] = []
+    cidrs: list[str] = []
     for entry in caches.of(SERVICE_CIDRS).select(prefix, Selection()):
         tree = entry.tree()
         is_ready = conditions.is_true(trees.items(tree, "status.conditions"), "Ready")
         if is_ready and not trees.text(tree, "metadata.deletionTimestamp"):
-            found += trees.items(tree, "spec.cidrs")
-    return tuple(found)
+            cidrs += trees.items(tree, "spec.cidrs")
+    return tuple(cidrs)
 
 
 async def ensure_addresses(
@@ -59,7 +59,7 @@ async def _ensure_default_cidr(
     resources: ServedResources, registry: Registry, caches: Caches, clock: Clock, cidr: str
 ) -> None:
     """Create the default ServiceCIDR if it is missing, and wait until it is Ready."""
-    served = resources.find(SERVICE_CIDRS.group, SERVICE_CIDRS.version, SERVICE_CIDRS.plural)
+    resource_type = resources.find(SERVICE_CIDRS.group, SERVICE_CIDRS.version, SERVICE_CIDRS.plural)
     key = paths.key(SERVICE_CIDRS, "", DEFAULT_CIDR)
     if key not in caches.of(SERVICE_CIDRS):
         tree: Json = {
@@ -69,10 +69,10 @@ async def _ensure_default_cidr(
             "spec": {"cidrs": [cidr]},
         }
         with suppress(AlreadyExists):
-            await registry.create(served, "", tree, Options())
+            await registry.create(resource_type, "", tree, Options())
         await caches.fresh()
-    found = caches.of(SERVICE_CIDRS).get(key)
-    service_cidr = found.tree() if found else None
+    existing = caches.of(SERVICE_CIDRS).get(key)
+    service_cidr = existing.tree() if existing else None
     if service_cidr is None or trees.items(service_cidr, "status.conditions"):
         return  # without conditions, its creator may have crashed or be starting concurrently
     service_cidr["status"] = {
@@ -88,7 +88,7 @@ async def _ensure_default_cidr(
     }
     with suppress(Conflict):
         await registry.update(
-            served, "", DEFAULT_CIDR, service_cidr, Options(), subresource="status"
+            resource_type, "", DEFAULT_CIDR, service_cidr, Options(), subresource="status"
         )
     await caches.fresh()
     log.info("allocating Service IPs", cidr=cidr)
@@ -96,7 +96,7 @@ async def _ensure_default_cidr(
 
 async def _record_missing(resources: ServedResources, registry: Registry, caches: Caches) -> None:
     """Create the missing IPAddress of any Service's ClusterIP."""
-    served = resources.find(IP_ADDRESSES.group, IP_ADDRESSES.version, IP_ADDRESSES.plural)
+    resource_type = resources.find(IP_ADDRESSES.group, IP_ADDRESSES.version, IP_ADDRESSES.plural)
     resource = resources.find("", "v1", "services").resource
     recorded = caches.of(IP_ADDRESSES)
     for entry in list(caches.of(resource).select(paths.prefix(resource), Selection())):
@@ -113,7 +113,7 @@ async def _record_missing(resources: ServedResources, registry: Registry, caches
                 "spec": {"parentRef": parent_of(service)},
             }
             try:
-                await registry.create(served, "", tree, Options())
+                await registry.create(resource_type, "", tree, Options())
             except (AlreadyExists, StorageReadError):
                 continue
             log.warning("address was not recorded", address=address, service=entry.key)

@@ -45,38 +45,38 @@ def load(
 def state_of(file: Path) -> tuple[int, int, int]:
     """Return a fingerprint that changes when the file is written or replaced."""
     try:
-        found = file.stat()
+        file_stat = file.stat()
     except OSError:
         return 0, 0, 0
-    return found.st_ino, found.st_mtime_ns, found.st_size
+    return file_stat.st_ino, file_stat.st_mtime_ns, file_stat.st_size
 
 
-def raise_if_invalid(what: str, causes: Sequence[Cause]) -> None:
+def raise_if_invalid(description: str, causes: Sequence[Cause]) -> None:
     """Raise ValueError if there are any validation errors."""
     if causes:
         messages = [f"{cause.field}: {cause.message}" for cause in causes]
         text = messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]"
-        raise ValueError(f"{what}: {text}")
+        raise ValueError(f"{description}: {text}")
 
 
-def _schema_errors(found: Any, expected: Any, path: str) -> Iterator[str]:
-    if found is None:
+def _schema_errors(actual: Any, expected: Any, path: str) -> Iterator[str]:
+    if actual is None:
         return
     if isinstance(expected, list):
-        if not isinstance(found, list):
+        if not isinstance(actual, list):
             yield f"{path}: expected a list"
             return
-        for index, each in enumerate(found):
+        for index, each in enumerate(actual):
             yield from _schema_errors(each, expected[0], f"{path}[{index}]")
     elif isinstance(expected, Mapping):
-        if not isinstance(found, dict):
+        if not isinstance(actual, dict):
             yield f"{path}: expected an object"
             return
-        for key, value in found.items():
+        for key, value in actual.items():
             field_path = f"{path}.{key}" if path else str(key)
             if key in expected:
                 yield from _schema_errors(value, expected[key], field_path)
             else:
                 yield f'unknown field "{field_path}"'
-    elif not isinstance(found, expected) or (expected is int and isinstance(found, bool)):
+    elif not isinstance(actual, expected) or (expected is int and isinstance(actual, bool)):
         yield f"{path}: expected {_NAMES.get(expected, 'an object')}"

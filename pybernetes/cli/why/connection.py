@@ -235,8 +235,8 @@ class _Evaluator:
                 namespace_object = await self._client.get(Namespace, namespace)
                 self._labels[namespace] = namespace_object.metadata.labels
             with suppress(Forbidden):
-                listed = (await self._client.list(NetworkPolicy, namespace)).items
-                specs = {(namespace, each.metadata.name): each.spec for each in listed}
+                policy_items = (await self._client.list(NetworkPolicy, namespace)).items
+                specs = {(namespace, each.metadata.name): each.spec for each in policy_items}
                 self._policies[namespace] = [*quota.parse_namespace(specs)]
         labels = self._labels[namespace]
         endpoint = member.endpoint(labels or {explanation.NAME_LABEL: namespace})

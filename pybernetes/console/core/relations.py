@@ -148,12 +148,14 @@ def _pods(model: Model, ref: Ref, obj: Any, limit: int) -> tuple[list[Key], int]
     elif isinstance(obj, Service):
         pods = snapshot.selected_by(ref.namespace, obj.spec.selector)
     suspects = set(map(id, snapshot.suspect_pods()))
-    found = [
+    sort_keys = [
         (id(each) not in suspects, each.metadata.name, each.metadata.namespace)
         for each in pods
         if isinstance(each, Pod)
     ]
-    return [Key(name, ns, "Pod", "") for _, name, ns in heapq.nsmallest(limit, found)], len(found)
+    return [Key(name, ns, "Pod", "") for _, name, ns in heapq.nsmallest(limit, sort_keys)], len(
+        sort_keys
+    )
 
 
 def _selector(policy: NetworkPolicy) -> labels.Selector:

@@ -176,7 +176,7 @@ class Procedure:
                 with suppress(errors.NotFound):
                     await self._client.patch(Node, meta.name, request)
         local_nodes = await self._peers.node_names()  # others may run a version that never reports
-        pending_nodes = [it.metadata.name for it in behind if is_ready(it)]
+        pending_nodes = [stale_node.metadata.name for stale_node in behind if is_ready(stale_node)]
         pending_nodes = sorted(local_nodes.intersection(pending_nodes))
         return (
             f"nodes to replace their pods' tokens: {names(pending_nodes)}" if pending_nodes else ""

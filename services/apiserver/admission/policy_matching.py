@@ -191,14 +191,14 @@ def unconfigured(case: Case[Any]) -> str:
 
 def refusal(
     attributes: Attributes,
-    why: str,
+    detail: str,
     causes: Iterable[str],
     reason: str,
     code: int,
     full_message: str = "",
 ) -> Quoted:
     """Return a rejection with a custom reason and status code."""
-    status = errors.forbidden(attributes.resource, attributes.shown_name, why).to_status()
+    status = errors.forbidden(attributes.resource, attributes.shown_name, detail).to_status()
     details = {**status.get("details", {}), "causes": [{"message": text} for text in causes]}
     message = full_message or status["message"]
     return Quoted(

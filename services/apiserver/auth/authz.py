@@ -88,9 +88,9 @@ async def refreshed(caches: Caches) -> bool:
         return False  # the store is unavailable: fall back to the cache
 
 
-def denied(user: Requester, access: Access, why: str = "") -> Forbidden:
+def denied(user: Requester, access: Access, detail: str = "") -> Forbidden:
     """Return a Forbidden error with Kubernetes' wording."""
-    reason = f": {why}" if why else ""
+    reason = f": {detail}" if detail else ""
     if access.path:
         return Forbidden(
             f'forbidden: User "{user.name}" cannot {access.verb} path "{access.path}"{reason}'

@@ -64,8 +64,8 @@ def identity_of(
             external_authenticators,  # lazy import: rarely configured
         )
 
-        found, anonymous = external_authenticators(config, clock, issuer, closing)
-        chain += found
+        external, anonymous = external_authenticators(config, clock, issuer, closing)
+        chain += external
     authenticators = Authenticators(chain, (issuer,))
     return Identity(
         _callers(config, authenticators, clock, tls, anonymous),

@@ -114,10 +114,12 @@ class OpenIdTokens:
             return None
         try:
             claims = await self._verified(token, issuer, keys)
-            found = user_of(issuer, claims | await self._distributed(claims, issuer, keys))
+            mapped_user = user_of(issuer, claims | await self._distributed(claims, issuer, keys))
         except (ValueError, RemoteError) as error:
             raise Unauthorized(str(error)) from error
-        user = User(found.name, found.groups, found.uid, tuple(found.extra.items()))
+        user = User(
+            mapped_user.name, mapped_user.groups, mapped_user.uid, tuple(mapped_user.extra.items())
+        )
         return Identified(with_implied_group(user), matching)
 
     async def close(self) -> None:

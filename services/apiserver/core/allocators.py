@@ -43,16 +43,16 @@ class ClusterIps:
     def problem(self, address: str, used: Container[str]) -> str:
         """Return why the address cannot be allocated, or "" if it can."""
         try:
-            found = ipaddress.ip_address(address)
+            ip = ipaddress.ip_address(address)
         except ValueError:
             return "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
-        if found.version != self.network.version or not self._is_inside(int(found)):
+        if ip.version != self.network.version or not self._is_inside(int(ip)):
             return (
                 "failed to allocate IP "
                 f"{address}: the provided IP ({address}) is not in the valid range. "
                 f"The range of valid IPs is {self.network}"
             )
-        if str(found) in used:
+        if str(ip) in used:
             return f"failed to allocate IP {address}: provided IP is already allocated"
         return ""
 
@@ -106,9 +106,9 @@ def static_band(size: int, low: int, high: int, step: int) -> int:
     return min(max(size // step, low), high)
 
 
-def exhausted(what: str) -> ApiError:
+def exhausted(subject: str) -> ApiError:
     """Return the API error for a full range."""
-    return Internal(f"failed to allocate {what}: range is full")
+    return Internal(f"failed to allocate {subject}: range is full")
 
 
 def _pick(size: int, static: int, is_used: Callable[[int], bool], rng: random.Random) -> int:

@@ -12,7 +12,7 @@ Endpoint = tuple[str, int]
 
 def endpoints_of(settings: Sequence[str]) -> Mapping[str, Endpoint]:
     """Parse `NAME=ADDRESS:PORT` settings into endpoints by component. Raises ValueError."""
-    found = {}
+    endpoints = {}
     for setting in settings:
         name, _, listen = setting.partition("=")
         address, _, port = listen.rpartition(":")
@@ -21,5 +21,5 @@ def endpoints_of(settings: Sequence[str]) -> Mapping[str, Endpoint]:
                 f"--component-endpoints: Invalid value: {setting!r}: expected NAME=ADDRESS:PORT,"
                 f" with one of these names: {', '.join(PORTS)}"
             )
-        found[name] = address, int(port)
-    return found
+        endpoints[name] = address, int(port)
+    return endpoints

@@ -107,7 +107,7 @@ class Discovery:
     def remove(self, group: str, plural: str) -> None:
         """Remove a resource from discovery, in all its versions."""
         versions = self._groups.get(group, {})
-        for version in [version for version, found in versions.items() if plural in found]:
+        for version in [version for version, resources in versions.items() if plural in resources]:
             del versions[version][plural]
             if not versions[version]:
                 del versions[version]
@@ -115,12 +115,12 @@ class Discovery:
             self._groups.pop(group, None)
         self._aggregates.pop(group, None)
 
-    def describe(self, name: str, described: GroupVersionDiscovery | None) -> None:
-        """Set the discovery data of an APIService, or remove it if `described` is None."""
+    def describe(self, name: str, version_discovery: GroupVersionDiscovery | None) -> None:
+        """Set the discovery data of an APIService, or remove it if `version_discovery` is None."""
         before = self._remote.pop(name, None)
-        if described is not None:
-            self._remote[name] = described
-        for each in (before, described):
+        if version_discovery is not None:
+            self._remote[name] = version_discovery
+        for each in (before, version_discovery):
             if each is not None:
                 self._aggregates.pop(each.group, None)
 
@@ -151,11 +151,11 @@ class Discovery:
 
     def resource_list(self, group: str, version: str) -> Json | None:
         """Return `/apis/<group>/<version>`: APIResourceList; None if there is no such version."""
-        served = self._groups.get(group, {}).get(version)
-        if served is None:
+        resource_types = self._groups.get(group, {}).get(version)
+        if resource_types is None:
             return None
         resources: list[Json] = []
-        for _, one in sorted(served.items()):
+        for _, one in sorted(resource_types.items()):
             resources.append(_resource(one))
             resources += [_subresource(one, name, each) for name, each in one.subresources.items()]
         return {
@@ -175,17 +175,19 @@ class Discovery:
         return _aggregate(groups, version)
 
     def _named_groups(self) -> list[str]:
-        found = {each.group: each.group_priority for each in self._remote.values()}
-        found |= {group: group_priority(group) for group in self._groups if group}
-        return sorted(found, key=lambda group: (-found[group], group))
+        priorities = {each.group: each.group_priority for each in self._remote.values()}
+        priorities |= {group: group_priority(group) for group in self._groups if group}
+        return sorted(priorities, key=lambda group: (-priorities[group], group))
 
     def _versions(self, group: str) -> list[str]:
         """Return the versions of a group, preferred version first."""
-        found = {
+        priorities = {
             each: each_.version_priority for each, each_ in self._remote_versions(group).items()
         }
-        found |= dict.fromkeys(self._groups.get(group, {}), VERSION_PRIORITY)
-        return sorted(found, key=lambda each: (found[each], version_key(each)), reverse=True)
+        priorities |= dict.fromkeys(self._groups.get(group, {}), VERSION_PRIORITY)
+        return sorted(
+            priorities, key=lambda each: (priorities[each], version_key(each)), reverse=True
+        )
 
     def _remote_versions(self, group: str) -> dict[str, GroupVersionDiscovery]:
         """Return the versions of a group that extension API servers serve."""
@@ -243,7 +245,7 @@ def _aggregate(groups: list[orjson.Fragment], version: str) -> Json:
 
 
 def _resource(served: Served) -> Json:
-    found: Json = {
+    resource_entry: Json = {
         "name": served.resource.plural,
         "singularName": served.singular,
         "namespaced": served.resource.namespaced,
@@ -251,16 +253,16 @@ def _resource(served: Served) -> Json:
         "verbs": list(served.verbs),
     }
     if served.short_names:
-        found["shortNames"] = list(served.short_names)
+        resource_entry["shortNames"] = list(served.short_names)
     if served.categories:
-        found["categories"] = list(served.categories)
+        resource_entry["categories"] = list(served.categories)
     if "watch" in served.verbs:
         resource = served.resource
         stored = (
             served.storage if isinstance(served, CustomResource) else convert.storage_of(resource)
         )
-        found["storageVersionHash"] = storage_version_hash(stored)
-    return found
+        resource_entry["storageVersionHash"] = storage_version_hash(stored)
+    return resource_entry
 
 
 def storage_version_hash(stored: Resource) -> str:
@@ -271,7 +273,7 @@ def storage_version_hash(stored: Resource) -> str:
 
 
 def _subresource(served: Served, name: str, subresource: Subresource) -> Json:
-    found: Json = {
+    subresource_entry: Json = {
         "name": f"{served.resource.plural}/{name}",
         "singularName": "",
         "namespaced": served.resource.namespaced,
@@ -279,13 +281,16 @@ def _subresource(served: Served, name: str, subresource: Subresource) -> Json:
         "verbs": list(subresource.verbs),
     }
     if _is_foreign(served, subresource):
-        found["group"], found["version"] = subresource.group, subresource.version
-    return found
+        subresource_entry["group"], subresource_entry["version"] = (
+            subresource.group,
+            subresource.version,
+        )
+    return subresource_entry
 
 
 def _aggregated(served: Served) -> Json:
     is_custom = isinstance(served, CustomResource)
-    found: Json = {
+    resource_entry: Json = {
         "resource": served.resource.plural,
         "responseKind": {
             "group": served.resource.group if is_custom else "",
@@ -297,11 +302,11 @@ def _aggregated(served: Served) -> Json:
         "verbs": list(served.verbs),
     }
     if served.short_names:
-        found["shortNames"] = list(served.short_names)
+        resource_entry["shortNames"] = list(served.short_names)
     if served.categories:
-        found["categories"] = list(served.categories)
+        resource_entry["categories"] = list(served.categories)
     if served.subresources:
-        found["subresources"] = [
+        resource_entry["subresources"] = [
             {
                 "subresource": name,
                 "responseKind": _response_kind(served, each),
@@ -309,7 +314,7 @@ def _aggregated(served: Served) -> Json:
             }
             for name, each in served.subresources.items()
         ]
-    return found
+    return resource_entry
 
 
 def _response_kind(served: Served, subresource: Subresource) -> Json:
@@ -322,5 +327,5 @@ def _response_kind(served: Served, subresource: Subresource) -> Json:
 
 
 def _is_foreign(served: Served, subresource: Subresource) -> bool:
-    own = (served.resource.group, served.resource.version)
-    return (subresource.group, subresource.version) not in (own, ("", ""))
+    group_version = (served.resource.group, served.resource.version)
+    return (subresource.group, subresource.version) not in (group_version, ("", ""))

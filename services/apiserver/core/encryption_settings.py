@@ -69,7 +69,10 @@ class Encrypted:
 def read(tree: Json) -> list[Encrypted]:
     """Parse a configuration that has passed `check`."""
     return [
-        Encrypted(each["resources"], [p for found in each["providers"] for p in _providers(found)])
+        Encrypted(
+            each["resources"],
+            [p for provider_config in each["providers"] for p in _providers(provider_config)],
+        )
         for each in tree["resources"]
     ]
 
@@ -80,12 +83,12 @@ def check(tree: Json) -> Iterator[Cause]:
         yield checks.required("resources", "at least one resources is required")
     names: set[str] = set()
     for path, each in trees.indexed(tree, "resources"):
-        listed = trees.items(each, "resources")
+        resources = trees.items(each, "resources")
         at = f"{path}.resources"
-        if not listed:
+        if not resources:
             yield checks.required(at, f"at least one {at} is required")
-        yield from _overlap_causes(at, listed)
-        for index, name in enumerate(listed):
+        yield from _overlap_causes(at, resources)
+        for index, name in enumerate(resources):
             if detail := _resource_name_error(name):
                 yield checks.invalid(f"{at}[{index}]", name, detail)
         if not trees.items(each, "providers"):
@@ -95,8 +98,8 @@ def check(tree: Json) -> Iterator[Cause]:
             yield from _provider_causes(item_path, provider, names)
 
 
-def _providers(found: Json) -> Iterator[Provider]:
-    [(kind, settings)] = found.items()
+def _providers(provider_config: Json) -> Iterator[Provider]:
+    [(kind, settings)] = provider_config.items()
     if kind == "identity":
         yield Provider(kind)
     elif kind == "kms":
@@ -112,11 +115,11 @@ def _providers(found: Json) -> Iterator[Provider]:
             yield Provider(kind, key["name"], base64.b64decode(key["secret"]))
 
 
-def _overlap_causes(path: str, listed: Sequence[str]) -> Iterator[Cause]:
-    if len(set(listed)) < len(listed):
+def _overlap_causes(path: str, resources: Sequence[str]) -> Iterator[Cause]:
+    if len(set(resources)) < len(resources):
         detail = "the same resource cannot be specified multiple times"
-        yield checks.invalid(path, listed, detail)
-    pairs = [each.partition(".") for each in dict.fromkeys(listed)]
+        yield checks.invalid(path, resources, detail)
+    pairs = [each.partition(".") for each in dict.fromkeys(resources)]
     groups = [group for _, _, group in pairs]
     if len(pairs) > 1 and any(
         plural == "*" and (group == "*" or groups.count(group) > 1) for plural, _, group in pairs
@@ -125,7 +128,7 @@ def _overlap_causes(path: str, listed: Sequence[str]) -> Iterator[Cause]:
             "using overlapping resources such as 'secrets' and '*.' in the same resource list is "
             "not allowed as they will be masked"
         )
-        yield checks.invalid(path, listed, detail)
+        yield checks.invalid(path, resources, detail)
 
 
 def _resource_name_error(name: str) -> str:
@@ -159,18 +162,18 @@ def _resource_name_error(name: str) -> str:
 
 
 def _provider_causes(path: str, provider: Json, names: set[str]) -> Iterator[Cause]:
-    found = [kind for kind, settings in provider.items() if settings is not None]
-    if len(found) != 1:
+    provider_kinds = [kind for kind, settings in provider.items() if settings is not None]
+    if len(provider_kinds) != 1:
         detail = (
             "more than one provider specified in a single element, should split into different "
             "list elements"
-            if found
+            if provider_kinds
             else "provider does not contain any of the expected providers: KMS, AESGCM, AESCBC, "
             "Secretbox, Identity"
         )
-        yield checks.invalid(path, sorted(found), detail)
+        yield checks.invalid(path, sorted(provider_kinds), detail)
         return
-    [kind] = found
+    [kind] = provider_kinds
     if kind == "kms":
         yield from _kms_causes(f"{path}.kms", provider[kind], names)
     elif kind != "identity":
@@ -194,8 +197,8 @@ def _key_causes(path: str, key: Json, sizes: Sequence[int]) -> Iterator[Cause]:
         yield checks.invalid(at, "REDACTED", "secrets must be base64 encoded")
         return
     if size not in sizes:
-        listed = " ".join(map(str, sizes))
-        detail = f"secret is not of the expected length, got {size}, expected one of [{listed}]"
+        sizes_text = " ".join(map(str, sizes))
+        detail = f"secret is not of the expected length, got {size}, expected one of [{sizes_text}]"
         yield checks.invalid(at, "REDACTED", detail)
 
 

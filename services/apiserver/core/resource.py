@@ -212,9 +212,9 @@ def keep(new: Json, old: Json, key: str) -> None:
 
 
 def _field_text(obj: Json, path: str) -> str:
-    found = trees.at(obj, path)
-    if found is None:
+    value = trees.at(obj, path)
+    if value is None:
         return ""
-    if isinstance(found, bool):
-        return "true" if found else "false"
-    return str(found)
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    return str(value)

@@ -26,42 +26,42 @@ def _keys(path: str) -> tuple[str, ...]:
 
 def text(tree: Any, path: str) -> str:
     """Return the string at a path, "" if missing."""
-    found = at(tree, path)
-    return found if isinstance(found, str) else ""
+    value = at(tree, path)
+    return value if isinstance(value, str) else ""
 
 
 def count(tree: Any, path: str) -> int:
     """Return the integer at a path, 0 if missing."""
-    found = at(tree, path)
-    return found if isinstance(found, int) else 0
+    value = at(tree, path)
+    return value if isinstance(value, int) else 0
 
 
 def items(tree: Any, path: str) -> list[Any]:
     """Return the list at a path, empty if missing."""
-    found = at(tree, path)
-    return found if isinstance(found, list) else []
+    value = at(tree, path)
+    return value if isinstance(value, list) else []
 
 
 def members(tree: Any, path: str) -> Json:
     """Return the object at a path, empty if missing."""
-    found = at(tree, path)
-    return found if isinstance(found, dict) else {}
+    value = at(tree, path)
+    return value if isinstance(value, dict) else {}
 
 
 def indexed(tree: Any, path: str, base: str = "") -> Sequence[tuple[str, Any]]:
     """Return every item of a list with its own path, `spec.ports[0]`."""
-    found = at(tree, path)
-    if not isinstance(found, list):
+    value = at(tree, path)
+    if not isinstance(value, list):
         return ()
-    return [(f"{base}{path}[{index}]", item) for index, item in enumerate(found)]
+    return [(f"{base}{path}[{index}]", item) for index, item in enumerate(value)]
 
 
 def ensure(tree: Json, key: str) -> Json:
     """Return the object under `key`, creating it if missing."""
-    found = tree.get(key)
-    if not isinstance(found, dict):
-        found = tree[key] = {}
-    return found
+    value = tree.get(key)
+    if not isinstance(value, dict):
+        value = tree[key] = {}
+    return value
 
 
 def without(tree: Mapping[str, Any], *keys: str) -> Json:
@@ -69,9 +69,9 @@ def without(tree: Mapping[str, Any], *keys: str) -> Json:
     return {key: value for key, value in tree.items() if key not in keys}
 
 
-def bytes_of(found: Mapping[str, str]) -> int:
+def bytes_of(entries: Mapping[str, str]) -> int:
     """Return the size of all keys and values of a map of strings."""
-    return sum(len(key.encode()) + len(value.encode()) for key, value in found.items())
+    return sum(len(key.encode()) + len(value.encode()) for key, value in entries.items())
 
 
 def name_of(obj: Any) -> str:

@@ -73,8 +73,8 @@ class Conversions:
             response = await self._webhooks.call(webhook["clientConfig"], review, TIMEOUT_S)
         except ApiError as error:
             raise conversion.failed(subject, error.message) from None
-        found = conversion.converted(review, response, subject, is_list=is_list)
-        for each, converted in zip(missing, found, strict=True):
+        converted_objects = conversion.converted(review, response, subject, is_list=is_list)
+        for each, converted in zip(missing, converted_objects, strict=True):
             objects.cache_response(each.obj, target, converted)
 
 
@@ -115,7 +115,7 @@ async def _convert(
     pending = [(entry, served.form) for entry, _ in missing]
     converter.in_flight.update(dict.fromkeys(pending, done))
     try:
-        await converter.convert([found for _, found in missing], is_list=is_list)
+        await converter.convert([obj for _, obj in missing], is_list=is_list)
         for entry, _ in missing:
             versions.json_of(entry, served)  # caches the result
     except ApiError as error:
@@ -127,6 +127,6 @@ async def _convert(
         ]
         raise
     finally:
-        for place in pending:
-            del converter.in_flight[place]
+        for position in pending:
+            del converter.in_flight[position]
         done.set()

@@ -56,10 +56,10 @@ class Definitions:
 
     def refilled(self, entries: Iterable[Entry]) -> None:
         """Replace all CRDs after the cache was refilled."""
-        found = {entry.name: entry for entry in entries}
-        for name in [name for name in self._catalogue.definitions if name not in found]:
+        by_name = {entry.name: entry for entry in entries}
+        for name in [name for name in self._catalogue.definitions if name not in by_name]:
             self._catalogue.remove(name)
-        for entry in found.values():
+        for entry in by_name.values():
             self._put(entry.name, entry.raw, entry.revision)
 
     def changed(self, key: str, entry: Entry | None) -> None:

@@ -92,8 +92,8 @@ class FlowControl:
         cached = self._cache.get(key)
         if cached is not None and cached.user is user and cached.access is access:
             return cached.flow
-        found = next((each for each in self._schemas if each.covers(user, access)), None)
-        flow = self.flows[found.name if found is not None else "catch-all"]
+        flow_schema = next((each for each in self._schemas if each.covers(user, access)), None)
+        flow = self.flows[flow_schema.name if flow_schema is not None else "catch-all"]
         if len(self._cache) >= CACHE_SIZE_MAX:
             self._cache.clear()
         names = (access.path, access.group, access.version, access.resource, access.subresource)
@@ -156,7 +156,7 @@ class FlowControl:
             return True
         return can_dispatch(level, width, self.levels.values())
 
-    def _reject(self, flow: Flow, why: str) -> TooManyRequests:
-        flow.rejected[why] = flow.rejected.get(why, 0) + 1
+    def _reject(self, flow: Flow, reason: str) -> TooManyRequests:
+        flow.rejected[reason] = flow.rejected.get(reason, 0) + 1
         request_notes.throttled()
         return TooManyRequests(THROTTLED, details={"retryAfterSeconds": 1})

@@ -66,8 +66,8 @@ class ConfigController:
         """Reconcile until cancelled."""
         await asyncio.sleep(START_DELAY_S)
         async with asyncio.TaskGroup() as tasks:
-            for served in (self._levels, self._schemas):
-                tasks.create_task(self._follow(served), name="flow-control")
+            for resource_type in (self._levels, self._schemas):
+                tasks.create_task(self._follow(resource_type), name="flow-control")
             await reconcile_on_wake("flow-control", self._changed, self.reconcile)
 
     async def reconcile(self) -> None:
@@ -80,11 +80,11 @@ class ConfigController:
         for name, schema in schemas.items():
             await self._set_dangling(name, schema, is_dangling=_level_of(schema) not in levels)
 
-    async def _follow(self, served: ResourceType) -> None:
+    async def _follow(self, resource_type: ResourceType) -> None:
         while True:
             self._changed.set()
             try:
-                watch = await self._watches.open(served, Selection(), WatchOptions())
+                watch = await self._watches.open(resource_type, Selection(), WatchOptions())
                 async with aclosing(watch.batches()) as batches:
                     async for _ in batches:
                         self._changed.set()
@@ -93,31 +93,31 @@ class ConfigController:
             await asyncio.sleep(RETRY_S)
 
     async def _ensure_defaults(
-        self, served: ResourceType, defaults: Sequence[Json]
+        self, resource_type: ResourceType, defaults: Sequence[Json]
     ) -> Mapping[str, Json]:
         """Create or restore the default objects; return the cached objects by name."""
-        cache = self._caches.of(served.resource)
-        found = {trees.name_of(each): each for each in map(_tree, cache.select("", Selection()))}
+        cache = self._caches.of(resource_type.resource)
+        existing = {trees.name_of(each): each for each in map(_tree, cache.select("", Selection()))}
         options = Options(manager=MANAGER)
         for default in defaults:
             name = trees.name_of(default)
-            if name not in found:
+            if name not in existing:
                 try:
                     await self._registry.create(
-                        served, "", complete_object(served, default), options
+                        resource_type, "", complete_object(resource_type, default), options
                     )
                 except AlreadyExists:
                     continue  # the watch will trigger another reconcile
-                log.info("created", resource=served.resource.plural, name=name)
-            elif (updated := reconciled(found[name], default)) is not None:
-                key, now_s = (served.resource.plural, name), self._clock.monotonic_s()
-                if _is_from_a_server(found[name]) and now_s < self._next_restore_s.get(key, 0.0):
+                log.info("created", resource=resource_type.resource.plural, name=name)
+            elif (updated := reconciled(existing[name], default)) is not None:
+                key, now_s = (resource_type.resource.plural, name), self._clock.monotonic_s()
+                if _is_from_a_server(existing[name]) and now_s < self._next_restore_s.get(key, 0.0):
                     self._postpone(key, self._next_restore_s[key] - now_s)
                     continue
-                await self._registry.update(served, "", name, updated, options)
+                await self._registry.update(resource_type, "", name, updated, options)
                 self._next_restore_s[key] = now_s + RESTORE_INTERVAL_S
-                log.info("updated", resource=served.resource.plural, name=name)
-        return found
+                log.info("updated", resource=resource_type.resource.plural, name=name)
+        return existing
 
     def _postpone(self, key: tuple[str, str], wait_s: float) -> None:
         """Schedule a reconcile for when a default may be restored again."""

@@ -27,7 +27,7 @@ def collect(control: FlowControl) -> "Iterator[Metric]":
         f"{_PREFIX}rejected_requests_total",
         "Requests rejected.",
         (*_FLOW, "reason"),
-        [((*key, why), count) for key, flow in flows for why, count in flow.rejected.items()],
+        [((*key, reason), count) for key, flow in flows for reason, count in flow.rejected.items()],
     )
     yield labelled_histogram(
         f"{_PREFIX}request_wait_duration_seconds",

@@ -43,13 +43,13 @@ class ListBody:
     async def gzipped(self) -> list[bytes]:
         """Return the body as gzip chunks; uncompressed segments are deflated in a thread."""
         encoding = self.encoding
-        pieces = [deflate.piece(self.head)]
+        chunks = [deflate.piece(self.head)]
         separator = deflate.piece(encoding.separator) if encoding.separator else None
         for segment in self.segments:
             if not segment.is_deflated(encoding):
                 await asyncio.to_thread(segment.deflated, encoding)
-            if separator is not None and len(pieces) > 1:
-                pieces.append(separator)
-            pieces.append(segment.deflated(encoding))
-        pieces.append(deflate.piece(self.tail))
-        return deflate.joined(pieces)
+            if separator is not None and len(chunks) > 1:
+                chunks.append(separator)
+            chunks.append(segment.deflated(encoding))
+        chunks.append(deflate.piece(self.tail))
+        return deflate.joined(chunks)

@@ -158,16 +158,16 @@ class Documents:
         return self._legacy("/apis", self._discovery.group_list, request)
 
     def _group(self, group: str, request: Request) -> Response | None:
-        found = self._discovery.group(group)
-        if found is None:
+        document = self._discovery.group(group)
+        if document is None:
             return None
-        return self._legacy(f"/apis/{group}", lambda: found, request)
+        return self._legacy(f"/apis/{group}", lambda: document, request)
 
     def _resources(self, group: str, version: str, request: Request) -> Response | None:
-        found = self._discovery.resource_list(group, version)
-        if found is None:
+        document = self._discovery.resource_list(group, version)
+        if document is None:
             return None
-        return self._legacy(f"/apis/{group}/{version}", lambda: found, request)
+        return self._legacy(f"/apis/{group}/{version}", lambda: document, request)
 
     def _legacy(self, path: str, build: Callable[[], Json], request: Request) -> Response:
         """Return a legacy (unaggregated) discovery document in the negotiated format."""

@@ -10,7 +10,7 @@ def accepts_gzip(accept_encoding: str) -> bool:
     """Return whether an `Accept-Encoding` header allows gzip; `gzip;q=0` does not."""
     wildcard = False
     for part in accept_encoding.lower().split(","):
-        coding, *parameters = [piece.strip() for piece in part.split(";")]
+        coding, *parameters = [token.strip() for token in part.split(";")]
         if coding in ("gzip", "x-gzip"):
             return _quality(parameters) > 0
         if coding == "*":

@@ -57,10 +57,12 @@ class Extensions:
         resources = self._operations.resources
         registered = resources.find("apiregistration.k8s.io", "v1", "apiservices")
         try:
-            found = await self._operations.get(Target(registered, name=f"{version}.{group}"), "0")
+            apiservice_json = await self._operations.get(
+                Target(registered, name=f"{version}.{group}"), "0"
+            )
         except errors.NotFound:
             return None
-        apiservice = orjson.loads(found)
+        apiservice = orjson.loads(apiservice_json)
         spec = trees.members(apiservice, "spec")
         service = trees.members(spec, "service")
         if not service:
@@ -68,10 +70,10 @@ class Extensions:
         if not conditions.is_available(apiservice):
             raise errors.Unavailable("the server is currently unable to handle the request")
         namespace, name = service["namespace"], service["name"]
-        named = f"https:{name}:{service.get('port') or HTTPS_PORT}"
+        proxy_name = f"https:{name}:{service.get('port') or HTTPS_PORT}"
         services = resources.find("", "v1", "services")
         upstream = await Upstreams(self._operations, self._rng).find(
-            Target(services, namespace, named)
+            Target(services, namespace, proxy_name)
         )
         host = f"{name}.{namespace}.svc"
         return Extension(upstream, self._nodes, user, _context(spec, self._tls), host)
@@ -112,7 +114,7 @@ class Extension(Proxying):
                 exchange = Exchange(pipe, method)
                 await exchange.send_request(path, [*fields, *self.identity()])
                 head = await exchange.head()
-                body = b"".join([piece async for piece in exchange.body(head)])
+                body = b"".join([chunk async for chunk in exchange.body(head)])
         except TimeoutError:
             raise errors.Timeout("the aggregated API server timed out") from None
         except Disconnected as error:
@@ -151,10 +153,10 @@ def _context(spec: Json, tls: TlsFiles | None) -> ssl.SSLContext:
 def _status(code: int, body: bytes) -> Json:
     """Return the Status in an error response, or build one from its body."""
     try:
-        found = orjson.loads(body)
+        decoded = orjson.loads(body)
     except orjson.JSONDecodeError:
-        found = None
-    if isinstance(found, dict) and found.get("kind") == "Status":
-        return found
+        decoded = None
+    if isinstance(decoded, dict) and decoded.get("kind") == "Status":
+        return decoded
     text = body.decode(errors="replace").strip() or f"the server responded with {code}"
     return {"kind": "Status", "status": "Failure", "message": text, "code": code}

@@ -245,16 +245,20 @@ class Handler:
             path.name,
             path.subresource,
         )
-        served = self._operations.resources.at(path.group, path.version, path.resource)
-        if served is not None:
-            resource = served.resource
+        resource_type = self._operations.resources.at(path.group, path.version, path.resource)
+        if resource_type is not None:
+            resource = resource_type.resource
             lacks_namespace = resource.namespaced and path.name and not path.namespace
             is_misplaced = path.namespace and not resource.namespaced
             is_too_long = path.rest and path.subresource != "proxy"
             if is_too_long or lacks_namespace or is_misplaced:
-                served = None
-        route = _Route(access, served, "" if served is None else deprecation_warning(served))
-        if served is not None and len(requested) <= CACHE_KEY_CHARS_MAX:
+                resource_type = None
+        route = _Route(
+            access,
+            resource_type,
+            "" if resource_type is None else deprecation_warning(resource_type),
+        )
+        if resource_type is not None and len(requested) <= CACHE_KEY_CHARS_MAX:
             if len(self._routes) >= ROUTES_MAX:
                 del self._routes[next(iter(self._routes))]
             self._routes[verb, requested] = route
@@ -296,8 +300,8 @@ class Handler:
             send_initial_events=query.optional_flag("sendInitialEvents"),
         )
         query.number("timeoutSeconds")  # only used by watches, but still validated
-        listed = await self._operations.list(target, request_options.selectors(query), options)
-        return _no_cache(await renderer.many(listed))
+        list_result = await self._operations.list(target, request_options.selectors(query), options)
+        return _no_cache(await renderer.many(list_result))
 
     async def _watch(self, target: Target, request: Request) -> Answer:
         renderer = self._renderer(target, request, TABLE, PARTIAL, streams=True)
@@ -375,7 +379,7 @@ class Handler:
         _require_namespace(target)
         renderer = self._renderer(target, request, TABLE, PARTIAL_LIST)
         query = request.query
-        listed = await self._operations.delete_collection(
+        list_result = await self._operations.delete_collection(
             target,
             request_options.selectors(query),
             await request.read(),
@@ -383,7 +387,7 @@ class Handler:
             request_options.deletion(query),
             request_options.media_type(request),
         )
-        return _no_cache(await renderer.many(listed))
+        return _no_cache(await renderer.many(list_result))
 
     def _renderer(
         self, target: Target, request: Request, *conversions: str, streams: bool = False

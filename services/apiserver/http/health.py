@@ -101,12 +101,12 @@ class Health:
 
     async def _problems(self, checks: list[str]) -> dict[str, str]:
         """Return the failure messages by check name."""
-        found: dict[str, str] = {}
+        problems: dict[str, str] = {}
         if any(one in _STORE_CHECKS or one == "informer-sync" for one in checks):
-            found = await self._store_problems()
+            problems = await self._store_problems()
         if self._is_stopping:
-            found["shutdown"] = "process is shutting down"
-        return {one: found[one] for one in checks if one in found}
+            problems["shutdown"] = "process is shutting down"
+        return {one: problems[one] for one in checks if one in problems}
 
     async def _store_problems(self) -> dict[str, str]:
         try:

@@ -38,8 +38,8 @@ def upgrade(request: Request, log: AsyncGenerator[bytes, None]) -> Upgrade:
 async def _send_log(socket: Socket, log: AsyncGenerator[bytes, None]) -> None:
     await socket.send(_message(socket.protocol, b""))  # tells the client that the stream is open
     async for chunk in log:
-        for piece in channels.pieces(chunk) if chunk else ():
-            await socket.send(_message(socket.protocol, piece))
+        for fragment in channels.pieces(chunk) if chunk else ():
+            await socket.send(_message(socket.protocol, fragment))
     if socket.protocol in channels.WEBSOCKET_PROTOCOLS:
         framing = channels.framing(socket.protocol)
         if outcome := framing.outcome(channels.exit_status((), 0, "")):

@@ -74,24 +74,24 @@ async def open_log(pod: Json, query: Query, nodes: Nodes) -> AsyncGenerator[byte
 
 def _validate_options(query: Query) -> list[Cause]:
     """Return the validation errors of the PodLogOptions."""
-    found: list[Cause] = []
+    causes: list[Cause] = []
     minimums = {"tailLines": 0, "limitBytes": 1, "sinceSeconds": 1}
     for name, minimum in minimums.items():
         value = query.number(name)
         if value is not None and value < minimum:
             text = f"must be greater than or equal to {minimum}" if minimum == 0 else ""
-            found.append(checks.invalid(name, value, text or "must be greater than 0"))
+            causes.append(checks.invalid(name, value, text or "must be greater than 0"))
     if query.text("sinceSeconds") and query.text("sinceTime"):
-        found.append(
+        causes.append(
             checks.forbidden("", "at most one of `sinceTime` or `sinceSeconds` may be specified")
         )
     stream = query.text("stream")
     if stream and stream not in _STREAMS:
-        found.append(checks.not_supported("stream", stream, _STREAMS))
+        causes.append(checks.not_supported("stream", stream, _STREAMS))
     if stream in _STREAMS[1:] and query.text("tailLines"):
         text = "`tailLines` and specific `stream` are mutually exclusive for now"
-        found.append(checks.forbidden("", text))
-    return found
+        causes.append(checks.forbidden("", text))
+    return causes
 
 
 async def _chunks(nodes: Nodes, node: str, request: pb.LogsRequest) -> AsyncGenerator[bytes, None]:

@@ -65,11 +65,11 @@ def _negotiate(accept: str, conversions: tuple[str, ...], streams: bool, has_mes
     for media_range, parameters in accepted(accept):
         for media_type in offered:
             if _matches(media_range, media_type):
-                found = _form(media_type, parameters, conversions)
-                if found is not None and (
-                    has_message or found.convert or media_type != PROTOBUF_TYPE
+                form = _form(media_type, parameters, conversions)
+                if form is not None and (
+                    has_message or form.convert or media_type != PROTOBUF_TYPE
                 ):
-                    return found
+                    return form
     raise NotAcceptable(f"only the following media types are accepted: {', '.join(offered)}")
 
 
@@ -115,9 +115,9 @@ def _form(
 
 def accepted(accept: str) -> Iterator[tuple[str, Mapping[str, str]]]:
     """Yield the accepted media ranges by descending quality, with wildcards last on ties."""
-    found: list[tuple[float, int, str, dict[str, str]]] = []
+    media_ranges: list[tuple[float, int, str, dict[str, str]]] = []
     for part in accept.split(","):
-        media_range, *texts = [piece.strip() for piece in part.split(";")]
+        media_range, *texts = [token.strip() for token in part.split(";")]
         parameters = {}
         for text in texts:
             name, _, value = text.partition("=")
@@ -127,7 +127,7 @@ def accepted(accept: str) -> Iterator[tuple[str, Mapping[str, str]]]:
         except ValueError:
             quality = 0.0
         if quality > 0:
-            found.append((quality, media_range.count("*"), media_range.lower(), parameters))
-    found.sort(key=lambda entry: (-entry[0], entry[1]))
-    for _, _, media_range, parameters in found:
+            media_ranges.append((quality, media_range.count("*"), media_range.lower(), parameters))
+    media_ranges.sort(key=lambda entry: (-entry[0], entry[1]))
+    for _, _, media_range, parameters in media_ranges:
         yield media_range, parameters

@@ -92,16 +92,16 @@ class OpenApi:
         return self._merge_cache[2]
 
     async def _part(self, name: str, request: Request) -> Response | None:
-        found = self._parts.get(name)
-        if found is None:
+        part = self._parts.get(name)
+        if part is None:
             return None
-        document = found.negotiated(request)
-        await asyncio.to_thread(lambda: (document.raw, found.json.digest))
+        document = part.negotiated(request)
+        await asyncio.to_thread(lambda: (document.raw, part.json.digest))
         digest = request.query.text("hash")
         if not digest:
             return document.respond(request, Vary="Accept")
-        if digest != found.json.digest:
-            location = f"/openapi/v3/{name}?hash={found.json.digest}"
+        if digest != part.json.digest:
+            location = f"/openapi/v3/{name}?hash={part.json.digest}"
             return Response(301, b"", JSON_TYPE, (("Location", location),))
         # The URL contains the content hash, so the response is immutable.
         response = document.respond(request, Vary="Accept", Cache_Control="public, immutable")
@@ -120,14 +120,14 @@ class OpenApi:
 
     @cached_property
     def _parts(self) -> Mapping[str, "_Document"]:
-        found = dict(self._built_in)
+        parts = dict(self._built_in)
         for (group, version), added in custom_documents.by_version(self._served).items():
             name = root(group, version)
             if name not in self._custom:
                 make = partial(custom_documents.document, self._scheme, added, group, version)
                 self._custom[name] = _Document(make, "v3", custom_documents.digest(added))
-            found[name] = self._custom[name]
-        return found
+            parts[name] = self._custom[name]
+        return parts
 
     @cached_property
     def _built_in(self) -> Mapping[str, "_Document"]:
@@ -159,5 +159,5 @@ class _Document:
                 return self.json
             if media_type in self._wire_types:
                 return self.wire
-        listed = f"{JSON_TYPE}, {self._wire_types[0]}"
-        raise NotAcceptable(f"only the following media types are accepted: {listed}")
+        media_types = f"{JSON_TYPE}, {self._wire_types[0]}"
+        raise NotAcceptable(f"only the following media types are accepted: {media_types}")

@@ -92,9 +92,9 @@ class Proxying:
         fields = proxying.response_fields(head.fields, prefix, hosts)
         reply.start(head.status, fields, head.size if page is None else None)
         try:
-            async with aclosing(exchange.body(head)) as pieces:
-                async for piece in pieces:
-                    for data in (piece,) if page is None else page.feed(piece):
+            async with aclosing(exchange.body(head)) as chunks:
+                async for chunk in chunks:
+                    for data in (chunk,) if page is None else page.feed(chunk):
                         await reply.write(data)
             if page is not None:
                 await reply.write(page.finish())
@@ -126,8 +126,8 @@ async def _send_body(opening: Opening, pipe: Pipe) -> None:
     body = opening.request.body
     is_chunked = body.declared is None
     with suppress(Disconnected):
-        while piece := await body.piece():
-            await pipe.write(b"%x\r\n%b\r\n" % (len(piece), piece) if is_chunked else piece)
+        while chunk := await body.piece():
+            await pipe.write(b"%x\r\n%b\r\n" % (len(chunk), chunk) if is_chunked else chunk)
         if is_chunked:
             await pipe.write(b"0\r\n\r\n")
 

@@ -93,12 +93,12 @@ class Recorder:
     def of(self, request: http.Request, *, is_stream: bool) -> Series:
         """Return the series for a REST request."""
         if not is_stream and request.method == "GET":
-            if (found := self._reads.get(request.path)) is not None:
-                return found
+            if (cached_series := self._reads.get(request.path)) is not None:
+                return cached_series
             if len(self._reads) >= PATHS_MAX:
                 del self._reads[next(iter(self._reads))]
-            found = self._reads[request.path] = self._find(request, is_stream=False)
-            return found
+            cached_series = self._reads[request.path] = self._find(request, is_stream=False)
+            return cached_series
         return self._find(request, is_stream=is_stream)
 
     def _find(self, request: http.Request, *, is_stream: bool) -> Series:
@@ -136,8 +136,8 @@ class Recorder:
             scope = "namespace"
         group, version, resource = access.group, access.version, access.resource
         key = (verb, group, version, resource, access.subresource, scope, dry_run)
-        if (found := self._series.get(key)) is not None:
-            return found
+        if (cached_series := self._series.get(key)) is not None:
+            return cached_series
         path = ResourcePath(group, version, resource, subresource=access.subresource)
         return self._series_for(
             verb, path if self._is_served(path) else _UNKNOWN_RESOURCE, scope, dry_run
@@ -153,15 +153,15 @@ class Recorder:
             scope,
             dry_run,
         )
-        found = self._series.get(key)
-        if found is None:
+        cached_series = self._series.get(key)
+        if cached_series is None:
             sli_seconds = self.sli_seconds.setdefault(key[:-1], Histogram(SLI_S))
-            found = self._series[key] = Series(key, sli_seconds)
-        return found
+            cached_series = self._series[key] = Series(key, sli_seconds)
+        return cached_series
 
     def _is_served(self, path: ResourcePath) -> bool:
-        served = self._resources.at(path.group, path.version, path.resource)
-        return served is not None and path.subresource in ("", *served.subresources)
+        resource_type = self._resources.at(path.group, path.version, path.resource)
+        return resource_type is not None and path.subresource in ("", *resource_type.subresources)
 
 
 class Recording:

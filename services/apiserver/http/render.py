@@ -85,47 +85,47 @@ class Renderer:
                     self._partial(trees.members(orjson.loads(raw), "metadata")), status
                 )
 
-    async def many(self, listed: Listed) -> Response:
+    async def many(self, list_result: Listed) -> Response:
         """Render a list, yielding to the event loop during a long one."""
         form = self._form
         if form.convert == TABLE:
-            return self._tree(await self._table_of(listed), 200)
+            return self._tree(await self._table_of(list_result), 200)
         if form.convert:
-            return self._tree(await self._partial_list(listed), 200)
+            return self._tree(await self._partial_list(list_result), 200)
         if form.media_type == PROTOBUF_TYPE:
-            return Response(200, await protobuf_list(listed, self._served), PROTOBUF_TYPE)
+            return Response(200, await protobuf_list(list_result, self._served), PROTOBUF_TYPE)
         if form.media_type == decode.YAML_TYPE:
-            return Response(200, await yaml_list(listed, self._served), decode.YAML_TYPE)
-        body = json_list(listed, self._served)
+            return Response(200, await yaml_list(list_result, self._served), decode.YAML_TYPE)
+        body = json_list(list_result, self._served)
         if form.is_pretty:
             return response(body.whole(), form, 200)
         return Response(200, body, JSON_TYPE)
 
-    async def _table_of(self, listed: Listed) -> Json:
+    async def _table_of(self, list_result: Listed) -> Json:
         # a CRD's printer columns may show any field
         is_custom = isinstance(self._served, CustomResource)
         read = orjson.loads if is_custom else _parse_except_managed_fields
-        result = self._table([], listed.metadata)
-        async for piece in self._pieces(listed):
-            result["rows"] += self._table(map(read, piece), listed.metadata)["rows"]
+        result = self._table([], list_result.metadata)
+        async for chunk in self._pieces(list_result):
+            result["rows"] += self._table(map(read, chunk), list_result.metadata)["rows"]
         if (column := (self._strategy or strategies.of(self._served)).sort_column) is not None:
             result["rows"].sort(key=lambda row: row["cells"][column])
         return result
 
-    async def _partial_list(self, listed: Listed) -> Json:
+    async def _partial_list(self, list_result: Listed) -> Json:
         items: list[Json] = []
-        async for piece in self._pieces(listed):
-            items += [self._partial(_unparsed(_MEMBERS.decode(raw)["metadata"])) for raw in piece]
+        async for chunk in self._pieces(list_result):
+            items += [self._partial(_unparsed(_MEMBERS.decode(raw)["metadata"])) for raw in chunk]
         return {
             "kind": "PartialObjectMetadataList",
             "apiVersion": f"{_META}/{self._form.version}",
-            "metadata": listed.metadata,
+            "metadata": list_result.metadata,
             "items": items,
         }
 
-    async def _pieces(self, listed: Listed) -> AsyncIterator[Iterator[bytes]]:
+    async def _pieces(self, list_result: Listed) -> AsyncIterator[Iterator[bytes]]:
         """Yield the JSON of a list's objects by segment, letting other tasks run in between."""
-        for number, segment in enumerate(listed.segments):
+        for number, segment in enumerate(list_result.segments):
             if number:
                 await asyncio.sleep(0)
             yield (versions.json_of(entry, self._served) for entry in segment.entries)
@@ -232,42 +232,42 @@ def _unparsed(part: msgspec.Raw) -> orjson.Fragment:
     return orjson.Fragment(bytes(part))
 
 
-def json_list(listed: Listed, served: ResourceType) -> ListBody:
+def json_list(list_result: Listed, served: ResourceType) -> ListBody:
     """Return a list as JSON."""
     head = b'{"kind":"%b","apiVersion":"%b","metadata":%b,"items":[' % (
         served.list_kind.encode(),
         served.resource.api_version.encode(),
-        orjson.dumps(listed.metadata),
+        orjson.dumps(list_result.metadata),
     )
-    return ListBody(head, listed.segments, json_items_of(served), b"]}")
+    return ListBody(head, list_result.segments, json_items_of(served), b"]}")
 
 
-async def protobuf_list(listed: Listed, served: ResourceType) -> ListBody:
+async def protobuf_list(list_result: Listed, served: ResourceType) -> ListBody:
     """Return a list in protobuf. Its length prefix requires encoding every object first."""
     encoding: Encoding = protobuf_of(served)
-    metadata = wire.encode(scheme.load().types["meta.v1.ListMeta"], listed.metadata)
+    metadata = wire.encode(scheme.load().types["meta.v1.ListMeta"], list_result.metadata)
     head = wire.list_head(metadata)
     size = len(head)
-    for segment in listed.segments:
+    for segment in list_result.segments:
         if size > len(head) and not segment.is_measured(encoding):
             await asyncio.sleep(0)  # yield to the event loop in a long list
         size += segment.size(encoding)
     start = wire.envelope_head(served.resource.api_version, served.list_kind, size)
-    return ListBody(start + head, listed.segments, encoding, wire.ENVELOPE_TAIL)
+    return ListBody(start + head, list_result.segments, encoding, wire.ENVELOPE_TAIL)
 
 
-async def yaml_list(listed: Listed, served: ResourceType) -> bytes:
+async def yaml_list(list_result: Listed, served: ResourceType) -> bytes:
     """Return a list as YAML, item by item, since each takes about a millisecond."""
     encoding = json_items_of(served)
-    pieces = ["apiVersion: ", served.resource.api_version, "\nitems:"]
-    for entry in listed.items:
-        pieces.append("\n- " + _yaml(orjson.loads(encoding.of(entry))).replace("\n", "\n  "))
-        if len(pieces) % YAML_BATCH_SIZE == 0:
+    chunks = ["apiVersion: ", served.resource.api_version, "\nitems:"]
+    for entry in list_result.items:
+        chunks.append("\n- " + _yaml(orjson.loads(encoding.of(entry))).replace("\n", "\n  "))
+        if len(chunks) % YAML_BATCH_SIZE == 0:
             await asyncio.sleep(0)
-    if len(pieces) == 3:
-        pieces.append(" []")
-    pieces.append("\n" + _yaml({"kind": served.list_kind, "metadata": listed.metadata}) + "\n")
-    return "".join(pieces).encode()
+    if len(chunks) == 3:
+        chunks.append(" []")
+    chunks.append("\n" + _yaml({"kind": served.list_kind, "metadata": list_result.metadata}) + "\n")
+    return "".join(chunks).encode()
 
 
 def _yaml(tree: Json) -> str:

@@ -74,15 +74,15 @@ class DocumentCache:
 
     def get(self, name: str, make: Callable[[], bytes], content_type: str) -> Document:
         """Return the cached document, creating it with `make` on first use."""
-        found = self._documents.get(name)
-        if found is None:
-            found = self._documents[name] = Document(make, content_type)
-        return found
+        document = self._documents.get(name)
+        if document is None:
+            document = self._documents[name] = Document(make, content_type)
+        return document
 
 
 def _etag_matches(etag: str, if_none_match: str) -> bool:
     """Return whether If-None-Match matches an ETag. Source: RFC 9110, 13.1.2."""
     if not if_none_match:
         return False
-    listed = [one.strip().removeprefix("W/") for one in if_none_match.split(",")]
-    return etag in listed or "*" in listed
+    etags = [one.strip().removeprefix("W/") for one in if_none_match.split(",")]
+    return etag in etags or "*" in etags

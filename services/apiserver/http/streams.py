@@ -62,8 +62,8 @@ class Streams:
         """Return the extension API server of a group, if an APIService names one."""
         from .extensions import Extensions
 
-        found = Extensions(self._operations, self._nodes, self._rng, self._tls)
-        return await found.find(group, version, user)
+        extension_proxy = Extensions(self._operations, self._nodes, self._rng, self._tls)
+        return await extension_proxy.find(group, version, user)
 
     async def respond(self, target: Target, request: Request) -> Answer:
         """Return the response for a streaming subresource request."""
@@ -94,22 +94,22 @@ class Streams:
         from .upstreams import Upstreams
 
         if target.served.resource.plural == "nodes":
-            named = parse_name(target.name, "node")
-            node = await self._get(replace(target, name=named.name))
+            proxy_name = parse_name(target.name, "node")
+            node = await self._get(replace(target, name=proxy_name.name))
             port = str(trees.at(node, KUBELET_PORT) or "")
-            if named.port in ("", port):
-                return self._kubelet(node, replace(named, port=port))
+            if proxy_name.port in ("", port):
+                return self._kubelet(node, replace(proxy_name, port=port))
         upstream = await Upstreams(self._operations, self._rng).find(target)
         return Upgrade(Proxying(upstream, self._nodes).run)
 
-    def _kubelet(self, node: Json, named: ProxyName) -> Answer:
+    def _kubelet(self, node: Json, proxy_name: ProxyName) -> Answer:
         from .kubelet import KubeletProxying
         from .upstreams import of_node
 
-        if self._tls is None or not named.port:
-            raise Unavailable(f'node "{named.name}" has no kubelet endpoint')
+        if self._tls is None or not proxy_name.port:
+            raise Unavailable(f'node "{proxy_name.name}" has no kubelet endpoint')
         context = client_ssl_context(self._tls)
-        return Upgrade(KubeletProxying(of_node(node, named), self._nodes, context).run)
+        return Upgrade(KubeletProxying(of_node(node, proxy_name), self._nodes, context).run)
 
     def _console(self, pod: Json, target: Target, request: Request) -> Answer:
         from pybernetes.streaming.exec import Session
@@ -137,10 +137,10 @@ class Streams:
         return Upgrade(run)
 
     async def _get(self, target: Target) -> Json:
-        found: Json = orjson.loads(
+        obj: Json = orjson.loads(
             await self._operations.get(Target(target.served, target.namespace, target.name))
         )
-        return found
+        return obj
 
 
 def console_start(pod: Json, query: Query, *, is_exec: bool) -> tuple[str, pb.ExecStart]:
@@ -170,20 +170,20 @@ def forward_start(pod: Json) -> tuple[str, pb.ForwardStart]:
 
 def _connect_options(query: Query, path: str, kind: Type) -> Json:
     """Convert a request's query parameters to an options kind, such as PodExecOptions."""
-    found: Json = {}
+    options: Json = {}
     if "path" in kind.fields:
-        found["path"] = split_target(path)[1]
+        options["path"] = split_target(path)[1]
     for name, field in kind.fields.items():
         if name not in query:
             continue
         values = query.all(name)
         if field.scalar is Scalar.BOOL:
-            found[name] = query.flag(name)
+            options[name] = query.flag(name)
         elif field.scalar is Scalar.INT32:
-            found[name] = [int(each) for each in ",".join(values).split(",") if each.isdecimal()]
+            options[name] = [int(each) for each in ",".join(values).split(",") if each.isdecimal()]
         else:
-            found[name] = values if field.repeated else values[0]
-    return found
+            options[name] = values if field.repeated else values[0]
+    return options
 
 
 def _protocols(request: Request) -> list[str]:

@@ -83,9 +83,9 @@ class Exchange:
         """Return the final response's head. Raises Unavailable without one, or Disconnected."""
         while True:
             while self._heads:
-                found = self._heads.pop(0)
-                if not found.is_interim:
-                    return found
+                response_head = self._heads.pop(0)
+                if not response_head.is_interim:
+                    return response_head
             data = await self._pipe.read()
             if not data:
                 raise Unavailable("error trying to reach service: EOF")
@@ -102,9 +102,9 @@ class Exchange:
             name.lower() in ("content-length", "transfer-encoding") for name, _ in head.fields
         )
         while True:
-            pieces, self._pieces = self._pieces, []
-            for piece in pieces:
-                yield piece
+            chunks, self._pieces = self._pieces, []
+            for chunk in chunks:
+                yield chunk
             if self._is_complete:
                 return
             data = await self._pipe.read()

@@ -30,38 +30,38 @@ class Upstreams:
     async def find(self, target: Target) -> Upstream:
         """Return the backend for a proxy target. Raises NotFound, BadRequest, Unavailable."""
         plural = target.served.resource.plural
-        named = parse_name(target.name, plural[:-1])
+        proxy_name = parse_name(target.name, plural[:-1])
         tree: Json = orjson.loads(
-            await self._operations.get(Target(target.served, target.namespace, named.name))
+            await self._operations.get(Target(target.served, target.namespace, proxy_name.name))
         )
         if plural == "pods":
-            return of_pod(tree, named)
+            return of_pod(tree, proxy_name)
         if plural == "nodes":
-            return of_node(tree, named)
-        return await self._of_service(tree, named)
+            return of_node(tree, proxy_name)
+        return await self._of_service(tree, proxy_name)
 
-    async def _of_service(self, service: Json, named: ProxyName) -> Upstream:
-        port_name = _port_name(service, named)
+    async def _of_service(self, service: Json, proxy_name: ProxyName) -> Upstream:
+        port_name = _port_name(service, proxy_name)
         namespace = trees.namespace_of(service)
-        served = self._operations.resources.find("discovery.k8s.io", "v1", "endpointslices")
-        listed = await self._operations.list(
-            Target(served, namespace),
-            Selectors(labels=f"kubernetes.io/service-name={named.name}"),
+        slice_type = self._operations.resources.find("discovery.k8s.io", "v1", "endpointslices")
+        list_result = await self._operations.list(
+            Target(slice_type, namespace),
+            Selectors(labels=f"kubernetes.io/service-name={proxy_name.name}"),
             ListOptions(resource_version="0"),
         )
-        slices = (entry.tree() for entry in listed.items)
-        found = ready_endpoints(slices, namespace, port_name, named.scheme or HTTP)
-        if not found:
-            raise Unavailable(f'no endpoints available for service "{named.name}"')
-        return self._rng.choice(found)
+        slices = (entry.tree() for entry in list_result.items)
+        endpoints = ready_endpoints(slices, namespace, port_name, proxy_name.scheme or HTTP)
+        if not endpoints:
+            raise Unavailable(f'no endpoints available for service "{proxy_name.name}"')
+        return self._rng.choice(endpoints)
 
 
-def of_pod(pod: Json, named: ProxyName) -> Upstream:
+def of_pod(pod: Json, proxy_name: ProxyName) -> Upstream:
     """Return a pod backend: the requested port, or else its first declared port."""
     host = trees.text(pod, "status.podIP")
     if not host:
-        raise Unavailable(f'pod "{named.name}" has no address yet')
-    scheme = named.scheme or HTTP
+        raise Unavailable(f'pod "{proxy_name.name}" has no address yet')
+    scheme = proxy_name.scheme or HTTP
     declared = [
         int(port["containerPort"])
         for container in trees.items(pod, "spec.containers")
@@ -70,27 +70,31 @@ def of_pod(pod: Json, named: ProxyName) -> Upstream:
     return Upstream(
         scheme=scheme,
         host=host,
-        port=parse_port(named.port) if named.port else [*declared, DEFAULT_PORTS[scheme]][0],
+        port=parse_port(proxy_name.port)
+        if proxy_name.port
+        else [*declared, DEFAULT_PORTS[scheme]][0],
         node=trees.text(pod, "spec.nodeName"),
         namespace=trees.namespace_of(pod),
-        pod=named.name,
+        pod=proxy_name.name,
         pod_uid=trees.text(pod, "metadata.uid"),
     )
 
 
-def of_node(node: Json, named: ProxyName) -> Upstream:
+def of_node(node: Json, proxy_name: ProxyName) -> Upstream:
     """Return a node backend at the requested port."""
     addresses = {each["type"]: each["address"] for each in trees.items(node, "status.addresses")}
     host = next((addresses[kind] for kind in NODE_ADDRESSES if kind in addresses), "")
     host = trees.annotations_of(node).get(node_agents.NODE_IP, host)
     if not host:
-        raise Unavailable(f'node "{named.name}" has no address')
-    scheme = named.scheme or HTTP
-    return Upstream(scheme=scheme, host=host, port=parse_port(named.port), node=named.name)
+        raise Unavailable(f'node "{proxy_name.name}" has no address')
+    scheme = proxy_name.scheme or HTTP
+    return Upstream(
+        scheme=scheme, host=host, port=parse_port(proxy_name.port), node=proxy_name.name
+    )
 
 
-def _port_name(service: Json, named: ProxyName) -> str:
+def _port_name(service: Json, proxy_name: ProxyName) -> str:
     """Return the name of the requested Service port."""
-    if not named.port.isdigit():
-        return named.port
-    return port_named(service, int(named.port))
+    if not proxy_name.port.isdigit():
+        return proxy_name.port
+    return port_named(service, int(proxy_name.port))

@@ -39,5 +39,5 @@ class Components:
 
     def _lease(self, name: str) -> Json | None:
         key = paths.key(_LEASES, component_health.NAMESPACE, name)
-        found = self._caches.of(_LEASES).get(key)
-        return None if found is None else found.tree()
+        entry = self._caches.of(_LEASES).get(key)
+        return None if entry is None else entry.tree()

@@ -39,10 +39,10 @@ class Computed:
         self, served: ResourceType, namespace: str, name: str, resource_version: str = ""
     ) -> Entry:
         """Return one object. Raises NotFound."""
-        found = await self._compute(served.resource, Selection(namespace, name))
-        if not found:
+        entries = await self._compute(served.resource, Selection(namespace, name))
+        if not entries:
             raise errors.not_found(served.resource, name)
-        return found[0]
+        return entries[0]
 
     async def list(
         self, served: ResourceType, selection: Selection, options: ListOptions

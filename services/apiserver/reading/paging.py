@@ -85,16 +85,16 @@ def page(
     With a limit of 0, return all of them.
     """
     after = prefix + start
-    found = selected(objects, prefix, selection, after)
+    matching = selected(objects, prefix, selection, after)
     if limit <= 0:
-        return Page(list(found), "", None)
+        return Page(list(matching), "", None)
     items = []
-    for entry in islice(found, limit):
+    for entry in islice(matching, limit):
         items.append(entry)
         size -= len(entry.raw)
         if size <= 0:
             break
-    if next(found, None) is None:
+    if next(matching, None) is None:
         return Page(items, "", None)
     last = items[-1].key
     remaining = objects.count(prefix, last) if selection.selects_all else None
@@ -116,10 +116,10 @@ class Snapshots:
 
     def find(self, resource: Resource, revision: int) -> Ordered | None:
         """Return the snapshot at a revision; None if it was evicted."""
-        found = self._snapshots.get((resource, revision))
-        if found is not None:
+        snapshot = self._snapshots.get((resource, revision))
+        if snapshot is not None:
             self._snapshots.move_to_end((resource, revision))
-        return found
+        return snapshot
 
     def forget(self, before: int) -> None:
         """Drop snapshots older than a revision, so that lists expire with compaction."""

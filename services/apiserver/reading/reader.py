@@ -114,15 +114,15 @@ class Reader:
         """Return the selected objects. Raises Gone if the requested revision is compacted."""
         stored = versions.stored_as(served)
         selection, fields = split(served, selection, self._caches.fields_of(stored))
-        listed = await self._list(served, selection, options)
+        list_result = await self._list(served, selection, options)
         self._caches.unreadable.check(stored, selection.namespace, selection.name)
         if options.limit <= 0 and options.message_bytes < inf:
-            _check_size(listed, options.message_bytes)
-        await ensure_converted(listed.items, served)
+            _check_size(list_result, options.message_bytes)
+        await ensure_converted(list_result.items, served)
         if fields is None:
-            return listed
-        found = [entry for entry in listed.items if fields.match(entry)]
-        return replace(listed, segments=tuple(cut(found)), remaining=None)
+            return list_result
+        matching = [entry for entry in list_result.items if fields.match(entry)]
+        return replace(list_result, segments=tuple(cut(matching)), remaining=None)
 
     async def _list(
         self, served: ResourceType, selection: Selection, options: ListOptions
@@ -154,10 +154,10 @@ class Reader:
             return self._list_cache(stored, prefix, selection, options, token.start)
         snapshot = self._snapshots.find(stored, token.revision)
         if snapshot is not None:
-            found = page(
+            result_page = page(
                 snapshot, prefix, selection, options.limit, token.start, options.page_bytes
             )
-            return _listed(found, token.revision)
+            return _listed(result_page, token.revision)
         try:
             return await self._list_store(
                 stored, prefix, token.start, token.revision, selection, options
@@ -183,10 +183,10 @@ class Reader:
         if options.limit <= 0 and selection.selects_all and not start:
             return Listed(tuple(cache.segments(prefix)), cache.revision)
         objects = cache.snapshot()
-        found = page(objects, prefix, selection, options.limit, start, options.page_bytes)
-        if found.following:
+        result_page = page(objects, prefix, selection, options.limit, start, options.page_bytes)
+        if result_page.following:
             self._snapshots.keep(stored, cache.revision, objects)
-        return _listed(found, cache.revision)
+        return _listed(result_page, cache.revision)
 
     async def _list_store(
         self,
@@ -200,8 +200,8 @@ class Reader:
         limit, size = options.limit, 0
         items: list[Entry] = []
         async with aclosing(self._etcd.scan(prefix + start, prefix_end(prefix), revision)) as pages:
-            async for found in pages:
-                for index, item in enumerate(found.items):
+            async for result_page in pages:
+                for index, item in enumerate(result_page.items):
                     if selection.name and not item.key.endswith(f"/{selection.name}"):
                         continue
                     entry = self._past_entry(item, stored, selection)
@@ -209,7 +209,7 @@ class Reader:
                         continue
                     items.append(entry)
                     size += len(entry.raw)
-                    items_left = found.count - index - 1
+                    items_left = result_page.count - index - 1
                     if (
                         limit > 0
                         and items_left
@@ -232,8 +232,8 @@ class Reader:
             raise CompactedError(item.revision) from None
 
 
-def _check_size(listed: Listed, bytes_max: float) -> None:
-    size = sum([len(entry.raw) for entry in listed.items])
+def _check_size(list_result: Listed, bytes_max: float) -> None:
+    size = sum([len(entry.raw) for entry in list_result.items])
     if size > bytes_max:
         raise RequestEntityTooLarge(
             f"the list has {size} bytes, and a gRPC message at most {bytes_max:.0f}:"
@@ -241,9 +241,9 @@ def _check_size(listed: Listed, bytes_max: float) -> None:
         )
 
 
-def _listed(found: Page, revision: int) -> Listed:
-    token = Token(revision, found.following).encode() if found.following else ""
-    return Listed(tuple(cut(found.items)), revision, token, found.remaining)
+def _listed(result_page: Page, revision: int) -> Listed:
+    token = Token(revision, result_page.following).encode() if result_page.following else ""
+    return Listed(tuple(cut(result_page.items)), revision, token, result_page.remaining)
 
 
 def _check(options: ListOptions) -> None:

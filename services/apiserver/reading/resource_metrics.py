@@ -44,8 +44,8 @@ class ResourceMetrics:
 
     async def of_nodes(self, selection: Selection) -> Sequence[Json]:
         """Return the NodeMetrics of the selected nodes."""
-        found = self._caches.of(NODES).select(paths.prefix(NODES), selection)
-        nodes = {entry.name: entry.tree() for entry in found}
+        node_entries = self._caches.of(NODES).select(paths.prefix(NODES), selection)
+        nodes = {entry.name: entry.tree() for entry in node_entries}
         replies = await self._query(dict.fromkeys(nodes, ()))
         now = self._clock.now()
         return [

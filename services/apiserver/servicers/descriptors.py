@@ -24,8 +24,12 @@ def _loaded() -> tuple[descriptor_pool.DescriptorPool, list[str]]:
 
 def request_class(service: str, method: str) -> Any:
     """Return the class of a method's requests; None if there is no such method."""
-    found = _loaded()[0].FindServiceByName(service).methods_by_name.get(method)
-    return None if found is None else message_factory.GetMessageClass(found.input_type)
+    method_descriptor = _loaded()[0].FindServiceByName(service).methods_by_name.get(method)
+    return (
+        None
+        if method_descriptor is None
+        else message_factory.GetMessageClass(method_descriptor.input_type)
+    )
 
 
 def message_class(name: str) -> Any:

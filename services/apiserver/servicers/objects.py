@@ -100,13 +100,13 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
                 continue_=getattr(request, "continue"),
                 message_bytes=MESSAGE_BYTES_MAX,
             )
-            listed = await self._operations.list(target, _selectors(selection), options)
+            list_result = await self._operations.list(target, _selectors(selection), options)
             reply = pb.ListReply(
-                items=[payload.of_entry(item, target.served) for item in listed.items],
-                resource_version=str(listed.revision),
-                remaining_item_count=listed.remaining or 0,
+                items=[payload.of_entry(item, target.served) for item in list_result.items],
+                resource_version=str(list_result.revision),
+                remaining_item_count=list_result.remaining or 0,
             )
-            setattr(reply, "continue", listed.continue_)
+            setattr(reply, "continue", list_result.continue_)
             call.responded(200)
             return reply
 
@@ -231,15 +231,15 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         return pb.DiscoverReply(
             resources=[
                 pb.ApiResource(
-                    group=served.resource.group,
-                    version=served.resource.version,
-                    resource=served.resource.plural,
-                    kind=served.resource.kind,
-                    namespaced=served.resource.namespaced,
-                    verbs=served.verbs,
-                    short_names=served.short_names,
+                    group=resource_type.resource.group,
+                    version=resource_type.resource.version,
+                    resource=resource_type.resource.plural,
+                    kind=resource_type.resource.kind,
+                    namespaced=resource_type.resource.namespaced,
+                    verbs=resource_type.verbs,
+                    short_names=resource_type.short_names,
                 )
-                for served in resources
+                for resource_type in resources
             ]
         )
 
@@ -289,15 +289,15 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
 
     async def _target(self, call: Call, ref: pb.ResourceRef, verb: str, body: bytes) -> Target:
         check_segments(ref)
-        served = await self._operations.find(ref.group, ref.version, ref.resource)
-        check_scope(ref, verb, served)
-        lacks_namespace = served.resource.namespaced and not ref.namespace
+        resource_type = await self._operations.find(ref.group, ref.version, ref.resource)
+        check_scope(ref, verb, resource_type)
+        lacks_namespace = resource_type.resource.namespaced and not ref.namespace
         if lacks_namespace and self._requires_namespace and verb not in ("list", "watch"):
             raise BadRequest(f"{ref.resource} are namespaced: namespace is required")
         call.received(body, is_patch=verb == "patch")
-        if warning := deprecation_warning(served):
+        if warning := deprecation_warning(resource_type):
             call.notes.warnings.append(warning)
-        return Target(served, ref.namespace, ref.name, ref.subresource, call.user)
+        return Target(resource_type, ref.namespace, ref.name, ref.subresource, call.user)
 
     def _deletion_query(self, request: pb.DeleteCollectionRequest, media_type: str) -> str:
         """Return selectors and DeleteOptions as the query for an aggregated API server."""

@@ -93,7 +93,7 @@ def payload_of(requested: int, target: Target | None = None) -> Payload:
     """Return the requested payload encoding. Raises BadRequest, NotAcceptable."""
     if requested == pb.PAYLOAD_PROTOBUF and target is not None and not target.has_protobuf:
         raise NotAcceptable("custom resources have no protobuf encoding: use PAYLOAD_JSON")
-    found = _PAYLOADS.get(requested)
-    if found is None:
+    payload = _PAYLOADS.get(requested)
+    if payload is None:
         raise BadRequest(f"payload: Unsupported value: {requested}: supported values: 0, 1, 2")
-    return found
+    return payload

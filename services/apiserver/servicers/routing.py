@@ -23,7 +23,9 @@ class TypedServices(grpc.GenericRpcHandler):
         self._objects = objects
         self._streams = streams
         self._nodes = nodes
-        self._resources = {service_name(served): served for served in scheme.resources()}
+        self._resources = {
+            service_name(resource_type): resource_type for resource_type in scheme.resources()
+        }
         self.names = (*self._resources, CUSTOM_RESOURCES)
         self._handlers: dict[str, grpc.RpcMethodHandler[Any, Any]] = {}
 
@@ -48,10 +50,12 @@ class TypedServices(grpc.GenericRpcHandler):
             return None
         if service == CUSTOM_RESOURCES:
             return CustomCalls(self._objects, request).handler(name)
-        served = self._resources[service]
-        method = next(each for each in methods_of(served, self._scheme) if each.name == name)
+        resource_type = self._resources[service]
+        method = next(each for each in methods_of(resource_type, self._scheme) if each.name == name)
         if method.subresource not in STREAMS:
-            return BuiltInCalls(self._objects, request, served, method).handler(method.action)
+            return BuiltInCalls(self._objects, request, resource_type, method).handler(
+                method.action
+            )
         from .pod_streams import PodStreams
 
         parts = (self._objects, self._streams, self._nodes)

@@ -243,10 +243,10 @@ class BuiltInCalls(CustomCalls):
         return (_FIELD_2 if envelope.kind == "Status" else _FIELD_1) + delimited(envelope.raw)
 
 
-def _required_name(named: Any) -> str:
-    if not named.name:
+def _required_name(message: Any) -> str:
+    if not message.name:
         raise BadRequest("name is required")
-    return str(named.name)
+    return str(message.name)
 
 
 def _selection(request: Any) -> pb.Selection:

@@ -89,9 +89,9 @@ class Allocation:
         `claims` are the keys known to be allocated. Raises Invalid if the Service requests an
         address or port that is allocated to another.
         """
-        held = dict(self._claims_of(old)) if old is not None else {}
+        allocated = dict(self._claims_of(old)) if old is not None else {}
         if new is None:
-            transaction.deletes.extend(sorted(held))
+            transaction.deletes.extend(sorted(allocated))
             return
         cidrs = self._cidrs()  # as in Kubernetes, a further ServiceCIDR adds no IP family
         family = "IPv6" if cidrs and all(":" in cidr for cidr in cidrs) else "IPv4"
@@ -99,19 +99,19 @@ class Allocation:
             raise errors.invalid(resource, trees.name_of(new), causes)
         if services.needs_cluster_ip(new):
             new.setdefault("spec", {}).setdefault("ipFamilies", [family])
-        self._allocate_address(new, held, resource, claims)
-        self._allocate_ports(new, held, resource, claims)
-        self._allocate_health_port(new, held, resource, claims)
+        self._allocate_address(new, allocated, resource, claims)
+        self._allocate_ports(new, allocated, resource, claims)
+        self._allocate_health_port(new, allocated, resource, claims)
         needed = dict(self._claims_of(new))
-        for key in sorted(needed.keys() - held.keys()):
+        for key in sorted(needed.keys() - allocated.keys()):
             transaction.guards[key] = 0
             transaction.puts[key] = needed[key]()
-        transaction.deletes.extend(sorted(held.keys() - needed.keys()))
+        transaction.deletes.extend(sorted(allocated.keys() - needed.keys()))
 
     def _allocate_address(
         self,
         new: Json,
-        held: Container[str],
+        allocated: Container[str],
         resource: Resource,
         claims: tuple[Container[str], ...],
     ) -> None:
@@ -122,8 +122,8 @@ class Allocation:
         address = trees.text(new, "spec.clusterIP")
         if not address:
             services.set_cluster_ip(new, self._free_address(ranges, used))
-        elif address_key(address) not in held and (why := _problem(address, ranges, used)):
-            cause = checks.invalid("spec.clusterIPs", [address], why)
+        elif address_key(address) not in allocated and (reason := _problem(address, ranges, used)):
+            cause = checks.invalid("spec.clusterIPs", [address], reason)
             raise errors.invalid(resource, trees.name_of(new), [cause])
 
     def _free_address(self, ranges: Sequence[ClusterIps], used: Container[str]) -> str:
@@ -137,7 +137,7 @@ class Allocation:
     def _allocate_ports(
         self,
         new: Json,
-        held: Container[str],
+        allocated: Container[str],
         resource: Resource,
         claims: tuple[Container[str], ...],
     ) -> None:
@@ -151,9 +151,9 @@ class Allocation:
             if not number:
                 continue
             key = _port_key(number)
-            why = self._node_ports.problem(number, used)
-            if why and key not in held and key not in own_ports:
-                causes.append(checks.invalid(f"{path}.nodePort", number, why))
+            reason = self._node_ports.problem(number, used)
+            if reason and key not in allocated and key not in own_ports:
+                causes.append(checks.invalid(f"{path}.nodePort", number, reason))
             own_ports.add(key)
         if causes:
             raise errors.invalid(resource, trees.name_of(new), causes)
@@ -161,16 +161,16 @@ class Allocation:
             port["nodePort"] = self._free_port(used, "a nodePort")
             own_ports.add(_port_key(port["nodePort"]))
 
-    def _free_port(self, used: Container[int], what: str) -> int:
+    def _free_port(self, used: Container[int], subject: str) -> int:
         try:
             return self._node_ports.allocate(used, self._rng)
         except RangeFullError:
-            raise exhausted(what) from None
+            raise exhausted(subject) from None
 
     def _allocate_health_port(
         self,
         new: Json,
-        held: Container[str],
+        allocated: Container[str],
         resource: Resource,
         claims: tuple[Container[str], ...],
     ) -> None:
@@ -181,8 +181,10 @@ class Allocation:
         number = services.health_port(new)
         if not number:
             new["spec"]["healthCheckNodePort"] = self._free_port(used, "a healthCheckNodePort")
-        elif _port_key(number) not in held and (why := self._node_ports.problem(number, used)):
-            cause = checks.invalid("spec.healthCheckNodePort", number, why)
+        elif _port_key(number) not in allocated and (
+            reason := self._node_ports.problem(number, used)
+        ):
+            cause = checks.invalid("spec.healthCheckNodePort", number, reason)
             raise errors.invalid(resource, trees.name_of(new), [cause])
 
     def _claims_of(self, service: Json) -> Iterator[tuple[str, Callable[[], bytes]]]:
@@ -239,9 +241,9 @@ def _ranges(cidrs: tuple[str, ...]) -> tuple[ClusterIps, ...]:
 
 def _problem(address: str, ranges: Sequence[ClusterIps], used: Container[str]) -> str:
     """Return why an address cannot be allocated; "" if it can."""
-    why = f"failed to allocate IP {address}: no ServiceCIDR is ready"
+    reason = f"failed to allocate IP {address}: no ServiceCIDR is ready"
     for each in ranges:
-        why = each.problem(address, used)
-        if not why or each.contains(address):
-            return why
-    return why
+        reason = each.problem(address, used)
+        if not reason or each.contains(address):
+            return reason
+    return reason

@@ -119,8 +119,8 @@ class Caches:
     def of(self, resource: Resource) -> WatchCache:
         """Return the cache of a resource, shared by all its versions."""
         owner = (resource.group, resource.plural)
-        found = self._caches.get(owner)
-        return self._add_cache(owner) if found is None else found
+        cache = self._caches.get(owner)
+        return self._add_cache(owner) if cache is None else cache
 
     def _add_cache(self, owner: Owner) -> WatchCache:
         """Create a cache; those of custom resources are created on first use."""
@@ -164,8 +164,8 @@ class Caches:
             unreadable = self.unreadable.of(resource).get(entry.key)
             if unreadable is not None and not unreadable.is_decoded:
                 continue
-            if why := versions.fault(entry.raw):
-                self.unreadable.add(owner, Unreadable(entry.key, why, is_decoded=True))
+            if fault := versions.fault(entry.raw):
+                self.unreadable.add(owner, Unreadable(entry.key, fault, is_decoded=True))
                 expired = revision
             elif self.unreadable.discard(owner, entry.key):
                 expired = revision
@@ -269,9 +269,9 @@ class Caches:
         """
         while (vault := self._etcd.vault) is not None:
             await asyncio.sleep(DECRYPT_RETRY_S)
-            failed = [found for found in self.unreadable if found.ciphertext]
-            for found in self._rng.sample(failed, min(len(failed), DECRYPT_RETRY_MAX)):
-                _, fault = await vault.open(found.key, found.ciphertext)
+            failed = [entry for entry in self.unreadable if entry.ciphertext]
+            for entry in self._rng.sample(failed, min(len(failed), DECRYPT_RETRY_MAX)):
+                _, fault = await vault.open(entry.key, entry.ciphertext)
                 if not fault and self._watch is not None:
                     self._is_outdated = True
                     self._watch.abandon()
@@ -424,7 +424,9 @@ class Caches:
         if self.revision >= self.newest:  # older states may use a key that has been retired
             self.unreadable.report()
         self._advanced.set()
-        for waiter in [found for found in self._waiters if found.revision <= self.revision]:
+        for waiter in [
+            candidate for candidate in self._waiters if candidate.revision <= self.revision
+        ]:
             self._waiters.remove(waiter)
             if not waiter.reached.done():
                 waiter.reached.set_result(None)
@@ -434,13 +436,17 @@ class Caches:
         if item.fault:
             return None, Unreadable(item.key, item.fault, item.value)
         stored = self._layout.stored.get(owner)
-        if why := decoding_fault(item.key, item.value, stored.kind if stored else ""):
-            return None, Unreadable(item.key, why)
+        if fault := decoding_fault(item.key, item.value, stored.kind if stored else ""):
+            return None, Unreadable(item.key, fault)
         namespace = self._layout.namespace_of(item.key, owner)
         raw = with_version(item.value, item.revision)
         entry = Entry(item.key, namespace, raw, item.revision, self._fields[owner])
-        if stored is None and owner in self._versions and (why := self._versions[owner].fault(raw)):
-            return entry, Unreadable(item.key, why, is_decoded=True)
+        if (
+            stored is None
+            and owner in self._versions
+            and (fault := self._versions[owner].fault(raw))
+        ):
+            return entry, Unreadable(item.key, fault, is_decoded=True)
         return entry, None
 
 

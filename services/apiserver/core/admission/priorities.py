@@ -32,10 +32,10 @@ class PriorityClasses:
     """The globalDefault class with the lowest value, for pods without a priorityClassName."""
 
 
-def classes(found: Iterable[Json]) -> PriorityClasses:
+def classes(objects: Iterable[Json]) -> PriorityClasses:
     """Index PriorityClass objects by name and pick the default."""
     by_name, defaults = {}, []
-    for tree in found:
+    for tree in objects:
         policy = tree.get("preemptionPolicy")
         name = trees.name_of(tree)
         by_name[name] = PriorityClass(name, trees.count(tree, "value"), policy)

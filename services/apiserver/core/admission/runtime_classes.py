@@ -30,8 +30,8 @@ def complete(spec: Json, runtime: Json) -> str:
             )
     if selector:
         spec["nodeSelector"] = selector
-    found = trees.items(runtime, "scheduling.tolerations")
-    if merged := tolerations.merged(trees.items(spec, "tolerations"), found):
+    class_tolerations = trees.items(runtime, "scheduling.tolerations")
+    if merged := tolerations.merged(trees.items(spec, "tolerations"), class_tolerations):
         spec["tolerations"] = merged
     return ""
 

@@ -16,15 +16,15 @@ NODE_FAILURE_TAINTS: Final = ("node.kubernetes.io/not-ready", "node.kubernetes.i
 _NO_EXECUTE: Final = "NoExecute"
 
 
-def missing(present: Iterable[Json], seconds: int) -> list[Json]:
+def missing(existing: Iterable[Json], seconds: int) -> list[Json]:
     """Return the default not-ready and unreachable tolerations that a pod lacks."""
-    present = list(present)
+    existing = list(existing)
     return [
         {"key": key, "operator": "Exists", "effect": _NO_EXECUTE, "tolerationSeconds": seconds}
         for key in NODE_FAILURE_TAINTS
         if not any(
             each.get("key") in (key, None, "") and each.get("effect") in (_NO_EXECUTE, None, "")
-            for each in present
+            for each in existing
         )
     ]
 
@@ -38,14 +38,14 @@ def for_extended_resources(spec: Json) -> list[Json]:
         for name in trees.members(container, "resources.requests")
         if is_extended(name)
     }
-    found = trees.items(spec, "tolerations")
+    pod_tolerations = trees.items(spec, "tolerations")
     for key in sorted(resources):
         added = {"key": key, "operator": "Exists", "effect": "NoSchedule"}
-        same = [_identity(each) == _identity(added) for each in found]
-        found = [added if is_same else each for each, is_same in zip(found, same, strict=True)] + (
-            [] if any(same) else [added]
-        )
-    return found
+        same = [_identity(each) == _identity(added) for each in pod_tolerations]
+        pod_tolerations = [
+            added if is_same else each for each, is_same in zip(pod_tolerations, same, strict=True)
+        ] + ([] if any(same) else [added])
+    return pod_tolerations
 
 
 def merged(first: Sequence[Json], second: Sequence[Json]) -> list[Json]:
@@ -60,9 +60,11 @@ def merged(first: Sequence[Json], second: Sequence[Json]) -> list[Json]:
     return result
 
 
-def are_allowed(found: Sequence[Json], allowed: Sequence[Json]) -> bool:
+def are_allowed(pod_tolerations: Sequence[Json], allowed: Sequence[Json]) -> bool:
     """Return whether every toleration is covered by an allowed one."""
-    return not allowed or all(any(covers(limit, each) for limit in allowed) for each in found)
+    return not allowed or all(
+        any(covers(limit, each) for limit in allowed) for each in pod_tolerations
+    )
 
 
 def covers(wide: Json, narrow: Json) -> bool:

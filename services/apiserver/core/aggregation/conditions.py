@@ -65,8 +65,8 @@ def check_service(
 
 def is_available(apiservice: Json) -> bool:
     """Return whether the APIService is Available, so that requests can be proxied to it."""
-    found = _current(apiservice)
-    return found is not None and found.get("status") == "True"
+    condition = _current(apiservice)
+    return condition is not None and condition.get("status") == "True"
 
 
 def with_condition(apiservice: Json, new: Condition, now: datetime) -> Json | None:

@@ -47,17 +47,17 @@ class GroupVersionDiscovery:
     @property
     def entry(self) -> Json:
         """The version's entry in aggregated discovery."""
-        found: Json = {"version": self.version}
+        version_entry: Json = {"version": self.version}
         if self.resources:
-            found["resources"] = list(self.resources)
-        return {**found, "freshness": CURRENT if self.is_current else STALE}
+            version_entry["resources"] = list(self.resources)
+        return {**version_entry, "freshness": CURRENT if self.is_current else STALE}
 
 
 def of_version(document: Json, group: str, version: str) -> tuple[Json, ...]:
     """Return a version's resources from an aggregated discovery document, or ()."""
-    for found in trees.items(document, "items"):
-        if trees.name_of(found) == group:
-            for each in trees.items(found, "versions"):
+    for group_entry in trees.items(document, "items"):
+        if trees.name_of(group_entry) == group:
+            for each in trees.items(group_entry, "versions"):
                 if each.get("version") == version:
                     return tuple(map(_with_kinds, trees.items(each, "resources")))
     return ()
@@ -70,44 +70,44 @@ def schema_of(index: Json, root: str) -> str:
 
 def of_list(resources: Json) -> tuple[Json, ...]:
     """Convert a legacy APIResourceList to aggregated discovery resources."""
-    found: dict[str, Json] = {}
+    by_name: dict[str, Json] = {}
     for each in sorted(trees.items(resources, "resources"), key=lambda one: "/" in one["name"]):
         name, _, part = each["name"].partition("/")
         scope = "Namespaced" if each.get("namespaced") else "Cluster"
         if not part:
-            found[name] = _resource_entry(each, name, scope)
+            by_name[name] = _resource_entry(each, name, scope)
             continue
-        parent = found.setdefault(name, {"resource": name, "scope": scope, "responseKind": _KIND})
+        parent = by_name.setdefault(name, {"resource": name, "scope": scope, "responseKind": _KIND})
         parent.setdefault("subresources", []).append(
             {"subresource": part, "responseKind": _kind(each), "verbs": each.get("verbs") or []}
         )
-    return tuple(found.values())
+    return tuple(by_name.values())
 
 
 _KIND: Final[Json] = {"group": "", "version": "", "kind": ""}
 
 
-def _kind(found: Json) -> Json:
-    return {key: found.get(key) or "" for key in _KIND}
+def _kind(api_resource: Json) -> Json:
+    return {key: api_resource.get(key) or "" for key in _KIND}
 
 
-def _resource_entry(found: Json, name: str, scope: str) -> Json:
+def _resource_entry(api_resource: Json, name: str, scope: str) -> Json:
     resource: Json = {
         "resource": name,
-        "responseKind": _kind(found),
+        "responseKind": _kind(api_resource),
         "scope": scope,
-        "singularResource": found.get("singularName") or "",
-        "verbs": found.get("verbs") or [],
+        "singularResource": api_resource.get("singularName") or "",
+        "verbs": api_resource.get("verbs") or [],
     }
-    optional: dict[str, Any] = {key: found.get(key) for key in ("shortNames", "categories")}
+    optional: dict[str, Any] = {key: api_resource.get(key) for key in ("shortNames", "categories")}
     return {**resource, **{key: value for key, value in optional.items() if value}}
 
 
-def _with_kinds(found: Json) -> Json:
+def _with_kinds(api_resource: Json) -> Json:
     """Fill in missing responseKind fields, without which some clients crash."""
     parts = [
         {**each, "responseKind": each.get("responseKind") or _KIND}
-        for each in trees.items(found, "subresources")
+        for each in trees.items(api_resource, "subresources")
     ]
-    resource = {**found, "responseKind": found.get("responseKind") or _KIND}
+    resource = {**api_resource, "responseKind": api_resource.get("responseKind") or _KIND}
     return {**resource, "subresources": parts} if parts else resource

@@ -72,22 +72,22 @@ def changes(
     now: datetime,
 ) -> Changes:
     """Compare the served (group, version) pairs with the existing APIServices, keyed by name."""
-    wanted = {f"{version}.{group}": (group, version, ALWAYS) for group, version in custom}
-    wanted |= {f"{version}.{group}": (group, version, ON_START) for group, version in built_in}
+    desired = {f"{version}.{group}": (group, version, ALWAYS) for group, version in custom}
+    desired |= {f"{version}.{group}": (group, version, ON_START) for group, version in built_in}
     missing = [
-        _registered(name, *wanted[name], now)
-        for name in sorted(wanted)
-        if name not in existing and wanted[name][0] not in _UNREGISTERED
+        _registered(name, *desired[name], now)
+        for name in sorted(desired)
+        if name not in existing and desired[name][0] not in _UNREGISTERED
     ]
     obsolete = [
         name
-        for name, found in existing.items()
-        if name not in wanted and trees.labels_of(found).get(MANAGED) == ALWAYS
+        for name, apiservice in existing.items()
+        if name not in desired and trees.labels_of(apiservice).get(MANAGED) == ALWAYS
     ]
     status_updates = [
-        with_condition(found, LOCAL, now)
-        for name, found in existing.items()
-        if trees.at(found, "spec.service") is None and name not in obsolete
+        with_condition(apiservice, LOCAL, now)
+        for name, apiservice in existing.items()
+        if trees.at(apiservice, "spec.service") is None and name not in obsolete
     ]
     return Changes(tuple(missing), tuple(obsolete), tuple(each for each in status_updates if each))
 

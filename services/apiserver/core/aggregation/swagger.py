@@ -37,15 +37,15 @@ def merged(local: Json, others: Mapping[str, Json]) -> Json:
 
 def _reachable(document: Json, start: Any) -> list[tuple[str, str]]:
     """Return the transitive closure of a tree's references."""
-    found: dict[tuple[str, str], None] = {}
+    visited: dict[tuple[str, str], None] = {}
     pending = list(_references(start))
     while pending:
         part, name = reference = pending.pop()
-        if reference in found or name not in (document.get(part) or {}):
+        if reference in visited or name not in (document.get(part) or {}):
             continue
-        found[reference] = None
+        visited[reference] = None
         pending.extend(_references(document[part][name]))
-    return list(found)
+    return list(visited)
 
 
 def _references(tree: Any) -> Iterator[tuple[str, str]]:
@@ -67,7 +67,7 @@ def _split(target: str) -> tuple[str, str]:
 
 
 def _names(
-    result: Json, document: Json, wanted: Sequence[tuple[str, str]]
+    result: Json, document: Json, required: Sequence[tuple[str, str]]
 ) -> dict[tuple[str, str], str]:
     """Return the merged name of each entry, renaming those that conflict with an existing one.
 
@@ -75,27 +75,27 @@ def _names(
     """
     conflicting = {
         (part, name)
-        for part, name in wanted
+        for part, name in required
         if name in result[part] and result[part][name] != document[part][name]
     }
     is_complete = False
     while not is_complete:
-        found = {
+        conflicts = {
             (part, name)
-            for part, name in wanted
+            for part, name in required
             if conflicting.intersection(_references(document[part][name]))
         }
-        is_complete = found <= conflicting
-        conflicting |= found
+        is_complete = conflicts <= conflicting
+        conflicting |= conflicts
     return {
         (part, name): _free_name(result[part], name) if (part, name) in conflicting else name
-        for part, name in wanted
+        for part, name in required
     }
 
 
-def _free_name(taken: Mapping[str, Any], name: str) -> str:
+def _free_name(existing: Mapping[str, Any], name: str) -> str:
     new_name, number = name, 1
-    while new_name in taken:
+    while new_name in existing:
         number += 1
         new_name = f"{name}_v{number}"
     return new_name
@@ -107,9 +107,9 @@ def _renamed(tree: Any, names: Mapping[tuple[str, str], str]) -> Any:
         return [_renamed(each, names) for each in tree]
     if not isinstance(tree, dict):
         return tree
-    found = {key: _renamed(value, names) for key, value in tree.items()}
+    renamed_tree = {key: _renamed(value, names) for key, value in tree.items()}
     target = tree.get("$ref")
     if isinstance(target, str):
         part, name = _split(target)
-        found["$ref"] = f"#/{part}/{names.get((part, name), name)}"
-    return found
+        renamed_tree["$ref"] = f"#/{part}/{names.get((part, name), name)}"
+    return renamed_tree

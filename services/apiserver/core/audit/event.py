@@ -97,9 +97,9 @@ class Event:
         """Record the request body; its metadata completes the objectRef."""
         if isinstance(body, dict) and self._object:
             for key in ("namespace", "name", "uid", "resourceVersion"):
-                found = trees.text(body, f"metadata.{key}")
-                if found and not self._object.get(key):
-                    self._object[key] = found
+                value = trees.text(body, f"metadata.{key}")
+                if value and not self._object.get(key):
+                    self._object[key] = value
         if self.level >= REQUEST:
             self._bodies["requestObject"] = self._logged_body(body)
 
@@ -107,12 +107,12 @@ class Event:
         """Record the response; `message` is used if the body is not a Status."""
         self._status = {"metadata": {}, "code": code}
         if isinstance(body, dict) and body.get("kind") == "Status":
-            found = {
+            status_fields = {
                 key: body[key]
                 for key in ("status", "message", "reason", "details")
                 if body.get(key)
             }
-            self._status = {"metadata": {}, **found, "code": code}
+            self._status = {"metadata": {}, **status_fields, "code": code}
         elif message:
             self._status = {
                 "metadata": {},

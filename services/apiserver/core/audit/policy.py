@@ -199,9 +199,9 @@ def _resource_causes(rule: Json, path: str) -> Iterator[Cause]:
         group = trees.text(each, "group")
         if group not in ("", "*") and (errors := list(names.dns1123_subdomain(group))):
             yield checks.invalid(f"{path}.resources.group", group, ",".join(errors))
-        if (listed := each.get("resourceNames")) and not each.get("resources"):
+        if (resource_names := each.get("resourceNames")) and not each.get("resources"):
             detail = "using resourceNames requires at least one resource"
-            yield checks.invalid(f"{path}.resources.resourceNames", listed, detail)
+            yield checks.invalid(f"{path}.resources.resourceNames", resource_names, detail)
 
 
 def _stage_causes(tree: Json, name: str, base: str = "") -> Iterator[Cause]:

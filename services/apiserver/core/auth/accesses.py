@@ -66,8 +66,8 @@ def from_resource_attributes(attributes: Json) -> tuple[Access, list[str]]:
     if selector := trees.at(attributes, "labelSelector"):
         try:
             raw = trees.text(selector, "rawSelector")
-            listed = {"matchExpressions": trees.items(selector, "requirements")}
-            by_labels = labels.parse(raw) if raw else labels.from_label_selector(listed)
+            label_selector = {"matchExpressions": trees.items(selector, "requirements")}
+            by_labels = labels.parse(raw) if raw else labels.from_label_selector(label_selector)
         except BadRequest:
             faults.append(_IGNORED.format("labelSelector"))
     return replace(access, fields=by_fields, labels=by_labels), faults

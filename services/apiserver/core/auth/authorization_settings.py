@@ -180,12 +180,12 @@ def _cache_ttl_s(
 def _one_of(
     path: str, config: Json, field: str, supported: tuple[str, ...], causes: list[Cause]
 ) -> str:
-    found = trees.text(config, field)
-    if not found:
+    value = trees.text(config, field)
+    if not value:
         causes.append(checks.required(f"{path}.{field}"))
-    elif found not in supported:
-        causes.append(checks.not_supported(f"{path}.{field}", found, supported))
-    return found
+    elif value not in supported:
+        causes.append(checks.not_supported(f"{path}.{field}", value, supported))
+    return value
 
 
 def _file(path: str, connection: Json, causes: list[Cause]) -> str:
@@ -204,27 +204,29 @@ def _file(path: str, connection: Json, causes: list[Cause]) -> str:
 def _conditions(
     path: str, config: Json, compile_: Compile, causes: list[Cause]
 ) -> tuple[Condition, ...]:
-    listed = trees.items(config, "matchConditions")
+    match_conditions = trees.items(config, "matchConditions")
     field = "matchConditionSubjectAccessReviewVersion"
     version = trees.text(config, field)
-    if listed and not version:
+    if match_conditions and not version:
         detail = "required if match conditions are specified"
         causes.append(checks.required(f"{path}.{field}", detail))
     if version not in ("", "v1"):
         causes.append(checks.not_supported(f"{path}.{field}", version, ("v1",)))
-    if len(listed) > CONDITIONS_MAX:
-        causes.append(checks.too_many(f"{path}.matchConditions", len(listed), CONDITIONS_MAX))
+    if len(match_conditions) > CONDITIONS_MAX:
+        causes.append(
+            checks.too_many(f"{path}.matchConditions", len(match_conditions), CONDITIONS_MAX)
+        )
         return ()
-    found: dict[str, Condition] = {}
+    compiled_conditions: dict[str, Condition] = {}
     for item_path, condition in trees.indexed(config, "matchConditions", f"{path}."):
         text = trees.text(condition, "expression")
         if not text.strip():
             causes.append(checks.required(f"{item_path}.expression"))
-        elif text in found:
+        elif text in compiled_conditions:
             causes.append(checks.duplicate(f"{item_path}.expression", text))
         else:
             try:
-                found[text] = compile_(text)
+                compiled_conditions[text] = compile_(text)
             except ValueError as error:
                 causes.append(checks.invalid(f"{item_path}.expression", text, str(error)))
-    return tuple(found.values())
+    return tuple(compiled_conditions.values())

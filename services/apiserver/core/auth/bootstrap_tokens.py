@@ -37,8 +37,8 @@ class Bootstrapper:
 
 def secret_of(token: str) -> str:
     """Return the name of a bootstrap token's Secret, or "" if the token is malformed."""
-    found = _TOKEN.fullmatch(token)
-    return NAME_PREFIX + found[1] if found else ""
+    match = _TOKEN.fullmatch(token)
+    return NAME_PREFIX + match[1] if match else ""
 
 
 def verify(token: str, secret: Json, now: datetime) -> Bootstrapper | str:

@@ -119,25 +119,25 @@ def roles_of(text: str) -> Iterator[Json]:
     yield role
 
 
-def reconciled(found: Json, wanted: Json) -> Json | None:
+def reconciled(found: Json, desired: Json) -> Json | None:
     """Reconcile a default object, keeping user additions. Return None if it is up to date.
 
     The autoupdate annotation can opt it out. A result without a uid must replace the stored object.
     """
-    metadata, expected = found["metadata"], wanted["metadata"]
+    metadata, expected = found["metadata"], desired["metadata"]
     if (metadata.get("annotations") or {}).get(AUTOUPDATE) == "false":
         return None
     marks = {
         key: {**expected[key], **(metadata.get(key) or {})} for key in ("annotations", "labels")
     }
     new = {**found, "metadata": {**metadata, **marks}}
-    if "roleRef" not in wanted:
-        _reconcile_rules(new, wanted)
-    elif found["roleRef"] != wanted["roleRef"]:
-        return wanted
+    if "roleRef" not in desired:
+        _reconcile_rules(new, desired)
+    elif found["roleRef"] != desired["roleRef"]:
+        return desired
     else:
         existing = found.get("subjects") or []
-        missing = [each for each in wanted.get("subjects", ()) if each not in existing]
+        missing = [each for each in desired.get("subjects", ()) if each not in existing]
         if missing:
             new["subjects"] = [*existing, *missing]
     return new if new != found else None
@@ -161,13 +161,13 @@ def _aggregate(roles: list[Json]) -> None:
                 role["rules"] += [rule for rule in part["rules"] if rule not in role["rules"]]
 
 
-def _reconcile_rules(role: Json, wanted: Json) -> None:
+def _reconcile_rules(role: Json, desired: Json) -> None:
     current = role.get("rules") or []
-    required = [] if "aggregationRule" in wanted else wanted["rules"]
+    required = [] if "aggregationRule" in desired else desired["rules"]
     if current != required and (missing := list(_missing_grants(current, required))):
         role["rules"] = [*current, *map(grants.rule, missing)]
     existing, selectors = role.get("aggregationRule"), "clusterRoleSelectors"
-    expected = trees.items(wanted.get("aggregationRule"), selectors)
+    expected = trees.items(desired.get("aggregationRule"), selectors)
     if existing is not None and not expected:
         del role["aggregationRule"]
     elif missing_selectors := [

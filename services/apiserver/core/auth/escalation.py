@@ -11,12 +11,12 @@ import orjson
 from .grants import ALL, Grant, PathGrant, ResourceGrant, path_covers
 
 
-def uncovered(have: Iterable[Grant], wanted: Iterable[Grant]) -> Iterator[Grant]:
+def uncovered(have: Iterable[Grant], requested: Iterable[Grant]) -> Iterator[Grant]:
     """Yield the wanted permissions that are not held, each as one verb on one resource or path."""
     have = list(have)
-    for grant in wanted:
+    for grant in requested:
         for part in _parts(grant):
-            if not any(_covers(held, part) for held in have):
+            if not any(_covers(held_grant, part) for held_grant in have):
                 yield part
 
 
@@ -41,25 +41,25 @@ def _parts(grant: Grant) -> Iterator[Grant]:
                     yield ResourceGrant((verb,), (group,), (resource,), name)
 
 
-def _covers(held: Grant, part: Grant) -> bool:
+def _covers(held_grant: Grant, part: Grant) -> bool:
     """Return whether a held grant covers a single-verb, single-target grant."""
-    if part.verbs[0] not in held.verbs and ALL not in held.verbs:
+    if part.verbs[0] not in held_grant.verbs and ALL not in held_grant.verbs:
         return False
     if isinstance(part, PathGrant):
-        return isinstance(held, PathGrant) and any(
-            path_covers(path, part.paths[0]) for path in held.paths
+        return isinstance(held_grant, PathGrant) and any(
+            path_covers(path, part.paths[0]) for path in held_grant.paths
         )
-    if isinstance(held, PathGrant):
+    if isinstance(held_grant, PathGrant):
         return False
-    if held.names and (not part.names or part.names[0] not in held.names):
+    if held_grant.names and (not part.names or part.names[0] not in held_grant.names):
         return False
-    if part.groups[0] not in held.groups and ALL not in held.groups:
+    if part.groups[0] not in held_grant.groups and ALL not in held_grant.groups:
         return False
     resource = part.resources[0]
-    if resource in held.resources or ALL in held.resources:
+    if resource in held_grant.resources or ALL in held_grant.resources:
         return True
     _, slash, subresource = resource.partition("/")
-    return bool(slash) and f"*/{subresource}" in held.resources
+    return bool(slash) and f"*/{subresource}" in held_grant.resources
 
 
 def _joined(parts: Iterable[Grant]) -> Iterator[Grant]:

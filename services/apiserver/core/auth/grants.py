@@ -86,9 +86,11 @@ def covers(grants: Iterable[Grant], access: Access) -> bool:
     return any(grant.covers(access) for grant in grants)
 
 
-def path_covers(granted: str, wanted: str) -> bool:
+def path_covers(granted: str, requested: str) -> bool:
     """Return whether a path, which may end with `*`, covers another one."""
-    return granted == wanted or (granted.endswith(ALL) and wanted.startswith(granted.rstrip(ALL)))
+    return granted == requested or (
+        granted.endswith(ALL) and requested.startswith(granted.rstrip(ALL))
+    )
 
 
 def of_rules(rules: Iterable[Json]) -> Iterator[Grant]:
@@ -114,5 +116,5 @@ def rule(grant: Grant) -> Json:
     }
 
 
-def _includes(granted: Sequence[str], wanted: str) -> bool:
-    return wanted in granted or ALL in granted
+def _includes(granted: Sequence[str], requested: str) -> bool:
+    return requested in granted or ALL in granted

@@ -64,19 +64,21 @@ class Mode:
 
 
 def modes(
-    requester: str, requester_extra: Extra, wanted: ImpersonatedUser, access: Access
+    requester: str, requester_extra: Extra, requested: ImpersonatedUser, access: Access
 ) -> Iterator[Mode]:
     """Yield the impersonation modes that could allow a request, in the order to try them."""
-    node, account = node_of(wanted.name), account_of(wanted.name)
-    if wanted.is_name_only and node:
+    node, account = node_of(requested.name), account_of(requested.name)
+    if requested.is_name_only and node:
         if account_of(requester) and dict(requester_extra).get(NODE_NAME) in ((node,), [node]):
-            yield _constrained("associated-node", wanted, access, ALL)
-        yield _constrained("arbitrary-node", wanted, access, node)
-    if wanted.is_name_only and account:
-        yield _constrained("serviceaccount", wanted, access)
+            yield _constrained("associated-node", requested, access, ALL)
+        yield _constrained("arbitrary-node", requested, access, node)
+    if requested.is_name_only and account:
+        yield _constrained("serviceaccount", requested, access)
     if not node and not account:
-        yield _constrained("user-info", wanted, access)
-    yield Mode("", list(_needs("impersonate", "", wanted)), _implied(wanted, is_constrained=False))
+        yield _constrained("user-info", requested, access)
+    yield Mode(
+        "", list(_needs("impersonate", "", requested)), _implied(requested, is_constrained=False)
+    )
 
 
 def node_of(user: str) -> str:
@@ -86,29 +88,29 @@ def node_of(user: str) -> str:
     return name if is_node else ""
 
 
-def _constrained(kind: str, wanted: ImpersonatedUser, access: Access, node: str = "") -> Mode:
+def _constrained(kind: str, requested: ImpersonatedUser, access: Access, node: str = "") -> Mode:
     verb = f"impersonate:{kind}"
     on = replace(access, verb=f"impersonate-on:{kind}:{access.verb}")
-    needs = [Requirement([on]), *_needs(verb, AUTHENTICATION, wanted, node)]
-    return Mode(verb, needs, _implied(wanted, is_constrained=True))
+    needs = [Requirement([on]), *_needs(verb, AUTHENTICATION, requested, node)]
+    return Mode(verb, needs, _implied(requested, is_constrained=True))
 
 
-def _implied(wanted: ImpersonatedUser, *, is_constrained: bool) -> Sequence[str]:
-    if wanted.groups:
-        return wanted.groups
-    if account := account_of(wanted.name):
+def _implied(requested: ImpersonatedUser, *, is_constrained: bool) -> Sequence[str]:
+    if requested.groups:
+        return requested.groups
+    if account := account_of(requested.name):
         return "system:serviceaccounts", f"system:serviceaccounts:{account[0]}"
-    return (NODES,) if is_constrained and node_of(wanted.name) else ()
+    return (NODES,) if is_constrained and node_of(requested.name) else ()
 
 
 def _needs(
-    verb: str, group: str, wanted: ImpersonatedUser, node: str = ""
+    verb: str, group: str, requested: ImpersonatedUser, node: str = ""
 ) -> Iterator[Requirement]:
     """Yield the permissions required per user attribute.
 
     `group` is the API group of the `users` and `groups` resources.
     """
-    account = account_of(wanted.name)
+    account = account_of(requested.name)
     if node:
         yield Requirement([Access(verb=verb, group=group, resource="nodes", name=node)])
     elif account:
@@ -118,26 +120,26 @@ def _needs(
         )
         yield Requirement([access])
     else:
-        yield Requirement([Access(verb=verb, group=group, resource="users", name=wanted.name)])
-    if wanted.uid:
+        yield Requirement([Access(verb=verb, group=group, resource="users", name=requested.name)])
+    if requested.uid:
         yield Requirement(
-            [Access(verb=verb, group=AUTHENTICATION, resource="uids", name=wanted.uid)]
+            [Access(verb=verb, group=AUTHENTICATION, resource="uids", name=requested.uid)]
         )
-    if wanted.groups:
-        yield _groups(verb, group, wanted.groups)
-    if wanted.extra:
-        yield _extra(verb, wanted.extra, is_constrained=bool(group))
+    if requested.groups:
+        yield _groups(verb, group, requested.groups)
+    if requested.extra:
+        yield _extra(verb, requested.extra, is_constrained=bool(group))
 
 
-def _groups(verb: str, group: str, wanted: Sequence[str]) -> Requirement:
+def _groups(verb: str, group: str, requested: Sequence[str]) -> Requirement:
     base = Access(verb=verb, group=group, resource="groups")
-    if group and "" in wanted:
+    if group and "" in requested:
         return Requirement([base], refusal="impersonating the empty string group is not allowed")
-    if group and MASTERS in wanted:
+    if group and MASTERS in requested:
         reason = "impersonating the system:masters group is not allowed"
         return Requirement([replace(base, name=MASTERS)], refusal=reason)
-    wildcard = replace(base, name=ALL) if group and len(wanted) >= WILDCARD_CHECK_MIN else None
-    return Requirement([replace(base, name=name) for name in wanted], wildcard)
+    wildcard = replace(base, name=ALL) if group and len(requested) >= WILDCARD_CHECK_MIN else None
+    return Requirement([replace(base, name=name) for name in requested], wildcard)
 
 
 def _extra(verb: str, extra: Extra, *, is_constrained: bool) -> Requirement:

@@ -178,19 +178,19 @@ class _Parser:
         return list(rules.values())
 
     def extra(self, tree: Json, path: str) -> list[tuple[str, Expression]]:
-        found: dict[str, Expression] = {}
+        expressions: dict[str, Expression] = {}
         for at, each in trees.indexed(tree, "extra", path):
             key, text = trees.text(each, "key"), trees.text(each, "valueExpression")
             self.causes += _key_causes(f"{at}.key", key)
-            if key in found:
+            if key in expressions:
                 self.causes.append(checks.duplicate(f"{at}.key", key))
             elif not text:
                 self.causes.append(checks.required(f"{at}.valueExpression"))
             else:
-                found[key] = self.expression(
+                expressions[key] = self.expression(
                     f"{at}.valueExpression", text, "claims", is_boolean=False
                 )
-        return list(found.items())
+        return list(expressions.items())
 
     def _rule(
         self, rules: dict[str, Rule], path: str, text: str, message: str, variable: str
@@ -294,8 +294,8 @@ def _url_causes(path: str, url: str, own_issuers: Sequence[str]) -> Iterator[Cau
         yield checks.required(path)
         return
     if url in own_issuers:
-        listed = " ".join(sorted(own_issuers))
-        detail = f"URL must not overlap with disallowed issuers: [{listed}]"
+        issuers_text = " ".join(sorted(own_issuers))
+        detail = f"URL must not overlap with disallowed issuers: [{issuers_text}]"
         yield checks.invalid(path, url, detail)
     parts = urlsplit(url)
     for is_wrong, detail in (

@@ -73,14 +73,14 @@ def groups_source(issuer: Issuer, claims: Json) -> tuple[str, str] | None:
 def _username(issuer: Issuer, claims: Json) -> str:
     mapping, description = issuer.username, "username claim expression"
     if mapping.expression is not None:
-        found = _value(mapping.expression, claims, description)
-        if not isinstance(found, str):
+        value = _value(mapping.expression, claims, description)
+        if not isinstance(value, str):
             raise ValueError(
                 f"oidc: error evaluating {description}: {description} must return a string"
             )
-        if not found:
+        if not value:
             raise ValueError("oidc: empty username via CEL expression is not allowed")
-        return found
+        return value
     name = _text(claims, mapping.claim, "username claims")
     if mapping.claim == "email" and claims.get("email_verified", True) is not True:
         raise ValueError("oidc: email not verified")
@@ -91,12 +91,12 @@ def _uid(issuer: Issuer, claims: Json) -> str:
     mapping, description = issuer.uid, "uid claim expression"
     if mapping.expression is None:
         return _text(claims, mapping.claim, "uid claim") if mapping.claim else ""
-    found = _value(mapping.expression, claims, description)
-    if not isinstance(found, str):
+    value = _value(mapping.expression, claims, description)
+    if not isinstance(value, str):
         raise ValueError(
             f"oidc: error evaluating {description}: {description} must return a string"
         )
-    return found
+    return value
 
 
 def _groups(issuer: Issuer, claims: Json) -> tuple[str, ...]:
@@ -106,13 +106,13 @@ def _groups(issuer: Issuer, claims: Json) -> tuple[str, ...]:
         return _texts(_value(mapping.expression, claims, description), description)
     if not mapping.claim or mapping.claim not in claims:
         return ()
-    found = claims[mapping.claim]
-    found = [found] if isinstance(found, str) else found
-    if not isinstance(found, list) or not all(isinstance(each, str) for each in found):
+    value = claims[mapping.claim]
+    value = [value] if isinstance(value, str) else value
+    if not isinstance(value, list) or not all(isinstance(each, str) for each in value):
         raise ValueError(
             f'oidc: parse groups claim "{mapping.claim}": neither a string nor a list of strings'
         )
-    return tuple(mapping.prefix + group for group in found)
+    return tuple(mapping.prefix + group for group in value)
 
 
 def _extra(issuer: Issuer, claims: Json) -> Mapping[str, tuple[str, ...]]:
@@ -128,8 +128,8 @@ def _extra(issuer: Issuer, claims: Json) -> Mapping[str, tuple[str, ...]]:
 
 def _check(rules: Sequence[Rule], variable: Json, description: str) -> None:
     for rule in rules:
-        found = _value(rule.expression, variable, description.removeprefix("error evaluating "))
-        if found is not True:
+        result = _value(rule.expression, variable, description.removeprefix("error evaluating "))
+        if result is not True:
             raise ValueError(
                 f"oidc: {description}: validation expression '{rule.text}' failed: {rule.message}"
             )
@@ -143,19 +143,19 @@ def _value(expression: Expression, variable: Json, description: str) -> Any:
 
 
 def _text(claims: Json, claim: str, description: str) -> str:
-    found = claims.get(claim)
+    value = claims.get(claim)
     if claim not in claims:
         raise ValueError(f'oidc: parse {description} "{claim}": claim not present')
-    if not isinstance(found, str):
+    if not isinstance(value, str):
         raise ValueError(f'oidc: parse {description} "{claim}": not a string')
-    return found
+    return value
 
 
-def _texts(found: Any, label: str) -> tuple[str, ...]:
+def _texts(value: Any, label: str) -> tuple[str, ...]:
     """Convert a string or list of strings to a tuple, dropping empty strings."""
-    listed = [found] if isinstance(found, str) else found
-    if not isinstance(listed, list) or not all(isinstance(each, str) for each in listed):
+    values = [value] if isinstance(value, str) else value
+    if not isinstance(values, list) or not all(isinstance(each, str) for each in values):
         raise ValueError(
             f"oidc: error evaluating {label}: expression must return a string or a list of strings"
         )
-    return tuple(filter(None, listed))
+    return tuple(filter(None, values))

@@ -23,10 +23,10 @@ def authorize(node: str, access: Access, graph: NodeGraph, rules: Sequence[Grant
     """Authorize a node's request; `rules` are the static rules that apply to every node."""
     rule = _RULES.get((access.group, access.resource)) if not access.path else None
     if rule is not None:
-        refusal = rule(node, access, graph)
+        denial_reason = rule(node, access, graph)
     else:
-        refusal = None if grants.covers(rules, access) else ""
-    return _ALLOWED if refusal is None else Verdict(False, refusal)
+        denial_reason = None if grants.covers(rules, access) else ""
+    return _ALLOWED if denial_reason is None else Verdict(False, denial_reason)
 
 
 def _related(node: str, access: Access, graph: NodeGraph) -> str | None:

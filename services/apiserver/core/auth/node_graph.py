@@ -49,8 +49,8 @@ class NodeGraph:
 
     def node_of(self, namespace: str, pod: str) -> str:
         """Return a pod's node, or "" if the pod is unknown or unscheduled."""
-        found = self._pods.get((namespace, pod))
-        return found.node if found is not None else ""
+        pod_entry = self._pods.get((namespace, pod))
+        return pod_entry.node if pod_entry is not None else ""
 
     def is_related(self, node: str, resource: str, namespace: str, name: str) -> bool:
         """Return whether the graph links an object to a node."""
@@ -65,8 +65,8 @@ class NodeGraph:
 
     def hosts_volume(self, node: str, volume: str) -> bool:
         """Return whether a PV is a local directory on the node."""
-        found = self._volumes.get(volume)
-        return found is not None and found.node == node
+        volume_entry = self._volumes.get(volume)
+        return volume_entry is not None and volume_entry.node == node
 
     def set_pod(self, namespace: str, name: str, pod: Json | None) -> None:
         """Add or update a pod, or remove it if `pod` is None."""
@@ -78,9 +78,9 @@ class NodeGraph:
             return
         # Nodes can create mirror pods, so those must not grant any access.
         is_mirror = MIRROR in trees.annotations_of(pod)
-        found = () if is_mirror else _object_keys(namespace, pod_references.of_pod(pod))
-        self._pods[namespace, name] = _Pod(node, found)
-        for key in found:
+        referenced_keys = () if is_mirror else _object_keys(namespace, pod_references.of_pod(pod))
+        self._pods[namespace, name] = _Pod(node, referenced_keys)
+        for key in referenced_keys:
             self._nodes_of.setdefault(key, Counter())[node] += 1
 
     def set_volume(self, name: str, volume: Json | None) -> None:
@@ -93,15 +93,15 @@ class NodeGraph:
                 del self._volumes_with[key]
         if volume is None:
             return
-        claim = trees.members(volume, "spec.claimRef")
-        namespace = claim.get("namespace") or ""
+        claim_ref = trees.members(volume, "spec.claimRef")
+        namespace = claim_ref.get("namespace") or ""
         secrets = tuple(
             (SECRETS, secret_namespace, secret)
             for secret_namespace, secret in pod_references.secrets_of_volume(volume, namespace)
-            if secret and claim
+            if secret and claim_ref
         )
         self._volumes[name] = _Volume(
-            (CLAIMS, namespace, claim.get("name") or ""),
+            (CLAIMS, namespace, claim_ref.get("name") or ""),
             trees.labels_of(volume).get(local_volumes.NODE, ""),
             secrets,
         )
@@ -130,10 +130,10 @@ class NodeGraph:
 
     def _mounts(self, node: str, volume: str) -> bool:
         """Return whether a pod on the node uses the PVC that is bound to the PV."""
-        found = self._volumes.get(volume)
-        return found is not None and self._refers(node, found.claim)
+        volume_entry = self._volumes.get(volume)
+        return volume_entry is not None and self._refers(node, volume_entry.claim)
 
 
 def _object_keys(namespace: str, references: Iterable[tuple[str, str]]) -> tuple[Object, ...]:
-    found = {(resource, namespace, name) for resource, name in references if name}
-    return tuple(found)
+    referenced_keys = {(resource, namespace, name) for resource, name in references if name}
+    return tuple(referenced_keys)

@@ -60,8 +60,8 @@ def pod(write: NodeWrite) -> str | None:
         return f"{node} can only create pods with spec.nodeName set to itself"
     if (fault := _owner(write, trees.items(new, "metadata.ownerReferences"))) is not None:
         return fault
-    found = _referenced_resource(new)
-    return f"{node} can not create pods that reference {found}" if found else None
+    referenced = _referenced_resource(new)
+    return f"{node} can not create pods that reference {referenced}" if referenced else None
 
 
 def pod_status(write: NodeWrite) -> str | None:
@@ -141,8 +141,8 @@ def token(write: NodeWrite) -> str | None:
         return "node requested token not bound to a pod"
     if not bound.get("uid"):
         return "node requested token with a pod binding without a uid"
-    found = trees.text(write.pod, "metadata.uid")
-    if bound["uid"] != found:
+    pod_uid = trees.text(write.pod, "metadata.uid")
+    if bound["uid"] != pod_uid:
         return (
             f"the UID in the bound object reference ({bound['uid']}) does not match the UID in "
             "record. The object might have been deleted and then recreated"
@@ -256,19 +256,19 @@ def _forbidden_labels(new: Mapping[str, str], old: Mapping[str, str]) -> str:
     return ", ".join(key for key in changed if not node_labels.is_settable_by_node(key))
 
 
-def _without_resize_status(claim: Json | None) -> Any:
+def _without_resize_status(pvc: Json | None) -> Any:
     """Return a PVC without the status fields that a node sets during volume expansion."""
-    claim = claim or {}
-    metadata = trees.without(claim.get("metadata") or {}, "managedFields", "resourceVersion")
+    pvc = pvc or {}
+    metadata = trees.without(pvc.get("metadata") or {}, "managedFields", "resourceVersion")
     resize_fields = ("capacity", "conditions", "allocatedResources", "allocatedResourceStatuses")
-    status = trees.without(claim.get("status") or {}, *resize_fields)
-    return {**claim, "metadata": metadata, "status": status}
+    status = trees.without(pvc.get("status") or {}, *resize_fields)
+    return {**pvc, "metadata": metadata, "status": status}
 
 
-def _without_finalizer(found: Json | None) -> Any:
-    found = found or {}
-    metadata = trees.without(found.get("metadata") or {}, "managedFields", "resourceVersion")
+def _without_finalizer(obj: Json | None) -> Any:
+    obj = obj or {}
+    metadata = trees.without(obj.get("metadata") or {}, "managedFields", "resourceVersion")
     finalizers = [
         each for each in metadata.get("finalizers") or () if each != local_volumes.FINALIZER
     ]
-    return {**found, "metadata": {**metadata, "finalizers": finalizers}}
+    return {**obj, "metadata": {**metadata, "finalizers": finalizers}}

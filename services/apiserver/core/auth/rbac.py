@@ -124,19 +124,19 @@ class Policy:
 
     def faults(self, user: Requester, namespace: str) -> list[str]:
         """Return an error for each missing role that the user is bound to."""
-        found = [
+        messages = [
             f"{'role' if binding.role[0] else 'clusterrole'}.rbac.authorization.k8s.io "
             f'"{binding.role[1]}" not found'
             for binding in self._bindings_of(user, namespace)
             if binding.role not in self._roles
         ]
-        return list(dict.fromkeys(found))
+        return list(dict.fromkeys(messages))
 
     def _bindings_of(self, user: Requester, namespace: str) -> Iterator[_Binding]:
-        held = list(self._of(user))
+        subject_bindings = list(self._of(user))
         seen: set[ObjectKey] = set()
         for scope in ("", namespace) if namespace else ("",):
-            for holders in held:
+            for holders in subject_bindings:
                 holder = holders.get(scope)
                 for key, (binding, _) in holder.bindings.items() if holder else ():
                     if key not in seen:

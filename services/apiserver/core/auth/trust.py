@@ -56,10 +56,10 @@ def with_proxies(
 
 def _unique_headers(names: Iterable[str]) -> list[str]:
     """Deduplicate header names case-insensitively, keeping the first spelling."""
-    found: dict[str, str] = {}
+    unique: dict[str, str] = {}
     for name in names:
-        found.setdefault(name.lower(), name)
-    return list(found.values())
+        unique.setdefault(name.lower(), name)
+    return list(unique.values())
 
 
 def combined(

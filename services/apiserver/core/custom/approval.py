@@ -32,10 +32,10 @@ def approval_condition(annotations: Mapping[str, str]) -> tuple[str, str, str]:
     if text.startswith("unapproved"):
         return "False", "UnapprovedAnnotation", f'not approved: "{text}"'
     try:
-        found = urlsplit(text)
+        url = urlsplit(text)
     except ValueError:
-        found = urlsplit("")
-    if found.scheme and found.netloc:
+        url = urlsplit("")
+    if url.scheme and url.netloc:
         return "True", "ApprovedAnnotation", f"approved in {text}"
     either = 'with either a URL or a reason starting with "unapproved"'
     return "False", "InvalidAnnotation", f"{_NEEDED} {either}, {_SEE}"

@@ -43,8 +43,14 @@ class Catalogue:
         """Yield the resources that discovery lists for a CRD."""
         if not definition.is_true("Established"):
             return
-        for served in self._served.get((definition.group, definition.names.plural), {}).values():
-            yield replace(served, verbs=TERMINATING_VERBS) if definition.is_terminating else served
+        for resource_type in self._served.get(
+            (definition.group, definition.names.plural), {}
+        ).values():
+            yield (
+                replace(resource_type, verbs=TERMINATING_VERBS)
+                if definition.is_terminating
+                else resource_type
+            )
 
     def put(self, definition: Definition) -> None:
         """Add or update a CRD."""
@@ -54,7 +60,8 @@ class Catalogue:
         key = (definition.group, definition.names.plural)
         if definition.is_served:
             self._served[key] = {
-                served.resource.version: served for served in served_by(definition)
+                resource_type.resource.version: resource_type
+                for resource_type in served_by(definition)
             }
         else:
             self._served.pop(key, None)

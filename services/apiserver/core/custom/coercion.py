@@ -72,10 +72,10 @@ def _lazy(handlers: dict[str, Coerce | None], name: str, schema: Json, mode: Mod
     if _is_scalar(schema):
         return None
 
-    def coerce(value: Any, found: list[Violation]) -> None:
+    def coerce(value: Any, violations: list[Violation]) -> None:
         handler = handlers[name] = compiled(schema, mode)
         if handler is not None:
-            handler(value, found)
+            handler(value, violations)
 
     return coerce
 
@@ -92,8 +92,8 @@ def _fills_null(schema: Any) -> bool:
     )
 
 
-def _prefix(found: list[Violation], start: int, part: str) -> None:
-    for each in found[start:]:
+def _prefix(violations: list[Violation], start: int, part: str) -> None:
+    for each in violations[start:]:
         separator = "." if each.path and each.path[0] != "[" else ""
         each.path = f"{part}{separator}{each.path}"
 
@@ -117,7 +117,7 @@ def _object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_root: bool)
     others = _additional_fields(schema, mode, preserves_unknown=preserves_unknown)
     has_identity = is_root or is_embedded
 
-    def coerce(tree: Any, found: list[Violation]) -> None:
+    def coerce(tree: Any, violations: list[Violation]) -> None:
         if tree.__class__ is not dict:
             return  # validation rejects it
         dropped: list[str] | None = None
@@ -127,21 +127,21 @@ def _object(schema: Json, mode: Mode, *, preserves_unknown: bool, is_root: bool)
                 if value is None and handle is not _UNKNOWN:
                     if key in nullable or key in factories:
                         continue
-                elif (has_identity and key in IDENTITY) or others(tree, key, value, found):
+                elif (has_identity and key in IDENTITY) or others(tree, key, value, violations):
                     continue
                 if dropped is None:
                     dropped = []
                 dropped.append(key)
             elif handle is not None:
-                before = len(found)
-                handle(value, found)
-                if len(found) != before:
-                    _prefix(found, before, key)
+                before = len(violations)
+                handle(value, violations)
+                if len(violations) != before:
+                    _prefix(violations, before, key)
         if dropped is not None:
             for key in dropped:
                 del tree[key]
         if is_embedded:
-            _coerce_identity(tree, found, mode)
+            _coerce_identity(tree, violations, mode)
         for key, make in fills:
             if tree.get(key) is None and (key not in tree or key not in nullable):
                 tree[key] = make()
@@ -156,49 +156,49 @@ def _additional_fields(
     additional = schema.get("additionalProperties")
     if additional is None:
 
-        def unknown(tree: Json, key: str, value: Any, found: list[Violation]) -> bool:
+        def unknown(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
             if not preserves_unknown:
-                found.append(Violation(key))
+                violations.append(Violation(key))
             return preserves_unknown
 
         return unknown
     if not isinstance(additional, dict):  # any value, but Kubernetes prunes all fields of objects
 
-        def any_value(tree: Json, key: str, value: Any, found: list[Violation]) -> bool:
+        def any_value(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
             if not preserves_unknown:
-                before = len(found)
-                _prune_all(value, found)
-                _prefix(found, before, key)
+                before = len(violations)
+                _prune_all(value, violations)
+                _prefix(violations, before, key)
             return True
 
         return any_value
     handle, factory = compiled(additional, mode), _default(additional, mode)
     is_nullable = bool(additional.get("nullable"))
 
-    def one_of_many(tree: Json, key: str, value: Any, found: list[Violation]) -> bool:
+    def one_of_many(tree: Json, key: str, value: Any, violations: list[Violation]) -> bool:
         if value is None:
             if factory is not None and not is_nullable and mode.fills_defaults:
                 tree[key] = factory()
             return is_nullable or factory is not None
         if handle is not None:
-            before = len(found)
-            handle(value, found)
-            if len(found) != before:
-                _prefix(found, before, key)
+            before = len(violations)
+            handle(value, violations)
+            if len(violations) != before:
+                _prefix(violations, before, key)
         return True
 
     return one_of_many
 
 
-def _prune_all(value: Any, found: list[Violation]) -> None:
+def _prune_all(value: Any, violations: list[Violation]) -> None:
     if value.__class__ is dict:
-        found += [Violation(key) for key in value]
+        violations += [Violation(key) for key in value]
         value.clear()
     elif value.__class__ is list:
         for index, item in enumerate(value):
-            before = len(found)
-            _prune_all(item, found)
-            _prefix(found, before, f"[{index}]")
+            before = len(violations)
+            _prune_all(item, violations)
+            _prefix(violations, before, f"[{index}]")
 
 
 def _list(items: Json | None, mode: Mode, *, preserves_unknown: bool) -> Coerce | None:
@@ -208,22 +208,22 @@ def _list(items: Json | None, mode: Mode, *, preserves_unknown: bool) -> Coerce 
     if items is not None and handle is None and factory is None:
         return None
 
-    def coerce(value: Any, found: list[Violation]) -> None:
+    def coerce(value: Any, violations: list[Violation]) -> None:
         if value.__class__ is not list:
             return  # validation rejects it
         if items is None:
             if not preserves_unknown:
-                _prune_all(value, found)
+                _prune_all(value, violations)
             return
         for index, item in enumerate(value):
             if item is None:
                 if factory is not None:
                     value[index] = factory()
             elif handle is not None:
-                before = len(found)
-                handle(item, found)
-                if len(found) != before:
-                    _prefix(found, before, f"[{index}]")
+                before = len(violations)
+                handle(item, violations)
+                if len(violations) != before:
+                    _prefix(violations, before, f"[{index}]")
 
     return coerce
 
@@ -250,14 +250,14 @@ def _default(schema: Json, mode: Mode) -> Factory | None:
     return make
 
 
-def _coerce_identity(tree: Json, found: list[Violation], mode: Mode) -> None:
+def _coerce_identity(tree: Json, violations: list[Violation], mode: Mode) -> None:
     """Normalize the apiVersion, kind and metadata of an embedded resource."""
     for key in ("apiVersion", "kind"):
         if key in tree and tree[key].__class__ is not str:
             if mode.is_lenient:
                 del tree[key]
             else:
-                found.append(Violation(key, "must be a string", tree[key]))
+                violations.append(Violation(key, "must be a string", tree[key]))
     if "metadata" not in tree:
         return
     metadata = tree["metadata"]
@@ -269,11 +269,11 @@ def _coerce_identity(tree: Json, found: list[Violation], mode: Mode) -> None:
         return
     for problem in normalise(scheme.load().types["meta.v1.ObjectMeta"], metadata):
         if problem.code == "unknown":
-            found.append(Violation(f"metadata.{problem.path}"))
+            violations.append(Violation(f"metadata.{problem.path}"))
         elif mode.is_lenient:
             metadata.pop(problem.path.partition(".")[0].partition("[")[0], None)
         else:
-            found.append(Violation("metadata", problem.message, original))
+            violations.append(Violation("metadata", problem.message, original))
             return
 
 

@@ -52,10 +52,10 @@ def _columns(specs: Iterable[Json]) -> Iterator[Column]:
 
 def _cell(path: JsonPath, type_: str, obj: Json, now: datetime) -> Cell:
     try:
-        found = path.find(obj)
+        matches = path.find(obj)
     except JsonPathError:
         return None
-    return _typed_cell(type_, found[0], now) if found else None
+    return _typed_cell(type_, matches[0], now) if matches else None
 
 
 def _typed_cell(type_: str, value: Any, now: datetime) -> Cell:

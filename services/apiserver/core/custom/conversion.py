@@ -49,15 +49,15 @@ def converted(
 ) -> list[Json]:
     """Return the response's objects, with their original metadata restored. Raises Unexplained."""
     request = request_review["request"]
-    found = _converted_objects(request_review, response_review, subject)
+    converted_objects = _converted_objects(request_review, response_review, subject)
     originals, desired = request["objects"], request["desiredAPIVersion"]
-    if len(found) != len(originals):
-        count = f"returned {len(found)} objects, expected {len(originals)}"
+    if len(converted_objects) != len(originals):
+        count = f"returned {len(converted_objects)} objects, expected {len(originals)}"
         raise Unexplained(f"conversion webhook for {subject} {count}")
-    for index, (before, after) in enumerate(zip(originals, found, strict=True)):
+    for index, (before, after) in enumerate(zip(originals, converted_objects, strict=True)):
         if problem := _check_object(before, after, desired, index, is_list=is_list):
             raise Unexplained(f"conversion webhook for {subject} returned invalid {problem}")
-    return found
+    return converted_objects
 
 
 def _converted_objects(request_review: Json, response_review: Json, subject: str) -> list[Json]:
@@ -115,12 +115,12 @@ def _restore_metadata(before: Json, after: Json) -> str:
         return f"invalid metadata of type {golang.type_of(actual)} in converted object"
     metadata = trees.without(original, *_MUTABLE_METADATA)
     for name in _MUTABLE_METADATA:
-        found = actual.get(name)
-        if found is None:
+        value = actual.get(name)
+        if value is None:
             continue
-        if problem := _check_string_map(name, found, original.get(name)):
+        if problem := _check_string_map(name, value, original.get(name)):
             return problem
-        metadata[name] = found
+        metadata[name] = value
     after["metadata"] = metadata
     return ""
 
@@ -139,5 +139,5 @@ def _check_string_map(name: str, found: Any, original: Any) -> str:
         if name == "labels"
         else checks.annotation_keys("metadata.annotation", found)
     )
-    listed = [f"{cause.field}: {cause.message}" for cause in causes]
-    return listed[0] if len(listed) == 1 else f"[{', '.join(listed)}]" if listed else ""
+    messages = [f"{cause.field}: {cause.message}" for cause in causes]
+    return messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]" if messages else ""

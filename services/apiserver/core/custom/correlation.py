@@ -40,8 +40,8 @@ def by_keys(schema: Json, items: list[Any]) -> Callable[[Any], Any] | None:
         return None
     index: dict[Any, Any] = {}
     for item in items:
-        if (found := _key(keys, item)) is not None:
-            index.setdefault(found, item)
+        if (item_key := _key(keys, item)) is not None:
+            index.setdefault(item_key, item)
     return lambda item: index.get(_key(keys, item))
 
 
@@ -69,8 +69,8 @@ def _key(keys: list[str], item: Any) -> tuple[tuple[type, Any], ...] | None:
     """Return the values of an item's keys, with their types: `1` is not `true`."""
     if item.__class__ is not dict or not all(key in item for key in keys):
         return None
-    found = tuple((item[key].__class__, item[key]) for key in keys)
-    return found if all(type_ in (bool, int, float, str) for type_, _ in found) else None
+    key_values = tuple((item[key].__class__, item[key]) for key in keys)
+    return key_values if all(type_ in (bool, int, float, str) for type_, _ in key_values) else None
 
 
 def _member(schema: Json, name: str) -> Json | None:

@@ -28,8 +28,8 @@ def validate(field: str, schema: Json, wrap: Wrap | None = None) -> Causes:
     """Validate the defaults of a schema and its subschemas."""
     default = schema.get("default")
     if default is not None:
-        found = _in_metadata if wrap is not None else _plain
-        yield from found(f"{field}.default", schema, default, wrap or _unwrapped)
+        validator = _in_metadata if wrap is not None else _plain
+        yield from validator(f"{field}.default", schema, default, wrap or _unwrapped)
     items = schema.get("items")
     if isinstance(items, dict):
         wrap_item = None if wrap is None else lambda value: wrap([value])
@@ -57,12 +57,12 @@ def _member(name: str, wrap: Wrap | None) -> Wrap:
 
 
 def _plain(field: str, schema: Json, default: Any, wrap: Wrap) -> Causes:
-    found = _coerced(schema, default)
-    if any(not each.fault for each in found):
+    coerced = _coerced(schema, default)
+    if any(not each.fault for each in coerced):
         yield checks.invalid(field, default, "must not have unknown fields")
     errors = [
         checks.invalid(f"{field}.{each.path}", each.value, each.fault)
-        for each in found
+        for each in coerced
         if each.fault
     ]
     yield from (
@@ -86,11 +86,11 @@ def _in_metadata(field: str, schema: Json, default: Any, wrap: Wrap) -> Causes:
 
 
 def _coerced(schema: Json, value: Any) -> list[Violation]:
-    found: list[Violation] = []
+    violations: list[Violation] = []
     coerce = coercion.compiled(schema, _ONLY_PRUNES)
     if coerce is not None:
-        coerce(orjson.loads(orjson.dumps(value)), found)
-    return found
+        coerce(orjson.loads(orjson.dumps(value)), violations)
+    return violations
 
 
 def _embedded(schema: Json, value: Any, field: str) -> list[Cause]:

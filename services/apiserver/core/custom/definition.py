@@ -156,9 +156,9 @@ class Definition:
 
     def schema(self, version: str) -> Json:
         """Return a version's schema, parsed afresh from the stored bytes."""
-        for found in self.tree()["spec"]["versions"]:
-            if found["name"] == version:
-                return trees.members(found, "schema.openAPIV3Schema")
+        for version_spec in self.tree()["spec"]["versions"]:
+            if version_spec["name"] == version:
+                return trees.members(version_spec, "schema.openAPIV3Schema")
         raise KeyError(version)
 
     def tree(self) -> Json:

@@ -25,17 +25,17 @@ class Served(Protocol):
         ...
 
 
-def resources(served: Served) -> Iterator[CustomResource]:
+def resources(resource_types: Served) -> Iterator[CustomResource]:
     """Yield the custom resources that are served."""
-    return (each for each in served.all() if isinstance(each, CustomResource))
+    return (each for each in resource_types.all() if isinstance(each, CustomResource))
 
 
-def by_version(served: Served) -> Mapping[tuple[str, str], list[CustomResource]]:
+def by_version(resource_types: Served) -> Mapping[tuple[str, str], list[CustomResource]]:
     """Return the custom resources by group and version."""
-    found: dict[tuple[str, str], list[CustomResource]] = {}
-    for each in resources(served):
-        found.setdefault((each.resource.group, each.resource.version), []).append(each)
-    return found
+    grouped: dict[tuple[str, str], list[CustomResource]] = {}
+    for each in resources(resource_types):
+        grouped.setdefault((each.resource.group, each.resource.version), []).append(each)
+    return grouped
 
 
 def digest(custom: Iterable[CustomResource]) -> str:
@@ -57,14 +57,14 @@ def document(scheme: Scheme, custom: Sequence[CustomResource], group: str, versi
 
 def scheme_with(scheme: Scheme, custom: Iterable[CustomResource]) -> Scheme:
     """Return the scheme extended with the custom resources' published OpenAPI types."""
-    served: list[ResourceType] = list(scheme.resources())
+    resource_types: list[ResourceType] = list(scheme.resources())
     kinds: list[Published] = []
     for each in custom:
         definition, version = each.definition, each.resource.version
         selectable = next(v.selectable for v in definition.versions if v.name == version)
-        found = published(each, partial(definition.schema, version), selectable)
-        kinds += found
-        served.append(
+        published_schemas = published(each, partial(definition.schema, version), selectable)
+        kinds += published_schemas
+        resource_types.append(
             ResourceType(
                 resource=each.resource,
                 singular=each.singular,
@@ -72,8 +72,8 @@ def scheme_with(scheme: Scheme, custom: Iterable[CustomResource]) -> Scheme:
                 categories=each.categories,
                 verbs=each.verbs,
                 subresources=each.subresources,
-                type=found[0],
+                type=published_schemas[0],
                 list_kind=each.list_kind,
             )
         )
-    return scheme.only(served, kinds)
+    return scheme.only(resource_types, kinds)

@@ -115,8 +115,8 @@ class _Validator:
         allowed = schema.get("enum")
         if not allowed or is_in_enum(value, allowed):
             return []
-        listed = [each if each.__class__ is str else _json(each) for each in allowed]
-        return [checks.not_supported(self._field(path), value, listed)]
+        allowed_texts = [each if each.__class__ is str else _json(each) for each in allowed]
+        return [checks.not_supported(self._field(path), value, allowed_texts)]
 
     def _scalar(self, schema: Json, value: Any, path: str, result: _Result) -> None:
         if value.__class__ is str:
@@ -129,8 +129,8 @@ class _Validator:
                 result.match_count += 1
         elif value.__class__ in (int, float):
             for detail, is_own in numbers.faults(schema, value, path):
-                found = self._invalid(path, value, detail) if is_own else self._root_error(detail)
-                result.found.append(found)
+                cause = self._invalid(path, value, detail) if is_own else self._root_error(detail)
+                result.found.append(cause)
             result.match_count += 2
 
     def _type_of_text(self, path: str, expected: str, text: str) -> Cause:

@@ -19,12 +19,12 @@ _CLASH: Final = "to avoid accidental conflicts with other finalizer writers"
 def warnings(new: Json, old: Json | None = None) -> list[str]:
     """Return warnings for the finalizers that a write adds."""
     old_finalizers = trees.items(old, _FIELD)
-    found = []
+    messages = []
     for name in sorted(set(trees.items(new, _FIELD)).difference(old_finalizers)):
-        found += [f'{_FIELD}: "{name}": {message}' for message in names.qualified_name(name)]
+        messages += [f'{_FIELD}: "{name}": {message}' for message in names.qualified_name(name)]
         if "/" not in name and name not in STANDARD_FINALIZERS:
             path = " including a path (/)" if "." in name else ""
-            found.append(
+            messages.append(
                 f'{_FIELD}: "{name}": prefer a domain-qualified finalizer name{path} {_CLASH}'
             )
-    return found
+    return messages

@@ -130,14 +130,14 @@ def _date(text: str) -> bool:
 
 def _datetime(text: str) -> bool:
     day, t, rest = text.lower().partition("t")
-    found = re.fullmatch(_TIME, rest.partition("t")[0])
+    match = re.fullmatch(_TIME, rest.partition("t")[0])
     return (
         bool(t)
         and _date(day)
-        and found is not None
-        and found[1] <= "23"
-        and found[2] <= "59"
-        and found[3] <= "59"
+        and match is not None
+        and match[1] <= "23"
+        and match[2] <= "59"
+        and match[3] <= "59"
     )
 
 
@@ -146,8 +146,8 @@ def _duration(text: str) -> bool:
     try:
         durations.parse(text)
     except ValueError:
-        found = [unit.lower() for unit in _SCALA_DURATION.findall(text)]
-        return any(unit in _UNITS or unit.startswith(_LONG_UNITS) for unit in found)
+        units = [unit.lower() for unit in _SCALA_DURATION.findall(text)]
+        return any(unit in _UNITS or unit.startswith(_LONG_UNITS) for unit in units)
     return True
 
 
@@ -160,18 +160,18 @@ def _card(text: str) -> bool:
 
 
 def _isbn10(text: str) -> bool:
-    plain = re.sub(r"[\s-]+", "", text)
-    if not re.fullmatch("[0-9]{9}[0-9X]", plain):
+    digits = re.sub(r"[\s-]+", "", text)
+    if not re.fullmatch("[0-9]{9}[0-9X]", digits):
         return False
-    values = [10 if digit == "X" else int(digit) for digit in plain]
+    values = [10 if digit == "X" else int(digit) for digit in digits]
     return sum(position * value for position, value in enumerate(values, 1)) % 11 == 0
 
 
 def _isbn13(text: str) -> bool:
-    plain = re.sub(r"[\s-]+", "", text)
-    if not re.fullmatch("[0-9]{13}", plain):
+    digits = re.sub(r"[\s-]+", "", text)
+    if not re.fullmatch("[0-9]{13}", digits):
         return False
-    return sum(int(digit) * (1 + index % 2 * 2) for index, digit in enumerate(plain)) % 10 == 0
+    return sum(int(digit) * (1 + index % 2 * 2) for index, digit in enumerate(digits)) % 10 == 0
 
 
 def _named(pattern: str, bytes_max: int) -> Callable[[str], bool]:

@@ -69,9 +69,9 @@ def _steps(text: str) -> Iterator[_Step]:
             at, name = _name(text, at + 1)
             yield _all if name == "*" else _member(name)
         elif text.startswith("[?(", at):
-            found = _match(_FILTER, text, at, "unterminated filter")
-            yield _filter(found[1])
-            at = found.end()
+            match = _match(_FILTER, text, at, "unterminated filter")
+            yield _filter(match[1])
+            at = match.end()
         elif char == "[":
             end = text.find("]", at)
             if end < 0:
@@ -86,8 +86,8 @@ def _steps(text: str) -> Iterator[_Step]:
 def _constant(text: str, at: int) -> tuple[int, Any]:
     """Parse a literal in a filter. Return the position after it, and its value."""
     if text[at] in "'\"":
-        found = _match(_QUOTED, text, at, "unterminated quoted string")
-        return found.end(), re.sub(r"\\(.)", r"\1", found[0][1:-1])
+        match = _match(_QUOTED, text, at, "unterminated quoted string")
+        return match.end(), re.sub(r"\\(.)", r"\1", match[0][1:-1])
     if found_number := _NUMBER.match(text, at):
         try:
             literal = found_number[0]
@@ -102,22 +102,22 @@ def _constant(text: str, at: int) -> tuple[int, Any]:
 
 
 def _match(pattern: re.Pattern[str], text: str, at: int, error_message: str) -> re.Match[str]:
-    found = pattern.match(text, at)
-    if found is None:
+    match = pattern.match(text, at)
+    if match is None:
         raise JsonPathError(error_message)
-    return found
+    return match
 
 
 def _name(text: str, at: int) -> tuple[int, str]:
-    found = _match(_NAME, text, at, "unrecognized character")
-    return found.end(), found[0].replace("\\", "")
+    match = _match(_NAME, text, at, "unrecognized character")
+    return match.end(), match[0].replace("\\", "")
 
 
 def _joined(steps: tuple[_Step, ...]) -> _Step:
-    def join(found: list[Any]) -> list[Any]:
+    def join(values: list[Any]) -> list[Any]:
         for step in steps:
-            found = step(found)
-        return found
+            values = step(values)
+        return values
 
     return join
 
@@ -136,14 +136,14 @@ def _children(value: Any) -> list[Any]:
     return list(value) if value.__class__ in (list, str) else []
 
 
-def _all(found: list[Any]) -> list[Any]:
-    return [part for each in found for part in _children(each)]
+def _all(values: list[Any]) -> list[Any]:
+    return [part for each in values for part in _children(each)]
 
 
-def _descendants(found: list[Any]) -> list[Any]:
+def _descendants(values: list[Any]) -> list[Any]:
     """Recursive descent (`..`): return every value that has children, at any depth."""
     result: list[Any] = []
-    pending = [each for each in reversed(found) if each.__class__ is not str]
+    pending = [each for each in reversed(values) if each.__class__ is not str]
     while pending:
         each = pending.pop()
         if parts := _children(each):
@@ -201,8 +201,8 @@ def _filter(text: str) -> _Step:
     return lambda found: [item for item in _items(found) if _compare(compare, left, right, item)]
 
 
-def _items(found: list[Any]) -> Iterator[Any]:
-    for each in found:
+def _items(values: list[Any]) -> Iterator[Any]:
+    for each in values:
         if each.__class__ is not list:
             raise JsonPathError("is not array or slice and cannot be filtered")
         yield from each
@@ -216,10 +216,10 @@ def _exists(path: JsonPath, item: Any) -> bool:
 
 
 def _value(path: JsonPath, item: Any) -> list[Any]:
-    found = path.find(item)
-    if len(found) > 1:
+    values = path.find(item)
+    if len(values) > 1:
         raise JsonPathError("can only compare one element at a time")
-    return found
+    return values
 
 
 def _compare(

@@ -77,14 +77,14 @@ def _of_version(definition: Definition, version: Version) -> CustomResource:
 
 
 def _subresources(resource: Resource, version: Version) -> dict[str, Subresource]:
-    found = {}
+    subresources = {}
     if version.has_status:
-        found["status"] = Subresource(
+        subresources["status"] = Subresource(
             resource.group, resource.version, resource.kind, SUBRESOURCE_VERBS
         )
     if version.scale is not None:
-        found["scale"] = Subresource("autoscaling", "v1", "Scale", SUBRESOURCE_VERBS)
-    return found
+        subresources["scale"] = Subresource("autoscaling", "v1", "Scale", SUBRESOURCE_VERBS)
+    return subresources
 
 
 def to_storage(obj: Json, served: CustomResource) -> Json:

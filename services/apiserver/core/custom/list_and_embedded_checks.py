@@ -51,7 +51,9 @@ def embedded(schema: Json) -> Check | None:
 def _compiled(schema: Json, make_check: CheckFactory) -> Check | None:
     properties = schema.get("properties") or {}
     members = {
-        name: found for name, child in properties.items() if (found := _compiled(child, make_check))
+        name: child_check
+        for name, child in properties.items()
+        if (child_check := _compiled(child, make_check))
     }
     additional, items = schema.get("additionalProperties"), schema.get("items")
     others = _compiled(additional, make_check) if isinstance(additional, dict) else None
@@ -64,9 +66,9 @@ def _compiled(schema: Json, make_check: CheckFactory) -> Check | None:
         if node_check is not None:
             node_check(value, path, causes)
         if value.__class__ is dict:
-            for name, found in members.items():
+            for name, child_check in members.items():
                 if name in value:
-                    found(value[name], f"{path}.{name}" if path else name, causes)
+                    child_check(value[name], f"{path}.{name}" if path else name, causes)
             if others is not None:
                 for name, item in value.items():
                     if name not in properties:
@@ -98,11 +100,12 @@ def _list(schema: Json) -> Check | None:
                 causes.append(checks.invalid(f"{path}[{at}]", item, detail))
                 return
         if len(value) > 1:
-            found = [
+            item_keys = [
                 {key: item[key] for key in keys if key in item} if item else {} for item in value
             ]
             causes += [
-                checks.duplicate(f"{path}[{at}]", found[at]) for at in _duplicate_indexes(found)
+                checks.duplicate(f"{path}[{at}]", item_keys[at])
+                for at in _duplicate_indexes(item_keys)
             ]
 
     return of_set if kind == "set" else of_map

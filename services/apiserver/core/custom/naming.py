@@ -64,9 +64,9 @@ def is_settled(definition: Definition) -> bool:
         return False
     if not approval.is_protected(definition.group):
         return True
-    found = conditions.get(definition.conditions, approval.CONDITION) or {}
+    condition = conditions.get(definition.conditions, approval.CONDITION) or {}
     _, reason, message = approval.approval_condition(definition.annotations)
-    return (found.get("reason"), found.get("message")) == (reason, message)
+    return (condition.get("reason"), condition.get("message")) == (reason, message)
 
 
 def compute_status(tree: Json, used: tuple[Container[str], Container[str]], now: datetime) -> Json:
@@ -129,9 +129,9 @@ def _accepted(
                 result[key] = name
         if used is resources:
             short_names = trees.items(requested, "shortNames")
-            found = list(_conflicts(short_names, trees.items(current, "shortNames"), resources))
-            if found:
-                text = found[0] if len(found) == 1 else f"[{', '.join(found)}]"
+            conflicts = list(_conflicts(short_names, trees.items(current, "shortNames"), resources))
+            if conflicts:
+                text = conflicts[0] if len(conflicts) == 1 else f"[{', '.join(conflicts)}]"
                 conflict = ("ShortNamesConflict", text)
             else:
                 result["shortNames"] = short_names

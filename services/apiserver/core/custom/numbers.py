@@ -19,13 +19,13 @@ def faults(schema: Json, value: Any, path: str) -> list[tuple[str, bool]]:
 
     The other errors are about the schema, such as a fractional limit on an integer.
     """
-    found: list[tuple[str, bool]] = []
+    violations: list[tuple[str, bool]] = []
     if error := _out_of_range(schema, value, "Checked", path):
-        found.append((error, False))
-    found += _multiple(schema, value, path)
-    found += _limit(schema, value, path, "minimum")
-    found += _limit(schema, value, path, "maximum")
-    return found
+        violations.append((error, False))
+    violations += _multiple(schema, value, path)
+    violations += _limit(schema, value, path, "minimum")
+    violations += _limit(schema, value, path, "maximum")
+    return violations
 
 
 def _limit(schema: Json, value: Any, path: str, key: str) -> list[tuple[str, bool]]:
@@ -37,12 +37,12 @@ def _limit(schema: Json, value: Any, path: str, key: str) -> list[tuple[str, boo
     if value.__class__ is int and not error:
         limit = int(limit)
     is_beyond = value > limit if key == "maximum" else value < limit
-    found = [(error, False)] if error else []
+    violations = [(error, False)] if error else []
     if is_beyond or (is_exclusive and value == limit):
         side = "less" if key == "maximum" else "greater"
         rule = f"{side} than" if is_exclusive else f"{side} than or equal to"
-        found.append((f"{path} in body should be {rule} {format_number(limit)}", True))
-    return found
+        violations.append((f"{path} in body should be {rule} {format_number(limit)}", True))
+    return violations
 
 
 def _multiple(schema: Json, value: Any, path: str) -> list[tuple[str, bool]]:
@@ -50,18 +50,18 @@ def _multiple(schema: Json, value: Any, path: str) -> list[tuple[str, bool]]:
     if factor is None:
         return []
     error = _out_of_range(schema, factor, "MultipleOf", path)
-    found = [(error, False)] if error else []
+    violations = [(error, False)] if error else []
     if value.__class__ is int and not error:
         factor = int(factor)
     if factor <= 0:
         message = f"factor MultipleOf declared for {path} must be positive: {format_number(factor)}"
-        found.append((message, True))
+        violations.append((message, True))
     elif factor.__class__ is int and value.__class__ is int:
         if value % factor:
-            found.append((f"{path} in body should be a multiple of {factor}", True))
+            violations.append((f"{path} in body should be a multiple of {factor}", True))
     elif not is_integral(1 / factor * value if factor < 1 else value / factor):
-        found.append((f"{path} in body should be a multiple of {format_number(factor)}", True))
-    return found
+        violations.append((f"{path} in body should be a multiple of {format_number(factor)}", True))
+    return violations
 
 
 def _out_of_range(schema: Json, value: Any, label: str, path: str) -> str:

@@ -32,12 +32,14 @@ def published(
     group, version = resource.group, resource.version
 
     def extensions(kind: str) -> Json:
-        found: Json = {
+        kind_schema: Json = {
             "x-kubernetes-group-version-kind": [{"group": group, "version": version, "kind": kind}]
         }
         if selectable:
-            found["x-kubernetes-selectable-fields"] = [{"fieldPath": path} for path in selectable]
-        return found
+            kind_schema["x-kubernetes-selectable-fields"] = [
+                {"fieldPath": path} for path in selectable
+            ]
+        return kind_schema
 
     def item() -> Json:
         return _object(_unfolded(read())) | extensions(resource.kind)

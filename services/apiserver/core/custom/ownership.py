@@ -61,18 +61,22 @@ def shape(schema: Json, *, preserves_unknown: bool = False, is_root: bool = True
     if type_ not in ("", "object") or is_atomic or schema.get("x-kubernetes-int-or-string"):
         return ATOMIC
     properties = schema.get("properties") or {}
-    named = {
+    property_shapes = {
         name: shape(child, preserves_unknown=preserves_unknown, is_root=False)
         for name, child in properties.items()
     }
     if is_root or schema.get(EMBEDDED):
-        named |= {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": of_type(metadata_type())}
+        property_shapes |= {
+            "apiVersion": ATOMIC,
+            "kind": ATOMIC,
+            "metadata": of_type(metadata_type()),
+        }
     additional = schema.get("additionalProperties")
     if isinstance(additional, dict):
         others = shape(additional, preserves_unknown=preserves_unknown, is_root=False)
     else:
         others = _ANYTHING if additional or preserves_unknown or not properties else ATOMIC
-    return _Object(named=named, others=others, is_open=not type_)
+    return _Object(named=property_shapes, others=others, is_open=not type_)
 
 
 def _list(schema: Json, items: Json, *, preserves_unknown: bool) -> Shape:
@@ -101,8 +105,8 @@ _Faults = Iterator[tuple[str, str]]
 
 def faults(schema: Json, config: Json) -> list[str]:
     """Return the errors that prevent merging an apply configuration, each with its path."""
-    found = _value(schema, config, "", preserves_unknown=False, is_root=True)
-    return [f"{path}: {message}" if path else message for path, message in found]
+    messages = _value(schema, config, "", preserves_unknown=False, is_root=True)
+    return [f"{path}: {message}" if path else message for path, message in messages]
 
 
 def _value(

@@ -103,10 +103,10 @@ def _declare_child(schema: Json, name: str) -> Declared | None:
 
 def _list(schema: Json, name: str) -> Declared | None:
     items = schema.get("items")
-    found = _declare_child(items, f"{name}.@idx") if isinstance(items, dict) else None
-    if found is None:
+    item_type = _declare_child(items, f"{name}.@idx") if isinstance(items, dict) else None
+    if item_type is None:
         return None
-    size_max = _limit(schema, "maxItems", _TEXT_MAX // (found.bytes_min + 1))
+    size_max = _limit(schema, "maxItems", _TEXT_MAX // (item_type.bytes_min + 1))
     match schema.get("x-kubernetes-list-type"):
         case "set":
             keys: tuple[str, ...] | None = ()
@@ -114,15 +114,15 @@ def _list(schema: Json, name: str) -> Declared | None:
             keys = tuple(schema.get("x-kubernetes-list-map-keys") or ())
         case _:
             keys = None
-    return Declared(list_of(found.type, size_max, keys), 2)
+    return Declared(list_of(item_type.type, size_max, keys), 2)
 
 
 def _map(schema: Json, name: str) -> Declared | None:
-    found = _declare_child(schema["additionalProperties"], f"{name}.@elem")
-    if found is None:
+    value_type = _declare_child(schema["additionalProperties"], f"{name}.@elem")
+    if value_type is None:
         return None
-    size_max = _limit(schema, "maxProperties", _TEXT_MAX // (found.bytes_min + 6))
-    return Declared(map_of(STRING, found.type, size_max), 2)
+    size_max = _limit(schema, "maxProperties", _TEXT_MAX // (value_type.bytes_min + 6))
+    return Declared(map_of(STRING, value_type.type, size_max), 2)
 
 
 def _object(schema: Json, name: str, *, is_resource: bool) -> Declared:
@@ -136,14 +136,22 @@ def _object(schema: Json, name: str, *, is_resource: bool) -> Declared:
 
     def find(escaped: str) -> Field | None:
         key = escaped if escaped in RESERVED else unescape(escaped)
-        found = _declare_child(properties[key], f"{name}.{escaped}") if key in properties else None
-        return Field(key, found.type) if key is not None and found is not None else None
+        property_type = (
+            _declare_child(properties[key], f"{name}.{escaped}") if key in properties else None
+        )
+        return (
+            Field(key, property_type.type)
+            if key is not None and property_type is not None
+            else None
+        )
 
     bytes_min = 2
     for key in schema.get("required") or ():
         if key in properties and properties[key].get("default") is None:
-            found = _declare_child(properties[key], name)
-            bytes_min += len(key.encode()) + found.bytes_min + 4 if found is not None else 0
+            property_type = _declare_child(properties[key], name)
+            bytes_min += (
+                len(key.encode()) + property_type.bytes_min + 4 if property_type is not None else 0
+            )
     return Declared(object_of(name, field).sized(0), bytes_min)
 
 
@@ -170,5 +178,5 @@ def _length(schema: Json, default: int) -> int:
 
 
 def _limit(schema: Json, key: str, default: int) -> int:
-    found = schema.get(key)
-    return default if found is None else max(int(found), 0)
+    limit = schema.get(key)
+    return default if limit is None else max(int(limit), 0)

@@ -131,21 +131,21 @@ class Rules:
 
 
 def _node(schema: Json, *, is_root: bool = False) -> _Node | None:
-    named = {
-        name: found
+    property_nodes = {
+        name: child_node
         for name, child in (schema.get("properties") or {}).items()
-        if (found := _node(child)) is not None
+        if (child_node := _node(child)) is not None
     }
     additional, items = schema.get("additionalProperties"), schema.get("items")
     others = _node(additional) if isinstance(additional, dict) else None
     each = _node(items) if isinstance(items, dict) else None
-    if not (schema.get(RULES) or named or others or each):
+    if not (schema.get(RULES) or property_nodes or others or each):
         return None
     rules: tuple[Rule, ...] = ()
     if schema.get(RULES):
         declared = declare(schema, is_resource=is_root or is_resource(schema))
         rules = tuple(compile_rules(schema, declared)) if declared is not None else ()
-    return _Node(schema, rules, named, others, each)
+    return _Node(schema, rules, property_nodes, others, each)
 
 
 class _RuleEvaluation:

@@ -83,14 +83,14 @@ class Paths:
 
 def _replicas(path: str, obj: Json) -> Causes:
     try:
-        found = _at(obj, path, int)
+        value = _at(obj, path, int)
     except WrongTypeError as error:
         yield checks.invalid(path, 0, str(error))
         return
-    if found is not None and found < 0:
-        yield checks.invalid(path, found, "should be a non-negative integer")
-    elif found is not None and found > REPLICAS_MAX:
-        yield checks.invalid(path, found, f"should be less than or equal to {REPLICAS_MAX}")
+    if value is not None and value < 0:
+        yield checks.invalid(path, value, "should be a non-negative integer")
+    elif value is not None and value > REPLICAS_MAX:
+        yield checks.invalid(path, value, f"should be less than or equal to {REPLICAS_MAX}")
 
 
 def _steps(path: str) -> list[str]:
@@ -99,23 +99,23 @@ def _steps(path: str) -> list[str]:
 
 def _at(obj: Json, path: str, expected: type) -> Any:
     """Return the value at a path, or None if it is missing. Raises WrongTypeError."""
-    found: Any = obj
+    value: Any = obj
     steps = _steps(path)
     for depth, name in enumerate(steps):
-        if not isinstance(found, dict):
-            if found is None:
+        if not isinstance(value, dict):
+            if value is None:
                 return None
-            raise _wrong_type(steps[: depth + 1], found, "map[string]interface{}")
-        if name not in found:
+            raise _wrong_type(steps[: depth + 1], value, "map[string]interface{}")
+        if name not in value:
             return None
-        found = found[name]
-    if found.__class__ is not expected:
-        raise _wrong_type(steps, found, "int64" if expected is int else "string")
-    return found
+        value = value[name]
+    if value.__class__ is not expected:
+        raise _wrong_type(steps, value, "int64" if expected is int else "string")
+    return value
 
 
-def _wrong_type(steps: list[str], found: Any, expected: str) -> WrongTypeError:
-    path, actual = ".".join(["", *steps]), "<nil>" if found is None else golang.type_of(found)
+def _wrong_type(steps: list[str], value: Any, expected: str) -> WrongTypeError:
+    path, actual = ".".join(["", *steps]), "<nil>" if value is None else golang.type_of(value)
     return WrongTypeError(
-        f"{path} accessor error: {golang.text(found)} is of the type {actual}, expected {expected}"
+        f"{path} accessor error: {golang.text(value)} is of the type {actual}, expected {expected}"
     )

@@ -36,10 +36,10 @@ class Structural:
     def normalise(self, tree: Json) -> list[Problem]:
         """Prune and default a request's object. Return the problems, with unknown fields sorted."""
         problems = _metadata(tree)
-        found: list[Violation] = []
+        violations: list[Violation] = []
         if self._coerce is not None:
-            self._coerce(tree, found)
-        return [*problems, *_problems(found)] if found else problems
+            self._coerce(tree, violations)
+        return [*problems, *_problems(violations)] if violations else problems
 
     def restore(self, tree: Json) -> None:
         """Prune and default, in place, an object that was stored under an older schema."""
@@ -49,10 +49,10 @@ class Structural:
     def prune(self, tree: Json) -> list[Problem]:
         """Prune a converted object to this version's schema, without defaulting."""
         problems = _metadata(tree)
-        found: list[Violation] = []
+        violations: list[Violation] = []
         if self._prune is not None:
-            self._prune(tree, found)
-        return [each for each in (*problems, *_problems(found)) if each.code != "unknown"]
+            self._prune(tree, violations)
+        return [each for each in (*problems, *_problems(violations)) if each.code != "unknown"]
 
     def faults(self, config: Json) -> list[str]:
         """Return the errors that prevent merging an apply configuration, each with its path."""
@@ -65,18 +65,18 @@ class Structural:
 
     def validate(self, obj: Json) -> Iterator[Cause]:
         """Validate a new object, except for its metadata."""
-        found = tuple(self._schema_errors(obj))
-        yield from found
+        schema_errors = tuple(self._schema_errors(obj))
+        yield from schema_errors
         if self._rules is not None:
-            yield from self._rules.validate(obj, known=found)
+            yield from self._rules.validate(obj, known=schema_errors)
 
     def validate_update(self, new: Json, old: Json, *, is_status: bool) -> Iterator[Cause]:
         """Validate an update, with ratcheting for unchanged values."""
-        found = tuple(self._update_schema_errors(new, old, is_status=is_status))
-        yield from found
+        schema_errors = tuple(self._update_schema_errors(new, old, is_status=is_status))
+        yield from schema_errors
         if self._rules is not None:
             ratcheted: list[Cause] = []
-            yield from self._rules.validate(new, old, known=found, ratcheted=ratcheted)
+            yield from self._rules.validate(new, old, known=schema_errors, ratcheted=ratcheted)
             for cause in ratcheted:
                 request_notes.warn(f"{cause.field}: {cause.message}")
 
@@ -162,13 +162,13 @@ def _reworded(problem: Problem) -> str:
     return f'unknown field "metadata.{problem.path}"' if is_unknown else problem.message
 
 
-def _problems(found: list[Violation]) -> list[Problem]:
-    unknown = sorted(each.path for each in found if not each.fault)
+def _problems(violations: list[Violation]) -> list[Problem]:
+    unknown = sorted(each.path for each in violations if not each.fault)
     return [
         *(Problem(path, "unknown", f'unknown field "{path}"') for path in unknown),
         *(
             Problem(each.path, "format", coercion.format_violation(each))
-            for each in found
+            for each in violations
             if each.fault
         ),
     ]

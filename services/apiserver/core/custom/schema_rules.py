@@ -207,11 +207,11 @@ def _map_list(field: str, keys: list[Any], items: Any) -> Causes:
         yield checks.invalid(f"{field}.items.type", type_, detail)
         return
     for index, key in enumerate(keys):
-        found = trees.members(items, "properties").get(key)
-        if found is None:
+        key_schema = trees.members(items, "properties").get(key)
+        if key_schema is None:
             detail = "entries must all be names of item properties"
             yield checks.invalid(f"{field}.{_LIST_KEYS}", keys, detail)
-        elif found.get("type") in ("array", "object"):
+        elif key_schema.get("type") in ("array", "object"):
             detail = f"must be a scalar type if parent array's {_LIST_TYPE} is map"
             yield checks.invalid(f"{field}.items.properties[{key}].type", type_, detail)
         if key in keys[:index]:
@@ -225,14 +225,17 @@ def _not_nullable(field: str, kind: str, keys: list[Any], items: Json) -> Causes
         detail = f"cannot be nullable when {_LIST_TYPE} is {kind}"
         yield checks.forbidden(f"{field}.items.nullable", detail)
     for key in keys if kind == "map" else ():
-        found, subpath = trees.members(items, "properties").get(key), f"items.properties[{key}]"
-        if found is None:
+        key_schema, subpath = (
+            trees.members(items, "properties").get(key),
+            f"items.properties[{key}]",
+        )
+        if key_schema is None:
             continue
         reason = f"this property is in {_LIST_KEYS}, so it"
-        if key not in trees.items(items, "required") and found.get("default") is None:
+        if key not in trees.items(items, "required") and key_schema.get("default") is None:
             detail = f"{reason} must have a default or be a required property"
             yield checks.required(f"{field}.{subpath}.default", detail)
-        if found.get("nullable"):
+        if key_schema.get("nullable"):
             yield checks.forbidden(f"{field}.{subpath}.nullable", f"{reason} cannot be nullable")
 
 

@@ -48,8 +48,8 @@ _FORBIDDEN_IN_JUNCTORS: Final = {
 
 def structure(field: str, schema: Json) -> Causes:
     """Yield the structural schema violations, sorted as in Kubernetes."""
-    found = [*_invariants(field, schema, _Level.ROOT), *_completeness(field, schema)]
-    yield from sorted(found, key=lambda cause: f"{cause.field}: {cause.message}")
+    causes = [*_invariants(field, schema, _Level.ROOT), *_completeness(field, schema)]
+    yield from sorted(causes, key=lambda cause: f"{cause.field}: {cause.message}")
 
 
 def junctors(schema: Json) -> Iterator[tuple[str, Json]]:
@@ -107,10 +107,10 @@ def _identity(field: str, schema: Json, *, is_root: bool) -> Causes:
     """Check apiVersion, kind and metadata. At the root, only name and generateName may be set."""
     properties = trees.members(schema, "properties")
     for name, expected in (("kind", "string"), ("apiVersion", "string"), ("metadata", "object")):
-        found = properties.get(name)
-        if found is not None and found.get("type") != expected:
+        property_schema = properties.get(name)
+        if property_schema is not None and property_schema.get("type") != expected:
             path = f"{field}.properties[{name}].type"
-            yield checks.invalid(path, found.get("type") or "", f"must be {expected}")
+            yield checks.invalid(path, property_schema.get("type") or "", f"must be {expected}")
     metadata = properties.get("metadata")
     if metadata is not None and is_root:
         specified = trees.without(metadata, "type", "default")

@@ -209,8 +209,8 @@ def _members(schema: Json) -> Test | None:
     classes = {
         name: _CLASSES[kind]
         for name, test in tests.items()
-        for kind, plain in _PLAIN.items()
-        if test is plain
+        for kind, plain_type in _PLAIN.items()
+        if test is plain_type
     }
 
     def test(value: Any) -> bool:

@@ -58,12 +58,12 @@ class Unconverted(MissingInput):
     """An object needs webhook conversion: call `fetch`, then retry."""
 
     def __init__(
-        self, versions: "Versions", obj: Json, wanted: str, converter: WebhookConverter
+        self, versions: "Versions", obj: Json, target_version: str, converter: WebhookConverter
     ) -> None:
-        super().__init__(f"not converted to {wanted}")
+        super().__init__(f"not converted to {target_version}")
         self.versions = versions
         self.obj = obj
-        self.wanted = wanted
+        self.wanted = target_version
         self.converter = converter
 
     async def fetch(self) -> None:
@@ -94,16 +94,16 @@ class Versions:
 
     def handling(self, version: str) -> "Structural":
         """Return a version's compiled schema; versions with equal schemas share one."""
-        found = self._handlings.get(version)
-        if found is None:
+        cached = self._handlings.get(version)
+        if cached is None:
             from .schema import Structural  # lazy: imports object validation
 
             schema = self._schemas[version]
             same_schema = (
                 other for name, other in self._handlings.items() if self._schemas[name] == schema
             )
-            found = self._handlings[version] = next(same_schema, None) or Structural(schema)
-        return found
+            cached = self._handlings[version] = next(same_schema, None) or Structural(schema)
+        return cached
 
     def is_renamed(self, one: str, other: str) -> bool:
         """Return whether converting between two versions changes only apiVersion."""
@@ -117,32 +117,32 @@ class Versions:
         if version in self._schemas:
             self.handling(version).restore(obj)
 
-    def converted(self, obj: Json, wanted: str) -> Json:
-        """Convert an object to the apiVersion `wanted`. Raises Unconverted."""
-        if obj["apiVersion"] == wanted:
+    def converted(self, obj: Json, target_version: str) -> Json:
+        """Convert an object to the apiVersion `target_version`. Raises Unconverted."""
+        if obj["apiVersion"] == target_version:
             return obj
         if _version(obj["apiVersion"]) not in self._schemas:
             raise StorageReadError(f"{INVALID_VERSION}: {obj['apiVersion']}")
         if not self.uses_webhook:
-            result = {**obj, "apiVersion": wanted}
-            if self.is_renamed(_version(obj["apiVersion"]), _version(wanted)):
+            result = {**obj, "apiVersion": target_version}
+            if self.is_renamed(_version(obj["apiVersion"]), _version(target_version)):
                 return result
             result = _copy(orjson.dumps(result))  # it is pruned in place
         else:
-            response = self._responses.get((wanted, orjson.dumps(obj, option=_SORTED)))
+            response = self._responses.get((target_version, orjson.dumps(obj, option=_SORTED)))
             if response is None:
                 assert self._converter is not None  # always set in a running server
-                raise Unconverted(self, obj, wanted, self._converter)
+                raise Unconverted(self, obj, target_version, self._converter)
             result = _copy(response)
-        self.handling(_version(wanted)).prune(result)
+        self.handling(_version(target_version)).prune(result)
         return result
 
-    def cache_response(self, obj: Json, wanted: str, response: Json) -> None:
+    def cache_response(self, obj: Json, target_version: str, response: Json) -> None:
         """Cache the webhook's conversion of an object."""
         responses, original = self._responses, orjson.dumps(obj, option=_SORTED)
-        if (previous := responses.pop((wanted, original), None)) is not None:
+        if (previous := responses.pop((target_version, original), None)) is not None:
             self._responses_bytes -= len(original) + len(previous)
-        responses[wanted, original] = encoded = orjson.dumps(response)
+        responses[target_version, original] = encoded = orjson.dumps(response)
         self._responses_bytes += len(original) + len(encoded)
         while len(responses) > RESPONSES_MAX or (
             len(responses) > 1 and self._responses_bytes > RESPONSES_BYTES_MAX

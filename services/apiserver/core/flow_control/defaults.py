@@ -207,25 +207,25 @@ def reconciled(current: Json, default: Json) -> Json | None:
         auto_updates = annotation == "true"
     else:
         auto_updates = trees.count(metadata, "generation") <= 1
-    wanted = "true" if auto_updates else "false"
+    desired = "true" if auto_updates else "false"
     is_changed = auto_updates and not _contains(current.get("spec"), default["spec"])
-    if annotation == wanted and not is_changed:
+    if annotation == desired and not is_changed:
         return None
-    annotations = {**trees.annotations_of(current), AUTO_UPDATE: wanted}
+    annotations = {**trees.annotations_of(current), AUTO_UPDATE: desired}
     spec = default["spec"] if is_changed else current.get("spec")
     return {**current, "metadata": {**metadata, "annotations": annotations}, "spec": spec}
 
 
-def _contains(found: Any, wanted: Any) -> bool:
+def _contains(actual: Any, desired: Any) -> bool:
     """Return whether the stored value contains the wanted one; defaults may have been added."""
-    if isinstance(wanted, dict):
-        return isinstance(found, dict) and all(
-            _contains(found.get(key), value) for key, value in wanted.items()
+    if isinstance(desired, dict):
+        return isinstance(actual, dict) and all(
+            _contains(actual.get(key), value) for key, value in desired.items()
         )
-    if isinstance(wanted, list):
+    if isinstance(desired, list):
         return (
-            isinstance(found, list)
-            and len(found) == len(wanted)
-            and all(map(_contains, found, wanted))
+            isinstance(actual, list)
+            and len(actual) == len(desired)
+            and all(map(_contains, actual, desired))
         )
-    return bool(found == wanted) or (not wanted and found is None)
+    return bool(actual == desired) or (not desired and actual is None)

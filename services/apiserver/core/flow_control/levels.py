@@ -143,5 +143,5 @@ def _shares(tree: Json) -> int:
     spec = trees.members(tree, "spec")
     if trees.text(spec, "type") == "Exempt":
         return trees.count(spec, "exempt.nominalConcurrencyShares")
-    found = trees.at(spec, "limited.nominalConcurrencyShares")
-    return found if isinstance(found, int) else SHARES_DEFAULT
+    shares = trees.at(spec, "limited.nominalConcurrencyShares")
+    return shares if isinstance(shares, int) else SHARES_DEFAULT

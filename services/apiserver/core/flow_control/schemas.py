@@ -62,7 +62,7 @@ class Schema:
 
 def schemas_of(objects: Iterable[Json]) -> list[Schema]:
     """Parse FlowSchemas and sort them in matching order."""
-    found = [
+    flow_schemas = [
         Schema(
             trees.name_of(each),
             trees.text(each, "metadata.uid"),
@@ -73,7 +73,7 @@ def schemas_of(objects: Iterable[Json]) -> list[Schema]:
         )
         for each in objects
     ]
-    return sorted(found, key=lambda schema: (schema.precedence, schema.name))
+    return sorted(flow_schemas, key=lambda schema: (schema.precedence, schema.name))
 
 
 def _rule_of(rule: Json) -> Rule:
@@ -119,8 +119,8 @@ def _covers(rule: Json, access: Access) -> bool:
 
 
 def _includes(rule: Json, key: str, value: str) -> bool:
-    listed = trees.items(rule, key)
-    return value in listed or listed == [ALL]
+    rule_values = trees.items(rule, key)
+    return value in rule_values or rule_values == [ALL]
 
 
 def _url_matches(path: str, url: str) -> bool:

@@ -57,15 +57,15 @@ class ValidatingPolicies(Strategy):
             detail = "validations or auditAnnotations must contain at least one item"
             yield checks.required("spec.validations", detail)
             yield checks.required("spec.auditAnnotations", detail)
-        for path, found in trees.indexed(obj, "spec.validations"):
-            yield from _validation(path, found, compiler)
+        for path, validation in trees.indexed(obj, "spec.validations"):
+            yield from _validation(path, validation, compiler)
         if len(audits) > AUDIT_ANNOTATIONS_MAX:
             detail = f"must not have more than {AUDIT_ANNOTATIONS_MAX} auditAnnotations"
             yield checks.invalid("spec.auditAnnotations", audits, detail)
         seen: set[str] = set()
-        for path, found in trees.indexed(obj, "spec.auditAnnotations"):
-            key = found.get("key") or ""
-            yield from _audit(path, found, trees.name_of(obj), compiler)
+        for path, validation in trees.indexed(obj, "spec.auditAnnotations"):
+            key = validation.get("key") or ""
+            yield from _audit(path, validation, trees.name_of(obj), compiler)
             if key in seen:
                 yield checks.duplicate(f"{path}.key", key)
             seen.add(key)
@@ -74,9 +74,9 @@ class ValidatingPolicies(Strategy):
         """Validate the type-checking warnings and conditions of a status update."""
         if subresource != "status":
             return
-        for path, found in trees.indexed(new, "status.typeChecking.expressionWarnings"):
+        for path, warning in trees.indexed(new, "status.typeChecking.expressionWarnings"):
             for key in ("warning", "fieldRef"):
-                if not (found.get(key) or "").strip():
+                if not (warning.get(key) or "").strip():
                     yield checks.required(f"{path}.{key}")
         conditions = trees.items(new, "status.conditions")
         yield from condition_rules.conditions("status.conditions", conditions)
@@ -187,8 +187,8 @@ def _policy(obj: Json, compiler: "Compiler", *, is_mutating: bool = False) -> Ca
             yield checks.invalid(f"{path}.expression", text, fault)
 
 
-def _kind(path: str, found: Json) -> Causes:
-    api_version, kind = found.get("apiVersion") or "", found.get("kind") or ""
+def _kind(path: str, param_kind: Json) -> Causes:
+    api_version, kind = param_kind.get("apiVersion") or "", param_kind.get("kind") or ""
     field = f"{path}.apiVersion"
     group, _, version = api_version.rpartition("/")
     if not api_version:
@@ -210,23 +210,23 @@ def _kind(path: str, found: Json) -> Causes:
         yield checks.invalid(f"{path}.kind", kind, detail)
 
 
-def _mutable(path: str, found: Json) -> Causes:
+def _mutable(path: str, match_resources: Json) -> Causes:
     """Reject the DELETE operation, which cannot be mutated."""
-    for rule in trees.items(found, "resourceRules"):
+    for rule in trees.items(match_resources, "resourceRules"):
         for operation in trees.items(rule, "operations"):
             if operation not in _MUTABLE_OPERATIONS:
                 field = f"{path}.resourceRules.operations"
                 yield checks.not_supported(field, operation, _MUTABLE_OPERATIONS)
 
 
-def _validation(path: str, found: Json, compiler: "Compiler") -> Causes:
-    text = found.get("expression") or ""
+def _validation(path: str, validation: Json, compiler: "Compiler") -> Causes:
+    text = validation.get("expression") or ""
     if not text.strip():
         yield checks.required(f"{path}.expression", "expression is not specified")
     elif fault := compiler.compile(text, (BOOL,)).fault:
         yield checks.invalid(f"{path}.expression", text, fault)
     for key in ("messageExpression", "message"):
-        text = found.get(key) or ""
+        text = validation.get(key) or ""
         if text and not text.strip():
             yield checks.invalid(f"{path}.{key}", text, "must be non-empty if specified")
         elif key == "messageExpression":
@@ -235,11 +235,11 @@ def _validation(path: str, found: Json, compiler: "Compiler") -> Causes:
                 yield checks.invalid(f"{path}.{key}", text, fault)
         elif re.search(r"[\n\r]", text.strip()):
             yield checks.invalid(f"{path}.{key}", text, "must not contain line breaks")
-    yield from checks.one_of(f"{path}.reason", found.get("reason"), _REASONS)
+    yield from checks.one_of(f"{path}.reason", validation.get("reason"), _REASONS)
 
 
-def _audit(path: str, found: Json, policy: str, compiler: "Compiler") -> Causes:
-    key, value = found.get("key") or "", found.get("valueExpression") or ""
+def _audit(path: str, annotation: Json, policy: str, compiler: "Compiler") -> Causes:
+    key, value = annotation.get("key") or "", annotation.get("valueExpression") or ""
     expression = value.strip()
     if policy:
         yield from checks.named(f"{path}.key", f"{policy}/{key}", names.qualified_name)

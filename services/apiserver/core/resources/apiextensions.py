@@ -60,10 +60,10 @@ class CustomResourceDefinitions(Strategy):
 
     def default(self, obj: Json) -> None:
         """Default `singular` and `listKind` from the kind."""
-        found = trees.ensure(trees.ensure(obj, "spec"), "names")
-        if kind := found.get("kind"):
-            found.setdefault("singular", kind.lower())
-            found.setdefault("listKind", f"{kind}List")
+        crd_names = trees.ensure(trees.ensure(obj, "spec"), "names")
+        if kind := crd_names.get("kind"):
+            crd_names.setdefault("singular", kind.lower())
+            crd_names.setdefault("listKind", f"{kind}List")
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Initialize status.storedVersions with the storage version."""
@@ -75,9 +75,9 @@ class CustomResourceDefinitions(Strategy):
         super().prepare_for_update(new, old, ctx)
         if ctx.subresource != "status":
             status = trees.ensure(new, "status")
-            listed = trees.items(status, "storedVersions")
-            added = [name for name in _stored(new)[:1] if name not in listed]
-            status["storedVersions"] = [*listed, *added]
+            stored_versions = trees.items(status, "storedVersions")
+            added = [name for name in _stored(new)[:1] if name not in stored_versions]
+            status["storedVersions"] = [*stored_versions, *added]
 
     def mark_deleted(self, obj: Json) -> None:
         """Add the cleanup finalizer, which holds the CRD until its custom resources are deleted."""
@@ -124,11 +124,11 @@ class CustomResourceDefinitions(Strategy):
         if len(_stored(obj)) != 1:
             detail = "must have exactly one version marked as storage version"
             yield checks.invalid("spec.versions", versions, detail)
-        found = trees.members(spec, "names")
+        crd_names = trees.members(spec, "names")
         for key in ("plural", "singular", "kind", "listKind"):
-            if not found.get(key):
+            if not crd_names.get(key):
                 yield checks.required(f"spec.names.{key}")
-        yield from _names("spec.names", found)
+        yield from _names("spec.names", crd_names)
         has_status = any(
             trees.at(version, "subresources.status") is not None for version in versions
         )
@@ -153,8 +153,8 @@ class CustomResourceDefinitions(Strategy):
             accepted = trees.members(new, "status.acceptedNames")
             yield from _names("status.acceptedNames", accepted)
             return
-        listed = trees.items(old, "status.conditions")
-        is_served = conditions.is_true(listed, "Established")
+        old_conditions = trees.items(old, "status.conditions")
+        is_served = conditions.is_true(old_conditions, "Established")
         for path in (
             *(("spec.scope", "spec.names.kind") if is_served else ()),
             "spec.group",
@@ -167,7 +167,9 @@ class CustomResourceDefinitions(Strategy):
 
 def _stored(obj: Json) -> list[str]:
     versions = trees.items(obj, "spec.versions")
-    return [found.get("name") or "" for found in versions if found.get("storage")]
+    return [
+        version_spec.get("name") or "" for version_spec in versions if version_spec.get("storage")
+    ]
 
 
 def _shared(versions: list[Any]) -> Json:
@@ -210,21 +212,23 @@ def _deprecation(path: str, version: Json) -> Causes:
             return
 
 
-def _content(path: str, found: Json, field_names: Mapping[str, str], *, has_status: bool) -> Causes:
+def _content(
+    path: str, version_spec: Json, field_names: Mapping[str, str], *, has_status: bool
+) -> Causes:
     """Validate the schema, scale, columns and selectable fields of one version or of all.
 
     `field_names` overrides the per-version field names in error paths.
     """
-    schema = trees.at(found, "schema.openAPIV3Schema")
+    schema = trees.at(version_spec, "schema.openAPIV3Schema")
     if schema is not None:
         item_path = f"{path}.{field_names.get('schema', 'schema')}.openAPIV3Schema"
         yield from schema_rules.schema(item_path, schema, has_status=has_status)
-    scale = trees.at(found, "subresources.scale")
+    scale = trees.at(version_spec, "subresources.scale")
     if scale is not None:
         yield from _scale(f"{path}.subresources.scale", scale)
-    for item_path, column in trees.indexed(found, "additionalPrinterColumns", f"{path}."):
+    for item_path, column in trees.indexed(version_spec, "additionalPrinterColumns", f"{path}."):
         yield from _column(item_path, column)
-    fields = trees.items(found, "selectableFields")
+    fields = trees.items(version_spec, "selectableFields")
     for index, selectable in enumerate(fields):
         item_path, json_path = (
             f"{path}.selectableFields[{index}].jsonPath",
@@ -278,14 +282,14 @@ def _selectable(field: str, path: str, schema: Json) -> Causes:
         yield checks.required(field)
         return
     root, *rest = path.removeprefix(".").split(".")
-    found: Any = schema
+    field_schema: Any = schema
     for name in (root, *rest):
-        found = trees.members(found, "properties").get(name)
+        field_schema = trees.members(field_schema, "properties").get(name)
     if root == "metadata":
         yield checks.invalid(field, path, "must not point to fields in metadata")
-    elif not path.startswith(".") or found is None:
+    elif not path.startswith(".") or field_schema is None:
         yield checks.invalid(field, path, "is an invalid path: does not refer to a valid field")
-    elif found.get("type") not in _SELECTABLE:
+    elif field_schema.get("type") not in _SELECTABLE:
         yield checks.invalid(
             field,
             path,
@@ -294,20 +298,20 @@ def _selectable(field: str, path: str, schema: Json) -> Causes:
         )
 
 
-def _names(path: str, found: Json) -> Causes:
+def _names(path: str, crd_names: Json) -> Causes:
     for key in ("plural", "singular"):
-        yield from _label(f"{path}.{key}", found.get(key))
+        yield from _label(f"{path}.{key}", crd_names.get(key))
     for key in ("kind", "listKind"):
-        value = found.get(key) or ""
+        value = crd_names.get(key) or ""
         if value and (messages := names.dns1035_label(value.lower())):
             detail = f"may have mixed case, but should otherwise match: {','.join(messages)}"
             yield checks.invalid(f"{path}.{key}", value, detail)
-    for item_path, value in trees.indexed(found, "shortNames", f"{path}."):
+    for item_path, value in trees.indexed(crd_names, "shortNames", f"{path}."):
         yield from _label(item_path, value)
-    if found.get("kind") and found["kind"] == found.get("listKind"):
+    if crd_names.get("kind") and crd_names["kind"] == crd_names.get("listKind"):
         detail = "kind and listKind may not be the same"
-        yield checks.invalid(f"{path}.listKind", found["listKind"], detail)
-    for item_path, value in trees.indexed(found, "categories", f"{path}."):
+        yield checks.invalid(f"{path}.listKind", crd_names["listKind"], detail)
+    for item_path, value in trees.indexed(crd_names, "categories", f"{path}."):
         yield from _label(item_path, value)
 
 
@@ -340,10 +344,12 @@ def _conversion(path: str, conversion: Json) -> Causes:
 
 
 def _stored_versions(obj: Json) -> Causes:
-    field, listed = "status.storedVersions", trees.items(obj, "status.storedVersions")
-    if not listed:
-        yield checks.invalid(field, listed or None, "must have at least one stored version")
-    served = {found.get("name") for found in trees.items(obj, "spec.versions")}
-    for index, name in enumerate(listed):
-        if name not in served:
+    field, stored_versions = "status.storedVersions", trees.items(obj, "status.storedVersions")
+    if not stored_versions:
+        yield checks.invalid(
+            field, stored_versions or None, "must have at least one stored version"
+        )
+    version_names = {version_spec.get("name") for version_spec in trees.items(obj, "spec.versions")}
+    for index, name in enumerate(stored_versions):
+        if name not in version_names:
             yield checks.invalid(f"{field}[{index}]", name, _MISSING.format(name))

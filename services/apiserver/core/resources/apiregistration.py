@@ -79,9 +79,11 @@ class ApiServices(Strategy):
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Require each condition's status to be True, False or Unknown."""
-        for path, found in trees.indexed(new, "status.conditions"):
-            if subresource == "status" and found.get("status") not in _STATUSES:
-                yield checks.not_supported(f"{path}.status", found.get("status") or "", _STATUSES)
+        for path, condition in trees.indexed(new, "status.conditions"):
+            if subresource == "status" and condition.get("status") not in _STATUSES:
+                yield checks.not_supported(
+                    f"{path}.status", condition.get("status") or "", _STATUSES
+                )
 
 
 def _within(key: str, spec: Json, maximum: int) -> Causes:
@@ -98,8 +100,8 @@ def _service(obj: Json) -> str:
 
 
 def _available(obj: Json) -> str:
-    for found in trees.items(obj, "status.conditions"):
-        if found.get("type") == "Available":
-            status, reason = found.get("status") or "", found.get("reason") or ""
+    for condition in trees.items(obj, "status.conditions"):
+        if condition.get("type") == "Available":
+            status, reason = condition.get("status") or "", condition.get("reason") or ""
             return f"{status} ({reason})" if status != "True" and reason else status
     return "Unknown"

@@ -75,8 +75,8 @@ class HorizontalPodAutoscalers(Strategy):
         for path, metric in trees.indexed(spec, "metrics", "spec."):
             yield from _validate_metric(metric, path)
         for key in ("scaleUp", "scaleDown"):
-            if (found := trees.at(spec, f"behavior.{key}")) is not None:
-                yield from _validate_scaling(found, f"spec.behavior.{key}")
+            if (scaling_rules := trees.at(spec, f"behavior.{key}")) is not None:
+                yield from _validate_scaling(scaling_rules, f"spec.behavior.{key}")
 
     def validate_create(self, obj: Json) -> Causes:
         """Require an API group in scaleTargetRef."""
@@ -136,8 +136,8 @@ def _validate_source(kind: str, source: Json, field: str) -> Causes:
         target.get(key) is not None for key in ("value", "averageValue", "averageUtilization")
     )
     if kind == "object":
-        described = trees.members(source, "describedObject")
-        yield from _validate_reference(described, f"{field}.describedObject")
+        described_object = trees.members(source, "describedObject")
+        yield from _validate_reference(described_object, f"{field}.describedObject")
     if kind in ("object", "external", "pods"):
         name, at = trees.text(source, "metric.name"), f"{field}.metric.name"
         if not name:

@@ -190,8 +190,8 @@ def _labels(field: str, name: str, rule: checks.NameRule) -> Causes:
 def _status(status: Json) -> Causes:
     seen: set[str] = set()
     field = "status.conditions"
-    for path, found in trees.indexed(status, "conditions", "status."):
-        kind, value = found.get("type") or "", found.get("status") or ""
+    for path, condition in trees.indexed(status, "conditions", "status."):
+        kind, value = condition.get("type") or "", condition.get("status") or ""
         if not kind:
             yield checks.required(f"{path}.type")
         allowed = ("True",) if kind in _FINAL else STATUSES
@@ -208,23 +208,33 @@ def _status(status: Json) -> Causes:
 
 
 def _of_type(status: Json, kind: str) -> list[Json]:
-    return [found for found in trees.items(status, "conditions") if found.get("type") == kind]
+    return [
+        condition
+        for condition in trees.items(status, "conditions")
+        if condition.get("type") == kind
+    ]
 
 
 def _with_decisions(conditions: list[Any], before: list[Any]) -> list[Any]:
     """Return the conditions with Approved and Denied reset to their old values."""
-    decided = {found.get("type"): found for found in before if found.get("type") in _DECISIONS}
-    return [decided.get(found.get("type"), found) for found in conditions]
+    decided = {
+        condition.get("type"): condition
+        for condition in before
+        if condition.get("type") in _DECISIONS
+    }
+    return [decided.get(condition.get("type"), condition) for condition in conditions]
 
 
 def _with_timestamps(conditions: list[Any], before: list[Any], now: datetime) -> list[Any]:
-    old_by_key = {(found.get("type"), found.get("status")): found for found in before}
+    old_by_key = {
+        (condition.get("type"), condition.get("status")): condition for condition in before
+    }
     timestamp = timestamps.format(now)
     result = []
-    for found in conditions:
-        old = old_by_key.get((found.get("type"), found.get("status"))) or {}
+    for condition in conditions:
+        old = old_by_key.get((condition.get("type"), condition.get("status"))) or {}
         since = old.get("lastTransitionTime") or timestamp
-        set_fields = {key: value for key, value in found.items() if value is not None}
+        set_fields = {key: value for key, value in condition.items() if value is not None}
         result.append({"lastUpdateTime": timestamp, "lastTransitionTime": since} | set_fields)
     return result
 
@@ -235,7 +245,7 @@ def _duration(obj: Json) -> str:
 
 
 def _state(obj: Json) -> str:
-    kinds = {found.get("type") for found in trees.items(obj, "status.conditions")}
+    kinds = {condition.get("type") for condition in trees.items(obj, "status.conditions")}
     state = next((kind for kind in ("Denied", "Approved") if kind in kinds), "Pending")
     if "Failed" in kinds:
         state += ",Failed"

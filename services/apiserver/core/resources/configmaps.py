@@ -89,10 +89,10 @@ class Secrets(Strategy):
         """Move stringData into data, and default the type to Opaque."""
         if not obj.get("type"):
             obj["type"] = "Opaque"
-        plain = obj.pop("stringData", None)
-        if plain:
+        string_data = obj.pop("stringData", None)
+        if string_data:
             data = trees.ensure(obj, "data")
-            for key, value in plain.items():
+            for key, value in string_data.items():
                 data[key] = base64.b64encode(value.encode()).decode()
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:

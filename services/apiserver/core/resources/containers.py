@@ -56,10 +56,10 @@ class _PodContext:
 
     @classmethod
     def of(cls, spec: Json, volumes: Mapping[str, Json]) -> Self:
-        claims = (claim.get("name") or "" for claim in trees.items(spec, "resourceClaims"))
+        claim_names = (claim.get("name") or "" for claim in trees.items(spec, "resourceClaims"))
         return cls(
             volumes=volumes,
-            claims=frozenset(name for name in claims if name),
+            claims=frozenset(name for name in claim_names if name),
             grace_s=spec.get("terminationGracePeriodSeconds"),
             restart_policy=trees.text(spec, "restartPolicy"),
             host_users=has_host_users(spec),
@@ -152,8 +152,8 @@ def _validate_ephemeral(spec: Json, field: str, pod: _PodContext) -> Causes:
         if target and target not in others:
             yield checks.not_found(f"{path}.targetContainerName", target)
         for key in _FORBIDDEN_IN_EPHEMERAL:
-            found = container.get(key)
-            if found is not None if key in _POINTERS else found:
+            value = container.get(key)
+            if value is not None if key in _POINTERS else value:
                 yield checks.forbidden(f"{path}.{key}", _NO_EPHEMERAL)
         for item_path, mount in trees.indexed(container, "volumeMounts", f"{path}."):
             for key in ("subPath", "subPathExpr"):

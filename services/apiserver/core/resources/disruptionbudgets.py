@@ -75,5 +75,5 @@ class PodDisruptionBudgets(Strategy):
 
 
 def _budget_cell(obj: Json, key: str) -> str:
-    found = trees.at(obj, f"spec.{key}")
-    return "N/A" if found is None else str(found)
+    value = trees.at(obj, f"spec.{key}")
+    return "N/A" if value is None else str(value)

@@ -125,12 +125,12 @@ def _protocols(path: str, port: Json) -> Causes:
 
 
 def _endpoint(path: str, endpoint: Json, type_: str) -> Causes:
-    found, field = trees.items(endpoint, "addresses"), f"{path}.addresses"
-    if not found:
+    addresses, field = trees.items(endpoint, "addresses"), f"{path}.addresses"
+    if not addresses:
         yield checks.required(field, "must contain at least 1 address")
-    elif len(found) > ADDRESSES_MAX:
-        yield checks.too_many(field, len(found), ADDRESSES_MAX)
-    for index, address in enumerate(found):
+    elif len(addresses) > ADDRESSES_MAX:
+        yield checks.too_many(field, len(addresses), ADDRESSES_MAX)
+    for index, address in enumerate(addresses):
         yield from _address(field, index, address, type_)
     if endpoint.get("nodeName") is not None:
         yield from checks.named(f"{path}.nodeName", endpoint["nodeName"], names.dns1123_subdomain)

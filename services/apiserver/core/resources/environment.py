@@ -151,17 +151,17 @@ def _conversion_problem(version: str, path: str, base: str, *, is_subscripted: b
 
 
 def _validate_source(source: Json, field: str) -> Causes:
-    if (found := source.get("fieldRef")) is not None:
-        yield from validate_field_reference(found, f"{field}.fieldRef")
-    if (found := source.get("resourceFieldRef")) is not None:
-        yield from validate_resource_reference(found, f"{field}.resourceFieldRef")
+    if (source_ref := source.get("fieldRef")) is not None:
+        yield from validate_field_reference(source_ref, f"{field}.fieldRef")
+    if (source_ref := source.get("resourceFieldRef")) is not None:
+        yield from validate_resource_reference(source_ref, f"{field}.resourceFieldRef")
     for kind in ("configMapKeyRef", "secretKeyRef"):
-        if (found := source.get(kind)) is not None:
-            name = found.get("name") or ""
+        if (source_ref := source.get(kind)) is not None:
+            name = source_ref.get("name") or ""
             yield from checks.named(f"{field}.{kind}.name", name, names.dns1123_subdomain)
-            yield from _validate_key(found, f"{field}.{kind}.key", names.config_key)
-    if (found := source.get("fileKeyRef")) is not None:
-        yield from _validate_file(found, f"{field}.fileKeyRef")
+            yield from _validate_key(source_ref, f"{field}.{kind}.key", names.config_key)
+    if (source_ref := source.get("fileKeyRef")) is not None:
+        yield from _validate_file(source_ref, f"{field}.fileKeyRef")
 
 
 def _validate_key(source: Json, field: str, rule: checks.NameRule) -> Causes:
@@ -199,10 +199,10 @@ def _validate_env_from(source: Json, path: str, field: str) -> Causes:
         yield from checks.named(f"{path}.prefix", source["prefix"], names.env_var_name)
     source_count = 0
     for kind in ("configMapRef", "secretRef"):
-        if (found := source.get(kind)) is None:
+        if (source_ref := source.get(kind)) is None:
             continue
         source_count += 1
-        name = found.get("name") or ""
+        name = source_ref.get("name") or ""
         if not name:
             yield checks.required(f"{path}.{kind}.name")
         else:

@@ -150,8 +150,8 @@ class PriorityLevels(Strategy):
 
 def _conditions(obj: Json) -> Causes:
     seen: set[str] = set()
-    for path, found in trees.indexed(obj, "status.conditions"):
-        type_ = found.get("type") or ""
+    for path, condition in trees.indexed(obj, "status.conditions"):
+        type_ = condition.get("type") or ""
         if type_ in seen:
             yield checks.duplicate(f"{path}.type", type_)
         seen.add(type_)
@@ -168,12 +168,12 @@ def _rule(path: str, rule: Json) -> Causes:
         yield checks.required(
             path, "at least one of resourceRules and nonResourceRules has to be non-empty"
         )
-    for item_path, found in trees.indexed(rule, "resourceRules", f"{path}."):
-        yield from _resources(item_path, found)
-    for item_path, found in trees.indexed(rule, "nonResourceRules", f"{path}."):
-        yield from _verbs(item_path, found)
+    for item_path, resource_rule in trees.indexed(rule, "resourceRules", f"{path}."):
+        yield from _resources(item_path, resource_rule)
+    for item_path, resource_rule in trees.indexed(rule, "nonResourceRules", f"{path}."):
+        yield from _verbs(item_path, resource_rule)
         detail = "nonResourceURLs must contain at least one value"
-        urls = trees.items(found, "nonResourceURLs")
+        urls = trees.items(resource_rule, "nonResourceURLs")
         yield from checks.all_or_some(
             f"{item_path}.nonResourceURLs", urls, "non-resource URLs", detail
         )
@@ -188,16 +188,18 @@ def _subject(path: str, subject: Json) -> Causes:
         yield checks.not_supported(f"{path}.kind", kind, _SUBJECTS)
         return
     member = _SUBJECTS[kind]
-    found, field = subject.get(member), f"{path}.{member}"
-    if found is None:
+    subject_spec, field = subject.get(member), f"{path}.{member}"
+    if subject_spec is None:
         yield checks.required(field, f"{member} is required when subject kind is '{kind}'")
-    elif not found.get("name"):
+    elif not subject_spec.get("name"):
         yield checks.required(f"{field}.name")
-    elif kind == "ServiceAccount" and found["name"] != "*":
-        yield from checks.named(f"{field}.name", found["name"], names.dns1123_subdomain)
-    if kind == "ServiceAccount" and found is not None:
-        if found.get("namespace"):
-            yield from checks.named(f"{field}.namespace", found["namespace"], names.dns1123_label)
+    elif kind == "ServiceAccount" and subject_spec["name"] != "*":
+        yield from checks.named(f"{field}.name", subject_spec["name"], names.dns1123_subdomain)
+    if kind == "ServiceAccount" and subject_spec is not None:
+        if subject_spec.get("namespace"):
+            yield from checks.named(
+                f"{field}.namespace", subject_spec["namespace"], names.dns1123_label
+            )
         else:
             detail = "must specify namespace for service account"
             yield checks.required(f"{field}.namespace", detail)
@@ -296,12 +298,12 @@ def _queuing(queuing: Json) -> Causes:
 
 
 def _number(obj: Json, path: str) -> Any:
-    found = trees.at(obj, path)
-    return str(found) if found is not None else cols.NONE
+    value = trees.at(obj, path)
+    return str(value) if value is not None else cols.NONE
 
 
 def _dangling(obj: Json) -> str:
-    for found in trees.items(obj, "status.conditions"):
-        if found.get("type") == "Dangling":
-            return found.get("status") or "?"
+    for condition in trees.items(obj, "status.conditions"):
+        if condition.get("type") == "Dangling":
+            return condition.get("status") or "?"
     return "?"

@@ -32,8 +32,8 @@ def _hosts(ingress: Json) -> str:
 
 def _addresses(ingress: Json) -> str:
     entries = trees.items(ingress, "status.loadBalancer.ingress")
-    found = {entry.get("ip") or entry.get("hostname") or "" for entry in entries}
-    return ",".join(sorted(found - {""}))
+    addresses = {entry.get("ip") or entry.get("hostname") or "" for entry in entries}
+    return ",".join(sorted(addresses - {""}))
 
 
 class Ingresses(Strategy):
@@ -227,8 +227,8 @@ class IngressClasses(Strategy):
 
 
 def _parameters(ingress_class: Json) -> str:
-    found = trees.at(ingress_class, "spec.parameters")
-    if found is None:
+    parameters = trees.at(ingress_class, "spec.parameters")
+    if parameters is None:
         return cols.NONE
-    group = f".{found['apiGroup']}" if found.get("apiGroup") else ""
-    return f"{found.get('kind', '')}{group}/{found.get('name', '')}"
+    group = f".{parameters['apiGroup']}" if parameters.get("apiGroup") else ""
+    return f"{parameters.get('kind', '')}{group}/{parameters.get('name', '')}"

@@ -108,9 +108,9 @@ def _validate_indexed(spec: Json, field: str) -> Causes:
 
 
 def _validate_failure_policy(spec: Json, policy: Json, field: str) -> Causes:
-    found = trees.items(policy, "rules")
-    if len(found) > _RULES_MAX:
-        yield checks.too_many(f"{field}.rules", len(found), _RULES_MAX)
+    policy_rules = trees.items(policy, "rules")
+    if len(policy_rules) > _RULES_MAX:
+        yield checks.too_many(f"{field}.rules", len(policy_rules), _RULES_MAX)
     pods = trees.members(spec, "template.spec")
     containers = {
         each.get("name")
@@ -160,27 +160,27 @@ def _validate_codes(codes: Json, field: str, containers: set[Any]) -> Causes:
     if name is not None and name not in containers:
         text = "must be one of the container or initContainer names in the pod template"
         yield checks.invalid(f"{field}.containerName", name, text)
-    found = trees.items(codes, "values")
-    if not found:
-        yield checks.invalid(values, found, "at least one value is required")
-    elif len(found) > _EXIT_CODES_MAX:
-        yield checks.too_many(values, len(found), _EXIT_CODES_MAX)
-    for index, code in enumerate(found):
+    exit_codes = trees.items(codes, "values")
+    if not exit_codes:
+        yield checks.invalid(values, exit_codes, "at least one value is required")
+    elif len(exit_codes) > _EXIT_CODES_MAX:
+        yield checks.too_many(values, len(exit_codes), _EXIT_CODES_MAX)
+    for index, code in enumerate(exit_codes):
         if operator == "In" and code == 0:
             yield checks.invalid(f"{values}[{index}]", code, "must not be 0 for the In operator")
-        if code in found[:index]:
+        if code in exit_codes[:index]:
             yield checks.duplicate(f"{values}[{index}]", code)
-    if found != sorted(found):
-        yield checks.invalid(values, found, "must be ordered")
+    if exit_codes != sorted(exit_codes):
+        yield checks.invalid(values, exit_codes, "must be ordered")
 
 
 def _validate_success_policy(spec: Json, policy: Json, field: str) -> Causes:
-    found, completions = trees.items(policy, "rules"), spec.get("completions") or 0
-    if not found:
+    policy_rules, completions = trees.items(policy, "rules"), spec.get("completions") or 0
+    if not policy_rules:
         text = "at least one rules must be specified when the successPolicy is specified"
         yield checks.required(f"{field}.rules", text)
-    if len(found) > _RULES_MAX:
-        yield checks.too_many(f"{field}.rules", len(found), _RULES_MAX)
+    if len(policy_rules) > _RULES_MAX:
+        yield checks.too_many(f"{field}.rules", len(policy_rules), _RULES_MAX)
     for path, rule in trees.indexed(policy, "rules", f"{field}."):
         count, indexes = rule.get("succeededCount"), rule.get("succeededIndexes")
         if count is None and indexes is None:

@@ -91,9 +91,9 @@ class Jobs(Strategy):
         spec.setdefault("manualSelector", False)
         replacement = "Failed" if spec.get("podFailurePolicy") else "TerminatingOrFailed"
         spec.setdefault("podReplacementPolicy", replacement)
-        found = workloads.template_labels(obj)
-        if found and not trees.labels_of(obj):
-            trees.ensure(obj, "metadata")["labels"] = dict(found)
+        pod_labels = workloads.template_labels(obj)
+        if pod_labels and not trees.labels_of(obj):
+            trees.ensure(obj, "metadata")["labels"] = dict(pod_labels)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Generate a unique selector and pod labels, unless manualSelector is set."""
@@ -102,26 +102,26 @@ class Jobs(Strategy):
         if spec.get("manualSelector"):
             return
         metadata = trees.ensure(trees.ensure(spec, "template"), "metadata")
-        found = trees.ensure(metadata, "labels")
-        inherits = trees.labels_of(obj) == found  # Differs: also if the client set equal labels
+        label_map = trees.ensure(metadata, "labels")
+        inherits = trees.labels_of(obj) == label_map  # Differs: also if the client set equal labels
         for key, value in _generated_labels(obj).items():
-            found.setdefault(key, value)
+            label_map.setdefault(key, value)
         if inherits:
-            obj["metadata"]["labels"] = dict(found)
+            obj["metadata"]["labels"] = dict(label_map)
         selector = trees.ensure(trees.ensure(spec, "selector"), "matchLabels")
         selector.setdefault(UID_LABEL, trees.text(obj, "metadata.uid"))
 
     def validate(self, obj: Json) -> Causes:
         """Validate the spec, the selector and the generated labels."""
         spec = trees.members(obj, "spec")
-        selector, found = spec.get("selector"), workloads.template_labels(obj)
+        selector, pod_labels = spec.get("selector"), workloads.template_labels(obj)
         if selector is not None and not spec.get("manualSelector"):
-            yield from _validate_generated(obj, selector, found)
+            yield from _validate_generated(obj, selector, pod_labels)
         yield from validate_job_spec(spec, "spec")
         if selector is None:
             yield checks.required("spec.selector")
         yield from checks.label_selector("spec.selector", selector)
-        if workloads.matches(selector, found) is False:
+        if workloads.matches(selector, pod_labels) is False:
             yield workloads.selector_mismatch(obj)
         completions = spec.get("completions") or 0
         if spec.get("completionMode") == INDEXED and completions > 0:
@@ -157,14 +157,14 @@ def _generated_labels(job: Json) -> dict[str, str]:
     return {_OLD_UID_LABEL: uid, _OLD_NAME_LABEL: name, UID_LABEL: uid, NAME_LABEL: name}
 
 
-def _validate_generated(job: Json, selector: Json, found: Json) -> Causes:
+def _validate_generated(job: Json, selector: Json, pod_labels: Json) -> Causes:
     generated = _generated_labels(job)
     for key, value in generated.items():
         path, text = f"spec.template.metadata.labels[{key}]", f"must be '{value}'"
-        if key not in found:
+        if key not in pod_labels:
             yield checks.required(path, text)
-        elif found[key] != value:
-            yield checks.invalid(path, found, text)
+        elif pod_labels[key] != value:
+            yield checks.invalid(path, pod_labels, text)
     if workloads.matches(selector, generated) is False:
         yield checks.invalid("spec.selector", selector, "`selector` not auto-generated")
 
@@ -202,8 +202,8 @@ def _immutable_part(spec: Json) -> Json:
 
 
 def _suspended(cron_job: Json) -> str:
-    found = trees.at(cron_job, "spec.suspend")
-    return cols.UNSET if found is None else str(bool(found))
+    suspend = trees.at(cron_job, "spec.suspend")
+    return cols.UNSET if suspend is None else str(bool(suspend))
 
 
 class CronJobs(Strategy):

@@ -119,11 +119,15 @@ def _block(field: str, block: Json) -> Causes:
 
 
 def _parent(address: Json) -> str:
-    found = trees.at(address, "spec.parentRef")
-    if not found:
+    parent_ref = trees.at(address, "spec.parentRef")
+    if not parent_ref:
         return cols.NONE
-    group = f".{found['group']}" if found.get("group") else ""
-    parts = (f"{found.get('resource', '')}{group}".lower(), found.get("namespace"), found["name"])
+    group = f".{parent_ref['group']}" if parent_ref.get("group") else ""
+    parts = (
+        f"{parent_ref.get('resource', '')}{group}".lower(),
+        parent_ref.get("namespace"),
+        parent_ref["name"],
+    )
     return "/".join(excluded for excluded in parts if excluded)
 
 

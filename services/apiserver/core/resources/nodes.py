@@ -30,13 +30,13 @@ def status(node: Json) -> str:
 
 def roles(node: Json) -> str:
     """Return the node's roles, from its labels."""
-    found = set()
+    role_names = set()
     for key, value in trees.labels_of(node).items():
         if key.startswith(_ROLE_PREFIX) and key != _ROLE_PREFIX:
-            found.add(key.removeprefix(_ROLE_PREFIX))
+            role_names.add(key.removeprefix(_ROLE_PREFIX))
         elif key == _ROLE_LABEL and value:
-            found.add(value)
-    return ",".join(sorted(found)) or cols.NONE
+            role_names.add(value)
+    return ",".join(sorted(role_names)) or cols.NONE
 
 
 def _address(type_: str) -> cols.Column:
@@ -84,12 +84,12 @@ class Nodes(Strategy):
     def default(self, obj: Json) -> None:
         """Sync the pod CIDR fields, round quantities, and default allocatable to capacity."""
         _sync_pod_cidrs(trees.members(obj, "spec"))
-        found = trees.members(obj, "status")
+        status = trees.members(obj, "status")
         for key in ("capacity", "allocatable"):
-            for name, amount in trees.members(found, key).items():
-                found[key][name] = quantity.rounded_up_to_milli(str(amount))
-        if found.get("capacity") and not found.get("allocatable"):
-            found["allocatable"] = dict(found["capacity"])
+            for name, amount in trees.members(status, key).items():
+                status[key][name] = quantity.rounded_up_to_milli(str(amount))
+        if status.get("capacity") and not status.get("allocatable"):
+            status["allocatable"] = dict(status["capacity"])
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Keep the status, which a node reports when it registers."""
@@ -114,8 +114,8 @@ class Nodes(Strategy):
             seen.add((key, effect))
         yield from _validate_resources(obj)
         cidrs = trees.items(obj, "spec.podCIDRs")
-        for path, found in trees.indexed(obj, "spec.podCIDRs"):
-            yield from ips.cidr(path, found)
+        for path, pod_cidr in trees.indexed(obj, "spec.podCIDRs"):
+            yield from ips.cidr(path, pod_cidr)
         if len(cidrs) > 1 and not ips.are_dual(cidrs):
             text = "may specify no more than one CIDR for each IP family"
             yield checks.invalid("spec.podCIDRs", cidrs, text)

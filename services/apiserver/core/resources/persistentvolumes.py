@@ -196,11 +196,11 @@ def _is_root(path: str) -> bool:
 
 def _source(spec: Json, before: Json) -> Json:
     """Return the immutable volume source; controllerExpandSecretRef may be added later."""
-    found = {kind: spec[kind] for kind in KINDS if spec.get(kind) is not None}
+    sources = {kind: spec[kind] for kind in KINDS if spec.get(kind) is not None}
     secret = "controllerExpandSecretRef"
-    if "csi" in found and trees.at(before, f"csi.{secret}") is None:
-        found["csi"] = trees.without(found["csi"], secret)
-    return found
+    if "csi" in sources and trees.at(before, f"csi.{secret}") is None:
+        sources["csi"] = trees.without(sources["csi"], secret)
+    return sources
 
 
 def _with_ga_labels(found: Any) -> Any:

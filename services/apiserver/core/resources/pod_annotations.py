@@ -72,14 +72,18 @@ def validate_annotations_match_fields(
             container.get("name") or "",
         )
         path = f"{path}.securityContext"
-        if (found := annotations.get(SECCOMP + name)) is not None:
+        if (profile_annotation := annotations.get(SECCOMP + name)) is not None:
             profile = trees.members(container_context, "seccompProfile")
-            yield from _check_match(found, profile, f"{path}.seccompProfile", "seccomp")
-        if (found := annotations.get(APP_ARMOR + name)) is not None:
+            yield from _check_match(
+                profile_annotation, profile, f"{path}.seccompProfile", "seccomp"
+            )
+        if (profile_annotation := annotations.get(APP_ARMOR + name)) is not None:
             profile = container_context.get("appArmorProfile") or trees.members(
                 context, "appArmorProfile"
             )
-            yield from _check_match(found, profile, f"{path}.appArmorProfile", "apparmor")
+            yield from _check_match(
+                profile_annotation, profile, f"{path}.appArmorProfile", "apparmor"
+            )
 
 
 def validate_annotation_update(new: Mapping[str, str], old: Mapping[str, str]) -> Causes:

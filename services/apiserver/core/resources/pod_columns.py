@@ -66,12 +66,14 @@ def restarts(pod: Json, now: datetime) -> str:
     sidecars = _sidecars(pod)
     inits = trees.items(pod, "status.initContainerStatuses")
     if _is_initialized(pod):
-        counted = [status for status in inits if status.get("name") in sidecars]
-        counted += trees.items(pod, "status.containerStatuses")
+        sidecar_statuses = [status for status in inits if status.get("name") in sidecars]
+        sidecar_statuses += trees.items(pod, "status.containerStatuses")
     else:
-        counted = inits
-    total = sum(trees.count(status, "restartCount") for status in counted)
-    finished = [trees.text(status, "lastState.terminated.finishedAt") for status in counted]
+        sidecar_statuses = inits
+    total = sum(trees.count(status, "restartCount") for status in sidecar_statuses)
+    finished = [
+        trees.text(status, "lastState.terminated.finishedAt") for status in sidecar_statuses
+    ]
     last = max(finished, default="")
     return f"{total} ({cols.age(last, now)} ago)" if total and last else str(total)
 

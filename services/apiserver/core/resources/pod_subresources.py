@@ -51,11 +51,11 @@ def validate_ephemeral_update(new: Json, old: Json) -> Causes:
     if MIRROR in trees.annotations_of(old):
         yield checks.forbidden(checks.WHOLE, "static pods do not support ephemeral containers")
         return
-    found = {each.get("name"): each for each in trees.items(new, "spec.ephemeralContainers")}
+    by_name = {each.get("name"): each for each in trees.items(new, "spec.ephemeralContainers")}
     for each in trees.items(old, "spec.ephemeralContainers"):
         name = each["name"]
-        if found.get(name) != each:
-            verb = "changed" if name in found else "removed"
+        if by_name.get(name) != each:
+            verb = "changed" if name in by_name else "removed"
             text = f'existing ephemeral containers "{name}" may not be {verb}'
             yield checks.forbidden("spec.ephemeralContainers", text)
 

@@ -129,7 +129,7 @@ def _selection_faults(after: Json, before: Json) -> Causes:
         yield checks.invalid("spec.nodeSelector", new, text)
     new_affinity, old_affinity = (dict(trees.members(spec, "affinity")) for spec in (after, before))
     new_node_affinity, old_node_affinity = (
-        found.pop("nodeAffinity", None) for found in (new_affinity, old_affinity)
+        affinity.pop("nodeAffinity", None) for affinity in (new_affinity, old_affinity)
     )
     for spec, rest in ((after, new_affinity), (before, old_affinity)):
         spec["affinity"] = rest
@@ -137,8 +137,8 @@ def _selection_faults(after: Json, before: Json) -> Causes:
         return
     field = f"spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms"
     new_terms, terms = (
-        trees.items(found, f"{REQUIRED}.nodeSelectorTerms")
-        for found in (new_node_affinity, old_node_affinity)
+        trees.items(affinity, f"{REQUIRED}.nodeSelectorTerms")
+        for affinity in (new_node_affinity, old_node_affinity)
     )
     if terms and len(terms) != len(new_terms):
         text = "no additions/deletions to non-empty NodeSelectorTerms list are allowed"
@@ -195,16 +195,19 @@ def _restarts(container: Json | None, spec: Json, exit_code: int) -> bool:
 
 
 def _validate_stay_terminated(status: Json, statuses: str, final: set[Any]) -> Causes:
-    for path, found in trees.indexed(status, statuses, "status."):
-        if found.get("name") in final and trees.at(found, "state.terminated") is None:
+    for path, container_status in trees.indexed(status, statuses, "status."):
+        if (
+            container_status.get("name") in final
+            and trees.at(container_status, "state.terminated") is None
+        ):
             text = "may not be transitioned to non-terminated state"
             yield checks.forbidden(f"{path}.state", text)
 
 
 def _address_faults(status: Json, key: str) -> Causes:
-    found = trees.items(status, key)
-    for index, each in enumerate(found):
+    addresses = trees.items(status, key)
+    for index, each in enumerate(addresses):
         yield from ips.address(f"status.{key}[{index}]", each.get("ip") or "")
-    if len(found) > 1 and not ips.are_dual(each.get("ip") or "" for each in found):
+    if len(addresses) > 1 and not ips.are_dual(each.get("ip") or "" for each in addresses):
         text = "may specify no more than one IP for each IP family"
-        yield checks.invalid(f"status.{key}", found, text)
+        yield checks.invalid(f"status.{key}", addresses, text)

@@ -138,7 +138,7 @@ class Pods(Strategy):
 
     def selectable_fields(self, obj: Json) -> Mapping[str, str]:
         """Add the `spec.hostNetwork` and `status.podIPs` field selectors."""
-        addresses = ",".join(found.get("ip", "") for found in trees.items(obj, "status.podIPs"))
+        addresses = ",".join(pod_ip.get("ip", "") for pod_ip in trees.items(obj, "status.podIPs"))
         is_host_network = bool(trees.at(obj, "spec.hostNetwork"))
         return {
             **super().selectable_fields(obj),
@@ -191,8 +191,8 @@ def bind(pod: Json, binding: Json, now: datetime) -> Json:
         raise errors.conflict(PODS, name, f"pod {name} has non-empty .spec.schedulingGates")
     metadata = {**trees.members(pod, "metadata")}
     for key in ("annotations", "labels"):
-        if found := trees.members(binding, f"metadata.{key}"):
-            metadata[key] = {**trees.members(metadata, key), **found}
+        if entries := trees.members(binding, f"metadata.{key}"):
+            metadata[key] = {**trees.members(metadata, key), **entries}
     status = trees.without(trees.members(pod, "status"), "nominatedNodeName")
     status["conditions"] = conditions.put(
         trees.items(status, "conditions"), "PodScheduled", "True", now=now

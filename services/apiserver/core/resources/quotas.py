@@ -123,12 +123,12 @@ def _validate_parts(limit: Json, type_: str, field: str) -> Causes:
         else validate_resource_name
     )
     for part in (*_BOUNDS, *_DEFAULTS, _RATIO):
-        found = trees.members(limit, part)
-        if found and type_ == "Pod" and part in _DEFAULTS:
+        quantities = trees.members(limit, part)
+        if quantities and type_ == "Pod" and part in _DEFAULTS:
             text = "may not be specified when `type` is 'Pod'"
             yield checks.forbidden(f"{field}.{part}", text)
             continue
-        for name in found:
+        for name in quantities:
             yield from rule(name, f"{field}.{part}[{name}]")
 
 
@@ -136,7 +136,7 @@ def _validate_order(field: str, limit: Json) -> Causes:
     amounts = {part: trees.members(limit, part) for part in (*_BOUNDS, *_DEFAULTS, _RATIO)}
     if limit.get("type") == "Pod":
         amounts |= {part: {} for part in _DEFAULTS}
-    for name in sorted({name for found in amounts.values() for name in found}):
+    for name in sorted({name for quantities in amounts.values() for name in quantities}):
         for reported, lower, upper, text in _ORDER:
             low, high = amounts[lower].get(name), amounts[upper].get(name)
             if low is not None and high is not None and quantity.parse(low) > quantity.parse(high):

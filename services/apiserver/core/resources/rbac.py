@@ -73,12 +73,14 @@ class ClusterRoles(Roles):
 
 def _subjects(kind: str) -> cols.Column:
     def listed(binding: Json) -> str:
-        found = [
+        matching = [
             subject for subject in trees.items(binding, "subjects") if subject.get("kind") == kind
         ]
         if kind == "ServiceAccount":
-            return ", ".join(f"{one.get('namespace', '')}/{one.get('name', '')}" for one in found)
-        return ", ".join(one.get("name", "") for one in found)
+            return ", ".join(
+                f"{one.get('namespace', '')}/{one.get('name', '')}" for one in matching
+            )
+        return ", ".join(one.get("name", "") for one in matching)
 
     return cols.computed(f"{kind}s", listed, f"{kind}s that get the role.", wide=True)
 

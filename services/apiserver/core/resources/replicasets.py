@@ -71,17 +71,17 @@ class ReplicationControllers(Strategy):
     def default(self, obj: Json) -> None:
         """Default the pod template, and the selector and labels from the template's labels."""
         default_template(obj)
-        found = workloads.template_labels(obj)
-        if found:
+        pod_labels = workloads.template_labels(obj)
+        if pod_labels:
             spec, metadata = trees.ensure(obj, "spec"), trees.ensure(obj, "metadata")
             if not spec.get("selector"):
-                spec["selector"] = dict(found)
+                spec["selector"] = dict(pod_labels)
             if not metadata.get("labels"):
-                metadata["labels"] = dict(found)
+                metadata["labels"] = dict(pod_labels)
 
     def validate(self, obj: Json) -> Causes:
         yield from workloads.validate_counts(obj, "minReadySeconds")
-        selector, found = trees.members(obj, "spec.selector"), workloads.template_labels(obj)
+        selector, pod_labels = trees.members(obj, "spec.selector"), workloads.template_labels(obj)
         if not selector:
             yield checks.required("spec.selector")
         yield from workloads.validate_counts(obj, "replicas")
@@ -89,7 +89,7 @@ class ReplicationControllers(Strategy):
         if template is None:
             yield checks.required("spec.template")
             return
-        if any(found.get(key) != value for key, value in selector.items()):
+        if any(pod_labels.get(key) != value for key, value in selector.items()):
             yield workloads.selector_mismatch(obj)
         yield from validate_template(template, "spec.template")
         yield from workloads.validate_long_running(template, "ReplicationController")

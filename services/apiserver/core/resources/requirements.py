@@ -50,7 +50,7 @@ def missing_pod_requests(spec: Json) -> dict[str, str]:
     limits = trees.members(spec, "resources.limits")
     if not limits:
         return {}
-    found = {
+    defaults = {
         name: limit for name, limit in limits.items() if name in _COMPUTE or _is_hugepages(name)
     }
     for name, amount in _total(spec, "requests").items():
@@ -62,8 +62,8 @@ def missing_pod_requests(spec: Json) -> dict[str, str]:
             requests = (
                 trees.members(each, "resources.requests").get(name) for each in all_containers
             )
-            found[name] = quantity.format_like(amount, next(filter(None, requests), "0"))
-    return trees.without(found, *trees.members(spec, "resources.requests"))
+            defaults[name] = quantity.format_like(amount, next(filter(None, requests), "0"))
+    return trees.without(defaults, *trees.members(spec, "resources.requests"))
 
 
 def validate_pod_resources(spec: Json, field: str) -> Causes:
@@ -275,8 +275,8 @@ def _total(spec: Json, kind: str) -> dict[str, Decimal]:
 
 
 def _amounts_of(container: Json, kind: str) -> dict[str, Decimal]:
-    found = trees.members(container, f"resources.{kind}")
-    return {name: quantity.parse(amount) for name, amount in found.items()}
+    quantities = trees.members(container, f"resources.{kind}")
+    return {name: quantity.parse(amount) for name, amount in quantities.items()}
 
 
 def _add(total: dict[str, Decimal], amounts: Mapping[str, Decimal]) -> None:

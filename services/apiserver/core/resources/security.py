@@ -143,8 +143,8 @@ def validate_os(spec: Json, field: str) -> Causes:
                 yield checks.forbidden(f"{path}.windowsOptions", _NOT_LINUX)
     else:
         for key in _POD_NOT_WINDOWS:
-            found = trees.at(spec, key)
-            if found if key in _SET_IF_TRUE else found is not None:
+            value = trees.at(spec, key)
+            if value if key in _SET_IF_TRUE else value is not None:
                 yield checks.forbidden(f"{field}.{key}", _NOT_WINDOWS)
         for path, context in _contexts(spec, field):
             for key in _CONTAINER_NOT_WINDOWS:

@@ -139,8 +139,8 @@ def _family_conflicts(spec: Json, before: Json, configured: str) -> Causes:
     field, policy = "spec.ipFamilyPolicy", spec.get("ipFamilyPolicy")
     addresses, families = trees.items(spec, "clusterIPs"), trees.items(spec, "ipFamilies")
     if policy == "SingleStack":
-        for found, label in ((addresses, "cluster IPs"), (families, "IP families")):
-            if len(found) > 1:
+        for values, label in ((addresses, "cluster IPs"), (families, "IP families")):
+            if len(values) > 1:
                 text = f"must be 'RequireDualStack' or 'PreferDualStack' when multiple {label}"
                 yield checks.invalid(field, policy, f"{text} are specified")
     elif 0 < len(families) < len(trees.items(before, "ipFamilies")):
@@ -214,29 +214,29 @@ def _validate_affinity(spec: Json) -> Causes:
 
 def _validate_addresses(spec: Json) -> Causes:
     field, single = "spec.clusterIPs", spec.get("clusterIP") or ""
-    found, families = trees.items(spec, "clusterIPs"), trees.items(spec, "ipFamilies")
-    if single and not found:
+    cluster_ips, families = trees.items(spec, "clusterIPs"), trees.items(spec, "ipFamilies")
+    if single and not cluster_ips:
         yield checks.required(field)
-    elif single and found[0] != single:
-        yield checks.invalid(field, found, "first value must match `clusterIP`")
-    elif found and not single:
-        yield checks.invalid(field, found, "must be empty when `clusterIP` is not specified")
+    elif single and cluster_ips[0] != single:
+        yield checks.invalid(field, cluster_ips, "first value must match `clusterIP`")
+    elif cluster_ips and not single:
+        yield checks.invalid(field, cluster_ips, "must be empty when `clusterIP` is not specified")
     for index, family in enumerate(families):
         if family not in _FAMILIES:
             yield checks.not_supported(f"spec.ipFamilies[{index}]", family, _FAMILIES)
         if family in families[:index]:
             yield checks.duplicate(f"spec.ipFamilies[{index}]", family)
     yield from checks.one_of("spec.ipFamilyPolicy", spec.get("ipFamilyPolicy"), _FAMILY_POLICIES)
-    errors = list(_malformed(found, field))
+    errors = list(_malformed(cluster_ips, field))
     yield from errors
-    if len(found) > _ADDRESSES_MAX:
-        yield checks.invalid(field, found, f"may only hold up to {_ADDRESSES_MAX} values")
-    if errors or found == [HEADLESS]:
+    if len(cluster_ips) > _ADDRESSES_MAX:
+        yield checks.invalid(field, cluster_ips, f"may only hold up to {_ADDRESSES_MAX} values")
+    if errors or cluster_ips == [HEADLESS]:
         return
-    if len(found) > 1 and not ips.are_dual(found):
+    if len(cluster_ips) > 1 and not ips.are_dual(cluster_ips):
         text = "may specify no more than one IP for each IP family"
-        yield checks.invalid(field, found, text)
-    for index, (address, family) in enumerate(zip(found, families, strict=False)):
+        yield checks.invalid(field, cluster_ips, text)
+    for index, (address, family) in enumerate(zip(cluster_ips, families, strict=False)):
         if family in _FAMILIES and ips.family(address) != family:
             text = f"expected an {family} value as indicated by `ipFamilies[{index}]`"
             yield checks.invalid(f"{field}[{index}]", address, text)
@@ -273,17 +273,19 @@ def _validate_port_numbers(spec: Json, kind: str) -> Causes:
 
 def _validate_ranges(service: Json, kind: str) -> Causes:
     field = "spec.LoadBalancerSourceRanges"
-    found = trees.items(service, "spec.loadBalancerSourceRanges")
+    source_ranges = trees.items(service, "spec.loadBalancerSourceRanges")
     annotation = trees.annotations_of(service).get(_OLD_RANGES)
-    if not found and annotation is not None:
+    if not source_ranges and annotation is not None:
         field = f"metadata.annotations[{_OLD_RANGES}]"
-    elif not found:
+    elif not source_ranges:
         return
     if kind != "LoadBalancer":
         yield checks.forbidden(field, _LOAD_BALANCER_ONLY)
-    for index, value in enumerate(found):
+    for index, value in enumerate(source_ranges):
         yield from ips.cidr(f"{field}[{index}]", value.strip())
-    for value in (annotation or "").split(",") if not found and (annotation or "").strip() else ():
+    for value in (
+        (annotation or "").split(",") if not source_ranges and (annotation or "").strip() else ()
+    ):
         yield from ips.cidr(field, value.strip())
 
 

@@ -71,8 +71,8 @@ def external_ip(service: Json) -> str:
         return trees.text(service, "spec.externalName")
     if kind == "LoadBalancer":
         ingress = trees.items(service, "status.loadBalancer.ingress")
-        found = {entry.get("ip") or entry.get("hostname") or "" for entry in ingress}
-        return ",".join([*sorted(found - {""}), *extra]) or "<pending>"
+        ingress_addresses = {entry.get("ip") or entry.get("hostname") or "" for entry in ingress}
+        return ",".join([*sorted(ingress_addresses - {""}), *extra]) or "<pending>"
     return cols.UNKNOWN
 
 

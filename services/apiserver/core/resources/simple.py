@@ -14,8 +14,8 @@ from .podspec import default_template, validate_template
 
 def _health(member: str) -> Callable[[Json], str]:
     def cell(component: Json) -> str:
-        found = conditions.get(trees.items(component, "conditions"), "Healthy")
-        return (found or {}).get(member) or ""
+        condition = conditions.get(trees.items(component, "conditions"), "Healthy")
+        return (condition or {}).get(member) or ""
 
     return cell
 

@@ -66,8 +66,8 @@ class StatefulSets(Strategy):
             trees.ensure(strategy, "rollingUpdate")
         if strategy["type"] == "RollingUpdate" and "rollingUpdate" in strategy:
             strategy["rollingUpdate"].setdefault("partition", 0)
-        for claim in trees.items(spec, "volumeClaimTemplates"):
-            claim |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
+        for pvc_template in trees.items(spec, "volumeClaimTemplates"):
+            pvc_template |= {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
         retention = trees.ensure(spec, "persistentVolumeClaimRetentionPolicy")
         retention.setdefault("whenDeleted", "Retain")
         retention.setdefault("whenScaled", "Retain")
@@ -94,8 +94,8 @@ class StatefulSets(Strategy):
         """Validate serviceName and volumeClaimTemplates, which are immutable afterwards."""
         if name := trees.text(obj, "spec.serviceName"):
             yield from checks.named("spec.serviceName", name, names.dns1123_label)
-        for path, claim in trees.indexed(obj, "spec.volumeClaimTemplates"):
-            yield from validate_claim_spec(trees.members(claim, "spec"), f"{path}.spec")
+        for path, pvc_template in trees.indexed(obj, "spec.volumeClaimTemplates"):
+            yield from validate_claim_spec(trees.members(pvc_template, "spec"), f"{path}.spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changes outside of the mutable spec fields; validate a status update's counts."""
@@ -107,10 +107,10 @@ class StatefulSets(Strategy):
         after = trees.without(trees.members(new, "spec"), *_STATEFUL_MUTABLE)
         before = trees.without(trees.members(old, "spec"), *_STATEFUL_MUTABLE)
         if after != before:
-            listed = ", ".join(f"'{name}'" for name in _STATEFUL_MUTABLE[:-1])
+            fields_text = ", ".join(f"'{name}'" for name in _STATEFUL_MUTABLE[:-1])
             yield checks.forbidden(
                 "spec",
-                f"updates to statefulset spec for fields other than {listed} and "
+                f"updates to statefulset spec for fields other than {fields_text} and "
                 f"'{_STATEFUL_MUTABLE[-1]}' are forbidden",
             )
 
@@ -143,7 +143,9 @@ def _with_effective_template(obj: Json) -> Json:
     """
     spec, template = trees.members(obj, "spec"), trees.members(obj, "spec.template")
     pod_spec = trees.without(trees.members(template, "spec"), "hostname", "subdomain")
-    pvc_names = [trees.name_of(claim) for claim in trees.items(spec, "volumeClaimTemplates")]
+    pvc_names = [
+        trees.name_of(pvc_template) for pvc_template in trees.items(spec, "volumeClaimTemplates")
+    ]
     if pvc_names:
         pvc_volumes = [
             {"name": name, "persistentVolumeClaim": {"claimName": name}}
@@ -249,12 +251,12 @@ def _validate_daemon_strategy(strategy: Json) -> Causes:
 
 
 def _controller(obj: Json) -> str:
-    found = owners.controller_of(obj)
-    if found is None:
+    owner_ref = owners.controller_of(obj)
+    if owner_ref is None:
         return cols.NONE
-    group, slash, _ = (found.get("apiVersion") or "").partition("/")
-    kind = f"{found.get('kind')}.{group}" if slash else str(found.get("kind"))
-    return f"{kind.lower()}/{found.get('name')}"
+    group, slash, _ = (owner_ref.get("apiVersion") or "").partition("/")
+    kind = f"{owner_ref.get('kind')}.{group}" if slash else str(owner_ref.get("kind"))
+    return f"{kind.lower()}/{owner_ref.get('name')}"
 
 
 class ControllerRevisions(Strategy):

@@ -64,8 +64,8 @@ class StorageClasses(Strategy):
         for path, term in trees.indexed(obj, "allowedTopologies"):
             yield from _topology(path, term)
             expressions = {
-                found.get("key"): set(found.get("values") or ())
-                for found in trees.items(term, "matchLabelExpressions")
+                expression.get("key"): set(expression.get("values") or ())
+                for expression in trees.items(term, "matchLabelExpressions")
             }
             if expressions in seen:
                 yield checks.duplicate(f"{path}.matchLabelExpressions", "")
@@ -107,13 +107,13 @@ def _driver(field: str, name: str | None) -> Causes:
         yield checks.invalid(field, name.lower(), message)
 
 
-def _parameters(found: Mapping[str, str]) -> Causes:
-    if len(found) > PARAMETERS_MAX:
+def _parameters(parameters: Mapping[str, str]) -> Causes:
+    if len(parameters) > PARAMETERS_MAX:
         yield checks.too_long("parameters", PARAMETERS_MAX)
         return
-    if "" in found:
+    if "" in parameters:
         yield checks.invalid("parameters", "", "field can not be empty.")
-    if trees.bytes_of(found) > PARAMETERS_BYTES_MAX:
+    if trees.bytes_of(parameters) > PARAMETERS_BYTES_MAX:
         yield checks.too_long("parameters", PARAMETERS_BYTES_MAX)
 
 

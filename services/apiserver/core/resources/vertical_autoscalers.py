@@ -95,10 +95,14 @@ def _validate_resolution(allowed: Mapping[str, Any], field: str) -> Causes:
 
 
 def _target(obj: Json, resource: str) -> str:
-    found = trees.items(obj, _RECOMMENDATIONS)
-    return str(trees.members(found[0], "target").get(resource) or "") if found else ""
+    recommendations = trees.items(obj, _RECOMMENDATIONS)
+    return (
+        str(trees.members(recommendations[0], "target").get(resource) or "")
+        if recommendations
+        else ""
+    )
 
 
 def _provided(obj: Json) -> str:
-    found = conditions.get(trees.items(obj, "status.conditions"), "RecommendationProvided")
-    return str((found or {}).get("status") or "")
+    condition = conditions.get(trees.items(obj, "status.conditions"), "RecommendationProvided")
+    return str((condition or {}).get("status") or "")

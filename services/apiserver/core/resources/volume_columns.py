@@ -21,8 +21,8 @@ _MODES = {
 
 def access_modes(modes: Iterable[str]) -> str:
     """Return access modes as kubectl abbreviates them."""
-    found = set(modes)
-    return ",".join(short for mode, short in _MODES.items() if mode in found)
+    mode_set = set(modes)
+    return ",".join(short for mode, short in _MODES.items() if mode in mode_set)
 
 
 def _phase(obj: Json) -> str:
@@ -37,12 +37,12 @@ def _class(obj: Json) -> str:
 
 
 def _claim(volume: Json) -> str:
-    claim = trees.at(volume, "spec.claimRef")
-    return f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else ""
+    claim_ref = trees.at(volume, "spec.claimRef")
+    return f"{claim_ref.get('namespace', '')}/{claim_ref.get('name', '')}" if claim_ref else ""
 
 
-def _if_bound(claim: Json, value: str) -> str:
-    return value if trees.text(claim, "spec.volumeName") else ""
+def _if_bound(claim_ref: Json, value: str) -> str:
+    return value if trees.text(claim_ref, "spec.volumeName") else ""
 
 
 VOLUMES = (

@@ -206,8 +206,8 @@ def _storage_os(source: Json, field: str) -> Causes:
     yield from checks.required_name(
         f"{field}.volumeName", source.get("volumeName"), names.dns1123_label
     )
-    if found := source.get("volumeNamespace"):
-        yield from checks.named(f"{field}.volumeNamespace", found, names.dns1123_label)
+    if volume_namespace := source.get("volumeNamespace"):
+        yield from checks.named(f"{field}.volumeNamespace", volume_namespace, names.dns1123_label)
 
 
 _RULES: Final[Mapping[str, Callable[[Json, str], Causes]]] = {

@@ -77,8 +77,8 @@ class PersistentVolumeClaims(Strategy):
         yield from checks.immutable("volumeMode", mode, trees.at(old, "spec.volumeMode"))
         new_class, old_class = (trees.at(each, f"spec.{_ATTRIBUTES}") for each in (new, old))
         if old_class is not None and new_class != old_class and not new_class:
-            found = "nil" if new_class is None else "an empty string"
-            text = f"update from non-nil value to {found} is forbidden"
+            value_text = "nil" if new_class is None else "an empty string"
+            text = f"update from non-nil value to {value_text} is forbidden"
             yield checks.forbidden(f"spec.{_ATTRIBUTES}", text)
 
 
@@ -96,8 +96,8 @@ def validate_claim_spec(spec: Json, field: str) -> Causes:
     yield from validate_class(spec, f"{field}.storageClassName")
     yield from validate_volume_mode(spec, field)
     yield from _validate_sources(spec, field)
-    if found := spec.get(_ATTRIBUTES):
-        yield from checks.named(f"{field}.{_ATTRIBUTES}", found, names.dns1123_subdomain)
+    if class_name := spec.get(_ATTRIBUTES):
+        yield from checks.named(f"{field}.{_ATTRIBUTES}", class_name, names.dns1123_subdomain)
 
 
 def validate_access_modes(spec: Json, field: str) -> Causes:
@@ -112,8 +112,8 @@ def validate_access_modes(spec: Json, field: str) -> Causes:
 
 def validate_class(spec: Json, field: str) -> Causes:
     """Validate the storageClassName, if set."""
-    if found := spec.get("storageClassName"):
-        yield from checks.named(field, found, names.dns1123_subdomain)
+    if class_name := spec.get("storageClassName"):
+        yield from checks.named(field, class_name, names.dns1123_subdomain)
 
 
 def validate_volume_mode(spec: Json, field: str) -> Causes:
@@ -136,8 +136,8 @@ def _validate_sources(spec: Json, field: str) -> Causes:
             yield from checks.named(f"{path}.apiGroup", group, names.dns1123_subdomain)
         elif kind != _PVC:
             yield checks.invalid(path, kind, _NOT_A_PVC)
-        if found := source.get("namespace"):
-            yield from checks.named(f"{path}.namespace", found, names.dns1123_label)
+        if source_namespace := source.get("namespace"):
+            yield from checks.named(f"{path}.namespace", source_namespace, names.dns1123_label)
     if old is None or new is None:
         return
     if new.get("namespace"):
@@ -168,12 +168,14 @@ def _validate_class(new: Json, old: Json, after: Json, before: Json) -> Causes:
         trees.annotations_of(new).get(BETA_CLASS_ANNOTATION),
         trees.annotations_of(old).get(BETA_CLASS_ANNOTATION),
     )
-    found = after.get("storageClassName")
-    is_newly_set = found is not None and before.get("storageClassName") is None
-    if not (is_newly_set and old_annotation == found and new_annotation in (None, old_annotation)):
+    class_name = after.get("storageClassName")
+    is_newly_set = class_name is not None and before.get("storageClassName") is None
+    if not (
+        is_newly_set and old_annotation == class_name and new_annotation in (None, old_annotation)
+    ):
         path = f"metadata.annotations.{BETA_CLASS_ANNOTATION}"
         yield from checks.immutable(path, new_annotation or "", old_annotation or "")
-    if is_newly_set and old_annotation in (None, found):
+    if is_newly_set and old_annotation in (None, class_name):
         after.pop("storageClassName")
 
 

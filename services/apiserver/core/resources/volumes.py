@@ -48,12 +48,12 @@ def validate_volumes(
     causes: list[Cause] = []
     for path, volume in trees.indexed(spec, "volumes", f"{field}."):
         name = volume.get("name") or ""
-        found = list(_validate_source(volume, path, is_pod=is_pod))
-        found += checks.required_name(f"{path}.name", name, names.dns1123_label)
+        source_causes = list(_validate_source(volume, path, is_pod=is_pod))
+        source_causes += checks.required_name(f"{path}.name", name, names.dns1123_label)
         if name in valid:
-            found.append(checks.duplicate(f"{path}.name", name))
-        if found:
-            causes += found
+            source_causes.append(checks.duplicate(f"{path}.name", name))
+        if source_causes:
+            causes += source_causes
         else:
             valid[name] = volume
     return valid, causes
@@ -64,16 +64,16 @@ def validate_ephemeral_pvc_names(pod: Json) -> Causes:
     name, pvc_names = trees.name_of(pod), set()
     for path, volume in trees.indexed(pod, "spec.volumes"):
         if volume.get("ephemeral") is not None:
-            claim = f"{name}-{volume.get('name') or ''}"
-            pvc_names.add(claim)
-            for message in names.dns1123_subdomain(claim):
-                text = f'PVC name "{claim}": {message}'
+            pvc_name = f"{name}-{volume.get('name') or ''}"
+            pvc_names.add(pvc_name)
+            for message in names.dns1123_subdomain(pvc_name):
+                text = f'PVC name "{pvc_name}": {message}'
                 yield checks.invalid(f"{path}.name", volume.get("name") or "", text)
     for path, volume in trees.indexed(pod, "spec.volumes") if pvc_names else ():
-        claim = trees.text(volume, "persistentVolumeClaim.claimName")
-        if claim in pvc_names:
+        pvc_name = trees.text(volume, "persistentVolumeClaim.claimName")
+        if pvc_name in pvc_names:
             text = "must not reference a PVC that gets created for an ephemeral volume"
-            yield checks.invalid(f"{path}.persistentVolumeClaim.claimName", claim, text)
+            yield checks.invalid(f"{path}.persistentVolumeClaim.claimName", pvc_name, text)
 
 
 def _validate_source(volume: Json, path: str, *, is_pod: bool) -> Causes:
@@ -171,14 +171,14 @@ def _projected(source: Json, field: str) -> Causes:
 def _paths(kind: str, part: Json) -> Iterator[tuple[str, str]]:
     """Yield (value to report, path) for each file of a projection, to detect duplicates."""
     if kind == "podCertificate":
-        found = [(part.get(key) or "", part.get(key) or "") for key in _KEY_PATHS]
+        file_paths = [(part.get(key) or "", part.get(key) or "") for key in _KEY_PATHS]
     elif kind == "clusterTrustBundle":
-        found = [(part.get("path") or "", part.get("path") or "")]
+        file_paths = [(part.get("path") or "", part.get("path") or "")]
     else:
         name = part.get("name") or ""
         item_paths = [item.get("path") or "" for item in trees.items(part, "items")]
-        found = [(path if kind == "downwardAPI" else name, path) for path in item_paths]
-    yield from ((value, path) for value, path in found if path)
+        file_paths = [(path if kind == "downwardAPI" else name, path) for path in item_paths]
+    yield from ((value, path) for value, path in file_paths if path)
 
 
 def _named(part: Json, _: str, field: str) -> Causes:

@@ -52,7 +52,7 @@ def _user_problems(name: str) -> tuple[str, ...]:
         return (" cannot contain more than one backslash",)
     domain, slash, user = name.rpartition("\\")
     is_domain = not slash or _NETBIOS.fullmatch(domain) or _DNS.fullmatch(domain)
-    found = (
+    conditions = (
         (
             len(domain) >= _DOMAIN_LENGTH_MAX,
             f"'s Domain length must be under {_DOMAIN_LENGTH_MAX} characters",
@@ -69,4 +69,4 @@ def _user_problems(name: str) -> tuple[str, ...]:
             "'s User cannot contain the following characters: \"/\\:;|=,+*?<>@[]",
         ),
     )
-    return tuple(text for is_wrong, text in found if is_wrong)
+    return tuple(text for is_wrong, text in conditions if is_wrong)

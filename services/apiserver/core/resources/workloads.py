@@ -125,14 +125,14 @@ def ready(obj: Json) -> str:
     return f"{trees.count(obj, 'status.readyReplicas')}/{desired}"
 
 
-def matches(selector: Mapping[str, Any] | None, found: Mapping[str, str]) -> bool | None:
+def matches(selector: Mapping[str, Any] | None, label_map: Mapping[str, str]) -> bool | None:
     """Return whether a selector matches labels (False if unset), or None if it is invalid."""
     if selector is None:
         return False
     if any(checks.label_selector("", selector)):
         return None
     try:
-        return labels.from_label_selector(selector).matches(found)
+        return labels.from_label_selector(selector).matches(label_map)
     except BadRequest:
         return None
 

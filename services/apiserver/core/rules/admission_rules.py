@@ -23,36 +23,36 @@ _OPERATIONS: Final = ("*", "CONNECT", "CREATE", "DELETE", "UPDATE")
 _SCOPES: Final = ("*", "Cluster", "Namespaced")
 
 
-def rule(path: str, found: Json) -> Causes:
+def rule(path: str, rule_spec: Json) -> Causes:
     """Validate a rule's operations, API groups, versions, resources and scope."""
-    field, operations = f"{path}.operations", trees.items(found, "operations")
+    field, operations = f"{path}.operations", trees.items(rule_spec, "operations")
     yield from checks.all_or_some(field, operations, "operations")
     for index, operation in enumerate(operations):
         if operation not in _OPERATIONS:
             yield checks.not_supported(f"{field}[{index}]", operation, _OPERATIONS)
     yield from checks.all_or_some(
-        f"{path}.apiGroups", trees.items(found, "apiGroups"), "API groups"
+        f"{path}.apiGroups", trees.items(rule_spec, "apiGroups"), "API groups"
     )
-    versions = trees.items(found, "apiVersions")
+    versions = trees.items(rule_spec, "apiVersions")
     yield from checks.all_or_some(f"{path}.apiVersions", versions, "API versions")
     for index, version in enumerate(versions):
         if not version:
             yield checks.required(f"{path}.apiVersions[{index}]")
-    yield from _resources(f"{path}.resources", trees.items(found, "resources"))
-    yield from checks.one_of(f"{path}.scope", found.get("scope"), _SCOPES)
+    yield from _resources(f"{path}.resources", trees.items(rule_spec, "resources"))
+    yield from checks.one_of(f"{path}.scope", rule_spec.get("scope"), _SCOPES)
 
 
-def match_resources(path: str, found: Json) -> Causes:
+def match_resources(path: str, match_spec: Json) -> Causes:
     """Validate a policy's matchResources: selectors, resourceRules and excludeResourceRules."""
     yield from checks.required_one_of(
-        f"{path}.matchPolicy", found.get("matchPolicy"), MATCH_POLICIES
+        f"{path}.matchPolicy", match_spec.get("matchPolicy"), MATCH_POLICIES
     )
     for key in ("namespaceSelector", "objectSelector"):
-        if found.get(key) is None:
+        if match_spec.get(key) is None:
             yield checks.required(f"{path}.{key}")
-        yield from checks.label_selector(f"{path}.{key}", found.get(key))
+        yield from checks.label_selector(f"{path}.{key}", match_spec.get(key))
     for key in ("resourceRules", "excludeResourceRules"):
-        for item_path, each in trees.indexed(found, key, f"{path}."):
+        for item_path, each in trees.indexed(match_spec, key, f"{path}."):
             items = trees.items(each, "resourceNames")
             for index, name in enumerate(items):
                 field = f"{item_path}.resourceNames[{index}]"
@@ -70,9 +70,9 @@ def conditions(path: str, items: Sequence[Any], *, params: bool = False) -> Caus
     if len(items) > CONDITIONS_MAX:
         yield checks.too_many(path, len(items), CONDITIONS_MAX)
     seen: set[str] = set()
-    for index, found in enumerate(items):
-        item_path, name = f"{path}[{index}]", found.get("name") or ""
-        if text := (found.get("expression") or "").strip():
+    for index, condition in enumerate(items):
+        item_path, name = f"{path}[{index}]", condition.get("name") or ""
+        if text := (condition.get("expression") or "").strip():
             yield from _condition(f"{item_path}.expression", text, params=params)
         else:
             yield checks.required(f"{item_path}.expression")
@@ -115,7 +115,7 @@ def _resources(field: str, items: Sequence[str]) -> Causes:
     if len(items) > 1 and "*/*" in items:
         detail = "if '*/*' is present, must not specify other resources"
         yield checks.invalid(field, items, detail)
-    plain = [text for text in items if text and "/" not in text]
-    if "*" in plain and plain[-1] != "*":
+    top_level_resources = [text for text in items if text and "/" not in text]
+    if "*" in top_level_resources and top_level_resources[-1] != "*":
         detail = "if '*' is present, must not specify other resources without subresources"
         yield checks.invalid(field, items, detail)

@@ -36,8 +36,8 @@ def chain_fault(pem: bytes) -> str:
     blocks = list(_BLOCK.finditer(pem))
     for block in blocks:
         if block[1].decode() != CERTIFICATE:
-            found = block[1].decode()
-            return f'only {CERTIFICATE} PEM blocks are allowed, found "{found}"'
+            block_type = block[1].decode()
+            return f'only {CERTIFICATE} PEM blocks are allowed, found "{block_type}"'
         if b":" in block[2]:
             return "no PEM block headers are permitted"
         try:

@@ -53,7 +53,7 @@ def not_found(field: str, value: Any, detail: str = "") -> Cause:
 
 def not_supported(field: str, value: Any, supported: Iterable[str]) -> Cause:
     """Return `Unsupported value: "x": supported values: "a", "b"`."""
-    items = ", ".join(f'"{found}"' for found in supported)
+    items = ", ".join(f'"{choice}"' for choice in supported)
     message = f"Unsupported value: {_format_value(value)}: supported values: {items}"
     return Cause(field, "FieldValueNotSupported", message)
 
@@ -69,9 +69,9 @@ def at_most_bytes(field: str, value: str, bytes_max: int) -> Causes:
         yield too_long(field, bytes_max)
 
 
-def too_many(field: str, found: int, items_max: int) -> Cause:
+def too_many(field: str, item_count: int, items_max: int) -> Cause:
     """Return `Too many: 7: must have at most 3 items`."""
-    message = f"Too many: {found}: must have at most {items_max} items"
+    message = f"Too many: {item_count}: must have at most {items_max} items"
     return Cause(field, "FieldValueTooMany", message)
 
 
@@ -203,9 +203,9 @@ def no_backsteps(field: str, path: str) -> Causes:
         yield invalid(field, path, "must not contain '..'")
 
 
-def labels(field: str, found: Mapping[str, Any]) -> Causes:
+def labels(field: str, label_map: Mapping[str, Any]) -> Causes:
     """Validate label keys and values."""
-    for key, value in found.items():
+    for key, value in label_map.items():
         for message in names.qualified_name(key):
             yield invalid(field, key, message)
         for message in names.label_value(value):
@@ -222,9 +222,9 @@ def finalizer(field: str, name: str, *, needs_path: bool = True) -> Causes:
         yield invalid(field, name, text)
 
 
-def annotation_keys(field: str, found: Iterable[str]) -> Causes:
+def annotation_keys(field: str, keys: Iterable[str]) -> Causes:
     """Validate annotation keys, case-insensitively."""
-    for key in found:
+    for key in keys:
         for message in names.qualified_name(key.lower()):
             yield invalid(field, key, message)
 
@@ -273,9 +273,9 @@ def label_requirement(
             yield invalid(f"{field}.values[{index}]", value, message)
 
 
-def internal(found: Mapping[str, Any], **keys: str) -> dict[str, str]:
+def internal(tree: Mapping[str, Any], **keys: str) -> dict[str, str]:
     """Return string fields under their Go names, as Kubernetes' error messages show them."""
-    return {go_name: found.get(key) or "" for go_name, key in keys.items()}
+    return {go_name: tree.get(key) or "" for go_name, key in keys.items()}
 
 
 def _joined(kind: str, detail: str) -> str:

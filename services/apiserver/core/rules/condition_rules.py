@@ -18,24 +18,24 @@ STATUSES: Final = ("False", "True", "Unknown")
 def conditions(field: str, items: list[Any] | None) -> Causes:
     """Validate metav1.Conditions: unique types, a status, lastTransitionTime and reason."""
     seen: set[str] = set()
-    for index, found in enumerate(items or ()):
-        path, type_ = f"{field}[{index}]", found.get("type") or ""
+    for index, condition in enumerate(items or ()):
+        path, type_ = f"{field}[{index}]", condition.get("type") or ""
         if type_ in seen:
             yield checks.duplicate(f"{path}.type", type_)
         seen.add(type_)
         yield from checks.named(f"{path}.type", type_, names.qualified_name)
-        if found.get("status") not in STATUSES:
-            yield checks.not_supported(f"{path}.status", found.get("status") or "", STATUSES)
-        generation = found.get("observedGeneration") or 0
+        if condition.get("status") not in STATUSES:
+            yield checks.not_supported(f"{path}.status", condition.get("status") or "", STATUSES)
+        generation = condition.get("observedGeneration") or 0
         if generation < 0:
             detail = "must be greater than or equal to zero"
             yield checks.invalid(f"{path}.observedGeneration", generation, detail)
-        if not found.get("lastTransitionTime"):
+        if not condition.get("lastTransitionTime"):
             yield checks.required(f"{path}.lastTransitionTime", "must be set")
-        if reason := found.get("reason"):
+        if reason := condition.get("reason"):
             yield from checks.named(f"{path}.reason", reason, names.condition_reason)
             yield from checks.at_most_bytes(f"{path}.reason", reason, REASON_BYTES_MAX)
         else:
             yield checks.required(f"{path}.reason", "must be set")
-        message = found.get("message") or ""
+        message = condition.get("message") or ""
         yield from checks.at_most_bytes(f"{path}.message", message, MESSAGE_BYTES_MAX)

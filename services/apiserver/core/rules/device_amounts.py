@@ -35,12 +35,12 @@ def consumptions(field: str, items: list[Any]) -> Causes:
     yield from device_rules.each(field, items, rule, key="counterSet", items_max=CONSUMPTIONS_MAX)
 
 
-def _counters(path: str, found: Json, *, key: str) -> Causes:
-    if not found.get(key):
+def _counters(path: str, counter_map: Json, *, key: str) -> Causes:
+    if not counter_map.get(key):
         yield checks.required(f"{path}.{key}")
     else:
-        yield from checks.named(f"{path}.{key}", found[key], names.dns1123_label)
-    counters: Mapping[str, Any] = found.get("counters") or {}
+        yield from checks.named(f"{path}.{key}", counter_map[key], names.dns1123_label)
+    counters: Mapping[str, Any] = counter_map.get("counters") or {}
     if not counters:
         yield checks.required(f"{path}.counters")
     elif len(counters) > COUNTERS_MAX:
@@ -49,9 +49,9 @@ def _counters(path: str, found: Json, *, key: str) -> Causes:
         yield from checks.named(f"{path}.counters", name, names.dns1123_label)
 
 
-def capacity(field: str, found: Json, *, is_shared: bool) -> Causes:
+def capacity(field: str, capacity_spec: Json, *, is_shared: bool) -> Causes:
     """Validate a capacity's requestPolicy; `is_shared` is allowMultipleAllocations."""
-    policy = found.get("requestPolicy")
+    policy = capacity_spec.get("requestPolicy")
     if policy is None:
         return
     path = f"{field}.requestPolicy"
@@ -71,9 +71,13 @@ def capacity(field: str, found: Json, *, is_shared: bool) -> Causes:
     if kind and policy.get("default") is None:
         yield checks.required(f"{path}.default", f"required when {kind} is defined")
     elif values:
-        yield from _values(f"{path}.{kind}", values, str(policy["default"]), str(found["value"]))
+        yield from _values(
+            f"{path}.{kind}", values, str(policy["default"]), str(capacity_spec["value"])
+        )
     elif allowed is not None:
-        yield from _range(f"{path}.{kind}", allowed, str(policy["default"]), str(found["value"]))
+        yield from _range(
+            f"{path}.{kind}", allowed, str(policy["default"]), str(capacity_spec["value"])
+        )
 
 
 def _values(field: str, values: list[Any], default: str, total: str) -> Causes:

@@ -71,11 +71,11 @@ def each(
     if len(items) > items_max:
         yield checks.too_many(field, len(items), items_max)
         return
-    for index, found in enumerate(items):
-        yield from rule(f"{field}[{index}]", found)
+    for index, item in enumerate(items):
+        yield from rule(f"{field}[{index}]", item)
     seen: set[str] = set()
-    for index, found in enumerate(items if key else ()):
-        name = found.get(key) or ""
+    for index, item in enumerate(items if key else ()):
+        name = item.get(key) or ""
         if name in seen:
             yield checks.duplicate(f"{field}[{index}]", name)
         seen.add(name)
@@ -160,17 +160,17 @@ def qualified(field: str, name: str, *, needs_domain: bool = False) -> Causes:
         yield from checks.named(field, identifier, names.c_identifier)
 
 
-def taint(path: str, found: Json) -> Causes:
+def taint(path: str, taint_spec: Json) -> Causes:
     """Validate a device taint's key, value and effect."""
-    yield from checks.named(f"{path}.key", found.get("key"), names.qualified_name)
-    yield from checks.named(f"{path}.value", found.get("value"), names.label_value)
-    yield from checks.required_one_of(f"{path}.effect", found.get("effect"), _EFFECTS)
+    yield from checks.named(f"{path}.key", taint_spec.get("key"), names.qualified_name)
+    yield from checks.named(f"{path}.value", taint_spec.get("value"), names.label_value)
+    yield from checks.required_one_of(f"{path}.effect", taint_spec.get("effect"), _EFFECTS)
 
 
-def bindings(path: str, found: Json) -> Causes:
+def bindings(path: str, device: Json) -> Causes:
     """Validate bindingConditions and bindingFailureConditions."""
     conditions, failures = (
-        trees.items(found, key) for key in ("bindingConditions", "bindingFailureConditions")
+        trees.items(device, key) for key in ("bindingConditions", "bindingFailureConditions")
     )
     for key, items in (("bindingConditions", conditions), ("bindingFailureConditions", failures)):
         if len(items) > CONDITIONS_MAX:
@@ -190,13 +190,13 @@ def bindings(path: str, found: Json) -> Causes:
         yield checks.invalid(f"{path}.bindingFailureConditions", None, detail)
 
 
-def result(path: str, found: Json, request_names: Names) -> Causes:
+def result(path: str, allocation_result: Json, request_names: Names) -> Causes:
     """Validate a device allocation result."""
-    yield from _reference(f"{path}.request", found.get("request") or "", request_names)
-    yield from checks.driver(f"{path}.driver", found.get("driver") or "")
-    yield from pool(f"{path}.pool", found.get("pool") or "")
-    yield from checks.named(f"{path}.device", found.get("device"), names.dns1123_label)
-    yield from bindings(path, found)
+    yield from _reference(f"{path}.request", allocation_result.get("request") or "", request_names)
+    yield from checks.driver(f"{path}.driver", allocation_result.get("driver") or "")
+    yield from pool(f"{path}.pool", allocation_result.get("pool") or "")
+    yield from checks.named(f"{path}.device", allocation_result.get("device"), names.dns1123_label)
+    yield from bindings(path, allocation_result)
 
 
 def _request(path: str, request: Json) -> Causes:

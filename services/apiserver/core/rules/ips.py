@@ -28,15 +28,15 @@ _LINK_LOCAL_MULTICAST: Final = tuple(map(ip_network, ("224.0.0.0/24", "ff02::/16
 
 def parse(text: str) -> Address | None:
     """Parse an IP address leniently, or return None if it is invalid."""
-    found = _read(text)
-    return getattr(found, "ipv4_mapped", None) or found
+    parsed = _read(text)
+    return getattr(parsed, "ipv4_mapped", None) or parsed
 
 
 @lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def family(text: str) -> str:
     """Return `IPv4`, `IPv6`, or "" for an invalid address."""
-    found = parse(text)
-    return f"IPv{found.version}" if found is not None else ""
+    parsed = parse(text)
+    return f"IPv{parsed.version}" if parsed is not None else ""
 
 
 def are_dual(texts: Iterable[str]) -> bool:
@@ -53,15 +53,15 @@ def address(field: str, text: str, *, canonical: bool = False) -> Causes:
 
 @lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def _address_errors(text: str, canonical: bool) -> tuple[str, ...]:
-    found = _read(text)
-    if found is None:
+    parsed = _read(text)
+    if parsed is None:
         return (_NOT_AN_IP,)
     if _strip_leading_zeros(text) != text:
         return ("must not have leading 0s",)
-    if found != parse(text):
+    if parsed != parse(text):
         return ("must not be an IPv4-mapped IPv6 address",)
-    if canonical and str(found) != text:
-        return (f'must be in canonical form ("{found}")',)
+    if canonical and str(parsed) != text:
+        return (f'must be in canonical form ("{parsed}")',)
     return ()
 
 
@@ -72,15 +72,15 @@ def cidr(field: str, text: str, *, canonical: bool = False) -> Causes:
     if first is None or not _is_length(length, first):
         yield checks.invalid(field, text, _NOT_A_RANGE)
         return
-    found = ip_network((first, int(length)), strict=False)
+    network = ip_network((first, int(length)), strict=False)
     if _strip_leading_zeros(start) != start or str(int(length)) != length:
         yield checks.invalid(field, text, "must not have leading 0s in IP or prefix length")
     elif first != parse(start):
         yield checks.invalid(field, text, "must not have an IPv4-mapped IPv6 address")
-    elif first != found.network_address:
+    elif first != network.network_address:
         yield checks.invalid(field, text, "must not have bits set beyond the prefix length")
-    elif canonical and str(found) != text:
-        yield checks.invalid(field, text, f'must be in canonical form ("{found}")')
+    elif canonical and str(network) != text:
+        yield checks.invalid(field, text, f'must be in canonical form ("{network}")')
 
 
 def not_an_address(field: str, host: str) -> Causes:
@@ -92,8 +92,8 @@ def not_an_address(field: str, host: str) -> Causes:
 @lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def is_loopback(text: str) -> bool:
     """Return whether a string is a loopback address."""
-    found = parse(text)
-    return found is not None and found.is_loopback
+    parsed = parse(text)
+    return parsed is not None and parsed.is_loopback
 
 
 def reachable(field: str, text: str, *, loopback: bool = False) -> Causes:
@@ -107,26 +107,26 @@ def reachable(field: str, text: str, *, loopback: bool = False) -> Causes:
 
 @lru_cache(maxsize=CACHE_ENTRIES_MAX)
 def _unreachable(text: str, loopback: bool) -> tuple[str, ...]:
-    found = parse(text)
-    if found is None:
+    parsed = parse(text)
+    if parsed is None:
         return ("must be a valid IP address",)
     details = []
-    if found.is_unspecified:
+    if parsed.is_unspecified:
         details.append(f"may not be unspecified ({text})")
-    if found.is_loopback and not (loopback and found.version == 4):
+    if parsed.is_loopback and not (loopback and parsed.version == 4):
         details.append("may not be in the loopback range (127.0.0.0/8, ::1/128)")
-    if found.is_link_local:
+    if parsed.is_link_local:
         details.append("may not be in the link-local range (169.254.0.0/16, fe80::/10)")
-    if any(found in each for each in _LINK_LOCAL_MULTICAST):
+    if any(parsed in each for each in _LINK_LOCAL_MULTICAST):
         details.append("may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)")
     return tuple(details)
 
 
 def warnings(field: str, text: str) -> Iterator[str]:
     """Warn about an IP address that is not in canonical form."""
-    found = parse(text)
-    if found is not None:
-        yield from _not_canonical(field, text, str(found), found.version, "IP address")
+    parsed = parse(text)
+    if parsed is not None:
+        yield from _not_canonical(field, text, str(parsed), parsed.version, "IP address")
 
 
 def cidr_warnings(field: str, text: str) -> Iterator[str]:

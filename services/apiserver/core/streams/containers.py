@@ -48,6 +48,6 @@ def spec_of(pod: Json, name: str) -> Json:
     for list_name in LISTS:
         for container in trees.items(pod, f"spec.{list_name}"):
             if container["name"] == name:
-                found: Json = container
-                return found
+                container_spec: Json = container
+                return container_spec
     raise LookupError(name)

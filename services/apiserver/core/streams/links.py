@@ -117,10 +117,10 @@ class Links:
         return at + 1, b"<"
 
     def _raw(self, page: bytes, at: int) -> _Step | None:
-        found = self._end.search(page, at)
-        if found is not None:
+        match = self._end.search(page, at)
+        if match is not None:
             self._state = self._text
-            return found.end(), page[at : found.end()]
+            return match.end(), page[at : match.end()]
         until = len(page) - _END_BYTES_MAX
         return (until, page[at:until]) if until > at else None
 
@@ -148,7 +148,7 @@ class Links:
     def _link(self, value: re.Match[bytes]) -> bytes:
         """Return an attribute value with its URL rewritten."""
         text = value[value.lastindex or 0].decode("utf-8", "surrogateescape")
-        url = _REFERENCE.sub(lambda found: unescape(found[0]), text)
+        url = _REFERENCE.sub(lambda match: unescape(match[0]), text)
         new = self._rewrite(url)
         if new == url:
             return value[0]
@@ -157,8 +157,8 @@ class Links:
 
 def _end(pattern: re.Pattern[bytes], page: bytes, at: int) -> int:
     """Return the end of the pattern's match at `at`, or `at` if it does not match."""
-    found = pattern.match(page, at)
-    return at if found is None else found.end()
+    match = pattern.match(page, at)
+    return at if match is None else match.end()
 
 
 def _end_of(element: bytes) -> re.Pattern[bytes]:

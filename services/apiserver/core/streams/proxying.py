@@ -108,13 +108,13 @@ def request_fields(
     before = received.get("x-forwarded-for", "")
     if peer:
         fields.append(("X-Forwarded-For", f"{before}, {peer}" if before else peer))
-    present = {name.lower() for name, _ in fields}
+    header_names = {name.lower() for name, _ in fields}
     for name, value in (
         ("X-Forwarded-Uri", uri),
         ("X-Forwarded-Host", received.get("host", "")),
         ("X-Forwarded-Proto", scheme),
     ):
-        if name.lower() not in present:
+        if name.lower() not in header_names:
             fields.append((name, value))
     return fields
 
@@ -148,20 +148,20 @@ def response_fields(
 def location(value: str, prefix: str, hosts: Iterable[str]) -> str:
     """Rewrite a URL to go through the proxy's `prefix` if it points to one of `hosts`."""
     try:
-        found = urlsplit(value)
+        url = urlsplit(value)
     except ValueError:
         return value
-    if found.scheme not in ("", HTTP, HTTPS) or (found.netloc and found.netloc not in hosts):
+    if url.scheme not in ("", HTTP, HTTPS) or (url.netloc and url.netloc not in hosts):
         return value
-    path = found.path or ("/" if found.netloc else "")
+    path = url.path or ("/" if url.netloc else "")
     if not path.startswith("/"):
         return value
     if "/." in path:
         path = _without_dots(path)
     if path != prefix and not path.startswith(f"{prefix}/"):
         path = prefix + path
-    query = f"?{found.query}" if found.query else ""
-    fragment = f"#{found.fragment}" if found.fragment else ""
+    query = f"?{url.query}" if url.query else ""
+    fragment = f"#{url.fragment}" if url.fragment else ""
     return f"{path}{query}{fragment}"
 
 

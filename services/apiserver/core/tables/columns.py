@@ -126,9 +126,9 @@ def _two(big: int, big_unit: str, small: int, small_unit: str) -> str:
     return f"{big}{big_unit}{small}{small_unit}" if small else f"{big}{big_unit}"
 
 
-def label_text(found: Mapping[str, str] | None, default: str = NONE) -> str:
+def label_text(label_map: Mapping[str, str] | None, default: str = NONE) -> str:
     """Return labels as `a=b,c=d`, sorted."""
-    return ",".join(f"{key}={value}" for key, value in sorted((found or {}).items())) or default
+    return ",".join(f"{key}={value}" for key, value in sorted((label_map or {}).items())) or default
 
 
 def selector_text(selector: Any) -> str:
@@ -139,9 +139,9 @@ def selector_text(selector: Any) -> str:
         return "<invalid>"
 
 
-def first_few(found: Iterable[str], default: str) -> str:
+def first_few(values: Iterable[str], default: str) -> str:
     """Return the first three items, comma-separated, and the count of the remaining ones."""
-    items = list(found)
+    items = list(values)
     if not items:
         return default
     text = ",".join(items[:_LISTED_MAX])

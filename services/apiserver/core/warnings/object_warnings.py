@@ -40,8 +40,8 @@ def of_new(resource: Resource, obj: Json) -> list[str]:
     """Return the warnings for a create."""
     key = resource.group, resource.plural
     name_usage, rule = _NAME_USAGES.get(key), _RULES.get(key)
-    found = list(_name(trees.name_of(obj), name_usage)) if name_usage else []
-    return found + list(rule(obj)) if rule is not None else found
+    messages = list(_name(trees.name_of(obj), name_usage)) if name_usage else []
+    return messages + list(rule(obj)) if rule is not None else messages
 
 
 def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
@@ -102,8 +102,8 @@ def _job_at(path: str) -> Rule:
 
 def _stateful_set(obj: Json) -> Warnings:
     yield from _TEMPLATE(obj)
-    for path, claim in trees.indexed(obj, "spec.volumeClaimTemplates"):
-        yield from pod_warnings.of_claim(trees.members(claim, "spec"), path)
+    for path, pvc_template in trees.indexed(obj, "spec.volumeClaimTemplates"):
+        yield from pod_warnings.of_claim(trees.members(pvc_template, "spec"), path)
     if trees.count(obj, "spec.revisionHistoryLimit") < 0:
         yield (
             "spec.revisionHistoryLimit: a negative value retains all historical revisions; "
@@ -156,8 +156,8 @@ def _node(obj: Json) -> Warnings:
         yield "spec.configSource: the feature is removed"
     if spec.get("externalID"):
         yield "spec.externalID: this field is deprecated, and is unused by Kubernetes"
-    for path, found in trees.indexed(spec, "podCIDRs", "spec."):
-        yield from ips.cidr_warnings(path, found)
+    for path, pod_cidr in trees.indexed(spec, "podCIDRs", "spec."):
+        yield from ips.cidr_warnings(path, pod_cidr)
 
 
 def _service(obj: Json) -> Warnings:
@@ -169,10 +169,10 @@ def _service(obj: Json) -> Warnings:
     for key in ("externalIPs",) if is_headless else ("clusterIPs", "externalIPs"):
         for path, address in trees.indexed(spec, key, "spec."):
             yield from ips.warnings(path, address)
-    if found := spec.get("loadBalancerIP"):
-        yield from ips.warnings("spec.loadBalancerIP", found)
-    for path, found in trees.indexed(spec, "loadBalancerSourceRanges", "spec."):
-        yield from ips.cidr_warnings(path, found)
+    if load_balancer_ip := spec.get("loadBalancerIP"):
+        yield from ips.warnings("spec.loadBalancerIP", load_balancer_ip)
+    for path, load_balancer_ip in trees.indexed(spec, "loadBalancerSourceRanges", "spec."):
+        yield from ips.cidr_warnings(path, load_balancer_ip)
     if kind == "ExternalName" and spec.get("externalIPs"):
         yield 'spec.externalIPs is ignored when spec.type is "ExternalName"'
     if kind != "ExternalName" and spec.get("externalName"):

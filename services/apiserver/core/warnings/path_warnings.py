@@ -21,9 +21,9 @@ def of_paths(volumes: Iterable[Json]) -> Iterator[str]:
     for volume in volumes:
         name = volume.get("name") or ""
         for kind in ("configMap", "secret", "downwardAPI"):
-            if found := trees.items(volume, f"{kind}.items"):
+            if key_items := trees.items(volume, f"{kind}.items"):
                 description = _describe(kind, volume[kind], of_volume=True)
-                yield from _overlaps(name, description, ((_path(item), "") for item in found))
+                yield from _overlaps(name, description, ((_path(item), "") for item in key_items))
         sources = trees.items(volume, "projected.sources")
         if any(not source for source in sources):
             yield f'volume "{name}" (Projected) has no sources provided'
@@ -56,16 +56,16 @@ def _path(item: Json) -> str:
 
 def _overlaps(volume: str, description: str, paths: Iterable[_Path]) -> Iterator[str]:
     seen: list[_Path] = []
-    for found in paths:
+    for file_path in paths:
         for other in seen:
-            long, short = f"{found[0]}/", f"{other[0]}/"
+            long, short = f"{file_path[0]}/", f"{other[0]}/"
             if long.startswith(short) or short.startswith(long):
-                text = f"{_format_path(found)} with {_format_path(other)}"
+                text = f"{_format_path(file_path)} with {_format_path(other)}"
                 yield f'volume "{volume}" ({description}): overlapping paths: {text}'
-        if found[0]:
-            seen.append(found)
+        if file_path[0]:
+            seen.append(file_path)
 
 
-def _format_path(found: _Path) -> str:
-    path, source = found
+def _format_path(file_path: _Path) -> str:
+    path, source = file_path
     return f'"{path}" ({source})' if source else f'"{path}"'

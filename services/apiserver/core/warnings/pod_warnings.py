@@ -110,9 +110,9 @@ def _warnings(raw: bytes, field: str) -> Warnings:
     if annotations:
         yield from _profiles(annotations, spec, base)
     containers = [
-        found
+        entry
         for list_name in CONTAINER_LISTS
-        for found in trees.indexed(spec, list_name, f"{path}.")
+        for entry in trees.indexed(spec, list_name, f"{path}.")
     ]
     for item_path, container in containers:
         yield from _container(container, item_path)
@@ -177,8 +177,8 @@ def _volumes(spec: Json, path: str) -> Warnings:
     for item_path, volume in trees.indexed(spec, "volumes", f"{path}."):
         for kind in volume.keys() & VOLUMES.keys():
             yield f"{item_path}.{FIELD_NAMES.get(kind, kind)}: {VOLUMES[kind]}"
-        if (claim := trees.at(volume, "ephemeral.volumeClaimTemplate.spec")) is not None:
-            yield from of_claim(claim, f"{item_path}.ephemeral.volumeClaimTemplate.spec")
+        if (pvc_spec := trees.at(volume, "ephemeral.volumeClaimTemplate.spec")) is not None:
+            yield from of_claim(pvc_spec, f"{item_path}.ephemeral.volumeClaimTemplate.spec")
     yield from of_paths(trees.items(spec, "volumes"))
 
 
@@ -231,9 +231,9 @@ def _container(container: Json, path: str) -> Warnings:
 def _ports(containers: Iterable[tuple[str, Json]], *, has_host_network: bool) -> Warnings:
     """Warn about port conflicts across containers, which share one network namespace."""
     ports = [
-        found
+        entry
         for path, container in containers
-        for found in trees.indexed(container, "ports", f"{path}.")
+        for entry in trees.indexed(container, "ports", f"{path}.")
     ]
     seen: dict[tuple[Any, Any], list[tuple[str, Json]]] = {}
     for path, port in ports:
@@ -266,10 +266,10 @@ def _ports(containers: Iterable[tuple[str, Json]], *, has_host_network: bool) ->
 def _format_port(port: Json) -> str:
     """Return a port as Kubernetes prints it."""
     members = ("name", "hostPort", "containerPort", "protocol", "hostIP")
-    found = (
+    field_texts = (
         f"{key[0].upper()}{key[1:]}:{port.get(key, 0 if 'Port' in key else '')}" for key in members
     )
-    return f"{{{' '.join(found)}}}"
+    return f"{{{' '.join(field_texts)}}}"
 
 
 def _pod_affinity(spec: Json, path: str) -> Warnings:

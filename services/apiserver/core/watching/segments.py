@@ -46,10 +46,10 @@ class Segment:
 
     def deflated(self, encoding: Encoding) -> deflate.Piece:
         """Return the joined objects deflated, cached."""
-        piece = self._deflated.get(encoding)
-        if piece is None:
-            piece = self._deflated[encoding] = deflate.piece(self.joined(encoding))
-        return piece
+        chunk = self._deflated.get(encoding)
+        if chunk is None:
+            chunk = self._deflated[encoding] = deflate.piece(self.joined(encoding))
+        return chunk
 
     def is_deflated(self, encoding: Encoding) -> bool:
         """Return whether `deflated` is cached."""
@@ -179,8 +179,8 @@ class Segments(Ordered):
 def cut(entries: list[Entry], length: int = LENGTH) -> Iterator[Segment]:
     """Split sorted entries into segments."""
     for start in range(0, len(entries), length):
-        piece = entries[start : start + length]
-        yield Segment([entry.key for entry in piece], piece)
+        chunk = entries[start : start + length]
+        yield Segment([entry.key for entry in chunk], chunk)
 
 
 def _within(keys: list[str], start: str, end: str) -> tuple[int, int] | None:

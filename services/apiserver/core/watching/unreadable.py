@@ -83,7 +83,7 @@ def decoding_fault(key: str, value: bytes, kind: str) -> str:
     `kind` is empty for custom resources.
     """
     try:
-        found = (_CRD if kind == "CustomResourceDefinition" else _OBJECT).decode(value)
+        decoded = (_CRD if kind == "CustomResourceDefinition" else _OBJECT).decode(value)
         if not value.isascii():
             value.decode()  # the decoder does not check the strings that it skips
     except (ValueError, RecursionError) as error:
@@ -92,8 +92,8 @@ def decoding_fault(key: str, value: bytes, kind: str) -> str:
         if value.startswith(_PROTOBUF):
             return "the value is protobuf; this server stores JSON"
         return f"the value is not a valid object: {str(error)[:200]}"
-    if (kind and found.kind != kind) or found.metadata.name != key[key.rfind("/") + 1 :]:
-        return f"the value is another object: {found.kind[:63]} {found.metadata.name[:253]!r}"
+    if (kind and decoded.kind != kind) or decoded.metadata.name != key[key.rfind("/") + 1 :]:
+        return f"the value is another object: {decoded.kind[:63]} {decoded.metadata.name[:253]!r}"
     return ""
 
 
@@ -116,12 +116,12 @@ class StoredVersions:
         return f"{INVALID_VERSION}: {version[:317]}"
 
 
-def read_error(group: str, plural: str, found: Sequence[Unreadable]) -> StorageReadError:
+def read_error(group: str, plural: str, unreadable: Sequence[Unreadable]) -> StorageReadError:
     """Return the error for a request that needs unreadable objects."""
-    reported = found[:KEYS_SHOWN_MAX]
+    reported = unreadable[:KEYS_SHOWN_MAX]
     summary = "; ".join(f"{each.key}: {each.why}" for each in reported)
-    if len(found) > len(reported):
-        summary += f"; and {len(found) - len(reported)} more"
+    if len(unreadable) > len(reported):
+        summary += f"; and {len(unreadable) - len(reported)} more"
     causes = [
         {"reason": "UnexpectedServerResponse", "field": each.key, "message": each.why}
         for each in reported

@@ -316,13 +316,13 @@ class WatchCache:
         self._watchers.remove(watcher)
 
     def _since(self, revision: int) -> list[Event]:
-        found: list[Event] = []
+        events: list[Event] = []
         for event in reversed(self._history):
             if event.revision <= revision:
                 break
-            found.append(event)
-        found.reverse()
-        return found
+            events.append(event)
+        events.reverse()
+        return events
 
 
 def selected(

@@ -55,13 +55,13 @@ class Hooks(HookIndex[Hook]):
     """All mutating or all validating webhooks, ordered by configuration name and position."""
 
     def __init__(self, configurations: Iterable[Json]) -> None:
-        found = [
+        named_webhooks = [
             (trees.name_of(configuration), webhook)
             for configuration in configurations
             for webhook in trees.items(configuration, "webhooks")
         ]
         hooks = [
             Hook(configuration, webhook["name"], index, webhook, Matcher(webhook))
-            for index, (configuration, webhook) in enumerate(found)
+            for index, (configuration, webhook) in enumerate(named_webhooks)
         ]
         super().__init__(hooks, is_exempt)

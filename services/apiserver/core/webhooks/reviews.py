@@ -49,7 +49,7 @@ def resource_fields(resource: Resource, kind: Kind, subresource: str, prefix: st
     """Return a review's kind and resource fields; with `prefix`, the `request*` variants."""
     names = ("requestKind", "requestResource", "requestSubResource")
     kind_key, resource_key, part_key = names if prefix else ("kind", "resource", "subResource")
-    found: Json = {
+    fields: Json = {
         kind_key: {"group": kind.group, "version": kind.version, "kind": kind.kind},
         resource_key: {
             "group": resource.group,
@@ -58,17 +58,17 @@ def resource_fields(resource: Resource, kind: Kind, subresource: str, prefix: st
         },
     }
     if subresource:
-        found[part_key] = subresource
-    return found
+        fields[part_key] = subresource
+    return fields
 
 
 def user_info(user: Requester | None) -> Json:
     """Return the request's UserInfo."""
     if user is None:  # the server itself
         return {"username": "system:apiserver", "groups": ["system:masters"]}
-    found: Json = {"username": user.name, "uid": user.uid, "groups": list(user.groups)}
-    found["extra"] = {key: list(values) for key, values in user.extra}
-    return {key: value for key, value in found.items() if value}
+    fields: Json = {"username": user.name, "uid": user.uid, "groups": list(user.groups)}
+    fields["extra"] = {key: list(values) for key, values in user.extra}
+    return {key: value for key, value in fields.items() if value}
 
 
 def review(version: str, uid: str, request: Json) -> bytes:
@@ -114,13 +114,13 @@ def refusal(name: str, status: Json) -> ApiError:
     """Return the API error for a webhook's denial."""
     text = f'admission webhook "{name}" denied the request'
     reason = status.get("message") or status.get("reason")
-    found = {
+    failure = {
         **status,
         "status": "Failure",
         "message": f"{text}: {reason}" if reason else f"{text} without explanation",
         "code": max(int(status.get("code") or 0), REFUSED_CODE_MIN),
     }
-    return errors.Quoted(found)
+    return errors.Quoted(failure)
 
 
 def _check_envelope(uid: str, body: Json, response: Json) -> None:
@@ -158,9 +158,9 @@ def _patch(response: Json) -> Sequence[Json]:
     if kind != JSON_PATCH:
         raise ValueError(f'unsupported patch type "{kind}"')
     try:
-        found = orjson.loads(base64.b64decode(encoded, validate=True))
+        operations = orjson.loads(base64.b64decode(encoded, validate=True))
     except (binascii.Error, TypeError, orjson.JSONDecodeError) as error:
         raise ValueError(f"received undecodable patch in webhook response: {error}") from None
-    if not isinstance(found, list):
+    if not isinstance(operations, list):
         raise ValueError("received undecodable patch in webhook response: not an array")
-    return found
+    return operations

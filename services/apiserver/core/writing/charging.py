@@ -51,49 +51,57 @@ def charge(
     is_plain = (group_resource, subresource) == (quota.PODS, "")
     if old is not None and is_plain and quota.is_terminating(old) == quota.is_terminating(new):
         return []  # no other change in a plain pod update affects quota
-    matching = [found for found in quotas if _matches(found, group_resource, new)]
-    for found in matching:
-        _check_counted(found, group_resource, new)
+    matching = [
+        resource_quota for resource_quota in quotas if _matches(resource_quota, group_resource, new)
+    ]
+    for resource_quota in matching:
+        _check_counted(resource_quota, group_resource, new)
     if not matching:
         return []
     usage = usage or quota.usage(group_resource, new, now)
     _check_positive(usage)
     before = {} if old is None else quota.usage(group_resource, old, now)
     changed = []
-    for found in matching:
-        charged_before = bool(before) and _matches(found, group_resource, old or {})
+    for resource_quota in matching:
+        charged_before = bool(before) and _matches(resource_quota, group_resource, old or {})
         delta = _increase(usage, before if charged_before else {})
-        delta = {name: delta[name] for name in delta if name in trees.members(found, "status.hard")}
+        delta = {
+            name: delta[name]
+            for name in delta
+            if name in trees.members(resource_quota, "status.hard")
+        }
         if delta:
-            changed.append(_charged(found, delta, is_forced=subresource == "status"))
+            changed.append(_charged(resource_quota, delta, is_forced=subresource == "status"))
     return changed
 
 
-def _matches(found: Json, group_resource: quota.GroupResource, obj: Json) -> bool:
-    return bool(_limited(found, group_resource)) and quota.is_in_scope(
-        trees.members(found, "spec"), group_resource, obj
+def _matches(resource_quota: Json, group_resource: quota.GroupResource, obj: Json) -> bool:
+    return bool(_limited(resource_quota, group_resource)) and quota.is_in_scope(
+        trees.members(resource_quota, "spec"), group_resource, obj
     )
 
 
-def _limited(found: Json, group_resource: quota.GroupResource) -> list[str]:
+def _limited(resource_quota: Json, group_resource: quota.GroupResource) -> list[str]:
     """Return the names in a quota's hard limits that the resource consumes."""
     return sorted(
         name
-        for name in trees.members(found, "status.hard")
+        for name in trees.members(resource_quota, "status.hard")
         if group_resource in quota.consumers(name)
     )
 
 
-def _check_counted(found: Json, group_resource: quota.GroupResource, new: Json) -> None:
-    limited = _limited(found, group_resource)
+def _check_counted(resource_quota: Json, group_resource: quota.GroupResource, new: Json) -> None:
+    limited = _limited(resource_quota, group_resource)
     if group_resource == quota.PODS and (
         missing := _missing_resources(new, _REQUIRED.intersection(limited))
     ):
-        raise RefusedError(f"failed quota: {trees.name_of(found)}: must specify {missing}")
-    used = trees.members(found, "status.used")
+        raise RefusedError(f"failed quota: {trees.name_of(resource_quota)}: must specify {missing}")
+    used = trees.members(resource_quota, "status.used")
     if any(name not in used for name in limited):
         names = ",".join(limited)
-        raise RefusedError(f"status unknown for quota: {trees.name_of(found)}, resources: {names}")
+        raise RefusedError(
+            f"status unknown for quota: {trees.name_of(resource_quota)}, resources: {names}"
+        )
 
 
 def _missing_resources(pod: Json, required: Iterable[str]) -> str:
@@ -120,17 +128,20 @@ def _check_positive(usage: Mapping[str, str]) -> None:
 
 def _increase(usage: Mapping[str, str], before: Mapping[str, str]) -> dict[str, str]:
     """Return the increase in usage since `before`."""
-    found = {}
+    increases = {}
     for name, amount in usage.items():
         delta = quantity.parse(amount) - quantity.parse(before.get(name, "0"))
         if delta > 0:
-            found[name] = quantity.format_like(delta, amount)
-    return found
+            increases[name] = quantity.format_like(delta, amount)
+    return increases
 
 
-def _charged(found: Json, delta: Mapping[str, str], *, is_forced: bool) -> Json:
+def _charged(resource_quota: Json, delta: Mapping[str, str], *, is_forced: bool) -> Json:
     """Add usage to a quota. Raises RefusedError if that exceeds a hard limit, unless forced."""
-    hard, used = trees.members(found, "status.hard"), trees.members(found, "status.used")
+    hard, used = (
+        trees.members(resource_quota, "status.hard"),
+        trees.members(resource_quota, "status.used"),
+    )
     new = {name: quota.total((used.get(name, "0"), amount)) for name, amount in delta.items()}
     exceeded = [name for name in delta if quantity.parse(new[name]) > quantity.parse(hard[name])]
     if exceeded and not is_forced:
@@ -138,9 +149,9 @@ def _charged(found: Json, delta: Mapping[str, str], *, is_forced: bool) -> Json:
             f"{title}: {_format_amounts(amounts, exceeded)}"
             for title, amounts in (("requested", delta), ("used", used), ("limited", hard))
         )
-        raise RefusedError(f"exceeded quota: {trees.name_of(found)}, {details}")
-    status = {**trees.members(found, "status"), "used": {**used, **new}}
-    return {**found, "status": status}
+        raise RefusedError(f"exceeded quota: {trees.name_of(resource_quota)}, {details}")
+    status = {**trees.members(resource_quota, "status"), "used": {**used, **new}}
+    return {**resource_quota, "status": status}
 
 
 def _format_amounts(amounts: Mapping[str, str], names: Iterable[str]) -> str:

@@ -32,11 +32,11 @@ def remaining_conflicts(type_: Type, live: Json, conflicts: list[Conflict]) -> l
         if last.get("apiVersion") != live.get("apiVersion"):
             return conflicts
         shape = of_type(type_)
-        found = apply.compare(shape, last, live)
-        unchanged = fieldsets.difference(apply.fields_of(shape, last), found.changed)
+        comparison = apply.compare(shape, last, live)
+        unchanged = fieldsets.difference(apply.fields_of(shape, last), comparison.changed)
     except (ValueError, AttributeError, TypeError):  # invalid JSON, or not an object of this kind
         return conflicts
-    allowed = set(fieldsets.paths(fieldsets.difference(unchanged, found.removed)))
+    allowed = set(fieldsets.paths(fieldsets.difference(unchanged, comparison.removed)))
     return [each for each in conflicts if each.path not in allowed]
 
 

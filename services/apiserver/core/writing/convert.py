@@ -89,8 +89,8 @@ def to_version(obj: Json, version: str) -> tuple[Type, Json] | None:
 
 
 def _served(version: str, kind: str) -> ResourceType | None:
-    group, _, plain = version.rpartition("/")
-    return scheme.load().by_kind(group, plain, kind)
+    group, _, bare_version = version.rpartition("/")
+    return scheme.load().by_kind(group, bare_version, kind)
 
 
 def default_metric() -> Json:
@@ -106,9 +106,9 @@ def _event_to_storage(event: Json) -> Json:
 
 
 def _event_from_storage(event: Json) -> Json:
-    served = {_EVENT_NAMES.get(key, key): value for key, value in event.items()}
-    served["apiVersion"] = "events.k8s.io/v1"
-    return served
+    converted = {_EVENT_NAMES.get(key, key): value for key, value in event.items()}
+    converted["apiVersion"] = "events.k8s.io/v1"
+    return converted
 
 
 def _autoscaler_to_storage(autoscaler: Json) -> Json:
@@ -123,9 +123,9 @@ def _autoscaler_to_storage(autoscaler: Json) -> Json:
         spec["behavior"] = behavior
     status = dict(status)
     current = hpa_metrics.to_v2(_pop_annotation(annotations, _CURRENT_METRICS), "current")
-    found = status.pop("currentCPUUtilizationPercentage", None)
-    if found is not None:
-        current.append(_cpu_metric("current", found))
+    cpu_utilization = status.pop("currentCPUUtilizationPercentage", None)
+    if cpu_utilization is not None:
+        current.append(_cpu_metric("current", cpu_utilization))
     if current:
         status["currentMetrics"] = current
     if conditions := _pop_annotation(annotations, _CONDITIONS):
@@ -140,9 +140,9 @@ def _autoscaler_from_storage(autoscaler: Json) -> Json:
     utilization, metrics = _split_cpu(spec.pop("metrics", None) or [], "target")
     if utilization is not None:
         spec["targetCPUUtilizationPercentage"] = utilization
-    found, current = _split_cpu(status.pop("currentMetrics", None) or [], "current")
-    if found is not None:
-        status["currentCPUUtilizationPercentage"] = found
+    cpu_utilization, current = _split_cpu(status.pop("currentMetrics", None) or [], "current")
+    if cpu_utilization is not None:
+        status["currentCPUUtilizationPercentage"] = cpu_utilization
     status.setdefault("currentReplicas", 0)
     status.setdefault("desiredReplicas", 0)
     for key, value in (
@@ -169,11 +169,11 @@ def _reassembled(obj: Json, api_version: str, annotations: Json, spec: Json, sta
 def _pop_annotation(annotations: Json, key: str) -> Any:
     """Pop an annotation and parse it as JSON; a malformed one is left in place."""
     try:
-        found = json.loads(annotations.get(key) or "null")
+        decoded = json.loads(annotations.get(key) or "null")
     except ValueError:
         return None
     annotations.pop(key, None)
-    return found
+    return decoded
 
 
 def _cpu_metric(member: str, utilization: int) -> Json:
@@ -187,9 +187,9 @@ def _split_cpu(metrics: list[Json], member: str) -> tuple[int | None, list[Json]
     """Return the CPU utilization among metrics, and the other metrics."""
     for index, metric in enumerate(metrics):
         if trees.text(metric, "resource.name") == "cpu":
-            found = trees.at(metric, f"resource.{member}.averageUtilization")
-            if found is not None:
-                return found, metrics[:index] + metrics[index + 1 :]
+            cpu_utilization = trees.at(metric, f"resource.{member}.averageUtilization")
+            if cpu_utilization is not None:
+                return cpu_utilization, metrics[:index] + metrics[index + 1 :]
     return None, metrics
 
 

@@ -108,17 +108,19 @@ def _mark(metadata: Json, grace_s: int, now: datetime) -> None:
     metadata["deletionGracePeriodSeconds"] = grace_s
 
 
-def _finalizers(present: list[str], options: Json, *, orphans_by_default: bool) -> list[str]:
+def _finalizers(existing: list[str], options: Json, *, orphans_by_default: bool) -> list[str]:
     """Return the finalizers, adjusted for the propagation policy."""
     policy = options.get("propagationPolicy")
     if policy is None and options.get("orphanDependents") is not None:
         policy = "Orphan" if options["orphanDependents"] else "Background"
     if policy is None:
-        has_gc_finalizer = FINALIZER_FOREGROUND in present or FINALIZER_ORPHAN in present
+        has_gc_finalizer = FINALIZER_FOREGROUND in existing or FINALIZER_ORPHAN in existing
         return (
-            [*present, FINALIZER_ORPHAN] if orphans_by_default and not has_gc_finalizer else present
+            [*existing, FINALIZER_ORPHAN]
+            if orphans_by_default and not has_gc_finalizer
+            else existing
         )
-    others = [name for name in present if name not in (FINALIZER_FOREGROUND, FINALIZER_ORPHAN)]
+    others = [name for name in existing if name not in (FINALIZER_FOREGROUND, FINALIZER_ORPHAN)]
     match policy:
         case "Foreground":
             return [*others, FINALIZER_FOREGROUND]

@@ -111,7 +111,7 @@ def spend(pdb: Json, pod: str, now: datetime, resource: Resource) -> Json:
             reason="InsufficientPods",
             extra={"observedGeneration": trees.count(status, "observedGeneration")},
         )
-        status["conditions"] = [{"message": "", **found} for found in updated]
+        status["conditions"] = [{"message": "", **condition} for condition in updated]
     return {**pdb, "status": status}
 
 

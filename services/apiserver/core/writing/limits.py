@@ -15,8 +15,8 @@ ANNOTATION = "kubernetes.io/limit-ranger"
 
 def complete(pod: Json, ranges: Iterable[Json]) -> None:
     """Set each container's missing requests and limits from the LimitRange defaults."""
-    for found in ranges:
-        requests, limits = _defaults(found)
+    for limit_range in ranges:
+        requests, limits = _defaults(limit_range)
         messages = [
             text
             for key, title in (("containers", "container"), ("initContainers", "init container"))
@@ -28,10 +28,10 @@ def complete(pod: Json, ranges: Iterable[Json]) -> None:
             annotations[ANNOTATION] = f"LimitRanger plugin set: {'; '.join(messages)}"
 
 
-def _defaults(found: Json) -> tuple[dict[str, str], dict[str, str]]:
+def _defaults(limit_range: Json) -> tuple[dict[str, str], dict[str, str]]:
     requests: dict[str, str] = {}
     limits: dict[str, str] = {}
-    for limit in trees.items(found, "spec.limits"):
+    for limit in trees.items(limit_range, "spec.limits"):
         if limit.get("type") == "Container":
             requests |= trees.members(limit, "defaultRequest")
             limits |= trees.members(limit, "default")
@@ -58,10 +58,10 @@ def _merge(
 
 def problems(group_resource: quota.GroupResource, obj: Json, ranges: Iterable[Json]) -> list[str]:
     """Return an object's violations of the first LimitRange that it violates."""
-    for found in ranges:
+    for limit_range in ranges:
         messages = [
             text
-            for limit in trees.items(found, "spec.limits")
+            for limit in trees.items(limit_range, "spec.limits")
             for parts in _limited(group_resource, obj, limit)
             for text in _problems(limit, *parts)
         ]
@@ -85,8 +85,8 @@ def _limited(
         case quota.PODS, "Container":
             for key in ("containers", "initContainers"):
                 for container in trees.items(obj, f"spec.{key}"):
-                    found = trees.members(container, "resources")
-                    yield trees.members(found, "requests"), trees.members(found, "limits")
+                    resources = trees.members(container, "resources")
+                    yield trees.members(resources, "requests"), trees.members(resources, "limits")
         case quota.PODS, "Pod":
             pod = {"spec": trees.without(trees.members(obj, "spec"), "overhead")}
             yield quota.pod_total(pod, "requests"), quota.pod_total(pod, "limits")
@@ -136,5 +136,9 @@ def _above_ratio(ratio: str, request: str | None, limit: str | None) -> str:
     for title, amount in (("request", request), ("limit", limit)):
         if amount is None or not quantity.parse(amount):
             return f"no {title} is specified or {title} is 0"
-    found = quantity.parse(limit or "0") / quantity.parse(request or "0")
-    return f"provided ratio is {float(found):.6f}" if found > quantity.parse(ratio) else ""
+    actual_ratio = quantity.parse(limit or "0") / quantity.parse(request or "0")
+    return (
+        f"provided ratio is {float(actual_ratio):.6f}"
+        if actual_ratio > quantity.parse(ratio)
+        else ""
+    )

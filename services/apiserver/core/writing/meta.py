@@ -131,12 +131,12 @@ def check_preconditions(
     expected = preconditions or {}
     uid, version = expected.get("uid"), expected.get("resourceVersion")
     name = trees.name_of(current)
-    found = trees.text(current, "metadata.uid")
-    if uid and uid != found:
+    current_value = trees.text(current, "metadata.uid")
+    if uid and uid != current_value:
         raise errors.conflict(
             resource,
             name,
-            f"Precondition failed: UID in precondition: {uid}, UID in object meta: {found}",
+            f"Precondition failed: UID in precondition: {uid}, UID in object meta: {current_value}",
         )
     if version and version != trees.text(current, "metadata.resourceVersion"):
         raise errors.conflict(resource, name, STALE)
@@ -171,11 +171,11 @@ def validate_metadata_update(new: Json, old: Json, strategy: Strategy) -> Causes
     if before.get("deletionTimestamp"):
         added = sorted(set(after.get("finalizers") or ()) - set(before.get("finalizers") or ()))
         if added:
-            listed = ", ".join(f'"{finalizer}"' for finalizer in added)
+            finalizers_text = ", ".join(f'"{finalizer}"' for finalizer in added)
             yield checks.forbidden(
                 "metadata.finalizers",
                 "no new finalizers can be added if the object is being deleted, "
-                f"found new finalizers []string{{{listed}}}",
+                f"found new finalizers []string{{{finalizers_text}}}",
             )
 
 

@@ -17,16 +17,16 @@ _KINDS = {"array": "slice", "object": "map", "number": "int64"}
 
 def refusal(value: str, detail: str) -> Invalid:
     """Return the Invalid error for a patch; `value` is the patch or the patched object."""
-    found: Cause = checks.invalid("patch", value, detail)
-    return Invalid(f' "" is invalid: {found.field}: {found.message}', [found])
+    cause: Cause = checks.invalid("patch", value, detail)
+    return Invalid(f' "" is invalid: {cause.field}: {cause.message}', [cause])
 
 
 def converted(detail: str) -> str:
     """Reword a JSON type mismatch as a strategic merge patch reports it."""
-    found = _MISMATCH.match(detail)
-    if found is None:
+    match = _MISMATCH.match(detail)
+    if match is None:
         return detail
-    actual, expected = _KINDS.get(found[1], found[1]), found[2]
+    actual, expected = _KINDS.get(match[1], match[1]), match[2]
     if expected.startswith("[]"):
         return f"cannot restore slice from {actual}"
     if expected.startswith("map["):

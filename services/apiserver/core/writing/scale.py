@@ -57,10 +57,10 @@ def view(obj: Json, served: ResourceType) -> Json:
 
 def read(obj: Json, served: ResourceType) -> Json:
     """Return the Scale of an object. Raises Internal if its replicas field is unset."""
-    found, paths = view(obj, served), _paths(served)
-    if paths is not None and found["spec"]["replicas"] == UNSET_REPLICAS:
+    scale_view, paths = view(obj, served), _paths(served)
+    if paths is not None and scale_view["spec"]["replicas"] == UNSET_REPLICAS:
         raise paths.missing_replicas_error()
-    return found
+    return scale_view
 
 
 def _paths(served: ResourceType) -> Paths | None:

@@ -68,12 +68,12 @@ def _mutation(compiler: Compiler, mutation: Json) -> Mutation:
 
 def _patched(obj: Json, operations: list[Any], _: Type) -> Json:
     """Apply a JSON patch. If a `test` operation fails, return the object unchanged."""
-    found = []
+    patch_operations = []
     for operation in operations:
         _check_names(operation.get("value"), "Object", is_root=False)
-        found.append({key: plain(value) for key, value in operation.items()})
+        patch_operations.append({key: plain(value) for key, value in operation.items()})
     try:
-        changed: Json = patches.apply_json_patch(obj, found)
+        changed: Json = patches.apply_json_patch(obj, patch_operations)
     except patches.FailedTest:
         return obj
     except ApiError as error:

@@ -72,16 +72,16 @@ class ValidatingPolicy:
 
     def evaluate(self, values: Mapping[str, Any]) -> PolicyResult:
         """Evaluate the policy against a request's CEL variables."""
-        found = PolicyResult()
+        policy_result = PolicyResult()
         try:
             run = Run({**values, "namespaceObject": None}, self._variables, CONDITIONS_BUDGET)
             if not is_met(self._conditions, run, ignores_faults=self.ignores_faults):
-                return found
-            found.denials += self._denials(Run(values, self._variables))
-            self._annotate(found, Run(values, self._variables))
+                return policy_result
+            policy_result.denials += self._denials(Run(values, self._variables))
+            self._annotate(policy_result, Run(values, self._variables))
         except Fault as error:
             return PolicyResult([] if self.ignores_faults else [Denial(str(error), "")])
-        return found
+        return policy_result
 
     def _denials(self, run: Run) -> Iterator[Denial]:
         for index, (validation, expression, message) in enumerate(self._validations):
@@ -95,7 +95,7 @@ class ValidatingPolicy:
                 if not self.ignores_faults:
                     yield Denial(str(error), "", index)
 
-    def _annotate(self, found: PolicyResult, run: Run) -> None:
+    def _annotate(self, policy_result: PolicyResult, run: Run) -> None:
         for key, expression in self._annotations.items():
             try:
                 value = run.value(expression)
@@ -103,10 +103,10 @@ class ValidatingPolicy:
                 raise
             except Fault as error:
                 if not self.ignores_faults:
-                    found.faults.append(Denial(str(error), ""))
+                    policy_result.faults.append(Denial(str(error), ""))
                 continue
             if isinstance(value, str) and value.strip():
-                found.annotations.append((key, value.strip()[:ANNOTATION_CHARS_MAX]))
+                policy_result.annotations.append((key, value.strip()[:ANNOTATION_CHARS_MAX]))
 
 
 def _optional(compiler: Compiler, text: str | None) -> Expression | None:
