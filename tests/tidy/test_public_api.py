@@ -44,5 +44,5 @@ def test_only_additions_are_compatible(old: str, new: str, is_break: bool) -> No
     assert any(TOOL["breaks"]({"example": RELEASED.split()}, now)) == is_break
 
 
-def test_a_removed_name_is_a_break() -> None:
+def test_removing_a_public_name_is_a_breaking_change() -> None:
     assert list(TOOL["breaks"]({"def connect": []}, {})) == ["def connect was removed"]

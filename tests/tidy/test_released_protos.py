@@ -70,7 +70,9 @@ def check(tmp_path: Path):
         ("shop.v1", "shop.v2", "message shop.v1.Item was removed"),
     ],
 )
-def test_a_break_is_reported_and_cannot_be_released(check, capsys, old, new, reported) -> None:
+def test_breaking_change_is_reported_and_cannot_be_released(
+    check, capsys, old, new, reported
+) -> None:
     assert check(RELEASED.replace(old, new), "--release") == 1
     assert reported in capsys.readouterr().out
     assert check(RELEASED) == 0
@@ -86,7 +88,7 @@ def test_a_break_is_reported_and_cannot_be_released(check, capsys, old, new, rep
         ("string short_name", "optional string short_name"),
     ],
 )
-def test_an_addition_passes_and_is_protected_once_released(check, old, new) -> None:
+def test_proto_addition_is_compatible_and_cannot_be_removed_once_released(check, old, new) -> None:
     changed = RELEASED.replace(old, new)
     assert [check(changed), check(RELEASED)] == [0, 0]
     assert [check(changed, "--release"), check(RELEASED)] == [0, 1]

@@ -102,7 +102,7 @@ def test_every_test_file_declares_the_programs_it_runs() -> None:
         ("pytestmark = pytest.mark.needs('curl'); subprocess.run(['curl'])", []),
     ],
 )
-def test_an_undeclared_program_is_found(source: str, expected: list[str]) -> None:
+def test_undeclared_program_is_detected(source: str, expected: list[str]) -> None:
     assert undeclared(source) == expected
 
 
@@ -114,7 +114,7 @@ def test_an_undeclared_program_is_found(source: str, expected: list[str]) -> Non
     ],
 )
 @pytest.mark.long
-def test_a_missing_program_skips_except_in_ci(ci: str, code: int, last_line: str) -> None:
+def test_missing_program_skips_the_test_except_in_ci(ci: str, code: int, last_line: str) -> None:
     file = TESTS / "integration" / "store" / "test_transcripts.py"
     xdist_flags = [] if ci else ["--numprocesses=1"]
     result = subprocess.run(

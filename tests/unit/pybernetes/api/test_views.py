@@ -43,7 +43,7 @@ def test_encoding_omits_defaults_but_includes_the_kind() -> None:
     }
 
 
-def test_an_odd_json_name_survives_a_round_trip() -> None:
+def test_irregular_json_field_name_round_trips() -> None:
     endpoint = core_v1.DaemonEndpoint(port=10250)
     raw = msgspec.json.encode(endpoint)
     assert raw == b'{"Port":10250}'

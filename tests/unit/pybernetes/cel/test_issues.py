@@ -22,7 +22,7 @@ def compile_error(text: str, result_type: types.CelType | None = None) -> str:
     return str(raised.value)
 
 
-def test_a_problem_is_shown_with_its_source_line() -> None:
+def test_compile_error_shows_its_source_line() -> None:
     assert compile_error("1 +\n  x") == (
         "ERROR: <input>:2:3: undeclared reference to 'x' (in container '')\n |   x\n | ..^"
     )

@@ -46,7 +46,7 @@ def test_pathological_expressions_finish_quickly(text: str, outcome: str) -> Non
     assert outcome in attempt(text, x={})
 
 
-def test_deep_comparison_and_list_concatenation_are_charged() -> None:
+def test_deep_comparison_and_list_concatenation_count_toward_the_cost() -> None:
     deep = [[list(range(100_000))]]
     assert "cost limit exceeded" in attempt("m.all(x, a == b)", m=[0] * 100_000, a=deep, b=deep)
     lists = attempt("m.all(x, size(n + n) > 0)", m=[0] * 100_000, n=[0] * 100_000)

@@ -56,7 +56,7 @@ async def test_unsent_events_count_as_pending_work(
     assert client.progress.left(0) == []
 
 
-async def test_a_repeated_event_is_counted_even_after_it_was_sent(
+async def test_repeated_event_increments_the_count_after_being_sent(
     recorder: EventRecorder, fake: FakeObjects
 ) -> None:
     recorder.event(POD, "Warning", "Failed", "no")
@@ -71,7 +71,7 @@ async def test_a_repeated_event_is_counted_even_after_it_was_sent(
     assert [event.count for event in fake.list(Event)] == [1]
 
 
-async def test_events_of_cluster_scoped_objects_live_in_default(
+async def test_events_of_cluster_scoped_objects_use_the_default_namespace(
     recorder: EventRecorder, fake: FakeObjects
 ) -> None:
     recorder.event(Node(metadata=ObjectMeta(name="node-1")), "Normal", "Ready", "ready")
@@ -88,7 +88,7 @@ async def test_unavailable_is_retried_and_forbidden_drops_the_event(
     assert (fake.list(Event), recorder.dropped) == ([], 1)
 
 
-async def test_a_full_queue_drops_the_oldest(
+async def test_full_queue_drops_the_oldest_event(
     recorder: EventRecorder, fake: FakeObjects, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(events, "PENDING_MAX", 2)

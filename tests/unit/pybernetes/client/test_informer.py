@@ -59,7 +59,7 @@ def pod(name: str, node: str = "") -> dict[str, object]:
     return {"metadata": {"name": name}, "spec": {"nodeName": node} if node else {}}
 
 
-async def test_the_cache_and_its_indexes_follow_the_server(
+async def test_cache_and_indexes_stay_in_sync_with_the_server(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     fake.put(Pod, pod("a"))

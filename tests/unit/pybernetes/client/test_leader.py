@@ -143,7 +143,7 @@ async def test_standby_has_no_pending_work(client: ObjectsClient, fake: FakeObje
                 assert client.progress.left(0) != []
 
 
-async def test_a_leader_that_was_frozen_past_its_term_cannot_write(client: ObjectsClient) -> None:
+async def test_leader_paused_past_its_lease_expiry_cannot_write(client: ObjectsClient) -> None:
     one = Replica(client, "one")
     async with running(one):
         await one.leads.wait()
@@ -152,7 +152,7 @@ async def test_a_leader_that_was_frozen_past_its_term_cannot_write(client: Objec
             await client.create(ConfigMap, {"metadata": {"name": "late"}}, "default")
 
 
-async def test_write_is_not_retried_past_the_fence(
+async def test_write_is_not_retried_past_the_fencing_deadline(
     fake: FakeObjects, client: ObjectsClient
 ) -> None:
     fake.fail("Create", *[errors.Unavailable(errors.NO_QUORUM)] * 5)  # at least 0.7 s of retries

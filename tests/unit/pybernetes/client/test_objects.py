@@ -25,7 +25,7 @@ async def test_object_created_from_a_struct_or_dict_is_read_back(client: Objects
     assert (await client.list(Pod, label_selector="app=db")).items == []
 
 
-async def test_an_error_arrives_as_the_server_raised_it(
+async def test_server_error_is_propagated_to_the_client(
     client: ObjectsClient, fake: FakeObjects
 ) -> None:
     with pytest.raises(errors.NotFound, match='pods "none" not found'):

@@ -14,7 +14,7 @@ def config(name: str, version: int, uid: str = "") -> ConfigMap:
     return ConfigMap(metadata=meta)
 
 
-def test_a_list_comes_first_then_a_watch_from_its_revision() -> None:
+def test_reflector_lists_then_watches_from_the_list_revision() -> None:
     reflector = Reflector[ConfigMap]()
     assert reflector.next_request() == List()
     a = config("a", 3)
@@ -55,7 +55,7 @@ def test_unavailable_server_does_not_force_a_relist() -> None:
     assert reflector.next_request() == List()
 
 
-def test_a_bookmark_only_moves_the_revision() -> None:
+def test_bookmark_only_advances_the_revision() -> None:
     reflector = Reflector[ConfigMap]()
     reflector.listed(Listed([], "4"))
     assert reflector.event(Event("BOOKMARK", config("", 8))) == []

@@ -41,7 +41,7 @@ async def cluster(fake: FakeObjects, **parts: Component) -> AsyncIterator[Compon
         yield await stack.enter_async_context(components(fake.target, addresses, None))
 
 
-def test_round_is_compared_with_the_previous_round() -> None:
+def test_settle_compares_consecutive_polling_rounds() -> None:
     before = Round({"scheduler": 1, "controller": 5})
     assert before.busy_since(Round()) == dict.fromkeys(before.writes, ("keeps writing",))
     assert Round({"scheduler": 1, "controller": 5}).busy_since(before) == {}

@@ -41,7 +41,7 @@ def cache(tmp_path: Path) -> Path:
     return tmp_path / "cache" / "pybernetes" / "bytecode"
 
 
-def test_a_module_is_compiled_once_for_each_content(tmp_path: Path, cache: Path) -> None:
+def test_module_is_recompiled_only_when_its_content_changes(tmp_path: Path, cache: Path) -> None:
     first = install(tmp_path / "first", 1)
     assert [run(first), run(install(tmp_path / "second", 1))] == ["1 compiled", "1 cached"]
     assert run(install(first, 2)) == "2 compiled"

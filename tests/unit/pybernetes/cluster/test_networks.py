@@ -17,7 +17,7 @@ LOOPBACK = ClusterSpec(
 )
 
 
-def test_no_two_clusters_get_the_same_networks() -> None:
+def test_clusters_get_distinct_cidrs() -> None:
     with ExitStack() as stack:
         networks = set()
         for _ in range(3):

@@ -65,7 +65,7 @@ def test_nodes_use_the_kubelet_port_unless_it_is_in_use(tmp_path: Path) -> None:
     assert moved == {**assigned, "node-2": ports.KUBELET_PORT}
 
 
-def test_a_saved_port_that_is_in_use_is_replaced_except_for_a_store(
+def test_saved_port_in_use_is_reassigned_except_for_store_members(
     tmp_path: Path,
 ) -> None:
     spec = ClusterSpec(tmp_path, privileged=False, pod_cidr="127.251.0.0/16")
@@ -85,7 +85,7 @@ def test_a_new_listener_does_not_reuse_the_saved_port_of_another(tmp_path: Path)
     assert ports.choose(replace(spec, ports=older | others))["store-1-metrics"] in spare
 
 
-def test_a_store_that_runs_without_a_metrics_port_gets_none(tmp_path: Path) -> None:
+def test_running_store_without_a_metrics_port_is_not_assigned_one(tmp_path: Path) -> None:
     spec = ClusterSpec(tmp_path, privileged=False, pod_cidr="127.251.0.0/16")
     old_ports = {
         name: port for name, port in ports.choose(spec).items() if name != "store-1-metrics"

@@ -18,7 +18,7 @@ print(Path("/proc/self/cmdline").read_text().rstrip("\\0"), Path("/proc/self/com
 
 
 @pytest.mark.parametrize("command", ["short", "pybernetes-nodeagent " + "--flag=value " * 40])
-def test_a_process_shows_the_title_it_was_given(command: str) -> None:
+def test_process_title_is_set(command: str) -> None:
     result = subprocess.run(
         [sys.executable, "-c", TITLED, command], capture_output=True, text=True, check=True
     )

@@ -97,7 +97,7 @@ def test_a_bad_certificate_lifetime_is_refused(tmp_path: Path, lifetime: str) ->
         validate(ClusterSpec(data_dir=tmp_path, certificate_lifetime=lifetime))
 
 
-def test_a_kubeconfig_that_kind_has_emptied_does_not_block_the_directory(tmp_path: Path) -> None:
+def test_kubeconfig_emptied_by_kind_does_not_block_data_dir_reuse(tmp_path: Path) -> None:
     (tmp_path / "kubeconfig").write_text("apiVersion: v1\nclusters: []\n")
     assert load(tmp_path) is None
     (tmp_path / "kubeconfig").write_text("clusters: [{cluster: {server: https://a}}]\n")

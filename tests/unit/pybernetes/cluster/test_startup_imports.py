@@ -18,7 +18,7 @@ SUPERVISOR = "from pybernetes.cluster import preload, programs; preload.load(pro
         (SUPERVISOR, ["aiodocker", "cryptography", "email", "numpy", "rich", "yaml"]),
     ],
 )
-def test_startup_leaves_slow_modules_unloaded(code: str, unwanted: list[str]) -> None:
+def test_startup_does_not_import_slow_modules(code: str, unwanted: list[str]) -> None:
     program = f"import sys; {code}; print([name for name in {unwanted} if name in sys.modules])"
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert result.stdout == "[]\n", result.stdout + result.stderr

@@ -70,6 +70,8 @@ def test_secret_setting_is_hidden_in_the_description() -> None:
 
 
 @pytest.mark.parametrize("last", [["--members=c"], ["--members", "c"]])
-def test_a_repeated_list_accumulates_and_another_flag_keeps_its_last_value(last: list[str]) -> None:
+def test_repeated_list_flags_accumulate_and_scalar_flags_keep_the_last_value(
+    last: list[str],
+) -> None:
     config = read("--name=a", "--members=a,b", "--name=b", *last, PYBERNETES_TEST_MEMBERS="x")
     assert (config.name, config.members) == ("b", ("a", "b", "c"))

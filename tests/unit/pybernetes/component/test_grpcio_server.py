@@ -94,7 +94,7 @@ async def test_handlers_get_the_client_identity_and_address(
         )
 
 
-async def test_call_that_bypasses_the_front_is_rejected(tmp_path: Path) -> None:
+async def test_call_that_bypasses_the_frontend_is_rejected(tmp_path: Path) -> None:
     async with shared(tmp_path) as port:
         channel = grpc.aio.insecure_channel(port.rpc.accept.address, OPTIONS)
         assert await identify(channel) == "UNAUTHENTICATED"

@@ -39,7 +39,7 @@ def test_pending_work_is_listed_up_to_a_limit_then_counted() -> None:
     assert "deployment: 2 more" in progress.left(3)
 
 
-def test_garbage_collected_part_has_no_pending_work() -> None:
+def test_garbage_collected_component_has_no_pending_work() -> None:
     progress = Progress()
     part = FakePart("deployment", ["default/web"])
     progress.add(part)

@@ -6,7 +6,7 @@ import random
 from pybernetes.client.workqueue import WorkQueue
 
 
-async def test_a_key_added_twice_is_handed_out_once_in_order() -> None:
+async def test_duplicate_keys_are_deduplicated_and_dequeued_in_order() -> None:
     queue = WorkQueue[str]()
     for key in ("a", "b", "a"):
         queue.add(key)
@@ -82,7 +82,7 @@ async def test_get_cancels_the_pending_delay_of_a_key() -> None:
     assert len(queue) == 0
 
 
-async def test_done_calls_the_moved_callback() -> None:
+async def test_done_calls_the_progress_callback() -> None:
     notifications: list[list[str]] = []
     queue = WorkQueue[str](moved=lambda: notifications.append([*queue.left()]))
     queue.add("a")
@@ -102,7 +102,7 @@ async def test_drop_timers_keeps_only_queued_keys() -> None:
     assert len(queue) == 1
 
 
-async def test_held_back_key_batches_additions() -> None:
+async def test_throttled_key_coalesces_repeated_adds() -> None:
     queue = WorkQueue[str]()
     queue.add("a")
     assert await queue.get() == "a"
@@ -121,7 +121,7 @@ async def test_held_back_key_batches_additions() -> None:
     assert ([*queue.left()], len(queue)) == ([], 0)
 
 
-async def test_drop_timers_releases_held_back_keys() -> None:
+async def test_drop_timers_releases_throttled_keys() -> None:
     queue = WorkQueue[str]()
     queue.add("a")
     assert await queue.get() == "a"

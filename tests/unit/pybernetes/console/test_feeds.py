@@ -76,7 +76,7 @@ async def test_revoked_access_drops_the_objects() -> None:
         assert (harness.names(), harness.model.workloads.roots("")) == ([], [])
 
 
-async def test_a_user_who_may_not_watch_gets_a_list_at_each_recheck() -> None:
+async def test_forbidden_watch_falls_back_to_polling() -> None:
     async with running_feed() as harness:
         harness.fake.fail("Watch", *[FORBIDDEN] * 1000)
         await harness.watch_until(harness.names)

@@ -16,7 +16,7 @@ def test_a_merge_patch_removes_merges_and_replaces() -> None:
     assert patch.merge(OBJECT, patch.diff(OBJECT, merged)) == merged
 
 
-def test_a_json_patch_edits_by_path_and_leaves_the_original() -> None:
+def test_json_patch_edits_by_path_without_mutating_the_original() -> None:
     result = patch.apply_json_patch(
         OBJECT,
         [

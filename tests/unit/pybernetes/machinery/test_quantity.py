@@ -66,7 +66,7 @@ def test_cpu_and_memory_round_up() -> None:
     assert quantity.rounded_up_to_milli("2Gi") == "2Gi"
 
 
-def test_percentages_are_taken_of_the_total() -> None:
+def test_percentage_is_relative_to_the_total() -> None:
     assert intstr.scaled("25%", 10, round_up=True) == 3
     assert intstr.scaled("25%", 10, round_up=False) == 2
     assert intstr.scaled(4, 10, round_up=True) == 4

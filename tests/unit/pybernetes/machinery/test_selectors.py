@@ -51,7 +51,7 @@ def test_label_selector_object_formats_as_selector_text() -> None:
     assert labels.parse(str(selector)) == labels.parse("app=web,!old,tier in (back,front)")
 
 
-def test_no_selector_selects_nothing_and_an_empty_one_everything() -> None:
+def test_nil_selector_matches_nothing_and_empty_selector_matches_everything() -> None:
     assert not labels.from_label_selector(None).matches(LABELS)
     assert labels.from_label_selector({}).matches({})
 

@@ -65,7 +65,7 @@ def test_requests_only_mode_caps_requests_at_the_limits() -> None:
     }
 
 
-def test_max_allowed_of_zero_is_no_bound() -> None:
+def test_max_allowed_of_zero_means_unbounded() -> None:
     assert clamp(TARGET, {"maxAllowed": {"cpu": "0"}}) == TARGET
 
 

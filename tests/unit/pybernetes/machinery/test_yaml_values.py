@@ -24,7 +24,7 @@ JSON: st.SearchStrategy[Any] = st.recursive(
 
 
 @given(JSON)
-def test_json_is_yaml(value: Any) -> None:
+def test_json_input_parses_as_yaml(value: Any) -> None:
     assert load(json.dumps(value, ensure_ascii=False).encode()) == value
 
 
@@ -72,7 +72,7 @@ def test_yaml_values_are_converted_to_json_values(text: bytes, value: Any) -> No
     assert load(text) == value
 
 
-def test_an_alias_is_a_copy() -> None:
+def test_yaml_alias_is_expanded_to_a_copy() -> None:
     loaded = load(b"a: &x {k: 1}\nb: *x")
     loaded["a"]["k"] = 2
     assert loaded["b"]["k"] == 1

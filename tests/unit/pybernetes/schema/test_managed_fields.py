@@ -118,7 +118,7 @@ def test_apply_without_force_conflicts_on_changed_fields(
 
 
 @given(st.lists(KEYS, unique=True), st.lists(KEYS, unique=True))
-def test_applied_items_keep_their_order_and_the_others_stay(
+def test_apply_keeps_item_order_and_preserves_other_items(
     live: list[str], config: list[str]
 ) -> None:
     shape = of_type(DEPLOYMENT)

@@ -239,9 +239,7 @@ SPECS = st.fixed_dictionaries(
 
 
 @given(SPECS, SPECS)
-def test_merging_shares_but_never_changes_its_arguments_and_is_idempotent(
-    current: Json, patch: Json
-) -> None:
+def test_merge_is_idempotent_and_does_not_mutate_its_arguments(current: Json, patch: Json) -> None:
     before = copy.deepcopy((current, patch))
     once = merge_spec(current, patch)
     assert (current, patch) == before
@@ -249,7 +247,7 @@ def test_merging_shares_but_never_changes_its_arguments_and_is_idempotent(
     assert merge_spec(current, {}) == current
 
 
-def test_untouched_parts_are_the_same_objects() -> None:
+def test_unchanged_subtrees_are_shared_not_copied() -> None:
     current = {"spec": {"containers": named("a", "b")}, "metadata": {"labels": {}}}
     merged = strategic_merge(POD, current, {"spec": {"containers": [{"name": "b", "tty": True}]}})
     assert merged["metadata"] is current["metadata"]

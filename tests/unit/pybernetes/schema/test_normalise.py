@@ -38,7 +38,7 @@ def test_plain_defaults_are_filled_in() -> None:
     assert tree["status"] == {}
 
 
-def test_conditional_defaults_are_left_to_the_kinds() -> None:
+def test_conditional_defaults_are_not_applied_by_the_schema() -> None:
     tree = pod()
     normalise(POD, tree)
     assert "enableServiceLinks" not in tree["spec"]
@@ -193,7 +193,7 @@ def test_wrong_type_has_go_error_message(container: Json, path: str, message: st
     assert message in problem.message
 
 
-def test_values_that_cannot_be_parsed_are_format_problems() -> None:
+def test_unparsable_values_are_format_errors() -> None:
     tree = pod(resources={"limits": {"cpu": "lots"}})
     tree["metadata"]["creationTimestamp"] = "yesterday"
     problems = normalise(POD, tree)

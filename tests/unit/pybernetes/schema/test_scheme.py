@@ -35,7 +35,7 @@ def test_unserved_resource_is_not_found() -> None:
     assert LOADED.kind("autoscaling", "v1", "Scale") is not None
 
 
-def test_kinds_of_meta_are_found_without_a_group() -> None:
+def test_meta_kinds_are_found_without_a_group() -> None:
     status = LOADED.kind("", "v1", "Status")
     assert status is not None
     assert status.name == "meta.v1.Status"

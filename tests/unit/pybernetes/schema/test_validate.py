@@ -92,7 +92,7 @@ def test_immutable_fields_must_not_change() -> None:
     assert cause.message == 'Invalid value: {"matchLabels":{"a":"c"}}: field is immutable'
 
 
-def test_every_kind_can_be_checked() -> None:
+def test_validation_runs_on_an_empty_object_of_every_kind() -> None:
     for resource_type in scheme.load().resources():
         tree: Json = {}
         assert normalise(resource_type.type, tree) == []

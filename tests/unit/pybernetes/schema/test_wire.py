@@ -37,7 +37,7 @@ def random_trees(type_: Type) -> list[Json]:
 
 
 @pytest.mark.parametrize("type_", KINDS, ids=lambda type_: type_.name)
-def test_every_kind_survives_the_round_trip_and_google_agrees(type_: Type) -> None:
+def test_every_kind_round_trips_and_matches_google_protobuf(type_: Type) -> None:
     for tree in random_trees(type_):
         raw = wire.encode(type_, tree)
         decoded = wire.decode(type_, raw)
@@ -190,7 +190,7 @@ def test_list_encoding_is_the_concatenation_of_its_items() -> None:
     assert joined == expected
 
 
-def test_every_list_of_a_resource_can_be_joined() -> None:
+def test_list_of_every_resource_can_be_built_from_encoded_items() -> None:
     for resource_type in scheme.load().resources():
         resource = resource_type.resource
         list_type = scheme.load().kind(resource.group, resource.version, resource_type.list_kind)

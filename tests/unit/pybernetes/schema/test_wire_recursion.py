@@ -85,7 +85,7 @@ def test_schemas_survive_the_round_trip(props: Type, schema: Any) -> None:
     assert wire.decode(props, wire.encode(props, schema)) == schema
 
 
-def test_a_schema_or_a_bool_is_written_as_go_writes_it(props: Type) -> None:
+def test_schema_or_bool_encoding_matches_go(props: Type) -> None:
     assert wire.encode(props, {"additionalProperties": False})[-5:] == b"\xf2\x01\x02\x08\0"
     inner = wire.encode(props, {})
     expected = b"\x08\x01\x12" + bytes([len(inner)]) + inner

@@ -50,7 +50,7 @@ def test_a_sequential_history_is_linearizable() -> None:
     )
 
 
-def test_a_stale_read_is_found() -> None:
+def test_stale_read_is_detected() -> None:
     assert verdict(write(b"a", 0, 1), write(b"b", 2, 3), read(b"a", 4, 5)) is Verdict.VIOLATION
 
 
@@ -65,7 +65,7 @@ def test_reads_concurrent_with_a_write_must_be_monotonic() -> None:
     assert verdict(*history) is Verdict.VIOLATION
 
 
-def test_a_lost_update_is_found() -> None:
+def test_lost_update_is_detected() -> None:
     history = (
         write(b"a", 0, 1),
         compare_and_set(b"a", b"b", True, 2, 5),
@@ -75,7 +75,7 @@ def test_a_lost_update_is_found() -> None:
     assert verdict(*history) is Verdict.VIOLATION
 
 
-def test_a_phantom_read_is_found() -> None:
+def test_phantom_read_is_detected() -> None:
     assert verdict(write(b"a", 0, 1), read(b"never", 2, 3)) is Verdict.VIOLATION
 
 
@@ -94,7 +94,7 @@ def test_a_timed_out_write_cannot_take_effect_before_its_invocation() -> None:
     assert verdict(read(b"b", 0, 1), timed_out_write(b"b", 2)) is Verdict.VIOLATION
 
 
-def test_a_spurious_compare_and_set_failure_is_found() -> None:
+def test_spurious_compare_and_set_failure_is_detected() -> None:
     assert verdict(write(b"a", 0, 1), compare_and_set(b"a", b"b", False, 2, 3)) is Verdict.VIOLATION
 
 

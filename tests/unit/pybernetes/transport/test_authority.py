@@ -36,7 +36,7 @@ def test_libnghttp2_rejects_a_url_as_authority() -> None:
 
 
 @pytest.mark.parametrize("block", [START, PLAIN], ids=["Huffman", "plain"])
-def test_slashes_become_dashes(block: bytes) -> None:
+def test_slashes_in_the_authority_are_replaced_with_dashes(block: bytes) -> None:
     repair = AuthorityRepair()
     (request,) = requests(repair.feed(PREFACE + SETTINGS + headers(block)))
     assert request[b":authority"] in (b"http:--127.0.0.1:23999", b"http:--a:1")
@@ -52,7 +52,7 @@ def test_padding_and_priority_are_skipped() -> None:
     assert request[b":authority"] == b"http:--a:1"
 
 
-def test_later_requests_refer_to_the_repaired_one_or_are_repaired_too() -> None:
+def test_later_indexed_and_literal_authority_headers_are_also_repaired() -> None:
     blocks = [PLAIN, INDEXED_AUTHORITY, PLAIN.replace(b"a:1", b"b:1")]
     frames = [headers(block, 1 + 2 * at) for at, block in enumerate(blocks)]
     decoded = requests(AuthorityRepair().feed(PREFACE + SETTINGS + PING.join(frames)))

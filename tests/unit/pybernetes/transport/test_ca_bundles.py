@@ -7,7 +7,7 @@ from pybernetes.services.controller.loops.certificates.cluster_ca import Cluster
 from pybernetes.transport.ca_bundles import ca_bundle
 
 
-async def test_followers_are_notified_of_a_change_with_a_non_utf8_comment(tmp_path):
+async def test_subscribers_are_notified_of_a_bundle_change_with_a_non_utf8_comment(tmp_path):
     make_ca(tmp_path)
     file = tmp_path / "ca.crt"
     pem, bundle, ca = file.read_text(), ca_bundle(file), ClusterCa(file)

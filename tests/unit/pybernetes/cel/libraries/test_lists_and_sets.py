@@ -27,7 +27,7 @@ def test_sum_min_and_max_of_lists() -> None:
         lists.total([2**62, 2**62])
 
 
-def test_items_are_found_by_equality_of_values() -> None:
+def test_list_lookup_uses_value_equality() -> None:
     assert lists.index_of([1, 2, 2.0], 2) == 1
     assert lists.last_index_of([1, 2, 2.0, 3], 2) == 2
     assert lists.index_of([1], True) == -1

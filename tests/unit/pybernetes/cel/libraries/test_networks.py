@@ -15,12 +15,12 @@ from pybernetes.cel.libraries.networks import cidr, ip
         ("0.0.0.0/0", "1.2.3.4", True),
     ],
 )
-def test_networks_contain_addresses(network: str, address: str, contains: bool) -> None:
+def test_cidr_contains_ip(network: str, address: str, contains: bool) -> None:
     assert networks.contains_ip(cidr(network), address) is contains
     assert networks.contains_ip(cidr(network), ip(address)) is contains
 
 
-def test_networks_contain_smaller_ones_and_themselves() -> None:
+def test_cidr_contains_its_subnets_and_itself() -> None:
     network = cidr("192.168.0.0/16")
     assert networks.contains_cidr(network, "192.168.10.0/24")
     assert networks.contains_cidr(network, network)

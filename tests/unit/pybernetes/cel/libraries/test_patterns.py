@@ -4,7 +4,7 @@ from pybernetes.cel.errors import EvaluationError
 from pybernetes.cel.libraries.patterns import find, find_all
 
 
-def test_matches_are_found() -> None:
+def test_find_and_find_all_return_regex_matches() -> None:
     assert find("abc 123", "[0-9]+") == "123"
     assert find("abc", "[0-9]+") == ""
     assert find_all("123 abc 456", "[0-9]+") == ["123", "456"]

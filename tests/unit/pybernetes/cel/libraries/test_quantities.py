@@ -12,7 +12,7 @@ def test_quantities_compare_by_amount() -> None:
     assert quantities.sign(parse("-1m")) == -1
 
 
-def test_quantities_add_up_with_integers_and_with_each_other() -> None:
+def test_quantities_can_be_added_to_integers_and_quantities() -> None:
     result = quantities.subtract(quantities.add(parse("50k"), 20), parse("100k"))
     assert quantities.as_integer(quantities.subtract(result, -50_000)) == 20
     assert quantities.add(parse("50k"), parse("20")) == parse("50.02k")

@@ -23,7 +23,7 @@ def test_bracketed_ipv6_address_is_parsed_as_the_host() -> None:
     assert (parts.host, parts.hostname, parts.port) == ("[::1]", "::1", "")
 
 
-def test_a_path_is_escaped_where_it_must_be() -> None:
+def test_url_path_is_percent_encoded() -> None:
     assert url("/a path/%C3%A9").parts.path == "/a%20path/%C3%A9"
 
 

@@ -77,7 +77,7 @@ def test_a_short_lived_certificate_is_renewed_halfway_with_the_same_key(tmp_path
     assert pair(9)[0] != second[0]  # the lifetime was shortened
 
 
-def test_a_full_disk_leaves_the_old_certificate(tmp_path: Path) -> None:
+def test_full_disk_preserves_the_old_certificate(tmp_path: Path) -> None:
     ca = make_ca(tmp_path)
     files = issue(ca, "web", (), ("a",), tmp_path)
     before = files.cert.read_bytes(), files.key.read_bytes()
@@ -88,7 +88,7 @@ def test_a_full_disk_leaves_the_old_certificate(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("damaged", ["web.crt", "web.key"])
-def test_a_damaged_file_is_replaced(tmp_path: Path, damaged: str) -> None:
+def test_corrupt_file_is_replaced(tmp_path: Path, damaged: str) -> None:
     issue(make_ca(tmp_path), "web", (), (), tmp_path)
     (tmp_path / damaged).write_text("-----BEGIN")
     files = issue(make_ca(tmp_path), "web", (), (), tmp_path)
@@ -96,7 +96,7 @@ def test_a_damaged_file_is_replaced(tmp_path: Path, damaged: str) -> None:
     assert x509.load_pem_x509_certificate(files.cert.read_bytes()).public_key() == key.public_key()
 
 
-def test_an_elliptic_curve_key_becomes_rsa_unless_it_is_in_use(tmp_path: Path) -> None:
+def test_ec_key_is_replaced_with_rsa_unless_keep_key_is_set(tmp_path: Path) -> None:
     def key(**options: bool) -> str:
         return issue(make_ca(tmp_path), "admin", (), (), tmp_path, **options).key.read_text()
 

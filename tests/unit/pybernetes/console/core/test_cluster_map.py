@@ -176,7 +176,7 @@ def test_findings_override_states_and_mark_similarly_stuck_pods() -> None:
     assert (card["state"], fields(card["pods"], "state")) == ("error", ["error", "error", "ok"])
 
 
-def test_beyond_the_limits_unhealthy_and_linked_cards_are_kept() -> None:
+def test_truncation_keeps_unhealthy_and_linked_cards() -> None:
     model = model_of(pod("z", waiting="CrashLoopBackOff"), service("z", "nothing"))
     for number in range(2 * CARDS_MAX):
         name = f"app-{number:02}"

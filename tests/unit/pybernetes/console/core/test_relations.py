@@ -115,7 +115,7 @@ def test_a_custom_resource_is_related_to_its_owners_and_dependents() -> None:
     assert names(value) == "Mall/mall Deployment/web Pod/extra"
 
 
-def test_an_object_is_missing_only_if_its_kind_was_read() -> None:
+def test_object_is_reported_missing_only_if_its_kind_was_listed() -> None:
     model = model_of(pod("a", **SPEC))
     details = {each["name"]: each["detail"] for each in related(model, "Pod", "a")["related"]}
     assert (details["data"], details["files"]) == ("not found", "")
@@ -129,7 +129,7 @@ def test_a_stateful_set_has_the_pvcs_of_its_templates() -> None:
     assert names(value) == "ServiceAccount/default PersistentVolumeClaim/data-db-0"
 
 
-def test_an_owner_cycle_terminates() -> None:
+def test_owner_reference_cycle_does_not_loop_forever() -> None:
     first = workload("ReplicaSet", "a", owner=workload("ReplicaSet", "b"))
     model = model_of(first, workload("ReplicaSet", "b", owner=first))
     assert names(related(model, "ReplicaSet", "a", "apps")) == "ReplicaSet/b ServiceAccount/default"
@@ -138,7 +138,7 @@ def test_an_owner_cycle_terminates() -> None:
 @pytest.mark.parametrize(
     ("target", "others"), [("Service web", 1), ("Node node-1", 0), ("Deployment web apps", 3)]
 )
-def test_unhealthy_pods_are_kept_when_there_are_too_many(target: str, others: int) -> None:
+def test_truncation_keeps_unhealthy_pods(target: str, others: int) -> None:
     _, _, owner, *_ = objects = list(application("web", RELATED_MAX))
     model = model_of(*objects, pod("z", owner, waiting="ErrImagePull", labels={"app": "web"}))
     value = related(model, *target.split())

@@ -53,7 +53,7 @@ def test_the_restarts_cell_omits_the_relative_time() -> None:
     assert listed(rows, "", "cells") == [("3",)]
 
 
-def test_a_plain_list_gives_rows_without_cells() -> None:
+def test_non_table_list_yields_rows_without_cells() -> None:
     rows = Rows()
     for each in parse(b'{"items": [{"metadata": {"name": "a"}}]}', is_list=True).rows:
         rows.put(each)

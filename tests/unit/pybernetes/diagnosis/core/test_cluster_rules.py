@@ -90,7 +90,7 @@ def test_pressure_is_a_warning_and_cordoned_or_joining_nodes_are_healthy():
     assert brief(scene.everything()) == ["warning DiskPressure Node/full"]
 
 
-def test_a_stuck_finalizer_comes_with_a_command_that_removes_only_it():
+def test_stuck_finalizer_finding_suggests_removing_only_that_finalizer():
     scene = Scene()
     scene.add("Service", "web", meta=deleted(1, "foregroundDeletion", "a.io/b"))
     assert scene.everything() == []
@@ -103,7 +103,7 @@ def test_a_stuck_finalizer_comes_with_a_command_that_removes_only_it():
     ]
 
 
-def test_a_terminating_pod_blames_its_node_first_and_then_its_finalizer():
+def test_terminating_pod_is_attributed_to_its_node_before_its_finalizer():
     scene = Scene()
     pod = scene.pod("web", meta=deleted(-20, "a.io/b") | {"deletionGracePeriodSeconds": 30})
     assert scene.everything() == []
@@ -185,7 +185,7 @@ def test_an_unknown_kind_points_to_the_faults_of_its_dependents():
     assert [[item.name for item in each.chain] for each in findings] == [["w", "owned"]]
 
 
-def test_findings_are_sorted_worst_first():
+def test_findings_are_sorted_by_severity():
     scene = Scene()
     scene.add("Job", "a", meta=deleted(60, "a.io/b"))
     scene.pod("b", crashing())

@@ -109,7 +109,7 @@ def test_a_rootless_privileged_port_is_reported_only_if_pods_are_unreachable():
     assert scene.everything() == []
 
 
-def test_an_undeclared_port_next_to_declared_ones_is_not_reported():
+def test_undeclared_port_is_not_reported_if_another_port_matches():
     scene = Scene()
     scene.pod("web", container=HTTP)
     scene.service("web", ports=[{"port": each, "protocol": "TCP"} for each in (8080, 9090)])

@@ -70,7 +70,7 @@ def test_only_a_rolling_update_waits_for_an_outdated_pod(strategy, deletes):
     assert ["delete" in item.next for item in scene.everything()] == [deletes]
 
 
-def test_a_sidecar_port_does_not_make_an_undeclared_target_port_suspect():
+def test_sidecar_port_does_not_trigger_a_target_port_finding():
     scene = Scene()
     scene.pod("web", spec={"initContainers": [SIDECAR | ports(15090)]})
     scene.service("web", 8080)
@@ -85,7 +85,7 @@ def test_a_port_used_by_another_service_does_not_suggest_a_wrong_target_port():
     assert scene.everything() == []
 
 
-def test_a_port_name_that_only_the_new_pods_of_a_rollout_have_is_found():
+def test_port_name_declared_only_by_new_rollout_pods_is_resolved():
     scene = Scene()
     deployment, old = scene.deployment("web", 1, 1)
     for number in range(2 * PODS_SAMPLED):

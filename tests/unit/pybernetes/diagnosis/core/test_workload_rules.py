@@ -87,7 +87,7 @@ def test_a_failed_create_event_counts_only_while_pods_are_missing(kind, lacking,
     assert scene.everything() == []
 
 
-def test_a_failed_create_event_is_outdated_by_a_later_pod():
+def test_failed_create_event_is_superseded_by_a_newer_pod():
     scene = Scene()
     owner = scene.workload(
         "StatefulSet", "db", {"replicas": 1, "readyReplicas": 1}, {"replicas": 2}
@@ -130,7 +130,7 @@ def test_a_scaled_down_deployment_is_healthy_while_old_pods_terminate(replicas):
 @pytest.mark.parametrize(
     ("revision", "start"), [("new", "Look for the error"), ("old", "Delete the pod")]
 )
-def test_a_stateful_set_pod_of_a_corrected_revision_must_be_deleted(revision, start):
+def test_stateful_set_pod_stuck_on_an_old_revision_must_be_deleted(revision, start):
     scene = Scene()
     owner = scene.workload("StatefulSet", "db", {"replicas": 1, "updateRevision": "new"})
     scene.pod(
@@ -220,7 +220,7 @@ def test_an_hpa_without_metrics_is_a_symptom_if_its_pods_fail():
     assert [each.reason for each in scene.explain(findings)] == ["CrashLoopBackOff"]
 
 
-def test_a_sync_error_is_reported_if_it_is_recent_and_nothing_else_explains_it():
+def test_recent_sync_error_is_reported_only_without_another_cause():
     scene = Scene()
     scene.deployment("web", 1, 1)
     scene.snapshot.sync_errors = [

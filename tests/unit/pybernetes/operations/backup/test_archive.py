@@ -69,7 +69,7 @@ def test_an_archive_is_a_standard_tar_file_with_sha256sums():
 
 
 @pytest.mark.parametrize("data", [valid_archive(), pack(files())], ids=["gzip", "plain"])
-def test_no_truncation_or_changed_byte_yields_other_content(data):
+def test_truncation_or_corruption_never_yields_wrong_content(data):
     expected = read(data)
     for offset in range(0, len(data), 1 + len(data) // 700):
         with pytest.raises(ClusterError, match=r"^file: "):
@@ -119,7 +119,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("message", REFUSED)
-def test_a_foreign_newer_or_hostile_archive_is_refused(message):
+def test_unrecognized_newer_or_malicious_archive_is_rejected(message):
     with pytest.raises(ClusterError) as raised:
         read(REFUSED[message])
     assert message in str(raised.value)

@@ -30,7 +30,7 @@ def summary(changes):
     return {id: (each.state, each.unfenced) for id, each in changes.items()}
 
 
-def test_a_restored_machine_replaces_its_predecessors_and_servers_must_rejoin():
+def test_restored_machine_replaces_old_members_and_servers_must_rejoin():
     assert summary(core.register(ROSTER, "new", machine("b", 1, epoch=5))) == {
         "new": (core.MEMBER, ""),
         "a": (core.REMOVED, ""),
@@ -39,7 +39,7 @@ def test_a_restored_machine_replaces_its_predecessors_and_servers_must_rejoin():
     }
 
 
-def test_neither_a_restart_nor_a_machine_of_an_earlier_epoch_changes_the_roster():
+def test_restart_or_stale_epoch_does_not_change_the_membership():
     local = machine("a", 1, epoch=5)
     restored = {**ROSTER, **core.register(ROSTER, "a", local)}
     assert core.register(restored, "a", local) == {}
@@ -65,7 +65,7 @@ def test_a_machine_name_is_refused_for_a_single_machine_cluster():
         takeover.restored_spec(ClusterSpec(Path("/c")), None, {"machine": "x"})
 
 
-def test_the_epoch_rises_with_each_restore_even_if_the_clock_is_wrong():
+def test_epoch_increases_on_each_restore_despite_clock_skew():
     first = takeover.new_epoch(SPEC, [SPEC], 1e9)
     assert takeover.new_epoch(SPEC, [SPEC], 1e9 + 1).epoch > first.epoch
     fenced = replace(SPEC, fenced_by="10.0.0.2:6445", fenced_epoch=first.epoch)
@@ -73,7 +73,7 @@ def test_the_epoch_rises_with_each_restore_even_if_the_clock_is_wrong():
     assert (again.epoch, again.fenced_by) == (first.epoch + 1, "")
 
 
-def test_a_restore_drops_old_api_servers_and_a_copy_also_other_nodes():
+def test_restore_drops_old_api_servers_and_copy_mode_also_drops_other_nodes():
     retained = [b"/registry/nodes/a", b"/registry/endpoints/default/kubernetes-dashboard"]
     others = [b"/registry/nodes/ab", b"/registry/secrets/kube-system/pybernetes-machines"]
     servers = [b"/registry/masterleases/10.0.0.2", b"/registry/endpoints/default/kubernetes"]

@@ -24,7 +24,7 @@ def test_faults_end_in_time_and_overlap_only_on_different_targets():
                 assert first.at_s + first.duration_s < second.at_s
 
 
-def test_only_the_chosen_faults_hit_only_the_chosen_targets():
+def test_schedule_uses_only_the_selected_faults_and_targets():
     assert {each.label for each in schedule(1, 60, ["proxy"], ["kill"])} == {"kill proxy"}
 
 

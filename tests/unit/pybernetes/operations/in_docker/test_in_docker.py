@@ -59,7 +59,7 @@ def test_only_a_new_cluster_can_be_put_in_docker(tmp_path, error):
     assert "does not run in Docker" in error("up --in-docker")
 
 
-def test_the_data_directory_is_not_mistaken_for_an_ordinary_one(tmp_path):
+def test_in_docker_data_directory_is_not_mistaken_for_a_native_one(tmp_path):
     container.of(tmp_path).save()
     with pytest.raises(ClusterError, match="contains in-docker.json"):
         load(tmp_path)
@@ -97,7 +97,7 @@ def test_only_listeners_reachable_on_loopback_are_forwarded():
     assert list(agent.listening([*rows, "3: 0100007F:0016 - 01"])) == [80, 8080]
 
 
-def test_a_busy_port_is_replaced_by_another_on_the_loopback():
+def test_port_in_use_falls_back_to_another_loopback_port():
     with socket.create_server(("127.0.0.1", 0)) as busy:
         port = busy.getsockname()[1]
         assert ports.choose(port, port, {port + 1}) > port + 1

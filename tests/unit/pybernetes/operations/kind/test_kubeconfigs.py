@@ -38,7 +38,7 @@ def test_a_damaged_file_is_not_overwritten(tmp_path: Path, text: str) -> None:
     assert [each.read_text() for each in tmp_path.iterdir()] == [text]
 
 
-def test_the_target_is_the_first_file_that_exists_or_the_last(
+def test_target_kubeconfig_is_the_first_existing_file_or_else_the_last(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("KUBECONFIG", f"{tmp_path}/a::{tmp_path}/b:{tmp_path}/c")

@@ -9,7 +9,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save, save_
 from pybernetes.operations.machines import local
 
 
-def test_a_fence_on_a_full_disk_holds_until_the_machine_rejoins(tmp_path):
+def test_fencing_on_a_full_disk_persists_until_the_machine_rejoins(tmp_path):
     spec = ClusterSpec(data_dir=tmp_path, machine="one")
     save(spec)
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)

@@ -27,7 +27,7 @@ def server(name, host, **fields):
 CLUSTER = {"a": server("a", 1, subnet=1, nodes=2), "w": worker("w", 2, subnet=4)}
 
 
-def test_a_new_machine_gets_the_lowest_subnet_that_no_machine_or_node_has():
+def test_new_machine_gets_the_lowest_free_subnet():
     admitted = core.admit(CLUSTER, "n", worker("n", 9), {"old": 3})
     assert admitted == worker("n", 9, state=core.JOINING, subnet=5)
     assert core.admit(CLUSTER, "n", worker("n", 9, subnet=7), {}).subnet == 7
@@ -60,7 +60,7 @@ def test_joining_again_keeps_the_subnet_and_the_state():
         ("a", server("a", 9), Conflict, "store member is at 10.0.0.1:2380"),
     ],
 )
-def test_a_machine_is_refused(id, wanted, error, message):
+def test_invalid_join_request_is_rejected(id, wanted, error, message):
     with pytest.raises(error, match=message):
         core.admit(CLUSTER, id, wanted, {"old": 3})
 
@@ -102,7 +102,7 @@ def test_taking_over_a_node_requires_its_certificate():
         core.admit(CLUSTER, "n", late, {"late": 7})
 
 
-def test_a_machine_can_report_a_new_address_but_not_another_machines():
+def test_machine_can_change_its_address_unless_the_address_is_taken():
     assert core.reported(CLUSTER, "w", CLUSTER["w"].report) == {}
     assert core.reported(CLUSTER, "w", Report(address="10.0.0.8")) == {
         "w": worker("w", 8, subnet=4)

@@ -83,7 +83,7 @@ HISTORIES = [
 
 
 @pytest.mark.needs("prometheus")
-def test_alerts_fire_on_lasting_faults_only(tmp_path: Path) -> None:
+def test_alerts_fire_only_on_sustained_faults(tmp_path: Path) -> None:
     """Each history is identified by its name in the labels that its alert preserves."""
     inputs = [
         {"series": labelled(key, f"{alert}: {name}"), "values": values}

@@ -35,7 +35,7 @@ def test_a_data_directory_is_a_string_constant_in_the_templates_of_alerts() -> N
     assert quoted in first["annotations"]["description"]
 
 
-def test_grafana_reads_no_configuration_file_of_the_system() -> None:
+def test_grafana_ignores_system_configuration_files() -> None:
     assert configuration.grafana_command(Path("/m")).endswith(" --config=/dev/null")
 
 

@@ -102,7 +102,7 @@ def test_a_dashboard_is_valid(name: str) -> None:
         ("datasource.uid", "mine", "another data source"),
     ],
 )
-def test_a_planted_mistake_is_found(path: str, value: object, problem: str) -> None:
+def test_injected_dashboard_error_is_detected(path: str, value: object, problem: str) -> None:
     dashboard = dashboards()["cluster"]
     *parents, last = (int(item) if item.isdigit() else item for item in path.split("."))
     tree = dashboard["panels"][1]

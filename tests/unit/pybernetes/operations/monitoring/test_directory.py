@@ -33,7 +33,7 @@ def test_a_second_run_replaces_only_its_own_unedited_files(
 
 
 @pytest.mark.parametrize("name", ["token", "token.partial"])
-def test_a_file_or_dangling_link_of_the_user_stops_the_run(tmp_path: Path, name: str) -> None:
+def test_existing_user_file_or_dangling_symlink_aborts_the_run(tmp_path: Path, name: str) -> None:
     (tmp_path / name).symlink_to(tmp_path / "elsewhere")
     with pytest.raises(ClusterError, match=f"did not write: .*/{name};"):
         write(tmp_path, b"1")
@@ -54,7 +54,7 @@ def test_a_run_that_failed_halfway_can_be_repeated(tmp_path: Path) -> None:
     assert stat.S_IMODE((tmp_path / "token").stat().st_mode) == 0o600
 
 
-def test_a_damaged_record_is_reported(tmp_path: Path) -> None:
+def test_corrupt_record_file_is_reported(tmp_path: Path) -> None:
     (tmp_path / RECORD).write_text("[]")
     with pytest.raises(ClusterError, match="is damaged"):
         Directory(tmp_path)

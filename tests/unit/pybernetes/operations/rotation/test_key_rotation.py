@@ -47,7 +47,7 @@ def write(spec: ClusterSpec, state: State) -> None:
     assert rotation_state.installed(spec) == state.serial
 
 
-def test_the_signing_ca_has_its_key_after_every_write(spec: ClusterSpec) -> None:
+def test_signing_ca_certificate_matches_its_key_after_every_write(spec: ClusterSpec) -> None:
     before, *states = rotation(spec)
     for state in states:
         for name in phases.FILES[phases.CA]:

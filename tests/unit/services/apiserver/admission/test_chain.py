@@ -72,7 +72,7 @@ def test_a_plugin_can_be_disabled() -> None:
     assert not Chain((Labels("a"),), (Labels("a"),), frozenset("b")).of("create", PODS)
 
 
-def test_cache_basis_combines_all_plugins() -> None:
+def test_admission_cache_key_combines_all_plugins() -> None:
     stages = Chain((Labels("a"),), (Labels("b"),)).of("create", PODS)
     assert stages.basis(creation("usual")) == ("a", "b")
     assert stages.basis(creation("special")) is None

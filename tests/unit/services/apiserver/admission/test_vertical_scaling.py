@@ -76,7 +76,9 @@ async def test_pod_gets_the_recommendation_for_its_deployment() -> None:
         ([vpa()], {}),
     ],
 )
-async def test_other_pods_are_left_alone(autoscalers: list[Json], metadata: Json) -> None:
+async def test_pods_without_a_matching_vpa_are_not_mutated(
+    autoscalers: list[Json], metadata: Json
+) -> None:
     pod = await admitted(plugin(*autoscalers), metadata)
     assert pod["spec"]["containers"] == [{"name": "main"}, {"name": "side"}]
 

@@ -17,7 +17,7 @@ from pybernetes.services.apiserver.auth.expressions import compiled
         ("claims.groups.split(',')", ["a", "b"]),
     ],
 )
-def test_claims_are_read(text: str, value: Any) -> None:
+def test_expression_can_read_jwt_claims(text: str, value: Any) -> None:
     claims = {"sub": "jane", "roles": ["dev"], "exp": 9, "nbf": 1, "groups": "a,b"}
     assert compiled(text, "claims", False).value(claims) == value
 

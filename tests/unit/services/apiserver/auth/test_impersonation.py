@@ -38,7 +38,7 @@ async def test_user_groups_uid_and_extra_are_impersonated() -> None:
     )
 
 
-async def test_a_service_account_brings_its_groups() -> None:
+async def test_impersonated_service_account_gets_its_groups() -> None:
     user = await impersonate(ADMIN, ("impersonate-user", "system:serviceaccount:a:b"))
     assert user.groups == ("system:serviceaccounts", "system:serviceaccounts:a", AUTHENTICATED)
 

@@ -27,7 +27,7 @@ def test_signature_of_another_key_is_rejected() -> None:
         Signer().verify(Signer().sign({"sub": "x"}))
 
 
-def test_rsa_keys_sign_too(tmp_path: Path) -> None:
+def test_rsa_signing_keys_are_supported(tmp_path: Path) -> None:
     file = tmp_path / "sa.key"
     file.write_bytes(_pem(rsa.generate_private_key(65537, 2048)))
     signer = Signer(file)
@@ -52,7 +52,7 @@ def test_tokens_stay_valid_across_key_rotation(tmp_path: Path) -> None:
     ]
 
 
-def test_an_unusable_key_file_is_found_before_the_first_token(tmp_path: Path) -> None:
+def test_unusable_key_file_is_detected_before_the_first_token_is_issued(tmp_path: Path) -> None:
     file = tmp_path / "sa.key"
     with pytest.raises(ValueError, match="No such file"):
         Signer(file).check()

@@ -23,7 +23,7 @@ def secret(**data: str) -> dict[str, Any]:
     return {"metadata": {}, "type": "bootstrap.kubernetes.io/token", "data": encoded}
 
 
-def test_a_token_names_its_secret() -> None:
+def test_secret_name_is_derived_from_the_token_id() -> None:
     assert secret_of(TOKEN) == "bootstrap-token-abcdef"
     assert secret_of("abcdef.0123456789abcdef\n") == ""
     assert secret_of("ABCDEF.0123456789abcdef") == ""

@@ -80,7 +80,7 @@ def test_reconcile_keeps_additions_and_restores_removals() -> None:
     assert result["subjects"] == [other, *desired["subjects"]]
 
 
-def test_a_binding_of_another_role_is_replaced() -> None:
+def test_binding_with_a_different_role_ref_is_replaced() -> None:
     desired = WANTED["clusterrolebindings", "", "system:discovery"]
     other = {**desired["roleRef"], "name": "cluster-admin"}
     assert (

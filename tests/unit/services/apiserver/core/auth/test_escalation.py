@@ -16,7 +16,7 @@ def paths(*urls: str) -> list[Grant]:
     return list(of_rules([{"verbs": ["get"], "nonResourceURLs": list(urls)}]))
 
 
-def test_several_grants_cover_one_together() -> None:
+def test_permission_can_be_covered_by_several_rules_combined() -> None:
     held = [*grants("get list", "core", "pods"), *grants("*", "core apps", "deployments */log")]
     assert not list(escalation.uncovered(held, grants("get", "core", "pods deployments pods/log")))
     assert not list(escalation.uncovered(grants("*", "*", "*"), held))

@@ -17,7 +17,7 @@ from pybernetes.services.apiserver.core.auth.grants import ALL, Access, PathGran
         (("*",), "pods", "exec", True),
     ],
 )
-def test_a_subresource_is_granted_on_its_own(
+def test_subresource_needs_its_own_grant(
     resources: tuple[str, ...], resource: str, subresource: str, covered: bool
 ) -> None:
     grant = ResourceGrant(("get",), ("",), resources)

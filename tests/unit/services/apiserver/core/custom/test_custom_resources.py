@@ -94,7 +94,7 @@ def test_default_columns_are_name_and_age() -> None:
     assert [column.name for column in columns.of([])] == ["Name", "Age"]
 
 
-def test_free_names_are_accepted() -> None:
+def test_non_conflicting_crd_names_are_accepted() -> None:
     status = naming.compute_status(definition().tree(), (set(), set()), NOW)
     assert status["acceptedNames"]["plural"] == "gadgets"
     conditions = {each["type"]: (each["status"], each["reason"]) for each in status["conditions"]}

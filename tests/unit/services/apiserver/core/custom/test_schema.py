@@ -199,7 +199,7 @@ def test_schema_violation_has_kubernetes_error_message(
     assert causes(schema(a=rule), a=value) == [("spec.a", message)]
 
 
-def test_a_missing_field_is_named() -> None:
+def test_missing_required_field_is_reported_by_name() -> None:
     structural = schema(a={"type": "object", "required": ["b"], "properties": {"b": STRING}})
     assert causes(structural, a={}) == [("spec.a.b", "Required value")]
 

@@ -54,7 +54,7 @@ def errors(variable: Json) -> list[Cause]:
         ("a=b", [invalid_name("c.env[0].name", "a=b", names.env_var_name)]),
     ],
 )
-def test_a_variable_has_a_printable_name(name: str, expected: list[Cause]) -> None:
+def test_env_var_name_must_be_printable(name: str, expected: list[Cause]) -> None:
     assert errors({"name": name}) == expected
 
 

@@ -101,7 +101,7 @@ def test_bound_pvc_is_immutable_except_for_expansion() -> None:
         assert added in message
 
 
-def test_failed_expansion_can_be_reduced_down_to_above_capacity() -> None:
+def test_failed_expansion_can_be_reduced_but_must_stay_above_capacity() -> None:
     assert update_errors(bound("1Gi"), set_size("1500Mi")) == []
     assert update_errors(bound("1Gi"), set_size("1Gi")) == [
         "spec.resources.requests.storage: Forbidden: field can not be less than status.capacity"

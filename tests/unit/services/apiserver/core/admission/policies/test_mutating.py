@@ -59,7 +59,7 @@ def test_a_patch_may_hold_objects_and_keys_with_slashes() -> None:
     assert mutated["spec"]["template"]["spec"]["containers"] == [{"name": "x", "image": "y"}]
 
 
-def test_a_patch_whose_test_fails_changes_nothing() -> None:
+def test_json_patch_with_a_failing_test_operation_changes_nothing() -> None:
     test = "JSONPatch{op: 'test', path: '/spec/replicas', value: 2}"
     assert mutate(f"[{test}, JSONPatch{{op: 'remove', path: '/spec'}}]") is OBJECT
 

@@ -24,7 +24,7 @@ def kind_names(tree: Json) -> list[str]:
     return [each.kind for each in type_checking.named_kinds(tree, find)]
 
 
-def test_only_kinds_that_rules_name_are_checked() -> None:
+def test_only_kinds_listed_in_rules_are_type_checked() -> None:
     resources = ["statefulsets", "deployments/scale", "deployments", "none"]
     assert kind_names(policy(resources=resources)) == ["Deployment", "StatefulSet"]
     assert kind_names(policy(resources=["*"])) == []
