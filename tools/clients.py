@@ -53,8 +53,8 @@ def provide(name: str) -> bool:
     if is_suitable(name, target):
         return True
     target.unlink(missing_ok=True)
-    if (found := shutil.which(name)) and is_suitable(name, Path(found)):
-        target.symlink_to(Path(found).absolute())
+    if (installed := shutil.which(name)) and is_suitable(name, Path(installed)):
+        target.symlink_to(Path(installed).absolute())
         return True
     for source in (from_release, from_package):
         try:
@@ -78,8 +78,8 @@ def is_suitable(name: str, path: Path) -> bool:
         result = subprocess.run(command, capture_output=True, text=True, env=env, check=False)
     except OSError:
         return False
-    found = re.search(r"v(\d+\.\d+\.)", result.stdout)
-    return found is not None and VERSIONS[name].startswith(found[1])
+    match = re.search(r"v(\d+\.\d+\.)", result.stdout)
+    return match is not None and VERSIONS[name].startswith(match[1])
 
 
 def from_release(name: str) -> bytes:

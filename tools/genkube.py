@@ -70,8 +70,8 @@ def compile_services(protos: Path, services: dict[str, str]) -> bytes:
         for name, text in services.items():
             (Path(scratch) / name).parent.mkdir(parents=True, exist_ok=True)
             (Path(scratch) / name).write_text(text)
-        found = run_protoc(f"-I{scratch}", f"-I{protos}", REQUESTS, *services)
-    return found.SerializeToString(deterministic=True)
+        descriptors = run_protoc(f"-I{scratch}", f"-I{protos}", REQUESTS, *services)
+    return descriptors.SerializeToString(deterministic=True)
 
 
 def run_protoc(*arguments: str) -> descriptor_pb2.FileDescriptorSet:
@@ -88,8 +88,8 @@ def compile_descriptors(protos: Path, tree: str = "kube") -> bytes:
     """Compile a proto tree to a descriptor set, keeping only the comments of kube packages."""
     names = sorted(str(path.relative_to(protos)) for path in (protos / tree).rglob("*.proto"))
     files = [name for name in names if name != REQUESTS and not name.endswith(SUFFIX)]
-    found = run_protoc(f"-I{protos}", "--include_imports", "--include_source_info", *files)
-    for file in found.file:
+    descriptors = run_protoc(f"-I{protos}", "--include_imports", "--include_source_info", *files)
+    for file in descriptors.file:
         commented = [x for x in file.source_code_info.location if x.leading_comments]
         locations = [
             descriptor_pb2.SourceCodeInfo.Location(
@@ -100,7 +100,7 @@ def compile_descriptors(protos: Path, tree: str = "kube") -> bytes:
         ]
         del file.source_code_info.location[:]
         file.source_code_info.location.extend(locations)
-    return found.SerializeToString(deterministic=True)
+    return descriptors.SerializeToString(deterministic=True)
 
 
 def read(path: Path) -> bytes | None:

@@ -42,17 +42,17 @@ def files(descriptors: bytes) -> dict[str, str]:
     """Return the text of each file by its path below protos/."""
     scheme = Scheme(Types(descriptors))
     bodies: dict[str, list[str]] = {}
-    for served in scheme.resources():
-        bodies.setdefault(served.type.package, []).extend(service(served, scheme))
-    found = {}
+    for resource_type in scheme.resources():
+        bodies.setdefault(resource_type.type.package, []).extend(service(resource_type, scheme))
+    contents = {}
     for package, lines in bodies.items():
         body = "\n".join(lines)
         used = sorted(set(re.findall(r"kube\.(\w+)\.(v\w+)\.", body)))
         imports = "".join(f'import "kube/{group}/{version}.proto";\n' for group, version in used)
         body = body.replace(f"kube.{package}.", "")
         path = f"kube/{package.replace('.', '/')}{SUFFIX}"
-        found[path] = f"{HEADER.format(package=package)}\n{imports}{body}\n"
-    return found
+        contents[path] = f"{HEADER.format(package=package)}\n{imports}{body}\n"
+    return contents
 
 
 def service(served: ResourceType, scheme: Scheme) -> Iterator[str]:

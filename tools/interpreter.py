@@ -24,45 +24,47 @@ PROBE_TIMEOUT_S = 30.0
 def main() -> int:
     """Print the interpreter's path; fail if there is none."""
     oldest = oldest_version()
-    chosen = best(usable(os.environ.get("PATH", ""), oldest))
-    if chosen is None:
-        wanted = ".".join(map(str, oldest))
-        print(f"no Python {wanted} or newer with venv and ensurepip on the PATH", file=sys.stderr)
+    best_interpreter = best(usable(os.environ.get("PATH", ""), oldest))
+    if best_interpreter is None:
+        min_version = ".".join(map(str, oldest))
+        print(
+            f"no Python {min_version} or newer with venv and ensurepip on the PATH", file=sys.stderr
+        )
         return 1
-    print(chosen["executable"])
+    print(best_interpreter["executable"])
     return 0
 
 
 def oldest_version() -> list[int]:
     """Return the oldest version that the project supports."""
     text = (ROOT / "pyproject.toml").read_text(encoding="utf-8")
-    found = re.search(r'requires-python = ">=([\d.]+)"', text)
-    assert found is not None
-    return [int(part) for part in found[1].split(".")]
+    match = re.search(r'requires-python = ">=([\d.]+)"', text)
+    assert match is not None
+    return [int(part) for part in match[1].split(".")]
 
 
-def best(found: Iterator[dict[str, Any]]) -> dict[str, Any] | None:
+def best(interpreters: Iterator[dict[str, Any]]) -> dict[str, Any] | None:
     """Return the best interpreter: optimised if possible, then with the first one's version."""
-    chosen, chosen_rank, default_version = None, (0, 0), None
-    for each in found:
+    best_interpreter, chosen_rank, default_version = None, (0, 0), None
+    for each in interpreters:
         default_version = default_version or each["version"]
         rank = (1 + each["is_optimised"], each["version"] == default_version)
         if rank > chosen_rank:
-            chosen, chosen_rank = each, rank
+            best_interpreter, chosen_rank = each, rank
         if rank == (2, True):
             break  # probing the others is slow
-    return chosen
+    return best_interpreter
 
 
 def usable(path: str, oldest: list[int]) -> Iterator[dict[str, Any]]:
     """Yield the descriptions of usable interpreters, `python3` before versioned names."""
-    found: dict[str, str] = {}
+    by_path: dict[str, str] = {}
     for directory in filter(os.path.isdir, path.split(os.pathsep)):
         for name in filter(NAME.fullmatch, sorted(os.listdir(directory))):
             executable = os.path.join(directory, name)
-            found.setdefault(os.path.realpath(executable), executable)
+            by_path.setdefault(os.path.realpath(executable), executable)
     for executable in sorted(
-        found.values(), key=lambda executable: not executable.endswith("python3")
+        by_path.values(), key=lambda executable: not executable.endswith("python3")
     ):
         info = probe(executable)
         if info is not None and info["version"] >= oldest and info["makes_environments"]:

@@ -49,8 +49,10 @@ Entries = Iterator[tuple[str, Iterable[str]]]
 
 
 def parameters(function: Any) -> Iterator[str]:
-    found = inspect.signature(function).parameters.values()
-    for index, each in enumerate(each for each in found if each.name not in ("self", "cls")):
+    signature_parameters = inspect.signature(function).parameters.values()
+    for index, each in enumerate(
+        each for each in signature_parameters if each.name not in ("self", "cls")
+    ):
         if each.kind in (each.VAR_POSITIONAL, each.VAR_KEYWORD):
             yield "*" if each.kind is each.VAR_POSITIONAL else "**"
         else:
@@ -78,10 +80,12 @@ def class_entries(path: str, cls: type) -> Entries:
 
 def module_entries(path: str, pattern: str) -> Entries:
     module = importlib.import_module(path)
-    own = (
+    defined = (
         name for name, member in vars(module).items() if getattr(member, "__module__", "") == path
     )
-    names = module.__all__ if pattern == "__all__" else [x for x in own if re.fullmatch(pattern, x)]
+    names = (
+        module.__all__ if pattern == "__all__" else [x for x in defined if re.fullmatch(pattern, x)]
+    )
     yield f"module {path}", sorted(names)
     for name in names:
         value = getattr(module, name)
@@ -208,8 +212,8 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--release", action="store_true", help="record the current API")
     arguments = parser.parse_args(argv)
     current_api = current()
-    if found := list(breaks(read(), current_api)):
-        print("Incompatible with a release:", *found, sep="\n  ")
+    if breaking_changes := list(breaks(read(), current_api)):
+        print("Incompatible with a release:", *breaking_changes, sep="\n  ")
         return 1
     if arguments.release:
         write(current_api)

@@ -37,9 +37,9 @@ def compiled(directory: Path) -> Api:
         out = Path(scratch) / "all.fds"
         if protoc.main(["protoc", f"-I{directory}", f"-I{standard}", f"-o{out}", *files]):
             raise SystemExit(f"{directory}: protoc has failed")
-        found = pb.FileDescriptorSet.FromString(out.read_bytes())
+        descriptors = pb.FileDescriptorSet.FromString(out.read_bytes())
     api: Api = {}
-    for file in found.file:
+    for file in descriptors.file:
         for name, members in _definitions(file):
             api.setdefault(name, []).extend(members)
     return api
@@ -127,8 +127,12 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--baseline", type=Path, default=BASELINE)
     arguments = parser.parse_args(argv)
     current = compiled(arguments.protos)
-    if found := list(breaks(read(arguments.baseline), current)):
-        print("Incompatible with a release; add a new field or method instead:", *found, sep="\n  ")
+    if breaking_changes := list(breaks(read(arguments.baseline), current)):
+        print(
+            "Incompatible with a release; add a new field or method instead:",
+            *breaking_changes,
+            sep="\n  ",
+        )
         return 1
     if arguments.release:
         lines = (" ".join((name, *members)) + "\n" for name, members in sorted(current.items()))

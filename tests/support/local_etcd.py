@@ -73,7 +73,7 @@ def local_etcd(directory: Path, *, members: int = 1) -> Iterator[list[EtcdMember
     names = [f"s{number}" for number in range(1, members + 1)]
     peers = {name: f"127.0.0.1:{free_port()}" for name in names}
     cluster = ",".join(f"{name}=http://{address}" for name, address in peers.items())
-    found = [
+    etcd_members = [
         EtcdMember(
             name,
             directory / f"etcd-{name}",
@@ -84,12 +84,12 @@ def local_etcd(directory: Path, *, members: int = 1) -> Iterator[list[EtcdMember
         for name in names
     ]
     try:
-        for member in found:
+        for member in etcd_members:
             member.start()
-        for member in found:
+        for member in etcd_members:
             member.wait_serving()
-        yield found
+        yield etcd_members
     finally:
-        for member in found:
+        for member in etcd_members:
             if member.process is not None:
                 member.kill()

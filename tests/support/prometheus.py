@@ -48,8 +48,8 @@ class Prometheus:
 
     def query(self, expr: str) -> list[tuple[dict[str, str], float]]:
         """Return the labels and value of each series, without those whose value is NaN."""
-        found = self.get("query", query=expr)["result"]
-        series = [(each["metric"], float(each["value"][1])) for each in found]
+        samples = self.get("query", query=expr)["result"]
+        series = [(each["metric"], float(each["value"][1])) for each in samples]
         return [each for each in series if not math.isnan(each[1])]
 
     def alerts(self) -> list[Json]:

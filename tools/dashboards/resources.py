@@ -64,8 +64,8 @@ def _phases(selector: str) -> Panel:
 def cluster() -> Dashboard:
     """Cluster health and capacity."""
     names = ", ".join(f'"{each}"' for each in ALERT_SUBJECTS.split())
-    named = f'label_join(ALERTS{{alertstate="firing"}}, "object", " ", {names})'
-    trimmed = f'label_replace({named}, "object", "$1", "object", " *(.*?) *")'
+    with_object_label = f'label_join(ALERTS{{alertstate="firing"}}, "object", " ", {names})'
+    trimmed = f'label_replace({with_object_label}, "object", "$1", "object", " *(.*?) *")'
     labels = ("alertname", "severity", "namespace", "object")
     firing = f"count by ({', '.join(labels)}) ({trimmed})"
     targets = {"Down": "sum by (job) (1 - up)", "Up": "sum by (job) (up)"}

@@ -70,8 +70,8 @@ def deploy(machine, machines=1):
         "wait", "daemonset/client", f"--for=jsonpath={{.status.numberReady}}={machines}"
     )
     address = "--for=jsonpath={.status.loadBalancer.ingress[0].ip}"
-    found = machine.kubectl_json("wait", "ingress/web", address)
-    return found["status"]["loadBalancer"]["ingress"][0]["ip"]
+    ready_ingress = machine.kubectl_json("wait", "ingress/web", address)
+    return ready_ingress["status"]["loadBalancer"]["ingress"][0]["ip"]
 
 
 def client_pod(control_plane, machine):

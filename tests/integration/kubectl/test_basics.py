@@ -57,10 +57,10 @@ def test_apply_reports_created_configured_and_unchanged(api: ApiServerProcess) -
     assert "created" in api.kubectl("apply", "-f", "-", stdin=deployment("web"))
     assert "configured" in api.kubectl("apply", "-f", "-", stdin=deployment("web", "nginx:2"))
     assert "unchanged" in api.kubectl("apply", "-f", "-", stdin=deployment("web", "nginx:2"))
-    found = json.loads(api.kubectl("get", "deploy", "web", "-o", "json"))
-    assert found["metadata"]["generation"] == 2
-    assert found["spec"]["template"]["spec"]["containers"][0]["image"] == "nginx:2"
-    assert found["spec"]["strategy"]["rollingUpdate"]["maxSurge"] == "25%"
+    applied = json.loads(api.kubectl("get", "deploy", "web", "-o", "json"))
+    assert applied["metadata"]["generation"] == 2
+    assert applied["spec"]["template"]["spec"]["containers"][0]["image"] == "nginx:2"
+    assert applied["spec"]["strategy"]["rollingUpdate"]["maxSurge"] == "25%"
 
 
 def test_wide_output_has_the_same_columns_as_kubernetes(api: ApiServerProcess) -> None:

@@ -213,8 +213,8 @@ def test_status_update_has_its_own_managed_fields_entry(kube: ApiServerProcess) 
 def test_invalid_apply_is_rejected_with_the_cause(
     kube: ApiServerProcess, tree: dict[str, Any], query: str, status: int, text: str
 ) -> None:
-    found, error = kube.request("PATCH", f"{DEPLOYMENTS}/x?{query}", tree, headers=APPLY)
-    assert found == status, error
+    status_code, error = kube.request("PATCH", f"{DEPLOYMENTS}/x?{query}", tree, headers=APPLY)
+    assert status_code == status, error
     assert text in error["message"]
 
 

@@ -189,21 +189,21 @@ def test_pod_reaches_the_gateway_only_if_its_egress_policy_allows_it(wire):
     state.apply(Update(policies, pods=pods, gateways=[(("default", "gateway"), (GATEWAY,))]))
     state.compile_fronts()
     asyncio.run(KernelTable(Nftables(), given.PODS).write(state.compiler))
-    found = [wire.passes(each, GATEWAY.address, "TCP", GATEWAY.port) for each in ADDRESSES[:3]]
-    assert found == [True, True, False]
+    verdicts = [wire.passes(each, GATEWAY.address, "TCP", GATEWAY.port) for each in ADDRESSES[:3]]
+    assert verdicts == [True, True, False]
 
 
 def test_service_with_too_many_backends_falls_back_to_the_userspace_proxy(wire):
     state = given.state()
     closed = given.policy("closed", {}, egress=[])
     state.apply(Update([closed], pods=[given.pod("a", ADDRESSES[0])]))
-    table, found = KernelTable(Nftables(), given.PODS), []
+    table, verdicts = KernelTable(Nftables(), given.PODS), []
     for size in (128, 129, 128):
         state.put_route(FRONTS[0], tuple(Backend(OUTSIDE[0], 1 + each) for each in range(size)))
         state.compile_fronts()
         asyncio.run(table.write(state.compiler))
-        found.append(wire.passes(ADDRESSES[0], FRONTS[0].address, "TCP", FRONTS[0].port))
-    assert found == [False, True, False]
+        verdicts.append(wire.passes(ADDRESSES[0], FRONTS[0].address, "TCP", FRONTS[0].port))
+    assert verdicts == [False, True, False]
 
 
 class SmallBuffer(socket.socket):

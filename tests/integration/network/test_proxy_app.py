@@ -324,12 +324,12 @@ async def test_routes_report_connections_failed_backends_and_ports_in_use(
     fake: FakeObjects, proxy: Proxy
 ) -> None:
     async def routes() -> dict[str, Route]:
-        request, found = ListRoutesRequest(limit=1), {}
+        request, reported_routes = ListRoutesRequest(limit=1), {}
         while True:
             reply = await stub.List(request, timeout=WAIT_S)
-            found |= {each.address: each for each in reply.routes}
+            reported_routes |= {each.address: each for each in reply.routes}
             if not reply.next_page_token:
-                return found
+                return reported_routes
             request.page_token = reply.next_page_token
 
     async def has_backends(count: int) -> bool:
@@ -349,14 +349,14 @@ async def test_routes_report_connections_failed_backends_and_ports_in_use(
             reader, writer = await asyncio.open_connection("127.0.0.1", node_port)
             stack.callback(writer.close)
             assert await reader.read(10) == b"pod-1"
-        found = await routes()
-        route = found[f"127.0.0.1:{node_port}"]
+        reported_routes = await routes()
+        route = reported_routes[f"127.0.0.1:{node_port}"]
         assert (route.service, route.connections, route.healthy_backend_count) == ("shop/web", 2, 1)
         dead, alive = route.backends
         assert (dead.address, dead.healthy, dead.connections) == (f"127.0.0.2:{pod[1]}", False, 0)
         assert alive.healthy
         assert alive.connections >= 2  # the connection of `wait_for_reply` may still be open
-        conflicting = found[f"{NODE_IP}:{node_port}"]
+        conflicting = reported_routes[f"{NODE_IP}:{node_port}"]
         assert (conflicting.error, conflicting.connections) == ("Address already in use", 0)
 
         put_endpoints(fake, *((f"127.0.1.{number}", 80) for number in range(1, 151)))

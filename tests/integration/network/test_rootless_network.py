@@ -185,9 +185,11 @@ def test_the_host_and_pods_reach_a_load_balancer(rootless: Rootless) -> None:
 
 def test_ingress_redirects_to_a_port_that_the_client_can_reach(rootless: Rootless) -> None:
     rootless.pyb.apply(ingress("web", "", nginx={"force-ssl-redirect": "true"}))
-    found = rootless.pyb.wait("ingress", "web", lambda current: current["status"]["loadBalancer"])
+    ready_ingress = rootless.pyb.wait(
+        "ingress", "web", lambda current: current["status"]["loadBalancer"]
+    )
     rootless.pyb.settle()
-    address = found["status"]["loadBalancer"]["ingress"][0]["ip"]
+    address = ready_ingress["status"]["loadBalancer"]["ingress"][0]["ip"]
     program = (
         "import ssl, sys, urllib.request as u; any_certificate = ssl._create_unverified_context();"
         "print(u.urlopen(sys.argv[1], context=any_certificate).url)"

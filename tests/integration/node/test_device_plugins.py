@@ -170,10 +170,10 @@ class Agent:
         assert self.socket.devices is not None
         pod = builders.pod(uid, uid=uid, containers=mains, initContainers=inits)
         await self.socket.devices.allocate(pod)
-        found = {each["name"]: Edits() for each in (*inits, *mains)}
-        for name, edits in found.items():
+        edits_by_container = {each["name"]: Edits() for each in (*inits, *mains)}
+        for name, edits in edits_by_container.items():
             await self.socket.devices.edits(uid, name, edits)
-        return {name: edits.default_env["GPUS"] for name, edits in found.items()}
+        return {name: edits.default_env["GPUS"] for name, edits in edits_by_container.items()}
 
 
 @asynccontextmanager

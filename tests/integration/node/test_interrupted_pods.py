@@ -166,11 +166,11 @@ def test_next_agent_cleans_up_after_a_kill_at_any_line(node: Config) -> None:
         )
         for number in range(len(kill_points)):
             asyncio.run(clean_up(agent_of(number)))
-        found = {
+        leaks_by_kill_point = {
             each: one_node.leaked_resources(agent_of(number))
             for number, each in enumerate(kill_points)
         }
-        assert {each: leaks for each, leaks in found.items() if leaks} == {}
+        assert {each: leaks for each, leaks in leaks_by_kill_point.items() if leaks} == {}
     finally:
         for path in node.data_dir.iterdir():
             asyncio.run(cleanup(agent_of(int(path.name)), SystemClock()))

@@ -124,9 +124,9 @@ async def test_image_volume_is_mounted_or_reported_as_unsupported(bench: Bench, 
             await bench.runtime.image_layers(bench.uid, config)
         return
     for _ in range(2):
-        found = await bench.runtime.image_layers(bench.uid, config)
+        image_layers = await bench.runtime.image_layers(bench.uid, config)
     try:
-        source = layers.mount(found, root / "files")
+        source = layers.mount(image_layers, root / "files")
         bound = BoundMount(str(source), "/files", read_only=True)
         [program] = await bench.run("ls /files/bin/sh", mounts=[bound])
         assert program == "/files/bin/sh"

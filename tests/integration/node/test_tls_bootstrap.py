@@ -93,8 +93,8 @@ async def until_running(client: ObjectsClient, name: str) -> None:
 async def until_ready(client: ObjectsClient, name: str) -> Node:
     async with asyncio.timeout(WAIT_S):
         since = (await client.list(Node)).resource_version
-        found = await client.list(Node, field_selector=f"metadata.name={name}")
-        nodes = found.items
+        node_list = await client.list(Node, field_selector=f"metadata.name={name}")
+        nodes = node_list.items
         changes = client.watch(Node, resource_version=since, field_selector=f"metadata.name={name}")
         async with aclosing(changes):
             while not any(

@@ -229,22 +229,24 @@ def test_alerts_report_only_unhealthy_objects_and_suggest_a_valid_command(broken
 
     def unsettled() -> list[Any]:
         broken.failing_load()
-        found = broken.prometheus.alerts()
-        alerts.update((each["labels"]["alertname"], each["annotations"]) for each in found)
+        firing = broken.prometheus.alerts()
+        alerts.update((each["labels"]["alertname"], each["annotations"]) for each in firing)
         healthy_names = re.compile("storefront|sound|done|node-1")
         return [
             *(OBJECT_ALERTS.keys() - alerts),
-            *(item for item in found if healthy_names.search(str(item["labels"]))),
+            *(item for item in firing if healthy_names.search(str(item["labels"]))),
         ]
 
     until_empty(unsettled)
     assert "<" not in str(alerts), "a template failed, or a label is missing"
     assert alerts["JobFailed"]["summary"] == "The Job shop/migration has failed."
     commands = [re.findall("`(.*?)`", alerts[name]["description"])[0] for name in alerts]
-    (why,) = (shlex.split(each) for each in commands if "job/migration" in each)
+    (why_command,) = (shlex.split(each) for each in commands if "job/migration" in each)
     data_dir_flag = f"--data-dir={broken.cluster.data_dir}"
-    assert why == ["pybernetes", "why", "job/migration", "-n", "shop", data_dir_flag]
-    result = subprocess.run([PYBERNETES, *why[1:]], capture_output=True, text=True, check=False)
+    assert why_command == ["pybernetes", "why", "job/migration", "-n", "shop", data_dir_flag]
+    result = subprocess.run(
+        [PYBERNETES, *why_command[1:]], capture_output=True, text=True, check=False
+    )
     assert "migration" in result.stdout, result.stderr
 
 
@@ -260,17 +262,19 @@ def test_every_query_of_a_dashboard_returns_data(broken: Shop, name: str) -> Non
     def empty() -> list[str]:
         broken.load()
         everything = {each["name"]: each["allValue"] for each in variables}
-        chosen: dict[str, str] = {}
+        variable_values: dict[str, str] = {}
         for each in variables:
             series, label = re.findall(r"label_values\((.*), (\w+)\)", each["query"])[0]
-            values = {item[label] for item, _ in prometheus.query(interpolate(series, chosen))}
+            values = {
+                item[label] for item, _ in prometheus.query(interpolate(series, variable_values))
+            }
             if not values or SELECTED.get(label, min(values)) not in values:
                 return [each["query"]]
-            chosen[label] = SELECTED.get(label) or f"({'|'.join(values)})"
+            variable_values[label] = SELECTED.get(label) or f"({'|'.join(values)})"
         return [
             expr
             for query in queries
-            for expr in {interpolate(query["expr"], item) for item in (everything, chosen)}
+            for expr in {interpolate(query["expr"], item) for item in (everything, variable_values)}
             if not has_data(prometheus, expr, query.get("legendFormat", ""))
         ]
 

@@ -126,9 +126,9 @@ class Client:
 
     async def _swap(self) -> None:
         key, value, before = self._key(), self._value(), self._traffic.revision
-        found, revision = await self._read(Range(key))
-        self._check_read(found, revision, before, key)
-        mod_revision = found.kvs[0].mod_revision if found.kvs else 0
+        range_result, revision = await self._read(Range(key))
+        self._check_read(range_result, revision, before, key)
+        mod_revision = range_result.kvs[0].mod_revision if range_result.kvs else 0
         condition = Compare(CompareResult.EQUAL, CompareTarget.MOD, key, mod_revision)
         result, revision = await self._write(
             Txn((condition,), (Put(key, value),), (Range(key),)), value

@@ -29,7 +29,7 @@ def test_synced_data_survives_every_crash() -> None:
 
 
 def test_each_unsynced_sector_is_kept_or_lost_as_a_whole() -> None:
-    found = set()
+    outcomes = set()
     for medium in mediums():
         disk = medium.mount()
         file = disk.create(FILE)
@@ -45,9 +45,9 @@ def test_each_unsynced_sector_is_kept_or_lost_as_a_whole() -> None:
             sector = set(data[max(offset, 100) : offset + SECTOR_BYTES])
             assert len(sector) == 1, "a sector is kept or lost as one"
             is_persisted.append(sector == {ord("+")})
-        found.add(tuple(is_persisted))
-    assert len(found) > 6
-    assert {(True,) * 4, (False,) * 4, (True, True, False, False)} <= found
+        outcomes.add(tuple(is_persisted))
+    assert len(outcomes) > 6
+    assert {(True,) * 4, (False,) * 4, (True, True, False, False)} <= outcomes
 
 
 def test_unsynced_writes_survive_a_process_kill() -> None:
@@ -61,7 +61,7 @@ def test_unsynced_writes_survive_a_process_kill() -> None:
 
 
 def test_directory_operations_persist_in_order_and_are_durable_after_sync() -> None:
-    found = set()
+    outcomes = set()
     for medium in mediums():
         disk = medium.mount()
         for name in ("one", "two"):
@@ -74,8 +74,8 @@ def test_directory_operations_persist_in_order_and_are_durable_after_sync() -> N
         disk.create(DIRECTORY / "three")
         medium.crash()
         disk = medium.mount()
-        found.add(tuple((path.name, disk.read(path)) for path in disk.files(DIRECTORY, "")))
-    assert found == {
+        outcomes.add(tuple((path.name, disk.read(path)) for path in disk.files(DIRECTORY, "")))
+    assert outcomes == {
         (("one", b"one"), ("two", b"two")),
         (("one", b"two"),),
         (),

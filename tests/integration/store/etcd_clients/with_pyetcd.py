@@ -61,9 +61,9 @@ def watch(client: pyetcd.Etcd3Client) -> None:
     ]
     client.put("sdk/w/b", "1")
     client.delete("sdk/w/a")
-    found = sorted(received.get(timeout=EVENT_TIMEOUT_S) for _ in range(4))
+    sorted_events = sorted(received.get(timeout=EVENT_TIMEOUT_S) for _ in range(4))
     puts = [("PutEvent", b"sdk/w/a"), ("PutEvent", b"sdk/w/b"), ("PutEvent", b"sdk/w/b")]
-    assert found == [("DeleteEvent", b"sdk/w/a"), *puts]
+    assert sorted_events == [("DeleteEvent", b"sdk/w/a"), *puts]
     for id in watches:
         client.cancel_watch(id)
     events, cancel = client.watch("sdk/w/c")

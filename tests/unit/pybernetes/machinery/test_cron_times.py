@@ -11,13 +11,13 @@ from pybernetes.machinery.cron_times import next_time
 
 def times(schedule: str, after: str, zone: str, count: int = 1) -> list[str]:
     """Return the next times of a schedule, in the zone's local time."""
-    found: datetime | None = datetime.fromisoformat(after)
+    fire_time: datetime | None = datetime.fromisoformat(after)
     results = []
     for _ in range(count):
-        assert found is not None
-        found = next_time(cron.parse(schedule), found, ZoneInfo(zone))
-        assert found is not None
-        results.append(found.astimezone(ZoneInfo(zone)).isoformat(timespec="minutes"))
+        assert fire_time is not None
+        fire_time = next_time(cron.parse(schedule), fire_time, ZoneInfo(zone))
+        assert fire_time is not None
+        results.append(fire_time.astimezone(ZoneInfo(zone)).isoformat(timespec="minutes"))
     return results
 
 

@@ -85,11 +85,11 @@ def test_forced_applies_of_a_map_match_the_model(
             data[key] = value
         owned[name] = set(desired)
         assert (live.get("data") or {}) == data
-        found = {
+        actual = {
             key.name: {path[-1][2:] for path in fieldsets.paths(each.fields) if len(path) == 2}
             for key, each in managers.items()
         }
-        assert {name: keys for name, keys in found.items() if keys} == {
+        assert {name: keys for name, keys in actual.items() if keys} == {
             name: keys for name, keys in owned.items() if keys
         }
 

@@ -55,10 +55,10 @@ class RunningSession:
 @pytest.fixture
 async def client_and_session() -> AsyncIterator[tuple[FakeClient, RunningSession]]:
     client = FakeClient()
-    served = RunningSession(client)
+    server = RunningSession(client)
     async with asyncio.timeout(WAIT_S), asyncio.TaskGroup() as tasks:
-        running = tasks.create_task(served.run())
-        yield client, served
+        running = tasks.create_task(server.run())
+        yield client, server
         running.cancel()
 
 

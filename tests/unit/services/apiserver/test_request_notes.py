@@ -16,8 +16,8 @@ async def test_each_request_gets_its_own_deduplicated_notes() -> None:
         return notes
 
     async with asyncio.TaskGroup() as tasks:
-        served = [tasks.create_task(serve(text)) for text in "ab"]
-    first, second = (task.result() for task in served)
+        request_tasks = [tasks.create_task(serve(text)) for text in "ab"]
+    first, second = (task.result() for task in request_tasks)
     assert (first.warnings, first.annotations) == (["a"], {"key": "a"})
     assert (second.warnings, second.annotations) == (["b", "b!"], {"key": "b"})
 

@@ -116,7 +116,7 @@ async def test_deployment_becomes_available_gets_endpoints_and_rolls_out(
         await eventually(lambda: available(fake, "v1", 3))
         assert len(fake.list(Pod, "default")) == 3
         await eventually(
-            lambda: [len(found.endpoints) for found in fake.list(EndpointSlice, "default")] == [3]
+            lambda: [len(each.endpoints) for each in fake.list(EndpointSlice, "default")] == [3]
         )
         await eventually(lambda: len(fake.list(Endpoints, "default")) == 1)
         template = {"spec": {"containers": [{"name": "c", "image": "v2"}]}}
@@ -130,7 +130,7 @@ async def test_deployment_becomes_available_gets_endpoints_and_rolls_out(
 
         await eventually(rolled)
         await eventually(
-            lambda: any(found.reason == "ScalingReplicaSet" for found in fake.list(Event))
+            lambda: any(each.reason == "ScalingReplicaSet" for each in fake.list(Event))
         )
     sets = {
         rs.metadata.annotations["deployment.kubernetes.io/revision"]: rs.spec.replicas
@@ -150,7 +150,7 @@ async def test_dependents_of_a_deleted_deployment_are_garbage_collected(fake: Fa
                 pod.metadata.deletion_timestamp is not None for pod in fake.list(Pod, "default")
             )
         )
-    assert [found.metadata.name for found in fake.list(Lease, "kube-system")] == [
+    assert [each.metadata.name for each in fake.list(Lease, "kube-system")] == [
         "kube-controller-manager"
     ]
 

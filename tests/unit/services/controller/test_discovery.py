@@ -18,5 +18,5 @@ async def test_concurrent_lookups_wait_for_discovery_in_flight() -> None:
     ):
         client = ObjectsClient(channel, field_manager="test")
         resources = DiscoveredResources(client, lambda resource: pytest.fail(f"{resource}"))
-        found = await asyncio.gather(*(resources.of_kind("apps", "Deployment") for _ in range(3)))
-    assert found == [Deployment.resource] * 3
+        results = await asyncio.gather(*(resources.of_kind("apps", "Deployment") for _ in range(3)))
+    assert results == [Deployment.resource] * 3

@@ -55,10 +55,10 @@ async def scrape(session: aiohttp.ClientSession, method: str = "GET") -> tuple[i
         return response.status, await response.text()
 
 
-async def scrape_until(session: aiohttp.ClientSession, wanted: str) -> int:
+async def scrape_until(session: aiohttp.ClientSession, expected: str) -> int:
     """Scrape until the response contains a text, and return its status."""
     async with asyncio.timeout(WAIT_S):
-        while wanted not in (response := await scrape(session))[1]:  # noqa: ASYNC110
+        while expected not in (response := await scrape(session))[1]:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
     return response[0]
 

@@ -25,8 +25,8 @@ def test_link_follows_log_rotation(tmp_path: Path) -> None:
     log.feed("stdout", b"x" * 100 + b"\n")
     log.feed("stdout", b"next\n")
     log.file.close()
-    [found] = container_links(tmp_path)
-    assert found.read_text().split()[1:] == ["stdout", "F", "next"]
+    [link] = container_links(tmp_path)
+    assert link.read_text().split()[1:] == ["stdout", "F", "next"]
 
 
 def test_last_two_runs_stay_linked_until_the_pod_is_removed(tmp_path: Path) -> None:

@@ -176,11 +176,11 @@ def test_node_addresses_that_are_not_ipv4_are_ignored() -> None:
 @pytest.mark.needs("root", "ip")
 async def test_host_ports_are_served_once_their_node_has_its_address() -> None:
     address = f"198.18.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
-    claim = host_ports.Claim("default/web", "uid", free_port(), "127.0.0.1:1", address, "UDP")
+    port_claim = host_ports.Claim("default/web", "uid", free_port(), "127.0.0.1:1", address, "UDP")
 
     def claiming(heartbeat: str) -> dict[str, Any]:
         tree = node("late", address, heartbeat)
-        tree["metadata"]["annotations"] = {host_ports.ANNOTATION: host_ports.encode([claim])}
+        tree["metadata"]["annotations"] = {host_ports.ANNOTATION: host_ports.encode([port_claim])}
         return tree
 
     async with FakeObjects() as fake:

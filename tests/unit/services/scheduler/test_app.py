@@ -44,10 +44,10 @@ async def test_service_schedules_a_pod_and_releases_its_lease_on_stop(leader_ele
 
 async def test_the_listener_is_bound_when_start_returns() -> None:
     async with FakeObjects() as fake:
-        taken = Config(listen=fake.target, apiserver=fake.target)
+        conflicting = Config(listen=fake.target, apiserver=fake.target)
         with pytest.raises(ExceptionGroup) as caught:
             async with AsyncExitStack() as resources, asyncio.TaskGroup() as tasks:
-                await app.start(taken, tasks, resources)
+                await app.start(conflicting, tasks, resources)
         assert caught.group_contains(OSError, match="cannot listen on")
 
 

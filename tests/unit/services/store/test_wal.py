@@ -26,11 +26,11 @@ def write_log(directory: Path, reserve_bytes: int = 0) -> Path:
 
 
 def replay_entries(directory: Path) -> list[Record]:
-    found: list[Record] = []
+    replayed: list[Record] = []
     wal = Wal(SystemDisk(), directory)
-    assert wal.replay(found.append)
+    assert wal.replay(replayed.append)
     wal.close()
-    return [record for record in found if record.kind is Kind.ENTRY]
+    return [record for record in replayed if record.kind is Kind.ENTRY]
 
 
 @RESERVES
@@ -40,18 +40,18 @@ def test_appended_records_are_replayed(tmp_path: Path, reserve_bytes: int) -> No
 
 
 def test_only_the_newest_segment_is_preallocated(tmp_path: Path) -> None:
-    bare = write_log(tmp_path).stat().st_size
+    unpadded_size = write_log(tmp_path).stat().st_size
     wal = Wal(SystemDisk(), tmp_path, reserve_bytes=100_000)
     wal.replay(lambda record: None)
     wal.append(ENTRIES[0].encode())
     sizes = {path.stem: path.stat().st_size for path in tmp_path.glob("*.wal")}
-    assert sizes == {f"{1:016d}": bare + 729 + 100_000}
+    assert sizes == {f"{1:016d}": unpadded_size + 729 + 100_000}
     wal.append(ENTRIES[0].encode())
     wal.begin(11, 1, VOTE)
     wal.append(b"x" * 25_001)
     wal.close()
     sizes = {path.stem: path.stat().st_size for path in tmp_path.glob("*.wal")}
-    assert sizes == {f"{1:016d}": bare + 2 * 729, f"{2:016d}": 63 + 100_000}
+    assert sizes == {f"{1:016d}": unpadded_size + 2 * 729, f"{2:016d}": 63 + 100_000}
 
 
 @pytest.mark.parametrize("lost", [1, 20, 699, 703, 728])
@@ -161,9 +161,9 @@ def test_failed_write_closes_the_wal() -> None:
     with pytest.raises(DiskFailed, match="closed"):
         wal.append(ENTRIES[1].encode())
     medium.kill()
-    found: list[Record] = []
-    assert Wal(medium.mount(), directory).replay(found.append)
-    assert found[2:] == ENTRIES[:1]
+    replayed: list[Record] = []
+    assert Wal(medium.mount(), directory).replay(replayed.append)
+    assert replayed[2:] == ENTRIES[:1]
 
 
 @pytest.mark.parametrize("kept", [0, 2, 35, 60])

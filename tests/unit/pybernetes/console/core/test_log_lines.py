@@ -8,9 +8,9 @@ def test_line_splitting_is_independent_of_chunk_size(size: int) -> None:
     longest = "x" * LINE_BYTES_MAX
     log = f"é\r\n\n{longest}\n{longest * 2}\n".encode() + b"\xff last"
     lines = Lines()
-    found = [
+    actual = [
         line
         for offset in range(0, len(log), size)
         for line in lines.feed(log[offset : offset + size])
     ]
-    assert found + lines.end() == ["é", "", longest, longest + TRUNCATION_MARK, "\ufffd last"]
+    assert actual + lines.end() == ["é", "", longest, longest + TRUNCATION_MARK, "\ufffd last"]

@@ -83,11 +83,13 @@ def test_the_diagnosis_never_raises(seed):
         tree["metadata"] = tree.get("metadata", {}) | meta
         objects.append(msgspec.convert(tree, kind))
         scene.snapshot.put(objects[-1])
-    found = scene.everything() + scene.everything("shop")
+    all_findings = scene.everything() + scene.everything("shop")
     for each in objects:
-        found += scene.explain(each)
-        found += diagnose.explain_other(
+        all_findings += scene.explain(each)
+        all_findings += diagnose.explain_other(
             scene.snapshot, Ref.of(each), msgspec.to_builtins(each), NOW
         )
-    assert found
-    assert all(line.isprintable() for item in found for line in findings.format(item).split("\n"))
+    assert all_findings
+    assert all(
+        line.isprintable() for item in all_findings for line in findings.format(item).split("\n")
+    )

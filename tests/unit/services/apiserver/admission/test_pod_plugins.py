@@ -205,12 +205,12 @@ async def test_namespace_sets_default_and_allowed_node_selectors() -> None:
     spec = {"nodeSelector": {"disk": "ssd"}}
     node_selector = (await admitted(plugin, "Pod", spec=spec))["spec"]["nodeSelector"]
     assert node_selector == {"disk": "ssd", "team": "a"}
-    for selector, why in (
+    for selector, expected_error in (
         ({"team": "b"}, "conflicts with its namespace node label selector"),
         ({"disk": "hdd"}, "labels conflict with its namespace whitelist"),
     ):
         message = await rejection_message(plugin, "Pod", spec={"nodeSelector": selector})
-        assert message == f"{PREFIX}pod node label selector {why}"
+        assert message == f"{PREFIX}pod node label selector {expected_error}"
 
 
 async def test_hard_anti_affinity_is_limited_to_the_hostname_topology() -> None:

@@ -4,8 +4,8 @@ from pybernetes.services.apiserver.core.components import endpoints_of
 
 
 def test_component_endpoints_flag_is_parsed() -> None:
-    found = endpoints_of(("kube-proxy=127.0.0.1:1234", "kube-scheduler=10.0.0.1:2"))
-    assert found == {"kube-proxy": ("127.0.0.1", 1234), "kube-scheduler": ("10.0.0.1", 2)}
+    parsed = endpoints_of(("kube-proxy=127.0.0.1:1234", "kube-scheduler=10.0.0.1:2"))
+    assert parsed == {"kube-proxy": ("127.0.0.1", 1234), "kube-scheduler": ("10.0.0.1", 2)}
 
 
 @pytest.mark.parametrize("setting", ["kube-proxy", "kube-proxy=:1", "etcd=h:1", "kube-proxy=h:x"])

@@ -35,18 +35,18 @@ def test_aggregated_and_legacy_discovery_list_the_same_resources() -> None:
         for version in group["versions"]
         for resource in version["resources"]
     }
-    listed = set()
+    resource_names = set()
     for group in discovery.group_list()["groups"]:
         for version in group["versions"]:
             document = discovery.resource_list(group["name"], version["version"])
             assert document is not None
-            listed |= {
+            resource_names |= {
                 (group["name"], version["version"], resource["name"])
                 for resource in document["resources"]
                 if "/" not in resource["name"]
             }
-    assert aggregated == listed
-    assert ("apps", "v1", "deployments") in listed
+    assert aggregated == resource_names
+    assert ("apps", "v1", "deployments") in resource_names
 
 
 def test_autoscaling_prefers_v2_and_scale_is_of_another_group() -> None:
@@ -56,8 +56,12 @@ def test_autoscaling_prefers_v2_and_scale_is_of_another_group() -> None:
     assert group["preferredVersion"]["version"] == "v2"
     apps = discovery.resource_list("apps", "v1")
     assert apps is not None
-    (found,) = (one for one in apps["resources"] if one["name"] == "deployments/scale")
-    assert (found["group"], found["version"], found["kind"]) == ("autoscaling", "v1", "Scale")
+    (scale_entry,) = (one for one in apps["resources"] if one["name"] == "deployments/scale")
+    assert (scale_entry["group"], scale_entry["version"], scale_entry["kind"]) == (
+        "autoscaling",
+        "v1",
+        "Scale",
+    )
     assert discovery.group("nothing") is None
     assert discovery.resource_list("apps", "v9") is None
 
@@ -73,12 +77,12 @@ def test_event_round_trips_between_core_and_events_v1() -> None:
         "count": 2,
         "reportingComponent": "kubelet",
     }
-    served = convert.from_storage(stored, convert.NEW_EVENTS)
-    assert served["apiVersion"] == "events.k8s.io/v1"
-    assert served["regarding"] == {"kind": "Pod"}
-    assert served["note"] == "Pulled"
-    assert served["deprecatedCount"] == 2
-    assert convert.to_storage(served, convert.NEW_EVENTS) == stored
+    converted = convert.from_storage(stored, convert.NEW_EVENTS)
+    assert converted["apiVersion"] == "events.k8s.io/v1"
+    assert converted["regarding"] == {"kind": "Pod"}
+    assert converted["note"] == "Pulled"
+    assert converted["deprecatedCount"] == 2
+    assert convert.to_storage(converted, convert.NEW_EVENTS) == stored
     assert convert.storage_of(convert.NEW_EVENTS) == convert.EVENTS
 
 
@@ -99,25 +103,25 @@ def test_hpa_round_trips_through_autoscaling_v1() -> None:
         },
         "status": {"currentReplicas": 2, "desiredReplicas": 2},
     }
-    served = convert.from_storage(stored, convert.OLD_AUTOSCALERS)
-    assert served["spec"] == {"maxReplicas": 5, "targetCPUUtilizationPercentage": 60}
-    assert convert.to_storage(served, convert.OLD_AUTOSCALERS) == stored
+    converted = convert.from_storage(stored, convert.OLD_AUTOSCALERS)
+    assert converted["spec"] == {"maxReplicas": 5, "targetCPUUtilizationPercentage": 60}
+    assert convert.to_storage(converted, convert.OLD_AUTOSCALERS) == stored
 
 
 def test_scale_subresource_reads_and_updates_replicas() -> None:
-    served = scheme.load().by_plural("apps", "v1", "deployments")
-    assert served is not None
+    resource_type = scheme.load().by_plural("apps", "v1", "deployments")
+    assert resource_type is not None
     obj = {
         "metadata": {"name": "web", "namespace": "default", "uid": "u", "resourceVersion": "5"},
         "spec": {"replicas": 2, "selector": {"matchLabels": {"app": "web"}}},
         "status": {"replicas": 1},
     }
-    view = scale.view(obj, served)
+    view = scale.view(obj, resource_type)
     assert view["spec"] == {"replicas": 2}
     assert view["status"] == {"replicas": 1, "selector": "app=web"}
     view["spec"]["replicas"] = 9
     view["metadata"]["resourceVersion"] = "4"
-    scaled = scale.apply(obj, view, served)
+    scaled = scale.apply(obj, view, resource_type)
     assert scaled["spec"]["replicas"] == 9
     assert scaled["metadata"]["resourceVersion"] == "4"
     assert obj["spec"]["replicas"] == 2

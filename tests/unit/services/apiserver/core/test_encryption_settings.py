@@ -11,8 +11,11 @@ KEY = base64.b64encode(bytes(32)).decode()
 
 
 def entry(*resources: str, **provider: Any) -> dict[str, Any]:
-    chosen = provider or {"aescbc": {"keys": [{"name": "a", "secret": KEY}]}}
-    return {"resources": list(resources or ["secrets"]), "providers": [chosen, {"identity": {}}]}
+    provider_config = provider or {"aescbc": {"keys": [{"name": "a", "secret": KEY}]}}
+    return {
+        "resources": list(resources or ["secrets"]),
+        "providers": [provider_config, {"identity": {}}],
+    }
 
 
 def errors(*entries: dict[str, Any]) -> list[str]:
@@ -20,8 +23,8 @@ def errors(*entries: dict[str, Any]) -> list[str]:
 
 
 def test_valid_configuration_is_parsed() -> None:
-    [found] = read({"resources": [entry("secrets", "*.apps")]})
-    assert found.providers == [Provider("aescbc", "a", bytes(32)), Provider("identity")]
+    [parsed] = read({"resources": [entry("secrets", "*.apps")]})
+    assert parsed.providers == [Provider("aescbc", "a", bytes(32)), Provider("identity")]
     assert errors(entry("secrets", "*.apps")) == []
 
 

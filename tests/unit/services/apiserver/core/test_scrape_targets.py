@@ -20,7 +20,7 @@ def test_local_components_are_scraped_directly_and_others_through_their_kubelet(
         node("two", "10.244.2.1", "etcd,../pods"),
         {"metadata": {"name": "without-an-agent"}},
     ]
-    found = [
+    actual = [
         (
             each["job"],
             each.get("node"),
@@ -30,7 +30,7 @@ def test_local_components_are_scraped_directly_and_others_through_their_kubelet(
         for each, (address,) in [(group["labels"], group["targets"])]
     ]
     paths = ("", "/cadvisor", "/probes")
-    assert found == [
+    assert actual == [
         ("etcd", None, "http://127.0.0.1:2381/metrics"),
         *(("kubelet", "one", f"https://10.244.1.1:10250/metrics{each}") for each in paths),
         *(("kubelet", "two", f"https://10.244.2.1:10250/metrics{each}") for each in paths),

@@ -308,8 +308,8 @@ def test_service_update_keeps_allocated_cluster_ip_and_node_port() -> None:
     updated = update(old, drop_allocations)
     assert updated["spec"]["clusterIPs"] == ["10.96.0.7"]
     assert updated["spec"]["ports"][0]["nodePort"] == 30080
-    plain = update(old, lambda new: new["spec"].update(type="ClusterIP"))
-    assert services.node_ports(plain) == []
+    cluster_ip_service = update(old, lambda new: new["spec"].update(type="ClusterIP"))
+    assert services.node_ports(cluster_ip_service) == []
     with pytest.raises(Invalid, match="may not change once set"):
         update(old, lambda new: services.set_cluster_ip(new, "10.96.0.8"))
 

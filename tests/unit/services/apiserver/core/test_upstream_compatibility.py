@@ -145,16 +145,16 @@ def test_hpa_metrics_annotation_uses_the_v1_format(kind: str, v1: Json, v2: Json
         hpa = {"metadata": {"annotations": {METRICS: json.dumps([{kind: metric}])}}}
         stored = convert.to_storage(hpa, convert.OLD_AUTOSCALERS)
         assert stored["spec"]["metrics"] == [{kind: v2}]
-        served = convert.from_storage(stored, convert.OLD_AUTOSCALERS)
-        assert json.loads(served["metadata"]["annotations"][METRICS]) == [{kind: v1}]
+        converted = convert.from_storage(stored, convert.OLD_AUTOSCALERS)
+        assert json.loads(converted["metadata"]["annotations"][METRICS]) == [{kind: v1}]
 
 
 def test_new_job_without_labels_inherits_its_template_labels() -> None:
     spec = {"template": pod_template(restartPolicy="Never")}
     labels = create("Job", "batch/v1", spec=spec)["metadata"]["labels"]
     assert (labels["app"], labels["job-name"]) == ("web", "web")
-    own = create("Job", "batch/v1", spec=spec, metadata={"labels": {"a": "b"}})
-    assert own["metadata"]["labels"] == {"a": "b"}
+    labelled = create("Job", "batch/v1", spec=spec, metadata={"labels": {"a": "b"}})
+    assert labelled["metadata"]["labels"] == {"a": "b"}
 
 
 def test_nominated_node_name_is_forbidden_on_a_bound_pod() -> None:

@@ -50,8 +50,14 @@ class RenamingWebhook:
         converted = []
         for obj in request["objects"]:
             size = obj["spec"][fields[obj["apiVersion"]]]
-            wanted = request["desiredAPIVersion"]
-            converted.append({**obj, "apiVersion": wanted, "spec": {fields[wanted]: size, "x": 1}})
+            desired_version = request["desiredAPIVersion"]
+            converted.append(
+                {
+                    **obj,
+                    "apiVersion": desired_version,
+                    "spec": {fields[desired_version]: size, "x": 1},
+                }
+            )
         result = {
             "uid": request["uid"],
             "convertedObjects": converted,
@@ -78,9 +84,9 @@ def served(webhook: RenamingWebhook, tasks: Any = None) -> CustomResource:
     catalogue = Catalogue()
     catalogue.converter = Conversions(webhook, SequentialIds(), tasks)
     catalogue.put(Definition(orjson.dumps(tree), 1))
-    found = catalogue.at("a.b", "v2", "things")
-    assert found is not None
-    return found
+    resource_type = catalogue.at("a.b", "v2", "things")
+    assert resource_type is not None
+    return resource_type
 
 
 def entry(name: str, size: int = 3) -> Entry:
@@ -92,15 +98,15 @@ def entry(name: str, size: int = 3) -> Entry:
 
 def test_list_is_converted_in_one_batch_and_results_are_cached() -> None:
     webhook = RenamingWebhook()
-    things, found = served(webhook), [entry("a"), entry("b")]
+    things, entries = served(webhook), [entry("a"), entry("b")]
 
     async def run() -> None:
-        await ensure_converted(found, things)
-        await ensure_converted([*found, entry("c")], things)
+        await ensure_converted(entries, things)
+        await ensure_converted([*entries, entry("c")], things)
 
     asyncio.run(run())
     assert webhook.batch_sizes == [2, 1]
-    read = orjson.loads(versions.json_of(found[0], things))
+    read = orjson.loads(versions.json_of(entries[0], things))
     assert (read["apiVersion"], read["spec"]) == ("a.b/v2", {"length": 3})  # pruned
 
 
@@ -123,24 +129,24 @@ def test_webhook_failure_is_reported() -> None:
     things = served(webhook)
     with pytest.raises(Unexplained) as raised:
         asyncio.run(run_decision(lambda: versions.from_storage(entry("a").tree(), things)))
-    why = "conversion webhook for a.b/v1, Kind=Thing failed: nobody is there"
-    assert raised.value.message == why
+    message = "conversion webhook for a.b/v1, Kind=Thing failed: nobody is there"
+    assert raised.value.message == message
 
 
 def test_field_selector_applies_to_the_requested_version() -> None:
-    things, wanted = served(RenamingWebhook()), fields.parse("spec.length=3")
+    things, selector = served(RenamingWebhook()), fields.parse("spec.length=3")
 
     def length(obj: Json) -> dict[str, str]:
         return {"spec.length": str(obj["spec"].get("length"))}
 
-    wide, chosen = split(things, Selection(by_fields=wanted), length)
+    wide, predicate = split(things, Selection(by_fields=selector), length)
     assert wide == Selection()
-    assert chosen is not None
+    assert predicate is not None
     small, same, large = entry("a"), entry("a"), entry("a", size=4)
     asyncio.run(ensure_converted([small, same, large], things))
 
     def event_type(type_: str, now: Entry, before: Entry | None = None) -> str:
-        delivery = chosen.filter_event(Delivery(type_, now, before))
+        delivery = predicate.filter_event(Delivery(type_, now, before))
         return "" if delivery is None else delivery.type
 
     assert [event_type(type_, small) for type_ in ("ADDED", "DELETED")] == ["ADDED", "DELETED"]

@@ -28,13 +28,13 @@ async def test_failing_watcher_does_not_block_the_others() -> None:
     failures: list[Any] = []
     loop = asyncio.get_running_loop()
     loop.set_exception_handler(lambda _, context: failures.append(context["exception"]))
-    fan_out, served = FanOut(), list[int]()
-    wanted = [number for number in range(LAST + 1) if number % 7 != 3]
-    for turn in (1, 2):
+    fan_out, delivered = FanOut(), list[int]()
+    expected = [number for number in range(LAST + 1) if number % 7 != 3]
+    for round_number in (1, 2):
         done = asyncio.Event()
         for number in range(LAST + 1):
-            fan_out.add(Client(served, number, done))  # type: ignore[arg-type]
+            fan_out.add(Client(delivered, number, done))  # type: ignore[arg-type]
         async with asyncio.timeout(5):
             await done.wait()
-        assert served == wanted * turn
-    assert len(failures) == 2 * (LAST + 1 - len(wanted))
+        assert delivered == expected * round_number
+    assert len(failures) == 2 * (LAST + 1 - len(expected))

@@ -27,9 +27,9 @@ async def get(health: Health, path: str, *query: tuple[str, str]) -> Response:
         return b""
 
     request = Request("GET", path, Query(query), {}, empty_body)
-    found = await health.respond(path, request)
-    assert found is not None
-    return found
+    response = await health.respond(path, request)
+    assert response is not None
+    return response
 
 
 def failed(response: Response) -> list[str]:

@@ -115,7 +115,7 @@ def test_first_supported_accept_type_is_chosen() -> None:
 
 
 def test_not_acceptable_error_lists_the_supported_types() -> None:
-    listed = "application/json, application/yaml, application/vnd.kubernetes.protobuf"
+    supported = "application/json, application/yaml, application/vnd.kubernetes.protobuf"
     for accept in (
         "text/html",
         "application/vnd.kubernetes.protobuf;as=Table;g=meta.k8s.io;v=v1",
@@ -124,7 +124,7 @@ def test_not_acceptable_error_lists_the_supported_types() -> None:
         "application/json;q=0",
         "application/json;stream=video",
     ):
-        with pytest.raises(NotAcceptable, match=f"media types are accepted: {listed}$"):
+        with pytest.raises(NotAcceptable, match=f"media types are accepted: {supported}$"):
             form(accept, TABLE, PARTIAL)
     with pytest.raises(NotAcceptable, match="json, application/vnd.kubernetes.protobuf$"):
         form("application/yaml", streams=True)

@@ -33,9 +33,9 @@ PROTOBUF = Form(PROTOBUF_TYPE)
 
 
 def served(plural: str = "configmaps", group: str = "") -> ResourceType:
-    found = scheme.load().by_plural(group, "v1", plural)
-    assert found is not None
-    return found
+    resource_type = scheme.load().by_plural(group, "v1", plural)
+    assert resource_type is not None
+    return resource_type
 
 
 def renderer(form: Form = JSON, include: str = "") -> Renderer:
@@ -90,9 +90,9 @@ async def test_an_object_is_encoded_once_for_gets_lists_and_watches(
 async def test_list_of_many_segments_knows_its_size_in_advance() -> None:
     response = await renderer(PROTOBUF).many(listed(300))
     assert not isinstance(response.body, bytes)
-    whole = response.body.whole()
-    assert len(whole) == response.body.size
-    tree = decode_protobuf(whole)
+    full_body = response.body.whole()
+    assert len(full_body) == response.body.size
+    tree = decode_protobuf(full_body)
     assert tree["metadata"] == {"resourceVersion": "9"}
     assert len(tree["items"]) == 300
 

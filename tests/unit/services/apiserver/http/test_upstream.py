@@ -9,8 +9,8 @@ from pybernetes.services.apiserver.http.upstream import HEAD_BYTES_MAX, Exchange
 class FakeConnection:
     """A fake connection that returns its chunks one by one, then EOF."""
 
-    def __init__(self, *pieces: bytes) -> None:
-        self._pieces = list(pieces)
+    def __init__(self, *chunks: bytes) -> None:
+        self._pieces = list(chunks)
         self.written = b""
 
     async def read(self) -> bytes:
@@ -20,10 +20,10 @@ class FakeConnection:
         self.written += data
 
 
-async def read_response(*pieces: bytes, method: str = "GET") -> tuple[int, bytes]:
-    exchange = Exchange(FakeConnection(*pieces), method)
+async def read_response(*chunks: bytes, method: str = "GET") -> tuple[int, bytes]:
+    exchange = Exchange(FakeConnection(*chunks), method)
     head = await exchange.head()
-    return head.status, b"".join([piece async for piece in exchange.body(head)])
+    return head.status, b"".join([chunk async for chunk in exchange.body(head)])
 
 
 @pytest.mark.parametrize(

@@ -42,24 +42,24 @@ def test_pages_list_each_object_once_despite_concurrent_writes(
     snapshot = objects.snapshot()
     names: list[str] = []
     start, remaining = "", len(numbers)
-    for turn in range(200):
-        found = page(snapshot, PREFIX, Selection(), limit, start)
-        names += [each.name for each in found.items]
-        remaining -= len(found.items)
-        assert found.remaining in (None, remaining)
-        if not found.following:
+    for round_number in range(200):
+        result = page(snapshot, PREFIX, Selection(), limit, start)
+        names += [each.name for each in result.items]
+        remaining -= len(result.items)
+        assert result.remaining in (None, remaining)
+        if not result.following:
             break
-        start = Token.decode(Token(5, found.following).encode()).start
-        if turn < len(written):
-            objects.remove(entry(written[turn]).key)
-            objects.put(entry(100 + written[turn]))
+        start = Token.decode(Token(5, result.following).encode()).start
+        if round_number < len(written):
+            objects.remove(entry(written[round_number]).key)
+            objects.put(entry(100 + written[round_number]))
     assert names == [f"{number:03}" for number in sorted(numbers)]
 
 
 def test_remaining_item_count_is_omitted_with_a_selector() -> None:
     objects = Segments([entry(number) for number in range(9)])
-    chosen = page(objects, PREFIX, Selection(namespace="default", name="003"), 1)
-    assert ([each.name for each in chosen.items], chosen.remaining) == (["003"], None)
+    filtered = page(objects, PREFIX, Selection(namespace="default", name="003"), 1)
+    assert ([each.name for each in filtered.items], filtered.remaining) == (["003"], None)
     assert page(objects, PREFIX, Selection(), 4).remaining == 5
 
 

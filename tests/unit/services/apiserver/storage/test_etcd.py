@@ -61,12 +61,12 @@ class FakeStore(pb_grpc.KVServicer):
         return pb.TxnResponse(header=self._header(), succeeded=succeeded, responses=responses)
 
     def _range(self, request: pb.RangeRequest) -> pb.RangeResponse:
-        found = self.data.get(request.key)
-        return pb.RangeResponse(header=self._header(), kvs=[found] if found else [])
+        stored = self.data.get(request.key)
+        return pb.RangeResponse(header=self._header(), kvs=[stored] if stored else [])
 
     def _revision(self, key: bytes) -> int:
-        found = self.data.get(key)
-        return found.mod_revision if found else 0
+        stored = self.data.get(key)
+        return stored.mod_revision if stored else 0
 
     def _header(self) -> pb.ResponseHeader:
         return pb.ResponseHeader(revision=self.revision)
@@ -109,9 +109,9 @@ async def test_lost_response_does_not_hide_a_conflict(
     fake.responses_to_drop = 1
     result = await etcd.commit(Transaction({"k": 0}, {"k": b"ours"}))
     assert isinstance(result, Refused)
-    found = result.current["k"]
-    assert found is not None
-    assert (found.value, found.revision) == (b"theirs", 2)
+    stored = result.current["k"]
+    assert stored is not None
+    assert (stored.value, stored.revision) == (b"theirs", 2)
 
 
 async def test_delete_with_a_lost_response_is_recognised(store: tuple[FakeStore, Etcd]) -> None:
@@ -127,9 +127,9 @@ async def test_reads_are_retried(store: tuple[FakeStore, Etcd]) -> None:
     fake, etcd = store
     await etcd.commit(Transaction({"k": 0}, {"k": b"x"}))
     fake.responses_to_drop = 2
-    found = await etcd.get("k")
-    assert found is not None
-    assert found.value == b"x"
+    stored = await etcd.get("k")
+    assert stored is not None
+    assert stored.value == b"x"
     assert await etcd.current_revision() == 2
 
 

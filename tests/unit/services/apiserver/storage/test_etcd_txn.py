@@ -18,7 +18,7 @@ KEYS = st.text(min_size=1, max_size=200)
 def test_encoding_parses_as_the_equivalent_txn_request(
     guards: dict[str, int], puts: dict[str, bytes], deletes: list[str], lease: int
 ) -> None:
-    wanted = pb.TxnRequest(
+    expected = pb.TxnRequest(
         compare=[
             pb.Compare(
                 result=pb.Compare.EQUAL,
@@ -40,4 +40,4 @@ def test_encoding_parses_as_the_equivalent_txn_request(
         ],
         failure=[pb.RequestOp(request_range=pb.RangeRequest(key=key.encode())) for key in guards],
     )
-    assert pb.TxnRequest.FromString(etcd_txn.encode(guards, puts, deletes, lease)) == wanted
+    assert pb.TxnRequest.FromString(etcd_txn.encode(guards, puts, deletes, lease)) == expected

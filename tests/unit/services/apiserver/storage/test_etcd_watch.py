@@ -83,11 +83,13 @@ async def test_a_revision_that_spans_fragments_is_delivered_whole() -> None:
     etcd = Etcd([f"127.0.0.1:{port}"], None)
     try:
         async with aclosing(EtcdWatch(etcd, "/registry/", 1).batches()) as batches:
-            found = [await anext(batches), await anext(batches)]
+            received = [await anext(batches), await anext(batches)]
     finally:
         await etcd.close()
         await server.stop(None)
-    revisions = [([change.revision for change in batch.changes], batch.revision) for batch in found]
+    revisions = [
+        ([change.revision for change in batch.changes], batch.revision) for batch in received
+    ]
     assert revisions == [([5], 5), ([6, 6, 6, 7], 7)]
 
 

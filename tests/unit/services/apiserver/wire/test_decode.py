@@ -23,9 +23,9 @@ NO_VERSION = "couldn't get version/kind; json parse error: "
 
 
 def kind(group: str, name: str) -> Type:
-    found = SCHEME.kind(group, "v1", name)
-    assert found is not None
-    return found
+    schema_type = SCHEME.kind(group, "v1", name)
+    assert schema_type is not None
+    return schema_type
 
 
 def test_yaml_is_read_as_kubernetes_reads_it() -> None:

@@ -90,8 +90,8 @@ def _refuse(name: str) -> None:
 
 
 def duplicates(text: bytes) -> list[str]:
-    found = strict_errors(text, check(load(text), len(text)))
-    return [each.split('"')[1] for each in found if each.startswith("duplicate")]
+    errors = strict_errors(text, check(load(text), len(text)))
+    return [each.split('"')[1] for each in errors if each.startswith("duplicate")]
 
 
 def test_duplicate_fields_are_reported_by_path() -> None:

@@ -19,14 +19,14 @@ from tests.support.writes import CONTAINER, create, pod_template
 def replaced(old: Json, change: Callable[[Json], Any], subresource: str = "") -> Decision:
     """Return the decision for a replace of `old` after `change`."""
     group, _, version = old["apiVersion"].rpartition("/")
-    served = scheme.load().by_kind(group, version, old["kind"])
-    assert served is not None
+    resource_type = scheme.load().by_kind(group, version, old["kind"])
+    assert resource_type is not None
     new = copy.deepcopy(old)
     change(new)
-    assert normalise(served.type, new) == []
+    assert normalise(resource_type.type, new) == []
     preparer = Preparer(FakeClock(), SequentialIds())
     namespace, name = old["metadata"].get("namespace", ""), old["metadata"]["name"]
-    return preparer.replaced(served, namespace, name, old, new, Options(), subresource)
+    return preparer.replaced(resource_type, namespace, name, old, new, Options(), subresource)
 
 
 def with_memory(amount: str) -> Json:

@@ -34,9 +34,9 @@ class Counter:
 
 def review(plugin: Counter, verb: str = "update") -> Review:
     attributes = Attributes(user=None, verb=verb, resource=LEASES, name="a")
-    served = scheme.load().by_kind(LEASES.group, LEASES.version, LEASES.kind)
-    assert served is not None
-    return Review(Chain((plugin,), (plugin,)), attributes, served)
+    resource_type = scheme.load().by_kind(LEASES.group, LEASES.version, LEASES.kind)
+    assert resource_type is not None
+    return Review(Chain((plugin,), (plugin,)), attributes, resource_type)
 
 
 async def test_each_attempt_is_mutated_and_validated() -> None:

@@ -68,8 +68,8 @@ class FakeStore:
             raise LeaseLostError
         current = {key: self.data.get(key) for key in transaction.guards}
         for key, revision in transaction.guards.items():
-            found = current[key]
-            if (found.revision if found else 0) != revision:
+            stored_entry = current[key]
+            if (stored_entry.revision if stored_entry else 0) != revision:
                 return Refused(current)
         self.revision += 1
         for key, value in transaction.puts.items():
@@ -151,8 +151,8 @@ class World:
         return paths.key(resource, "default" if resource.namespaced else "", name)
 
     def stored(self, resource: Resource, name: str) -> Json | None:
-        found = self.store.data.get(self.key(resource, name))
-        return orjson.loads(found.value) if found else None
+        stored_entry = self.store.data.get(self.key(resource, name))
+        return orjson.loads(stored_entry.value) if stored_entry else None
 
 
 def tree(resource: Resource, name: str, **rest: object) -> Json:
@@ -196,9 +196,9 @@ async def test_decision_on_a_stale_object_is_retried(world: World) -> None:
     world.catch_up()
     await world.seed(MAPS, tree(MAPS, "a", data={"theirs": "x"}))
     await world.transactor.write(MAPS, "default", "a", adding("ours"))
-    found = world.stored(MAPS, "a")
-    assert found is not None
-    assert found["data"] == {"theirs": "x", "ours": "x"}
+    stored_entry = world.stored(MAPS, "a")
+    assert stored_entry is not None
+    assert stored_entry["data"] == {"theirs": "x", "ours": "x"}
 
 
 async def test_error_from_a_cached_read_is_confirmed_against_the_store(world: World) -> None:
@@ -221,9 +221,9 @@ async def test_no_op_from_a_cached_read_is_confirmed_against_the_store(world: Wo
     world.catch_up()
     await world.seed(MAPS, tree(MAPS, "a", data={}))
     await world.transactor.write(MAPS, "default", "a", adding("ours"))
-    found = world.stored(MAPS, "a")
-    assert found is not None
-    assert found["data"] == {"ours": "x"}
+    stored_entry = world.stored(MAPS, "a")
+    assert stored_entry is not None
+    assert stored_entry["data"] == {"ours": "x"}
     commits = world.store.commits
     await world.transactor.write(MAPS, "default", "a", adding("ours"))
     assert world.store.commits == commits
@@ -303,15 +303,15 @@ async def write_service(world: World, new: Json) -> Json:
         return Store(new)
 
     await world.transactor.write(SERVICES, "default", name, decide)
-    found = world.stored(SERVICES, name)
-    assert found is not None
-    return found
+    stored_entry = world.stored(SERVICES, name)
+    assert stored_entry is not None
+    return stored_entry
 
 
 async def test_cluster_ip_is_allocated_and_released_with_its_service(world: World) -> None:
     created = await write_service(world, service("a"))
-    claim = address_key(created["spec"]["clusterIP"])
-    assert claim in world.store.data
+    ip_allocation = address_key(created["spec"]["clusterIP"])
+    assert ip_allocation in world.store.data
     world.catch_up()
 
     def remove(old: Json | None) -> Decision:
@@ -319,7 +319,7 @@ async def test_cluster_ip_is_allocated_and_released_with_its_service(world: Worl
         return Remove(old)
 
     await world.transactor.write(SERVICES, "default", "a", remove)
-    assert claim not in world.store.data
+    assert ip_allocation not in world.store.data
 
 
 async def test_allocation_missing_from_the_cache_is_respected() -> None:
@@ -353,15 +353,15 @@ async def test_node_ports_are_allocated_and_released_with_the_service_type(world
 
 
 async def test_just_released_ip_and_port_can_be_allocated(world: World) -> None:
-    wanted = {
+    requested = {
         "type": "NodePort",
         "clusterIP": "10.0.0.9",
         "ports": [{"port": 1, "nodePort": 30001}],
     }
-    await write_service(world, service("old", **wanted))
+    await write_service(world, service("old", **requested))
     world.catch_up()
     await world.transactor.write(SERVICES, "default", "old", lambda old: Remove(old or {}))
-    assert await write_service(world, service("new", **wanted))
+    assert await write_service(world, service("new", **requested))
 
 
 async def test_ip_allocation_uses_the_canonical_form() -> None:
@@ -369,8 +369,8 @@ async def test_ip_allocation_uses_the_canonical_form() -> None:
     await world.seed(NAMESPACES, tree(NAMESPACES, "default"))
     non_canonical = "FD00:0::5"
     await write_service(world, service("web", clusterIP=non_canonical, clusterIPs=[non_canonical]))
-    claim = world.store.data[address_key("fd00::5")]
-    assert orjson.loads(claim.value)["metadata"]["name"] == "fd00::5"
+    ip_allocation = world.store.data[address_key("fd00::5")]
+    assert orjson.loads(ip_allocation.value)["metadata"]["name"] == "fd00::5"
     with pytest.raises(Invalid, match="already allocated"):
         await write_service(world, service("other", clusterIP="fd00::5", clusterIPs=["fd00::5"]))
 
@@ -424,6 +424,6 @@ async def test_admission_review_runs_on_each_attempt_and_can_reject(world: World
 
     with pytest.raises(Forbidden):
         await world.transactor.write(MAPS, "default", "a", adding("more"), review=refuse)
-    found = world.stored(MAPS, "a")
-    assert found is not None
-    assert "more" not in found["data"]
+    stored_entry = world.stored(MAPS, "a")
+    assert stored_entry is not None
+    assert "more" not in stored_entry["data"]

@@ -40,11 +40,11 @@ def deletion_actions(
     **contents: namespace.RemainingObjects,
 ) -> list[Any]:
     resources = {"pods": Pod.resource, "configmaps": ConfigMap.resource}
-    found = {resources[name]: remaining for name, remaining in contents.items()}
+    by_resource = {resources[name]: remaining for name, remaining in contents.items()}
     shop = make_namespace(
         terminating=True, deleted=deleted, phase="Terminating", conditions=conditions
     )
-    return list(namespace.reconcile(namespace.Observed(shop, found, NOW, failures)))
+    return list(namespace.reconcile(namespace.Observed(shop, by_resource, NOW, failures)))
 
 
 def true_conditions(patch: Patch) -> dict[str, str]:
@@ -236,8 +236,8 @@ def test_terminating_pod_on_an_out_of_service_node_is_force_deleted(
     node = msgspec.convert(tree, Node)
     terminating = {"name": "p", "uid": "p", "deletionTimestamp": NOW.isoformat()}
     stuck = pod(metadata=terminating, spec={"nodeName": "n"}, status={"phase": "Running"})
-    found = list(pod_gc.reconcile(pod_gc.Observed(stuck, node, None, NOW)))
-    assert (Delete(stuck, grace_period_s=0) in found) is is_deleted
+    result = list(pod_gc.reconcile(pod_gc.Observed(stuck, node, None, NOW)))
+    assert (Delete(stuck, grace_period_s=0) in result) is is_deleted
 
 
 def test_oldest_terminated_pods_above_the_threshold_are_deleted() -> None:

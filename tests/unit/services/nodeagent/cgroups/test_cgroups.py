@@ -65,20 +65,20 @@ def test_pod_cgroup_has_the_sum_of_its_containers_resources() -> None:
 
 
 def test_pod_cgroup_is_unlimited_if_any_container_is() -> None:
-    found = pod_values(pod(guaranteed_resources("500m", "64Mi"), {"limits": {"cpu": "1"}}))
-    assert (found.quota_us, found.memory_bytes) == (150_000, 0)
+    values = pod_values(pod(guaranteed_resources("500m", "64Mi"), {"limits": {"cpu": "1"}}))
+    assert (values.quota_us, values.memory_bytes) == (150_000, 0)
 
 
 def test_pod_cgroup_includes_pod_level_resources_and_overhead() -> None:
     limits = {"limits": {"memory": "100Mi"}, "requests": {"cpu": "2"}}
-    found = pod_values(pod({}, resources=limits, overhead={"memory": "10Mi", "cpu": "1"}))
-    assert (found.shares, found.quota_us, found.memory_bytes) == (3072, 0, 110 * MIB)
+    values = pod_values(pod({}, resources=limits, overhead={"memory": "10Mi", "cpu": "1"}))
+    assert (values.shares, values.quota_us, values.memory_bytes) == (3072, 0, 110 * MIB)
 
 
 def test_huge_pages_are_limited_by_size() -> None:
     amounts = {"hugepages-2Mi": "4Mi", "memory": "1Mi"}
-    found = pod_values(pod({"requests": amounts, "limits": amounts}))
-    assert found.huge_bytes == {"2MB": 4 * MIB}
+    values = pod_values(pod({"requests": amounts, "limits": amounts}))
+    assert values.huge_bytes == {"2MB": 4 * MIB}
 
 
 def test_qos_class_cpu_shares_are_the_sum_of_their_pods_requests() -> None:

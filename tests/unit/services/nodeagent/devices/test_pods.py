@@ -38,10 +38,10 @@ class _End(Exception):
 class Bench:
     """A node's devices; `restart` simulates a new agent on the same data directory."""
 
-    def __init__(self, api: FakeObjects, client: ObjectsClient, folder: Path) -> None:
+    def __init__(self, api: FakeObjects, client: ObjectsClient, directory: Path) -> None:
         self.api = api
-        self.config = Config(node_name="n", data_dir=folder, runtime="cri")
-        self.driver = NameDriver(NAME, folder / "cdi")
+        self.config = Config(node_name="n", data_dir=directory, runtime="cri")
+        self.driver = NameDriver(NAME, directory / "cdi")
         self.socket = registry_dir(self.config) / "names.sock"
         self.socket.parent.mkdir()
         self._client = client
@@ -210,8 +210,8 @@ def test_cdi_devices_resolve_to_the_edits_in_their_spec_files() -> None:
             device("2", hooks=[{"hookName": "createContainer"}]),
         ],
     }
-    found = cdi.edits(["example.com/gpu=0", "example.com/gpu=1"], [file])
-    assert found == cdi.Edits(
+    container_edits = cdi.edits(["example.com/gpu=0", "example.com/gpu=1"], [file])
+    assert container_edits == cdi.Edits(
         env={"GPU": "yes", "A": "1"},
         mounts=[cdi.HostPath("/lib/gpu", "/gpu", read_only=True)],
         devices={"/dev/gpu": "/dev/gpu", "/dev/here": "/dev/there"},

@@ -53,17 +53,17 @@ async def engine(path, response):
 )
 async def test_an_unusable_engine_is_passed_over(response, reason, engine_socket):
     async with engine(engine_socket, {"Name": socket.gethostname(), **response}):
-        found = await detect_runtime(PATIENT_S)
-    assert found[:3] == ("process", f"the engine at unix://{engine_socket} {reason}", True)
+        detected = await detect_runtime(PATIENT_S)
+    assert detected[:3] == ("process", f"the engine at unix://{engine_socket} {reason}", True)
 
 
 async def test_a_server_that_hangs_or_is_no_engine_is_passed_over(engine_socket):
     with socket.socket(socket.AF_UNIX) as silent:
         silent.bind(str(engine_socket))
         silent.listen()
-        found = await detect_runtime(0.05)
-    assert (found.runtime, found.engine_answered) == ("process", False)
-    assert found.reason.endswith("did not respond within 0.05 s")
+        detected = await detect_runtime(0.05)
+    assert (detected.runtime, detected.engine_answered) == ("process", False)
+    assert detected.reason.endswith("did not respond within 0.05 s")
     async with engine(engine_socket, "hello"):
         assert "does not respond like a Docker engine" in (await detect_runtime(PATIENT_S)).reason
 
@@ -80,8 +80,10 @@ async def test_all_nodes_keep_docker_while_the_engine_is_away(tmp_path):
 
 async def test_nodes_that_start_together_agree(tmp_path):
     choices = [RuntimeChoice("process", str(number)) for number in range(8)]
-    kept = await asyncio.gather(*(asyncio.to_thread(record_runtime, tmp_path, c) for c in choices))
-    assert set(kept) == {recorded_runtime(tmp_path)}
+    recorded = await asyncio.gather(
+        *(asyncio.to_thread(record_runtime, tmp_path, c) for c in choices)
+    )
+    assert set(recorded) == {recorded_runtime(tmp_path)}
 
 
 @pytest.mark.needs("root")

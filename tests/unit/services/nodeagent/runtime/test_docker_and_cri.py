@@ -87,14 +87,19 @@ def test_cri_namespace_options_follow_the_pod_spec(
 
 def test_cri_gets_the_images_user_if_only_run_as_group_is_set() -> None:
     in_group = replace(RUN, group=7)
-    named = Image("sha256:1", (), 0, user="web")
+    image_with_user = Image("sha256:1", (), 0, user="web")
     no_user = Image("sha256:1", (), 0)
-    found = []
-    for run, image in ((RUN, IMAGE), (in_group, IMAGE), (in_group, named), (in_group, no_user)):
+    actual = []
+    for run, image in (
+        (RUN, IMAGE),
+        (in_group, IMAGE),
+        (in_group, image_with_user),
+        (in_group, no_user),
+    ):
         config = messages.container_config(NODE, POD, run, [], image, "", "").linux.security_context
         user = config.run_as_user.value if config.HasField("run_as_user") else None
-        found.append((user, config.run_as_username, config.run_as_group.value))
-    assert found == [(None, "", 0), (100, "", 7), (None, "web", 7), (0, "", 7)]
+        actual.append((user, config.run_as_username, config.run_as_group.value))
+    assert actual == [(None, "", 0), (100, "", 7), (None, "web", 7), (0, "", 7)]
 
 
 def test_cri_container_status_is_parsed() -> None:

@@ -112,7 +112,7 @@ def test_only_registered_csi_drivers_get_a_series() -> None:
 
 
 def test_a_pvc_has_the_plugin_of_its_pv() -> None:
-    claim = msgspec.convert({"name": "v", "persistentVolumeClaim": {"claimName": "c"}}, Volume)
-    assert plugin_of(claim) == ""
-    assert plugin_of(claim, Local("v", "/data")) == "kubernetes.io/local-volume"
-    assert plugin_of(claim, Csi(name="v", driver="d", handle="h")) == "kubernetes.io/csi:d"
+    pvc_volume = msgspec.convert({"name": "v", "persistentVolumeClaim": {"claimName": "c"}}, Volume)
+    assert plugin_of(pvc_volume) == ""
+    assert plugin_of(pvc_volume, Local("v", "/data")) == "kubernetes.io/local-volume"
+    assert plugin_of(pvc_volume, Csi(name="v", driver="d", handle="h")) == "kubernetes.io/csi:d"

@@ -32,9 +32,9 @@ class Bench:
             return await self.woken.get()
 
     def text(self, name: str) -> str | None:
-        is_synced, found = self.sources.get(ConfigMap, "default", name)
+        is_synced, config_map = self.sources.get(ConfigMap, "default", name)
         assert is_synced
-        return found.data["a"] if found else None
+        return config_map.data["a"] if config_map else None
 
 
 @pytest.fixture

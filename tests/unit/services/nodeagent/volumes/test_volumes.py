@@ -68,9 +68,9 @@ def root(tmp_path: Path) -> Iterator[Path]:
 
 def bind(root: Path, subject: Pod, references: References = OBJECTS) -> list[BoundMount]:
     """Return the bind mounts of the pod's container."""
-    found = resolve(subject, references)
-    container_mounts = mounts(subject.spec.containers[0], {}, found)
-    return files.bind(root, "main", container_mounts, files.prepare(root, found))
+    resolved = resolve(subject, references)
+    container_mounts = mounts(subject.spec.containers[0], {}, resolved)
+    return files.bind(root, "main", container_mounts, files.prepare(root, resolved))
 
 
 def test_config_map_volume_is_updated_atomically(root: Path) -> None:
@@ -149,8 +149,8 @@ def test_unavailable_volume_gives_a_descriptive_error() -> None:
 
 
 def test_unused_volume_is_not_resolved() -> None:
-    gone = {"name": "gone", "configMap": {"name": "gone"}}
-    assert resolve(pod({"volumeMounts": []}, volumes=[gone, WORK])) == []
+    unused = {"name": "gone", "configMap": {"name": "gone"}}
+    assert resolve(pod({"volumeMounts": []}, volumes=[unused, WORK])) == []
 
 
 def test_optional_sources_may_be_missing_and_the_last_duplicate_path_wins() -> None:
@@ -175,9 +175,9 @@ def test_memory_empty_dir_is_capped_by_size_limit_and_pod_memory() -> None:
             for number, each in enumerate(memory or ("0",))
         ]
         volume = {"name": "v", "emptyDir": {"medium": "Memory", "sizeLimit": limit}}
-        [found] = resolve(builders.pod(containers=containers, volumes=[volume]))
-        assert isinstance(found, Empty)
-        return found.size_bytes
+        [resolved] = resolve(builders.pod(containers=containers, volumes=[volume]))
+        assert isinstance(resolved, Empty)
+        return resolved.size_bytes
 
     assert size("1Mi", "8Mi", "8Mi") == 1 << 20
     assert size("1Gi", "8Mi", "8Mi") == 16 << 20
@@ -192,11 +192,11 @@ def test_empty_dir_usage_is_measured_and_checked_against_size_limit(root: Path) 
     (root / "work" / "file").write_bytes(b"x" * 100_000)
     (root / "work" / "again").hardlink_to(root / "work" / "file")
     (root / "work" / "out").symlink_to("/")
-    found = {name: each.bytes for name, each in usage.of_pod(root, subject).items()}
-    assert found.keys() == {"work"}
-    assert 100_000 < found["work"] < 120_000
+    sizes = {name: each.bytes for name, each in usage.of_pod(root, subject).items()}
+    assert sizes.keys() == {"work"}
+    assert 100_000 < sizes["work"] < 120_000
     text = 'Usage of EmptyDir volume "work" exceeds the limit "64Ki". '
-    assert excess(subject, found) == text
+    assert excess(subject, sizes) == text
     assert excess(subject, {"work": 64 << 10}) == ""
 
 
@@ -211,8 +211,8 @@ def test_fs_group_owns_the_files_of_a_volume(root: Path) -> None:
     volume_paths = files.prepare(root, resolve(subject), fs_group(subject))
 
     def ownership_of(path: Path) -> tuple[int, int, int]:
-        found = path.stat()
-        return found.st_uid, found.st_gid, found.st_mode & 0o7777
+        stat_result = path.stat()
+        return stat_result.st_uid, stat_result.st_gid, stat_result.st_mode & 0o7777
 
     assert ownership_of(volume_paths["config"] / "own" / "secret") == (0, 4321, 0o440)
     assert ownership_of(volume_paths["config"] / "own") == (0, 4321, 0o2755)
@@ -237,11 +237,11 @@ def test_token_file_is_private_with_run_as_user_or_fs_group() -> None:
 def test_config_map_volume_is_always_mounted_read_only() -> None:
     mounted = [{"name": name, "mountPath": f"/{name}"} for name in ("config", "work")]
     subject = pod({"volumeMounts": mounted}, volumes=[CONFIG, WORK])
-    found = {
+    read_only_by_volume = {
         each.volume: each.read_only
         for each in mounts(subject.spec.containers[0], {}, resolve(subject))
     }
-    assert found == {"config": True, "work": False}
+    assert read_only_by_volume == {"config": True, "work": False}
 
 
 def test_container_security_context_overrides_the_pods() -> None:
@@ -355,11 +355,11 @@ def test_image_volume_is_a_read_only_overlay_of_its_layers(root: Path, tmp_path:
         layer.mkdir(parents=True)
         (layer / "all").write_text(str(number))
         (layer / layer.name).touch()
-    for chosen in (layer_dirs, layer_dirs[2:]):
-        volume_path = layers.mount(chosen, root / str(len(chosen)))
-        layers.mount(chosen, volume_path)
-        assert (volume_path / "all").read_text() == str(3 - len(chosen))
-        assert set(os.listdir(volume_path)) == {"all", *(each.name for each in chosen)}
+    for layer_subset in (layer_dirs, layer_dirs[2:]):
+        volume_path = layers.mount(layer_subset, root / str(len(layer_subset)))
+        layers.mount(layer_subset, volume_path)
+        assert (volume_path / "all").read_text() == str(3 - len(layer_subset))
+        assert set(os.listdir(volume_path)) == {"all", *(each.name for each in layer_subset)}
         with pytest.raises(OSError, match="Read-only"):
             (volume_path / "new").touch()
     assert os.getcwd() == cwd

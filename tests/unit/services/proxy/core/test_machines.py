@@ -47,8 +47,8 @@ def test_both_machines_choose_the_same_path() -> None:
 
 
 def test_a_machine_without_a_node_routes_only_to_its_neighbors() -> None:
-    found = machines.plan([OWN, NEIGHBOR, REMOTE], PODS, {HERE})
-    assert found == Plan({TWO: Path(NEAR, False)}, None, {})
+    routing_plan = machines.plan([OWN, NEIGHBOR, REMOTE], PODS, {HERE})
+    assert routing_plan == Plan({TWO: Path(NEAR, False)}, None, {})
 
 
 @pytest.mark.parametrize(
@@ -86,17 +86,20 @@ def node(name: str, pod_cidr: object, internal: object, external: object, **more
 
 
 def test_host_ports_require_a_node_ip_within_the_nodes_pod_cidr() -> None:
-    own = node("a", ONE, ONE[1], HERE)
+    local_node = node("a", ONE, ONE[1], HERE)
     others = [node("b", cidr, ONE[1], NEAR) for cidr in (ONE, TWO, "")]
-    assert machines.nodes_with_valid_ip([own, *others], PODS) == [own]
+    assert machines.nodes_with_valid_ip([local_node, *others], PODS) == [local_node]
 
 
 def test_address_annotations_override_the_node_status() -> None:
     single = {node_agents.NODE_IP: str(ONE[1])}
     several = single | {node_agents.MACHINE_IP: str(HERE)}
     for annotations, machine in ((single, ""), (several, str(HERE))):
-        found = node("a", ONE, HERE, "203.0.113.1", annotations=annotations)
-        assert (machines.node_ip(found), machines.external_ip(found)) == (str(ONE[1]), machine)
+        annotated = node("a", ONE, HERE, "203.0.113.1", annotations=annotations)
+        assert (machines.node_ip(annotated), machines.external_ip(annotated)) == (
+            str(ONE[1]),
+            machine,
+        )
 
 
 def test_a_worker_routes_gateway_addresses_to_a_live_control_plane_machine() -> None:

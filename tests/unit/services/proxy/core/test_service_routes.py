@@ -53,8 +53,10 @@ def compiled(*services: Service, endpoints: tuple[dict[str, Any], ...] = ENDPOIN
 
 def reached(table: Changes, front: Front, *clients: str) -> list[list[str]]:
     route = table.routes[front]
-    found = (route.clients.backends(x, front) if route.clients else route.backends for x in clients)
-    return [[backend.address for backend in each] for each in found]
+    backend_lists = (
+        route.clients.backends(x, front) if route.clients else route.backends for x in clients
+    )
+    return [[backend.address for backend in each] for each in backend_lists]
 
 
 def test_internal_traffic_policy_local_goes_by_the_node_of_the_client() -> None:

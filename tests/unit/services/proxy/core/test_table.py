@@ -214,12 +214,12 @@ def test_host_port_is_served_on_the_node_ip_and_localhost() -> None:
 
 
 def test_host_ports_differ_by_address_and_protocol() -> None:
-    claims = (
+    port_claims = (
         claim("local", address="127.0.0.1"),
         claim("node", address="10.244.1.1"),
         claim("dns", protocol="UDP"),
     )
-    assert owners(compile_host_ports(NodeClaims("10.244.1.1", claims))) == {
+    assert owners(compile_host_ports(NodeClaims("10.244.1.1", port_claims))) == {
         "127.0.0.1:80": "local",
         "10.244.1.1:80": "node",
         "10.244.1.1:80/UDP": "dns",
@@ -241,8 +241,8 @@ def test_localhost_host_port_goes_to_an_explicit_claim_then_the_oldest_node() ->
 
 def test_conflicting_or_invalid_host_port_is_rejected() -> None:
     exposed = service(type="NodePort", ports=[{"port": 80, "nodePort": 30080}])
-    claims = (claim("late", port=30080), claim("six", address="::1"))
-    changes = compile_host_ports(NodeClaims("10.244.1.1", claims), services=[exposed])
+    port_claims = (claim("late", port=30080), claim("six", address="::1"))
+    changes = compile_host_ports(NodeClaims("10.244.1.1", port_claims), services=[exposed])
     assert changes.refusals[0] == Refusal(
         "default/late", "10.244.1.1:30080 is already in use", "uid-late"
     )

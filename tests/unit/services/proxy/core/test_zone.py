@@ -57,8 +57,8 @@ def put(dns_zone: Zone, *objects: Service | EndpointSlice) -> None:
     for item in objects:
         if isinstance(item, Service):
             name = item.metadata.name
-            own = tuple(each for each in slices if each.metadata.name == f"{name}-a")
-            dns_zone.update([(("shop", name), item, own)])
+            service_slices = tuple(each for each in slices if each.metadata.name == f"{name}-a")
+            dns_zone.update([(("shop", name), item, service_slices)])
 
 
 DATABASE = zone(
@@ -271,8 +271,8 @@ def test_external_name_passes_on_the_upstream_rcode_and_tc_flag(
 def test_external_name_inside_the_cluster_is_resolved_locally() -> None:
     alias = service("www", type="ExternalName", externalName="web.shop.svc.cluster.local")
     dns_zone = zone(service("web"), alias)
-    found = answers(dns_zone, "www.shop.svc.cluster.local")
-    assert found == ["10.96.0.20", "web.shop.svc.cluster.local."]
+    records = answers(dns_zone, "www.shop.svc.cluster.local")
+    assert records == ["10.96.0.20", "web.shop.svc.cluster.local."]
     assert answers(dns_zone, "www.shop.svc.cluster.local", "CNAME") == [
         "web.shop.svc.cluster.local."
     ]
@@ -305,11 +305,11 @@ def test_a_truncated_question_never_raises() -> None:
 def test_truncated_response_is_malformed() -> None:
     reply = dnslib.DNSRecord.question("a.b").reply()
     reply.add_answer(*dnslib.RR.fromZone("a.b 60 CNAME c.d"))
-    whole = bytes(reply.pack())
-    assert wire.parse_answers(whole)[0].data == wire.encode_name("c.d")
-    for length in range(len(whole)):
+    packet = bytes(reply.pack())
+    assert wire.parse_answers(packet)[0].data == wire.encode_name("c.d")
+    for length in range(len(packet)):
         with pytest.raises(wire.Malformed):
-            wire.parse_answers(whole[:length])
+            wire.parse_answers(packet[:length])
 
 
 def test_resolv_conf_parsing_excludes_the_cluster_dns_address() -> None:

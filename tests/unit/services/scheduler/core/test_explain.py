@@ -37,16 +37,16 @@ def cluster_of(*pods: Pod) -> Cluster:
 
 
 def test_each_node_is_rejected_or_scored() -> None:
-    found = explained(cluster_of(), pod(requests={"cpu": "1"}))
-    (rejected,) = found.rejections.items()
+    explanation = explained(cluster_of(), pod(requests={"cpu": "1"}))
+    (rejected,) = explanation.rejections.items()
     assert (rejected[0], rejected[1].plugin) == ("c", "TaintToleration")
-    assert [each.node for each in found.candidates] == ["b", "a"]
-    names = [name for name, _ in found.scorers]
-    names = [name for name, _ in found.scorers]
-    by_plugin = dict(zip(names, found.candidates[0].scores, strict=True))
+    assert [each.node for each in explanation.candidates] == ["b", "a"]
+    names = [name for name, _ in explanation.scorers]
+    names = [name for name, _ in explanation.scorers]
+    by_plugin = dict(zip(names, explanation.candidates[0].scores, strict=True))
     assert (by_plugin["TaintToleration"], by_plugin["NodeResourcesFit"]) == (100, 86)
-    weights = [weight for _, weight in found.scorers]
-    for each in found.candidates:
+    weights = [weight for _, weight in explanation.scorers]
+    for each in explanation.candidates:
         assert each.total == sum(w * score for w, score in zip(weights, each.scores, strict=True))
 
 
@@ -61,9 +61,9 @@ def test_explanation_names_the_preemption_victims() -> None:
     cluster = cluster_of(
         pod("old", requests={"cpu": "2"}, node="a"), pod("other", requests={"cpu": "4"}, node="b")
     )
-    found = explained(cluster, pod("new", requests={"cpu": "2"}, priority=5)).eviction
-    assert isinstance(found, Preemption)
-    assert cluster.node_of(found.victims[0].uid) == found.node
+    eviction = explained(cluster, pod("new", requests={"cpu": "2"}, priority=5)).eviction
+    assert isinstance(eviction, Preemption)
+    assert cluster.node_of(eviction.victims[0].uid) == eviction.node
     assert isinstance(explained(cluster, pod("new", requests={"cpu": "2"})).eviction, Declined)
 
 

@@ -49,20 +49,20 @@ class World:
         result = self.schedule(info)
         assert isinstance(result, Unschedulable)
         before = {each.name: (each.requested, set(each.pods)) for each in self.cluster.snapshot()}
-        found = self.evaluator.choose(info, result, self.profile)
+        choice = self.evaluator.choose(info, result, self.profile)
         after = {each.name: (each.requested, set(each.pods)) for each in self.cluster.snapshot()}
         assert before == after
-        return found
+        return choice
 
     def victims(self, info: PodInfo) -> tuple[str, set[str]]:
-        found = self.choose(info)
-        assert isinstance(found, Preemption)
-        return found.node, {each.uid for each in found.victims}
+        choice = self.choose(info)
+        assert isinstance(choice, Preemption)
+        return choice.node, {each.uid for each in choice.victims}
 
     def decline_reason(self, info: PodInfo) -> str:
-        found = self.choose(info)
-        assert isinstance(found, Declined)
-        return found.message
+        choice = self.choose(info)
+        assert isinstance(choice, Declined)
+        return choice.message
 
 
 def pod_info(name: str, priority: int, cpu: str = "1", **fields: Any) -> PodInfo:
@@ -116,9 +116,9 @@ def test_preemption_avoids_pdb_violations_where_possible() -> None:
     }
     world.evaluator.pdbs["default/db"] = msgspec.convert(pdb, PodDisruptionBudget)
     assert world.victims(pod_info("new", 9, "4")) == ("b", {"free"})
-    found = world.choose(pod_info("pinned", 9, "4", nodeSelector={"host": "a"}))
-    assert isinstance(found, Preemption)
-    assert (found.node, found.violations) == ("a", 1)
+    choice = world.choose(pod_info("pinned", 9, "4", nodeSelector={"host": "a"}))
+    assert isinstance(choice, Preemption)
+    assert (choice.node, choice.violations) == ("a", 1)
 
 
 def test_anti_affinity_conflict_selects_the_matching_victim() -> None:
@@ -150,10 +150,10 @@ def test_terminating_pods_are_the_first_victims_and_are_waited_for() -> None:
     assert world.victims(new) == ("a", set())
     world.nominations.set(new, "a")
     world.evaluator.evicted.add("leaving")
-    found = world.choose(new)
-    assert isinstance(found, Declined)
-    assert found.keeps_nomination
-    assert found.message == "not eligible due to a terminating pod on the nominated node."
+    choice = world.choose(new)
+    assert isinstance(choice, Declined)
+    assert choice.keeps_nomination
+    assert choice.message == "not eligible due to a terminating pod on the nominated node."
 
 
 def test_late_nomination_does_not_unassign_an_assumed_pod() -> None:
@@ -176,24 +176,24 @@ def test_victim_set_is_sufficient_and_minimal(seed: int) -> None:
         rule = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
         affinity = {"affinity": rule} if rng.random() < 0.2 else {}
         info = pod_info(str(number), rng.randrange(9), cpu, labels=labels, **affinity)
-        found = world.schedule(info)
-        if isinstance(found, Unschedulable):
-            chosen = world.choose(info)
-            if isinstance(chosen, Declined):
+        decision = world.schedule(info)
+        if isinstance(decision, Unschedulable):
+            choice = world.choose(info)
+            if isinstance(choice, Declined):
                 continue
             preemptions += 1
-            node = world.cluster.node(chosen.node)
+            node = world.cluster.node(choice.node)
             assert node is not None
-            for spared in chosen.victims:
-                others = [each for each in chosen.victims if each is not spared]
+            for spared in choice.victims:
+                others = [each for each in choice.victims if each is not spared]
                 with world.cluster.without_pods(others, node.name):
                     assert world.nominations.rejection(info, node, world.profile)
-            for victim in chosen.victims:
+            for victim in choice.victims:
                 assert victim.priority < info.priority
                 world.cluster.remove_pod(victim.uid)
             assert world.nominations.rejection(info, node, world.profile) is None
-            found = Assigned(node.name, {})
-        world.cluster.assume(info, found.node)
+            decision = Assigned(node.name, {})
+        world.cluster.assume(info, decision.node)
         assert all(
             each.requested.get("cpu", 0) <= each.allocatable["cpu"]
             for each in world.cluster.snapshot()

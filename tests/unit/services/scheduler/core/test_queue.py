@@ -61,7 +61,7 @@ def test_pending_work_excludes_unschedulable_pods() -> None:
     assert [popped(queue) for _ in range(3)] == ["active", "refused", "failed"]
     queue.mark_unschedulable("refused", frozenset({"Fit"}), 0.0)
     queue.failed("failed", 0.0)
-    assert [found.uid for found in queue.left()] == ["active", "failed"]
+    assert [each.uid for each in queue.left()] == ["active", "failed"]
 
 
 def test_pod_in_a_cluster_without_nodes_wakes_on_node_added() -> None:

@@ -44,16 +44,16 @@ def test_twenty_equal_pods_spread_evenly_over_equal_nodes() -> None:
     nodes = [info(f"node-{i}") for i in range(4)]
     for i in range(20):
         incoming = PodInfo.of(pod(f"web-{i}"))
-        chosen = decide(incoming, *nodes, seed=i)
-        assert isinstance(chosen, Assigned)
-        next(n for n in nodes if n.name == chosen.node).add(incoming)
+        decision = decide(incoming, *nodes, seed=i)
+        assert isinstance(decision, Assigned)
+        next(n for n in nodes if n.name == decision.node).add(incoming)
     assert [len(n.pods) for n in nodes] == [5, 5, 5, 5]
 
 
 def test_ties_are_broken_randomly() -> None:
     nodes = [info("a"), info("b")]
     results = [decide(PodInfo.of(pod()), *nodes, seed=seed) for seed in range(40)]
-    assert {chosen.node for chosen in results if isinstance(chosen, Assigned)} == {"a", "b"}
+    assert {decision.node for decision in results if isinstance(decision, Assigned)} == {"a", "b"}
 
 
 def test_a_preferred_label_outweighs_an_emptier_node() -> None:
@@ -62,6 +62,6 @@ def test_a_preferred_label_outweighs_an_emptier_node() -> None:
     affinity = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": terms}}
     fast = info("fast", labels={"disk": "ssd"})
     fast.add(PodInfo.of(pod("other", requests={"cpu": "2"})))
-    chosen = decide(PodInfo.of(pod(affinity=affinity)), fast, info("empty"))
-    assert isinstance(chosen, Assigned)
-    assert chosen.node == "fast"
+    decision = decide(PodInfo.of(pod(affinity=affinity)), fast, info("empty"))
+    assert isinstance(decision, Assigned)
+    assert decision.node == "fast"

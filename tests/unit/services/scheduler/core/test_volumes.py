@@ -63,8 +63,8 @@ def volume(
 
 
 def using(*claims: str, name: str = "web") -> PodInfo:
-    named = [{"name": each, "persistentVolumeClaim": {"claimName": each}} for each in claims]
-    return PodInfo.of(pod(name, volumes=named))
+    pvc_volumes = [{"name": each, "persistentVolumeClaim": {"claimName": each}} for each in claims]
+    return PodInfo.of(pod(name, volumes=pvc_volumes))
 
 
 def node_info(cache: Cluster, name: str) -> NodeInfo:
@@ -181,9 +181,9 @@ def test_zonal_pv_rejects_nodes_in_other_zones() -> None:
     cache.set_node(node("a", labels={zone: "y"}))
     cache.set_node(node("c", labels={"failure-domain.beta.kubernetes.io/zone": "z"}))
     plugin = VolumeZone(cache.volumes)
-    found = {each.name: plugin.filter(using("data"), each) for each in cache.snapshot()}
+    reasons = {each.name: plugin.filter(using("data"), each) for each in cache.snapshot()}
     rejected = {
-        name: rejection.reasons for name, rejection in found.items() if rejection is not None
+        name: rejection.reasons for name, rejection in reasons.items() if rejection is not None
     }
     assert rejected == {"c": ("node(s) had no available volume zone",)}
 

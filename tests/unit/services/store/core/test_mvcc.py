@@ -169,7 +169,7 @@ def test_compaction_frees_the_memory_of_a_few_large_values() -> None:
             mvcc.put(b"key", bytes(1 << 20))
         mvcc.compact(mvcc.revision)
         mvcc.sweep(100)
-        held, _ = tracemalloc.get_traced_memory()
+        traced_bytes, _ = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()
-    assert held < 3 << 20
+    assert traced_bytes < 3 << 20

@@ -32,7 +32,7 @@ def test_writes_match_key_and_range_watchers() -> None:
         watchers.join(watcher)
     matches = watchers.match(mvcc_with(b"a", b"a/1", b"b").events(2))
     assert {
-        watcher.id: revisions(found) for group, found in matches for watcher in group.watchers
+        watcher.id: revisions(events) for group, events in matches for watcher in group.watchers
     } == {1: [2], 2: [2, 3]}
 
 
@@ -40,8 +40,8 @@ def test_watchers_of_one_range_are_matched_once() -> None:
     watchers = Watchers()
     for id in (1, 2, 3):
         watchers.join(Watcher(id, b"\0", ALL_FROM, 2))
-    ((group, found),) = watchers.match(mvcc_with(b"a", b"b").events(2))
-    assert (len(group.watchers), revisions(found)) == (3, [2, 3])
+    ((group, events),) = watchers.match(mvcc_with(b"a", b"b").events(2))
+    assert (len(group.watchers), revisions(events)) == (3, [2, 3])
 
 
 def test_removed_watcher_matches_nothing() -> None:

@@ -71,9 +71,13 @@ class Stock:
     def sent_to(self, peer: str) -> list[Fields]:
         return [fields for to, fields in self.sent if to == peer]
 
-    def appends(self, it: Append) -> list[Fields]:
-        previous = {"prevLogIdx": it.previous_index, "prevLogTerm": it.previous_term}
-        fields = {"term": it.term, "entries": it.entries, "commit_index": it.commit_index}
+    def appends(self, request: Append) -> list[Fields]:
+        previous = {"prevLogIdx": request.previous_index, "prevLogTerm": request.previous_term}
+        fields = {
+            "term": request.term,
+            "entries": request.entries,
+            "commit_index": request.commit_index,
+        }
         return self.receive("b", "append_entries", **previous, **fields)
 
     def become_leader(self, *voters: str) -> None:
@@ -151,7 +155,7 @@ def test_pysyncobj_elects_replicates_and_commits_in_a_cluster_of_three() -> None
 
 def test_an_acknowledgement_waits_for_fsync() -> None:
     append = Append(1, 1, 0, [(NOOP, 2, 1)], 1, 0)
-    assert [it["success"] for it in Stock("b", "c").appends(append)] == [True]
+    assert [message["success"] for message in Stock("b", "c").appends(append)] == [True]
     one = EngineHarness("b", "c")
     assert one.receive("b", append) == [HeartbeatAck(1, 0)]
     one.sync()
@@ -184,8 +188,8 @@ def test_a_repeated_append_deletes_no_acknowledged_entry() -> None:
 
 def test_a_conflict_skips_a_whole_term() -> None:
     append = Append(3, 9, 2, [], 1, 0)
-    (answer,) = Stock("b", "c", log=(1,) * 8).appends(append)
-    assert answer["next_node_idx"] == 9
+    (response,) = Stock("b", "c", log=(1,) * 8).appends(append)
+    assert response["next_node_idx"] == 9
     assert follower(*(1,) * 8, term=3).receive("b", append) == [Ack(3, 2, False, 0)]
 
 
@@ -208,10 +212,10 @@ def test_a_leader_of_an_earlier_term_is_deposed_by_the_answer() -> None:
     stock = Stock("b", "c")
     stock.appends(Append(5, 1, 0, [], 1, 0))
     assert stock.appends(Append(1, 1, 0, [], 1, 0)) == []
-    (answer,) = follower(term=5).receive("c", Append(1, 1, 0, [], 1, 0))
+    (response,) = follower(term=5).receive("c", Append(1, 1, 0, [], 1, 0))
     one = EngineHarness("b", "c")
     one.become_leader("b")
-    one.receive("b", answer)
+    one.receive("b", response)
     assert (one.engine.is_leader, one.engine.term) == (False, 5)
 
 
@@ -276,7 +280,7 @@ def test_a_silent_follower_is_sent_only_a_window_of_entries() -> None:
     stock.become_leader("b")
     stock.fill_log(*(1,) * count)
     stock.tick(0.2)
-    assert sum(len(it["entries"]) for it in stock.sent_to("b")) == count
+    assert sum(len(message["entries"]) for message in stock.sent_to("b")) == count
     one = EngineHarness("b", "c")
     one.become_leader("b")
     one.receive_ack("b", 2)
@@ -293,7 +297,7 @@ def test_an_acknowledgement_does_not_resend_entries_in_flight() -> None:
     stock.tick(0.2)
     stock.receive_ack("b", 3)
     stock.tick(0.2)
-    assert [indexes(it["entries"]) for it in stock.sent_to("b")] == [[4]]
+    assert [indexes(message["entries"]) for message in stock.sent_to("b")] == [[4]]
     one = EngineHarness("b", "c")
     one.become_leader("b")
     one.receive_ack("b", 2)
@@ -356,7 +360,11 @@ def test_a_large_entry_is_not_pickled() -> None:
     stock.become_leader("b")
     stock.fill_log(1, command=command)
     stock.tick(0.2)
-    assert pickle.loads(b"".join(it["data"] for it in stock.sent_to("b"))) == (command, 3, 1)
+    assert pickle.loads(b"".join(message["data"] for message in stock.sent_to("b"))) == (
+        command,
+        3,
+        1,
+    )
     one = EngineHarness("b", "c")
     one.become_leader("b")
     one.receive_ack("b", 2)

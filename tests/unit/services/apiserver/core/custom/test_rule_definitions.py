@@ -72,8 +72,8 @@ def test_invalid_rule_is_rejected_with_its_field(
 
 def test_rule_is_formatted_in_errors_as_in_kubernetes() -> None:
     spec = {"type": "object", "x-kubernetes-validations": [{"rule": "1 < 2 && x"}]}
-    (found,) = check("schema", spec)
-    assert found.message.startswith(
+    (cause,) = check("schema", spec)
+    assert cause.message.startswith(
         'Invalid value: {"Rule":"1 \\u003c 2 \\u0026\\u0026 x","Message":"","MessageExpression":"",'
         '"Reason":null,"FieldPath":"","OptionalOldSelf":null}: compilation failed: ERROR: '
     )
@@ -81,12 +81,12 @@ def test_rule_is_formatted_in_errors_as_in_kubernetes() -> None:
 
 def test_rule_over_the_estimated_cost_budget_is_rejected() -> None:
     names = {"type": "array", "items": _TEXT}
-    found = _errors({"rule": "self.names.all(x, self.names.all(y, x == y))"}, names=names)
+    causes = _errors({"rule": "self.names.all(x, self.names.all(y, x == y))"}, names=names)
     advice = (
         "(try simplifying the rule, or adding maxItems, maxProperties, and maxLength where "
         "arrays, maps, and strings are declared)"
     )
-    assert found == [
+    assert causes == [
         (
             "rule",
             f"Forbidden: estimated rule cost exceeds budget by factor of more than 100x {advice}",
@@ -109,9 +109,9 @@ def test_rule_over_the_estimated_cost_budget_is_rejected() -> None:
 def test_old_self_is_forbidden_in_uncorrelatable_lists() -> None:
     item = {**_TEXT, "maxLength": 5, "x-kubernetes-validations": [{"rule": "self == oldSelf"}]}
     names = {"type": "array", "maxItems": 5, "items": item}
-    (found,) = check("schema", {"type": "object", "properties": {"names": names}})
-    assert found.field == "schema.properties[names].items.x-kubernetes-validations[0].rule"
-    assert found.message == (
+    (cause,) = check("schema", {"type": "object", "properties": {"names": names}})
+    assert cause.field == "schema.properties[names].items.x-kubernetes-validations[0].rule"
+    assert cause.message == (
         'Invalid value: "self == oldSelf": oldSelf cannot be used on the uncorrelatable portion of '
         "the schema within schema.properties[names]"
     )

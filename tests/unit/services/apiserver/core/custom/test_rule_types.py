@@ -30,9 +30,9 @@ _LONGEST = 3 * 1024 * 1024 - 2
 def test_schema_maps_to_a_cel_type_with_size_bounds(
     schema: dict[str, Any], type_: Any, size: int, bytes_min: int
 ) -> None:
-    found = declare(schema)
-    assert found is not None
-    assert (found.type, found.type.size_max, found.bytes_min) == (type_, size, bytes_min)
+    declared = declare(schema)
+    assert declared is not None
+    assert (declared.type, declared.type.size_max, declared.bytes_min) == (type_, size, bytes_min)
 
 
 def test_fields_are_looked_up_by_escaped_name() -> None:
@@ -45,13 +45,13 @@ def test_fields_are_looked_up_by_escaped_name() -> None:
             "open": {"x-kubernetes-preserve-unknown-fields": True},
         },
     }
-    found = declare(schema, is_resource=True)
-    assert found is not None
-    assert found.type.fields is not None
-    fields = found.type.fields
+    declared = declare(schema, is_resource=True)
+    assert declared is not None
+    assert declared.type.fields is not None
+    fields = declared.type.fields
     names = ("a__dash__b", "namespace", "__namespace__", "kind", "open", "none")
     assert [(field.key if field else None) for field in map(fields, names)] == [
         *("a-b", "namespace", "namespace", "kind"),
         *(None, None),
     ]
-    assert found.bytes_min == 2 + 3 + 1 + 4
+    assert declared.bytes_min == 2 + 3 + 1 + 4

@@ -12,8 +12,8 @@ def _schema(*rules: dict[str, Any], **properties: dict[str, Any]) -> dict[str, A
 
 
 def _errors(schema: dict[str, Any], new: Any, old: Any = None) -> list[str]:
-    found = Rules(schema).validate({"spec": new}, None if old is None else {"spec": old})
-    return [f"{cause.field}: {cause.message}" for cause in found]
+    causes = Rules(schema).validate({"spec": new}, None if old is None else {"spec": old})
+    return [f"{cause.field}: {cause.message}" for cause in causes]
 
 
 _INT = {"type": "integer"}
@@ -43,8 +43,8 @@ def test_rule_can_set_message_field_path_and_reason() -> None:
         "reason": "FieldValueForbidden",
     }
     schema = _schema(rule, names={"type": "array", "items": _TEXT}, own=_TEXT)
-    found = list(Rules(schema).validate({"spec": {"names": ["a"], "own": "a"}}))
-    assert found == [Cause("spec.own", "FieldValueForbidden", "Forbidden: a is taken")]
+    causes = list(Rules(schema).validate({"spec": {"names": ["a"], "own": "a"}}))
+    assert causes == [Cause("spec.own", "FieldValueForbidden", "Forbidden: a is taken")]
 
 
 @pytest.mark.parametrize("expression", ["''", "'two\\nlines'", "self.names[7]"])
@@ -142,6 +142,6 @@ def test_rule_and_total_runtime_costs_are_limited() -> None:
 def test_rules_are_skipped_after_structural_errors() -> None:
     schema = _schema({"rule": "self.replicas > 0"}, replicas=_INT)
     structural_errors = [Cause("spec.replicas", "FieldValueTypeInvalid", "")]
-    (found,) = Rules(schema).validate({"spec": {"replicas": "a"}}, known=structural_errors)
-    assert found.field == "<nil>"
-    assert found.message.startswith("Invalid value: null: some validation rules were not checked")
+    (cause,) = Rules(schema).validate({"spec": {"replicas": "a"}}, known=structural_errors)
+    assert cause.field == "<nil>"
+    assert cause.message.startswith("Invalid value: null: some validation rules were not checked")

@@ -277,10 +277,10 @@ def test_status_update_validates_only_the_status_schema() -> None:
     status = {"type": "object", "properties": {"ready": {"type": "boolean"}}}
     spec = {"type": "object", "required": ["a"], "properties": {"a": STRING}}
     structural = Structural({"type": "object", "properties": {"spec": spec, "status": status}})
-    found = structural.validate_update(
+    causes = structural.validate_update(
         {"spec": {}, "status": {"ready": 1}}, {"spec": {}}, is_status=True
     )
-    assert [(each.field, each.message) for each in found] == [
+    assert [(each.field, each.message) for each in causes] == [
         (
             "status.ready",
             'Invalid value: "integer": ready in body must be of type boolean: "integer"',
@@ -340,10 +340,12 @@ def test_stored_object_gets_the_defaults_of_the_storage_version() -> None:
     spec["versions"] = [version("v1", "v1"), version("v2", "v2")]
     status = {"acceptedNames": names, "conditions": [{"type": "Established", "status": "True"}]}
     tree = {"metadata": {"name": "as.a.b", "uid": "u"}, "spec": spec, "status": status}
-    served = {each.resource.version: each for each in served_by(Definition(orjson.dumps(tree), 1))}
+    by_version = {
+        each.resource.version: each for each in served_by(Definition(orjson.dumps(tree), 1))
+    }
     sent = {**obj(), "apiVersion": "a.b/v2"}
-    assert served["v2"].type.handling.normalise(sent) == []
-    assert to_storage(sent, served["v2"])["spec"] == {"v1": "v1", "v2": "v2"}
+    assert by_version["v2"].type.handling.normalise(sent) == []
+    assert to_storage(sent, by_version["v2"])["spec"] == {"v1": "v1", "v2": "v2"}
 
 
 def test_ownership_collapses_when_a_field_becomes_atomic() -> None:

@@ -40,8 +40,8 @@ HEALTH, OTHER = Access(verb="get", path="/livez/ping"), Access(verb="get", path=
 def test_first_matching_flow_schema_applies(
     user: User, access: Access, name: str, flow: str
 ) -> None:
-    found = next(each for each in schemas_of(SCHEMAS) if each.covers(user, access))
-    assert (found.name, found.flow(user, access)) == (name, flow)
+    matched = next(each for each in schemas_of(SCHEMAS) if each.covers(user, access))
+    assert (matched.name, matched.flow(user, access)) == (name, flow)
 
 
 def test_seats_are_divided_by_concurrency_shares() -> None:

@@ -163,8 +163,8 @@ def test_scope_is_immutable_once_established(validator: Validator) -> None:
     changes = {"spec.scope": "Cluster"}
     assert validator.stored_update_errors(crd, changes) == []
     established = {"type": "Established", "status": "True"}
-    served = validator.update(crd, {"status.conditions": [established]}, "status")
-    assert validator.stored_update_errors(served, changes) == [
+    established_crd = validator.update(crd, {"status.conditions": [established]}, "status")
+    assert validator.stored_update_errors(established_crd, changes) == [
         'spec.scope: Invalid value: "Cluster": field is immutable'
     ]
 

@@ -132,8 +132,10 @@ def test_container_ports_are_validated(ports: list[Json], expected: list[Cause])
 
 def test_host_ports_are_unique_among_concurrent_containers() -> None:
     def with_ports(name: str, *ports: Json) -> Json:
-        found = [{"containerPort": 1, "hostPort": 80, "protocol": "TCP", **port} for port in ports]
-        return {"name": name, "image": "a", "ports": found}
+        container_ports = [
+            {"containerPort": 1, "hostPort": 80, "protocol": "TCP", **port} for port in ports
+        ]
+        return {"name": name, "image": "a", "ports": container_ports}
 
     spec = {
         "containers": [
@@ -298,8 +300,8 @@ def test_ephemeral_container_forbids_sub_path_mounts() -> None:
     ]
     debugger = {"name": "look", "image": "a", "volumeMounts": mounts}
     spec: Any = {"containers": [MAIN], "ephemeralContainers": [debugger]}
-    found = list(validate_containers(spec, "spec", {"data": {"name": "data", "emptyDir": {}}}))
-    assert found == [
+    causes = list(validate_containers(spec, "spec", {"data": {"name": "data", "emptyDir": {}}}))
+    assert causes == [
         checks.forbidden(f"{E}.volumeMounts[0].subPath", EPHEMERAL),
         checks.forbidden(f"{E}.volumeMounts[1].subPathExpr", EPHEMERAL),
     ]

@@ -206,8 +206,8 @@ def test_resource_field_ref_needs_a_supported_resource_and_divisor(
 
 
 def test_resource_field_ref_in_a_volume_needs_a_container_name() -> None:
-    found = validate_resource_reference({"resource": "limits.cpu"}, "f", is_file=True)
-    assert list(found) == [checks.required("f.containerName")]
+    causes = validate_resource_reference({"resource": "limits.cpu"}, "f", is_file=True)
+    assert list(causes) == [checks.required("f.containerName")]
 
 
 @pytest.mark.parametrize(

@@ -106,8 +106,8 @@ READY = {"type": "Ready", "status": "True"}
     ],
 )  # fmt: skip
 def test_pod_failure_policy_rules_are_validated(rule: Json, messages: list[str]) -> None:
-    found = errors(podFailurePolicy={"rules": [rule]})
-    assert found == [f"spec.podFailurePolicy.rules[0]{each}" for each in messages]
+    actual = errors(podFailurePolicy={"rules": [rule]})
+    assert actual == [f"spec.podFailurePolicy.rules[0]{each}" for each in messages]
 
 
 def test_pod_failure_policy_requires_restart_policy_never() -> None:
@@ -145,8 +145,8 @@ def test_pod_failure_policy_requires_restart_policy_never() -> None:
     ],
 )  # fmt: skip
 def test_success_policy_rules_are_validated(rule: Json, messages: list[str]) -> None:
-    found = errors(**INDEXED, successPolicy={"rules": [rule]})
-    assert found == [f"spec.successPolicy.rules[0]{each}" for each in messages]
+    actual = errors(**INDEXED, successPolicy={"rules": [rule]})
+    assert actual == [f"spec.successPolicy.rules[0]{each}" for each in messages]
 
 
 def test_job_template_is_mutable_only_while_suspended_and_inactive() -> None:

@@ -143,11 +143,11 @@ def test_volume_device_must_be_a_pvc_or_ephemeral_volume(
 
 
 def test_a_volume_is_either_mounted_or_a_device() -> None:
-    found = errors(
+    actual = errors(
         volumeMounts=[{"name": "disk", "mountPath": "/x"}],
         volumeDevices=[{"name": "disk", "devicePath": "/x"}],
     )
-    assert found == [
+    assert actual == [
         checks.invalid(f"{M}[0].name", "disk", "must not already exist in volumeDevices"),
         checks.invalid(
             f"{M}[0].mountPath", "/x", "must not already exist as a path in volumeDevices"

@@ -75,18 +75,18 @@ def test_static_pod_forbids_ephemeral_containers() -> None:
     ]
 
 
-def resized(resources: Json, listed: str = "containers") -> Callable[[Json], None]:
-    return lambda new: new["spec"][listed][0].update(resources=resources)
+def resized(resources: Json, list_field: str = "containers") -> Callable[[Json], None]:
+    return lambda new: new["spec"][list_field][0].update(resources=resources)
 
 
 def test_a_resize_changes_resources_and_nothing_else() -> None:
     def change(new: Json) -> None:
         new["spec"]["nodeName"] = "other"
-        new["spec"]["containers"][0].update(image="other", resources=wanted)
+        new["spec"]["containers"][0].update(image="other", resources=desired)
 
-    old, wanted = pod(), {**RESOURCES, "requests": {"cpu": "700m", "memory": "1Gi"}}
+    old, desired = pod(), {**RESOURCES, "requests": {"cpu": "700m", "memory": "1Gi"}}
     new = update(old, change, subresource="resize")
-    assert new["spec"]["containers"][0] == {**old["spec"]["containers"][0], "resources": wanted}
+    assert new["spec"]["containers"][0] == {**old["spec"]["containers"][0], "resources": desired}
     assert {**new["spec"], "containers": []} == {**old["spec"], "containers": []}
 
 

@@ -64,8 +64,8 @@ def both(*terms: Json) -> Json:
     ],
 )
 def test_pod_spec_is_mostly_immutable(before: Json, after: Json, message: str) -> None:
-    found = update_errors(pod(**before), set_spec(**after))
-    assert found[0].startswith(message) if message else not found
+    actual = update_errors(pod(**before), set_spec(**after))
+    assert actual[0].startswith(message) if message else not actual
 
 
 def test_gated_pod_may_only_tighten_its_node_constraints() -> None:
@@ -125,10 +125,10 @@ def test_terminated_container_restarts_only_if_its_policy_allows(
     old = update(
         pod(restartPolicy=policy), set_status(containerStatuses=[terminated]), subresource="status"
     )
-    found = update_errors(old, set_status(containerStatuses=[RUNNING]), subresource="status")
+    actual = update_errors(old, set_status(containerStatuses=[RUNNING]), subresource="status")
     path = "status.containerStatuses[0].state"
     text = f"{path}: Forbidden: may not be transitioned to non-terminated state"
-    assert found == ([] if restarts else [text])
+    assert actual == ([] if restarts else [text])
 
 
 def test_restart_all_containers_rule_allows_a_restart() -> None:
@@ -155,5 +155,5 @@ def test_pod_ips_allow_one_address_per_family() -> None:
 
 
 def test_qos_class_is_immutable() -> None:
-    found = update_errors(pod(), set_status(qosClass="Guaranteed"), subresource="status")
-    assert found == ['status.qosClass: Invalid value: "Guaranteed": field is immutable']
+    actual = update_errors(pod(), set_status(qosClass="Guaranteed"), subresource="status")
+    assert actual == ['status.qosClass: Invalid value: "Guaranteed": field is immutable']

@@ -111,8 +111,8 @@ def test_well_known_pod_annotations_are_validated(
     annotations: dict[str, str], messages: list[str]
 ) -> None:
     metadata = {"annotations": annotations}
-    found = create_errors("Pod", metadata=metadata, spec=pod_template()["spec"])
-    assert found == [f"metadata.annotations{each}" for each in messages]
+    actual = create_errors("Pod", metadata=metadata, spec=pod_template()["spec"])
+    assert actual == [f"metadata.annotations{each}" for each in messages]
 
 
 def test_seccomp_annotation_and_field_must_match() -> None:

@@ -162,7 +162,7 @@ def test_stop_signal_must_exist_on_the_pod_os(
 
 
 def test_linux_supports_65_stop_signals() -> None:
-    (found,) = validate_lifecycle({"stopSignal": "SIGNONE"}, "l", 30, "linux")
-    supported = found.message.split(": supported values: ")[1].split(", ")
+    (cause,) = validate_lifecycle({"stopSignal": "SIGNONE"}, "l", 30, "linux")
+    supported = cause.message.split(": supported values: ")[1].split(", ")
     assert len(supported) == 65
     assert supported == sorted(supported)

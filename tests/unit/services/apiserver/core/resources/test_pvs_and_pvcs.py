@@ -25,10 +25,10 @@ def claim(**spec: Any) -> Json:
 
 def bound(size: str = "2Gi", **spec: Any) -> Json:
     """Return a bound PVC that requests 2Gi and has the capacity `size`."""
-    wanted = {"requests": {"storage": "2Gi"}}
+    resources = {"requests": {"storage": "2Gi"}}
     status = {"phase": "Bound", "capacity": {"storage": size}}
     report = set_status(status)
-    return update(claim(resources=wanted, volumeName="v", **spec), report, subresource="status")
+    return update(claim(resources=resources, volumeName="v", **spec), report, subresource="status")
 
 
 def set_status(status: Json) -> Callable[[Json], None]:
@@ -67,8 +67,8 @@ def set_size(size: str) -> Callable[[Json], None]:
     ],
 )  # fmt: skip
 def test_pvc_spec_is_validated(spec: Json, messages: list[str]) -> None:
-    found = create_errors("PersistentVolumeClaim", spec={**PVC_SPEC, **spec})
-    assert found == [f"spec.{each}" for each in messages]
+    actual = create_errors("PersistentVolumeClaim", spec={**PVC_SPEC, **spec})
+    assert actual == [f"spec.{each}" for each in messages]
 
 
 def test_data_source_and_data_source_ref_are_mirrored() -> None:

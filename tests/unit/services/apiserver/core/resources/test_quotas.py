@@ -14,8 +14,8 @@ def quota_errors(hard: dict[str, str], *scopes: str) -> list[str]:
 
 
 def limit_errors(**limit: Any) -> list[str]:
-    found = {"spec": {"limits": [{"type": "Container", **limit}]}}
-    return format_causes(LIMITS.validate(found))
+    limit_range = {"spec": {"limits": [{"type": "Container", **limit}]}}
+    return format_causes(LIMITS.validate(limit_range))
 
 
 def test_quota_accepts_standard_and_qualified_resource_names() -> None:
@@ -63,8 +63,8 @@ def test_limit_range_min_default_and_max_must_be_ordered() -> None:
 
 
 def test_limit_types_are_unique_and_pod_type_forbids_defaults() -> None:
-    found = {"spec": {"limits": [{"type": "Pod", "default": {"cpu": "1"}}, {"type": "Pod"}]}}
-    assert format_causes(LIMITS.validate(found)) == [
+    limit_range = {"spec": {"limits": [{"type": "Pod", "default": {"cpu": "1"}}, {"type": "Pod"}]}}
+    assert format_causes(LIMITS.validate(limit_range)) == [
         "spec.limits[0].default: Forbidden: may not be specified when `type` is 'Pod'",
         'spec.limits[1].type: Duplicate value: "Pod"',
     ]
@@ -94,5 +94,5 @@ def test_scope_selector_is_validated() -> None:
         f"{path}.values: Required value: must be at least one value when `operator` is 'In' or "
         "'NotIn' for scope selector"
     ]
-    [found] = selected(scopeName="BestEffort", operator="DoesNotExist")
-    assert found.startswith(f"{path}.operator: Invalid value: \"DoesNotExist\": must be 'Exists'")
+    [error] = selected(scopeName="BestEffort", operator="DoesNotExist")
+    assert error.startswith(f"{path}.operator: Invalid value: \"DoesNotExist\": must be 'Exists'")

@@ -38,8 +38,8 @@ def errors(limits: Json, requests: Json | None = None) -> list[Cause]:
     ],
 )
 def test_a_resource_is_standard_or_qualified(name: str, expected: list[str]) -> None:
-    found = errors({name: "1"})
-    assert found == [checks.invalid(f"r.limits[{name}]", name, text) for text in expected]
+    actual = errors({name: "1"})
+    assert actual == [checks.invalid(f"r.limits[{name}]", name, text) for text in expected]
 
 
 @pytest.mark.parametrize(
@@ -142,9 +142,9 @@ def test_resource_claims_must_be_declared_by_the_pod(
 
 
 def test_claim_error_mentions_empty_pod_resource_claims() -> None:
-    (found,) = validate_resources({"claims": [{"name": "a"}]}, "r", ())
+    (error,) = validate_resources({"claims": [{"name": "a"}]}, "r", ())
     text = 'Not found: "a": must be one of the names in pod.spec.resourceClaims which is empty'
-    assert found.message == text
+    assert error.message == text
 
 
 @pytest.mark.parametrize(
@@ -188,14 +188,17 @@ def test_claim_error_mentions_empty_pod_resource_claims() -> None:
 def test_resize_policy_is_validated_against_the_restart_policy(
     policies: list[tuple[str, str]], restart_policy: str, expected: list[Cause]
 ) -> None:
-    listed = [{"resourceName": name, "restartPolicy": policy} for name, policy in policies]
-    assert list(validate_resize_policy({"resizePolicy": listed}, "c", restart_policy)) == expected
+    resize_policy = [{"resourceName": name, "restartPolicy": policy} for name, policy in policies]
+    assert (
+        list(validate_resize_policy({"resizePolicy": resize_policy}, "c", restart_policy))
+        == expected
+    )
 
 
 def pod_errors(resources: Json | None, *containers: Json, **spec: Any) -> list[Cause]:
-    listed = [{"resources": each} for each in containers]
-    found: Json = {"resources": resources, "containers": listed, **spec}
-    return list(validate_pod_resources(found, "spec"))
+    container_specs = [{"resources": each} for each in containers]
+    pod_spec: Json = {"resources": resources, "containers": container_specs, **spec}
+    return list(validate_pod_resources(pod_spec, "spec"))
 
 
 @pytest.mark.parametrize(
@@ -242,11 +245,11 @@ def test_pod_level_resources_must_cover_the_containers(
 
 
 def test_pod_level_resource_errors_have_field_paths() -> None:
-    found = pod_errors(
+    actual = pod_errors(
         {"requests": {"cpu": "1"}, "limits": {"cpu": "1"}},
         {"requests": {"cpu": "2"}, "limits": {"cpu": "3"}},
     )
-    assert [each.field for each in found] == [
+    assert [each.field for each in actual] == [
         "spec.resources.requests[cpu]",
         "spec.resources.containers[0][cpu].limits",
     ]
@@ -260,10 +263,10 @@ def test_pod_level_request_must_cover_the_init_container_peak() -> None:
     ]
     main = {"requests": {"cpu": "1"}}
     assert pod_errors({"requests": {"cpu": "3"}}, main, initContainers=init_containers) == []
-    (found,) = pod_errors({"requests": {"cpu": "2500m"}}, main, initContainers=init_containers)
-    assert found.message.endswith("aggregate container requests of 3")
+    (error,) = pod_errors({"requests": {"cpu": "2500m"}}, main, initContainers=init_containers)
+    assert error.message.endswith("aggregate container requests of 3")
 
 
 def test_windows_pod_forbids_pod_level_resources() -> None:
-    (found,) = pod_errors({"claims": []}, os={"name": "windows"})
-    assert found == checks.forbidden("spec.resources", "may not be set for a windows pod")
+    (error,) = pod_errors({"claims": []}, os={"name": "windows"})
+    assert error == checks.forbidden("spec.resources", "may not be set for a windows pod")

@@ -101,8 +101,8 @@ def test_preferred_affinity_weight_must_be_1_to_100() -> None:
 )  # fmt: skip
 def test_pod_affinity_label_keys_are_validated(term: Any, messages: list[str]) -> None:
     path = f"spec.affinity.podAffinity.{REQUIRED}[0]"
-    found = errors(affinity={"podAffinity": {REQUIRED: [term]}})
-    assert found == [f"{path}{each}" for each in messages]
+    actual = errors(affinity={"podAffinity": {REQUIRED: [term]}})
+    assert actual == [f"{path}{each}" for each in messages]
 
 
 def test_pod_affinity_requires_a_topology_key() -> None:

@@ -162,11 +162,11 @@ def test_app_armor_localhost_profile_is_only_for_type_localhost(
 
 def assert_profile_errors(key: str, profile: Json, expected: list[Cause]) -> None:
     """Assert that a container and a pod get the same errors for a profile."""
-    for found, path in (
+    for actual, path in (
         (container_errors({key: profile}), f"s.{key}"),
         (pod_errors(securityContext={key: profile}), f"{P}.{key}"),
     ):
-        assert found == [
+        assert actual == [
             Cause(cause.field.replace("{}", path), cause.reason, cause.message)
             for cause in expected
         ]
@@ -310,8 +310,8 @@ def test_sysctls_are_validated_and_forbidden_in_host_namespaces(
 )
 def test_windows_options_are_validated(options: Json, expected: list[str]) -> None:
     (key, value), *_ = options.items()
-    found = list(validate_windows_options(options, "w"))
-    assert found == [checks.invalid(f"w.{key}", value, text) for text in expected]
+    actual = list(validate_windows_options(options, "w"))
+    assert actual == [checks.invalid(f"w.{key}", value, text) for text in expected]
 
 
 def host_process(value: bool | None) -> Json:

@@ -121,11 +121,11 @@ def test_type_change_drops_fields_that_the_new_type_lacks() -> None:
         healthCheckNodePort=31000,
         ports=[{"port": 80, "nodePort": 30000}],
     )
-    plain = update(load_balancer, set_spec(type="ClusterIP"))["spec"]
-    assert plain["ports"] == [{"port": 80, "protocol": "TCP", "targetPort": 80}]
-    assert plain["clusterIPs"] == ["10.0.0.1"]
+    cluster_ip_spec = update(load_balancer, set_spec(type="ClusterIP"))["spec"]
+    assert cluster_ip_spec["ports"] == [{"port": 80, "protocol": "TCP", "targetPort": 80}]
+    assert cluster_ip_spec["clusterIPs"] == ["10.0.0.1"]
     dropped = ("healthCheckNodePort", "allocateLoadBalancerNodePorts", "externalTrafficPolicy")
-    assert [key for key in dropped if key in plain] == []
+    assert [key for key in dropped if key in cluster_ip_spec] == []
     external_name = update(load_balancer, set_spec(type="ExternalName", externalName="a.b"))["spec"]
     assert [key for key in ("clusterIP", "clusterIPs", "ipFamilies") if key in external_name] == []
 
@@ -138,8 +138,8 @@ def test_cluster_ip_is_immutable_and_downgrade_needs_single_stack() -> None:
     assert update_errors(old, set_spec(**single, ipFamilyPolicy="SingleStack")) == []
     assert update_errors(old, set_spec(**single)) == [
         "spec.ipFamilyPolicy: Invalid value: \"PreferDualStack\": must be set to 'SingleStack' "
-        f"when releasing the secondary {what}"
-        for what in ("clusterIP", "ipFamily")
+        f"when releasing the secondary {field}"
+        for field in ("clusterIP", "ipFamily")
     ]
     moved = set_spec(clusterIP="10.0.0.2", clusterIPs=["10.0.0.2", both[1]])
     assert update_errors(old, moved) == [
@@ -171,8 +171,8 @@ def test_load_balancer_ingress_status_is_validated(point: Json, messages: list[s
         new["status"] = {"loadBalancer": {"ingress": [point]}}
 
     path = "status.loadBalancer.ingress"
-    found = update_errors(service(type="LoadBalancer"), report, subresource="status")
-    assert found == [f"{path}[0]{each}" for each in messages]
+    actual = update_errors(service(type="LoadBalancer"), report, subresource="status")
+    assert actual == [f"{path}[0]{each}" for each in messages]
     assert update_errors(service(), report, subresource="status") == [
         f"{path}: Forbidden: may only be used when `spec.type` is 'LoadBalancer'"
     ]

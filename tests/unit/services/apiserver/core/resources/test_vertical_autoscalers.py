@@ -41,8 +41,8 @@ def test_update_mode_defaults_to_recreate() -> None:
     ],
 )
 def test_container_policy_is_validated(bounds: dict[str, Any], message: str) -> None:
-    found = spec_errors(resourcePolicy={"containerPolicies": [bounds]})
-    assert found == [f"spec.resourcePolicy.containerPolicies[0].{message}"]
+    actual = spec_errors(resourcePolicy={"containerPolicies": [bounds]})
+    assert actual == [f"spec.resourcePolicy.containerPolicies[0].{message}"]
 
 
 def test_update_mode_and_min_replicas_are_validated() -> None:

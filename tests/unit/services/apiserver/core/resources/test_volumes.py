@@ -14,8 +14,8 @@ NOT_IQN = "must be valid format starting with iqn, eui, or naa"
 
 def errors(*volumes: dict[str, Any]) -> list[str]:
     """Return the validation errors of a pod with these volumes."""
-    named = [{"name": f"v{index}", **volume} for index, volume in enumerate(volumes)]
-    spec = pod_template(volumes=named)["spec"]
+    named_volumes = [{"name": f"v{index}", **volume} for index, volume in enumerate(volumes)]
+    spec = pod_template(volumes=named_volumes)["spec"]
     return create_errors("Pod", spec=spec)
 
 
@@ -213,17 +213,17 @@ def test_cluster_trust_bundle_needs_a_name_or_a_signer(
 
 
 def test_ephemeral_volume_is_validated_and_its_pvc_is_reserved() -> None:
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    ephemeral = {"ephemeral": {"volumeClaimTemplate": {"spec": claim}}}
+    pvc_spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    ephemeral = {"ephemeral": {"volumeClaimTemplate": {"spec": pvc_spec}}}
     assert errors(ephemeral) == []
     assert errors(ephemeral, {"persistentVolumeClaim": {"claimName": "web-v0"}}) == [
         'spec.volumes[1].persistentVolumeClaim.claimName: Invalid value: "web-v0": must not '
         "reference a PVC that gets created for an ephemeral volume"
     ]
     template = f"{V}.ephemeral.volumeClaimTemplate"
-    named = {"ephemeral": {"volumeClaimTemplate": {"metadata": {"name": "x"}, "spec": {}}}}
+    named_template = {"ephemeral": {"volumeClaimTemplate": {"metadata": {"name": "x"}, "spec": {}}}}
     assert errors({"ephemeral": {}}) == [f"{template}: Required value"]
-    assert errors(named) == [
+    assert errors(named_template) == [
         f"{template}.metadata.name: Forbidden: cannot be set",
         f"{template}.spec.accessModes: Required value: at least 1 access mode is required",
         f"{template}.spec.resources[storage]: Required value",

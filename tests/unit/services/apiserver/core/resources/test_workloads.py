@@ -120,8 +120,8 @@ def test_deployment_annotation_change_increments_the_generation() -> None:
 def test_daemon_set_needs_either_max_surge_or_max_unavailable(
     strategy: Json, messages: list[str]
 ) -> None:
-    found = errors("DaemonSet", updateStrategy=strategy)
-    assert found == [f"spec.updateStrategy{each}" for each in messages]
+    actual = errors("DaemonSet", updateStrategy=strategy)
+    assert actual == [f"spec.updateStrategy{each}" for each in messages]
 
 
 def test_daemon_set_template_change_increments_template_generation() -> None:
@@ -184,14 +184,17 @@ def test_stateful_set_spec_is_validated(spec: Json, messages: list[str]) -> None
 def test_volume_claim_templates_can_be_mounted_by_the_pod_template() -> None:
     mounted = pod_template()
     mounted["spec"]["containers"][0]["volumeMounts"] = [{"name": "data", "mountPath": "/data"}]
-    claims = [{"metadata": {"name": "data"}, "spec": CLAIM}]
+    templates = [{"metadata": {"name": "data"}, "spec": CLAIM}]
     assert errors("StatefulSet", template=mounted) == [
         'spec.template.spec.containers[0].volumeMounts[0].name: Not found: "data"'
     ]
-    spec = minimal_spec("StatefulSet", template=mounted, volumeClaimTemplates=claims)
+    spec = minimal_spec("StatefulSet", template=mounted, volumeClaimTemplates=templates)
     created = create("StatefulSet", "apps/v1", spec=spec)
-    [claim] = created["spec"]["volumeClaimTemplates"]
-    assert (claim["kind"], claim["status"]) == ("PersistentVolumeClaim", {"phase": "Pending"})
+    [pvc_template] = created["spec"]["volumeClaimTemplates"]
+    assert (pvc_template["kind"], pvc_template["status"]) == (
+        "PersistentVolumeClaim",
+        {"phase": "Pending"},
+    )
 
 
 @pytest.mark.parametrize(
@@ -214,8 +217,8 @@ def test_status_replica_counts_must_be_consistent(
     kind: str, status: Json, messages: list[str]
 ) -> None:
     old = create(kind, "apps/v1", spec=minimal_spec(kind))
-    found = update_errors(old, lambda new: new.update(status=status), subresource="status")
-    assert found == [f"status.{each}" for each in messages]
+    actual = update_errors(old, lambda new: new.update(status=status), subresource="status")
+    assert actual == [f"status.{each}" for each in messages]
 
 
 def test_replication_controller_selector_defaults_to_template_labels() -> None:

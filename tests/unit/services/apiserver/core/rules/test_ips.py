@@ -40,8 +40,8 @@ NOT_A_RANGE = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
 def test_invalid_or_ambiguous_address_is_rejected(
     rule: Callable[[str, str], Iterable[Any]], text: str, message: str
 ) -> None:
-    wanted = [f'Invalid value: "{text}": {message}'] if message else []
-    assert [cause.message for cause in rule("ip", text)] == wanted
+    expected = [f'Invalid value: "{text}": {message}'] if message else []
+    assert [cause.message for cause in rule("ip", text)] == expected
 
 
 @pytest.mark.parametrize(
@@ -60,9 +60,9 @@ def test_invalid_or_ambiguous_address_is_rejected(
 def test_non_canonical_address_gets_a_warning(
     rule: Callable[[str, str], Iterable[str]], text: str, message: str
 ) -> None:
-    found = list(rule("ip", text))
-    assert len(found) == bool(message)
-    assert all(message in warning for warning in found)
+    actual = list(rule("ip", text))
+    assert len(actual) == bool(message)
+    assert all(message in warning for warning in actual)
 
 
 def test_dual_stack_means_one_address_of_each_family() -> None:

@@ -90,8 +90,8 @@ class UrlCollector(HTMLParser):
         self.close()
 
     def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        wanted = URLS.get(tag.encode(), ())
-        self.found += [value for name, value in attrs if name.encode() in wanted]
+        url_attributes = URLS.get(tag.encode(), ())
+        self.found += [value for name, value in attrs if name.encode() in url_attributes]
 
 
 URL = st.text("/a?&;=\"'<>#ä% ", min_size=1, max_size=12).map("/{}".format)

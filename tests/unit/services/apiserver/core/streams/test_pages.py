@@ -22,15 +22,15 @@ def raw_inflate(data: bytes) -> bytes:
 
 
 def page(encoding: str = "", kind: str = "text/html; charset=utf-8", status: int = 200) -> Page:
-    found = page_of(
+    result = page_of(
         status, [("Content-Type", kind), ("Content-Encoding", encoding)], lambda url: "/ours" + url
     )
-    assert found is not None
-    return found
+    assert result is not None
+    return result
 
 
 def rewrite(page: Page, *chunks: bytes) -> bytes:
-    return b"".join([*(b"".join(page.feed(piece)) for piece in chunks), page.finish()])
+    return b"".join([*(b"".join(page.feed(chunk)) for chunk in chunks), page.finish()])
 
 
 @pytest.mark.parametrize(

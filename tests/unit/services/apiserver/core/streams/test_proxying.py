@@ -57,7 +57,7 @@ def forwarded_headers(received: dict[str, str], *, is_upgrade: bool = False) -> 
 
 
 def test_credentials_and_hop_by_hop_headers_are_not_forwarded() -> None:
-    found = forwarded_headers(
+    headers = forwarded_headers(
         {
             "authorization": "Bearer x",
             "impersonate-user": "root",
@@ -70,7 +70,7 @@ def test_credentials_and_hop_by_hop_headers_are_not_forwarded() -> None:
             "host": "api:6443",
         }
     )
-    assert found == {
+    assert headers == {
         "x-mine": "2",
         "host": "api:6443",
         "connection": "close",
@@ -88,8 +88,8 @@ def test_x_forwarded_for_is_appended_to() -> None:
 
 
 def test_upgrade_headers_are_forwarded() -> None:
-    found = forwarded_headers({"connection": "upgrade", "upgrade": "websocket"}, is_upgrade=True)
-    assert (found["connection"], found["upgrade"]) == ("Upgrade", "websocket")
+    headers = forwarded_headers({"connection": "upgrade", "upgrade": "websocket"}, is_upgrade=True)
+    assert (headers["connection"], headers["upgrade"]) == ("Upgrade", "websocket")
 
 
 @pytest.mark.parametrize(
@@ -121,14 +121,14 @@ def test_response_framing_and_hop_by_hop_headers_are_dropped() -> None:
         ("Set-Cookie", "a"),
         ("Set-Cookie", "b"),
     ]
-    found = proxying.response_fields(received, PROXY_PATH, ())
-    assert found == [("Set-Cookie", "a"), ("Set-Cookie", "b")]
+    headers = proxying.response_fields(received, PROXY_PATH, ())
+    assert headers == [("Set-Cookie", "a"), ("Set-Cookie", "b")]
 
 
 def test_bearer_token_subprotocol_is_not_forwarded() -> None:
     token = "base64url.bearer.authorization.k8s.io.c2VjcmV0"
-    found = forwarded_headers({"sec-websocket-protocol": f"{token}, chat,v2"}, is_upgrade=True)
-    assert found["sec-websocket-protocol"] == "chat, v2"
+    headers = forwarded_headers({"sec-websocket-protocol": f"{token}, chat,v2"}, is_upgrade=True)
+    assert headers["sec-websocket-protocol"] == "chat, v2"
     assert "sec-websocket-protocol" not in forwarded_headers({"sec-websocket-protocol": token})
 
 

@@ -43,8 +43,10 @@ def cells(group: str, plural: str, obj: dict[str, Any]) -> dict[str, Any]:
 
 
 def test_every_resource_has_a_table_even_of_an_empty_object() -> None:
-    for served in scheme.load().resources():
-        row = cells(served.resource.group, served.resource.plural, {"metadata": {"name": "x"}})
+    for resource_type in scheme.load().resources():
+        row = cells(
+            resource_type.resource.group, resource_type.resource.plural, {"metadata": {"name": "x"}}
+        )
         assert "Name" in row or "Last Seen" in row
         assert all(cell is None or isinstance(cell, str | int) for cell in row.values())
 

@@ -162,8 +162,8 @@ def test_annotations_that_became_fields_are_deprecated() -> None:
 
 
 def test_pod_name_that_is_not_a_dns_label_gets_a_warning() -> None:
-    [found] = warnings_of("Pod", name="a.b", spec=pod_template()["spec"])
-    assert found.startswith(
+    [warning] = warnings_of("Pod", name="a.b", spec=pod_template()["spec"])
+    assert warning.startswith(
         "metadata.name: this is used in the Pod's hostname, which can result in surprising "
         "behavior; a DNS label is recommended: [must not contain dots]"
     )
@@ -188,8 +188,8 @@ def test_template_warnings_appear_on_create_and_spec_change() -> None:
 
 
 def test_stateful_set_warns_of_negative_revision_history_limit() -> None:
-    claims = [{"metadata": {"name": "a"}, "spec": CLAIM}]
-    spec = workload(serviceName="web", revisionHistoryLimit=-1, volumeClaimTemplates=claims)
+    templates = [{"metadata": {"name": "a"}, "spec": CLAIM}]
+    spec = workload(serviceName="web", revisionHistoryLimit=-1, volumeClaimTemplates=templates)
     assert warnings_of("StatefulSet", spec=spec) == [
         "spec.volumeClaimTemplates[0].resources.requests[storage]: fractional byte value "
         '"1500m" is invalid, must be an integer',

@@ -24,8 +24,8 @@ def entry(key: str, revision: int = 1) -> Entry:
     return Entry(key, key.split("/")[-2], b'{"k":"%b"}' % key.encode(), revision, no_fields)
 
 
-def keys_below(found: Segments, prefix: str, after: str = "") -> list[str]:
-    return [each.key for segment in found.below(prefix, after) for each in segment.entries]
+def keys_below(segments: Segments, prefix: str, after: str = "") -> list[str]:
+    return [each.key for segment in segments.below(prefix, after) for each in segment.entries]
 
 
 @given(
@@ -37,40 +37,40 @@ def keys_below(found: Segments, prefix: str, after: str = "") -> list[str]:
 def test_puts_and_removes_match_a_sorted_model(
     first: list[str], writes: list[tuple[bool, str]], prefix: str, after: str
 ) -> None:
-    found = Segments([entry(key) for key in first], length=4)
+    segments = Segments([entry(key) for key in first], length=4)
     model = dict.fromkeys(first, 1)
     for number, (is_put, key) in enumerate(writes, 2):
         if is_put:
-            previous = found.put(entry(key, number))
+            previous = segments.put(entry(key, number))
             assert (previous.revision if previous else None) == model.get(key)
             model[key] = number
         else:
-            removed = found.remove(key)
+            removed = segments.remove(key)
             assert (removed.revision if removed else None) == model.pop(key, None)
-    wanted = sorted(key for key in model if key.startswith(prefix) and key > after)
-    assert keys_below(found, prefix, after) == wanted
-    assert found.count(prefix) == len([key for key in model if key.startswith(prefix)])
-    assert len(found) == len(model)
+    expected = sorted(key for key in model if key.startswith(prefix) and key > after)
+    assert keys_below(segments, prefix, after) == expected
+    assert segments.count(prefix) == len([key for key in model if key.startswith(prefix)])
+    assert len(segments) == len(model)
     for key in {*first, *model, "/registry/pods/a/", "/registry/pods/c/1"}:
-        only = found.snapshot().at(key)
+        only = segments.snapshot().at(key)
         assert (only.revision if only else None) == model.get(key)
 
 
 def test_list_in_progress_is_isolated_from_writes() -> None:
-    found = Segments([entry(f"/registry/pods/a/{n:03}") for n in range(300)])
-    listed = list(found.below("/registry/pods/"))
-    before = [segment.joined(STORED_JSON) for segment in listed]
+    segments = Segments([entry(f"/registry/pods/a/{n:03}") for n in range(300)])
+    snapshot = list(segments.below("/registry/pods/"))
+    before = [segment.joined(STORED_JSON) for segment in snapshot]
     for n in range(0, 300, 2):
-        found.remove(f"/registry/pods/a/{n:03}")
-    assert [segment.joined(STORED_JSON) for segment in listed] == before
-    assert found.count("/registry/pods/") == 150
+        segments.remove(f"/registry/pods/a/{n:03}")
+    assert [segment.joined(STORED_JSON) for segment in snapshot] == before
+    assert segments.count("/registry/pods/") == 150
 
 
 def test_only_the_segment_that_changed_is_deflated_again() -> None:
-    found = Segments([entry(f"/registry/pods/a/{n:03}") for n in range(300)])
-    before = [segment.deflated(STORED_JSON) for segment in found.below("/registry/")]
-    found.put(entry("/registry/pods/a/299", 7))
-    after = [segment.deflated(STORED_JSON) for segment in found.below("/registry/")]
+    segments = Segments([entry(f"/registry/pods/a/{n:03}") for n in range(300)])
+    before = [segment.deflated(STORED_JSON) for segment in segments.below("/registry/")]
+    segments.put(entry("/registry/pods/a/299", 7))
+    after = [segment.deflated(STORED_JSON) for segment in segments.below("/registry/")]
     assert [one is other for one, other in zip(before, after, strict=True)] == [True, True, False]
 
 
@@ -82,5 +82,5 @@ def test_the_size_is_known_before_anything_is_joined() -> None:
 
 @given(st.lists(st.binary(max_size=400), max_size=6))
 def test_separately_deflated_pieces_join_into_one_gzip_stream(pieces: list[bytes]) -> None:
-    compressed = b"".join(deflate.joined([deflate.piece(piece) for piece in pieces]))
+    compressed = b"".join(deflate.joined([deflate.piece(chunk) for chunk in pieces]))
     assert gzip.decompress(compressed) == b"".join(pieces)

@@ -13,17 +13,17 @@ from pybernetes.services.apiserver.core.watching.watch_cache import WatchCache, 
 PREFIX = "/registry/pods/"
 
 
-def entry(name: str, revision: int, *, namespace: str = "default", **found: str) -> Entry:
+def entry(name: str, revision: int, *, namespace: str = "default", **entry_labels: str) -> Entry:
     value = orjson.dumps(
-        {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": name, "labels": found}}
+        {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": name, "labels": entry_labels}}
     )
     key = f"{PREFIX}{namespace}/{name}"
     raw = with_version(value, revision)
     return Entry(key, namespace, raw, revision, lambda tree: {"metadata.name": name})
 
 
-def put(cache: WatchCache, found: Entry) -> None:
-    cache.apply(found.key, found, found.revision)
+def put(cache: WatchCache, new_entry: Entry) -> None:
+    cache.apply(new_entry.key, new_entry, new_entry.revision)
 
 
 def watch(cache: WatchCache, after: int = 0, selection: Selection | None = None) -> Watcher:
@@ -129,8 +129,8 @@ def test_selection_by_name_works_under_any_prefix() -> None:
         put(cache, entry(name, revision, namespace=namespace))
 
     def found(prefix: str, selection: Selection, after: str = "") -> list[int]:
-        chosen = watch_cache.selected(cache.snapshot(), prefix, selection, after)
-        return [each.revision for each in chosen]
+        matches = watch_cache.selected(cache.snapshot(), prefix, selection, after)
+        return [each.revision for each in matches]
 
     one = f"{PREFIX}one/"
     assert found(one, Selection("one", "a")) == [1]
@@ -167,7 +167,7 @@ def test_refill_ends_every_watch_and_clears_the_history() -> None:
     watcher = watch(cache, after=1)
     cache.refill(iter([entry("b", 7)]), 8)
     assert watcher.is_cut
-    assert [found.name for found in cache.select(PREFIX, Selection())] == ["b"]
+    assert [each.name for each in cache.select(PREFIX, Selection())] == ["b"]
     with pytest.raises(Gone):
         watch(cache, after=7)
     assert take_events(watch(cache, after=8)) == []
@@ -178,7 +178,7 @@ def test_a_list_is_sorted_and_stays_in_its_namespace() -> None:
     for name, namespace in (("b", "one"), ("a", "one"), ("c", "one-more")):
         put(cache, entry(name, 1, namespace=namespace))
     prefix = f"{PREFIX}one/"
-    assert [found.name for found in cache.select(prefix, Selection("one"))] == ["a", "b"]
+    assert [each.name for each in cache.select(prefix, Selection("one"))] == ["a", "b"]
     assert cache.snapshot().count(prefix) == 2
     assert cache.snapshot().count(PREFIX) == 3
     assert cache.snapshot().count(prefix, f"{prefix}a") == 1

@@ -56,11 +56,11 @@ def test_equal_selections_share_one_group() -> None:
 
 def test_removed_watcher_does_not_match() -> None:
     watchers: Watchers[FakeWatcher] = Watchers()
-    named, unfiltered = (
+    by_name, unfiltered = (
         FakeWatcher(Selection(namespace="default", name="a")),
         FakeWatcher(Selection()),
     )
-    for watcher in (named, unfiltered):
+    for watcher in (by_name, unfiltered):
         watchers.add(watcher)
         watchers.remove(watcher)
         watchers.remove(watcher)

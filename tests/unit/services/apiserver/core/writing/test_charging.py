@@ -29,7 +29,7 @@ def pod(cpu: str = "", **spec: Any) -> dict[str, Any]:
 
 
 def used(*charged: dict[str, Any]) -> list[dict[str, str]]:
-    return [found["status"]["used"] for found in charged]
+    return [charged_quota["status"]["used"] for charged_quota in charged]
 
 
 def test_every_matching_quota_is_charged() -> None:

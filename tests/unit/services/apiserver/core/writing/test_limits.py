@@ -72,8 +72,10 @@ def test_pods_out_of_range_are_refused(found: dict[str, Any], text: str) -> None
 
 
 def test_pvc_storage_request_is_checked_against_the_range() -> None:
-    claim = {"spec": {"resources": {"requests": {"storage": "2Gi"}}}}
-    found = limit_range("PersistentVolumeClaim", min={"storage": "1Gi"}, max={"storage": "1Gi"})
+    pvc = {"spec": {"resources": {"requests": {"storage": "2Gi"}}}}
+    storage_range = limit_range(
+        "PersistentVolumeClaim", min={"storage": "1Gi"}, max={"storage": "1Gi"}
+    )
     text = "maximum storage usage per PersistentVolumeClaim is 1Gi, but request is 2Gi"
-    assert limits.problems(CLAIMS, claim, [found]) == [text]
-    assert limits.problems(PODS, pod({}, {}), [found]) == []
+    assert limits.problems(CLAIMS, pvc, [storage_range]) == [text]
+    assert limits.problems(PODS, pod({}, {}), [storage_range]) == []

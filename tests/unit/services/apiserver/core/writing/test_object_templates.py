@@ -30,8 +30,13 @@ VALUES = st.recursive(
 def stored(name: str, uid: str, time: str, spec: Any, **metadata: Any) -> dict[str, Any]:
     """Return an object as the server stores it."""
     entry = {"manager": "m", "operation": "Update", "apiVersion": "v1", "time": time}
-    own = {"name": name, "uid": uid, "creationTimestamp": time, "managedFields": [entry]}
-    return {"kind": "Pod", "apiVersion": "v1", "metadata": {**metadata, **own}, "spec": spec}
+    server_fields = {"name": name, "uid": uid, "creationTimestamp": time, "managedFields": [entry]}
+    return {
+        "kind": "Pod",
+        "apiVersion": "v1",
+        "metadata": {**metadata, **server_fields},
+        "spec": spec,
+    }
 
 
 def request_body(name: str, spec: Any, **metadata: Any) -> bytes:

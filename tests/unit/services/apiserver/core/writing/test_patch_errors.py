@@ -34,6 +34,6 @@ def test_error_names_the_patch_not_the_object() -> None:
 def test_strategic_merge_type_errors_use_converter_messages(
     given: str, wanted: str, expected: str
 ) -> None:
-    why = f"json: cannot unmarshal {given} into Go struct field A.b of type {wanted}"
-    assert patch_errors.converted(why) == expected
+    message = f"json: cannot unmarshal {given} into Go struct field A.b of type {wanted}"
+    assert patch_errors.converted(message) == expected
     assert patch_errors.converted("something else") == "something else"

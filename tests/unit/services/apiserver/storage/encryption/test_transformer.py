@@ -40,18 +40,18 @@ async def decrypt(transformer: Transformer, items: list[tuple[str, bytes]]) -> l
 
 @pytest.mark.parametrize("kind", ["aesgcm", "aescbc", "secretbox"])
 async def test_encrypted_value_round_trips(kind: str) -> None:
-    found = make_transformer(Provider(kind, "a", bytes(32)))
-    data = await encrypt(found)
+    transformer = make_transformer(Provider(kind, "a", bytes(32)))
+    data = await encrypt(transformer)
     assert data.startswith(f"k8s:enc:{kind}:v1:a:".encode())
     assert b"value" not in data
-    assert await decrypt(found, [(PATH, data)]) == [b"value"]
-    assert await encrypt(found) != data
+    assert await decrypt(transformer, [(PATH, data)]) == [b"value"]
+    assert await encrypt(transformer) != data
 
 
 @pytest.mark.needs("openssl")
 async def test_openssl_decrypts_aescbc_with_the_same_key() -> None:
-    found = make_transformer(Provider("aescbc", "k", bytes(32)))
-    sealed = (await encrypt(found)).removeprefix(b"k8s:enc:aescbc:v1:k:")
+    transformer = make_transformer(Provider("aescbc", "k", bytes(32)))
+    sealed = (await encrypt(transformer)).removeprefix(b"k8s:enc:aescbc:v1:k:")
     process = await asyncio.create_subprocess_exec(
         *("openssl", "enc", "-d", "-aes-256-cbc", "-K", "00" * 32, "-iv", sealed[:16].hex()),
         stdin=asyncio.subprocess.PIPE,
@@ -61,8 +61,8 @@ async def test_openssl_decrypts_aescbc_with_the_same_key() -> None:
 
 
 async def test_ciphertext_moved_to_another_key_fails_authentication() -> None:
-    found = make_transformer(NEW)
-    _, fault = await found.open(OTHER, await encrypt(found))
+    transformer = make_transformer(NEW)
+    _, fault = await transformer.open(OTHER, await encrypt(transformer))
     assert fault == "unable to decrypt: cipher: message authentication failed"
 
 
@@ -82,12 +82,12 @@ async def test_key_rotation_marks_values_stale_until_rewritten() -> None:
 
 
 async def test_unconfigured_resources_are_not_encrypted() -> None:
-    found = make_transformer(NEW)
+    transformer = make_transformer(NEW)
     path = "/registry/pods/default/a"
-    assert await encrypt(found, path) == b"value"
-    assert await decrypt(found, [(path, b"value")]) == [b"value"]
-    assert not await found.is_stale(path)
-    _, fault = await found.open(path, await encrypt(found))
+    assert await encrypt(transformer, path) == b"value"
+    assert await decrypt(transformer, [(path, b"value")]) == [b"value"]
+    assert not await transformer.is_stale(path)
+    _, fault = await transformer.open(path, await encrypt(transformer))
     assert fault == "unable to decrypt: no configured provider has the key 'k8s:enc:aesgcm:v1:new'"
 
 

@@ -33,9 +33,9 @@ UP = rules("4 Pods/15 100 Percent/15")
 DOWN = rules("100 Percent/15")
 
 
-def timed_counts(*given: tuple[float, int]) -> TimedCounts:
+def timed_counts(*pairs: tuple[float, int]) -> TimedCounts:
     """Build timestamped counts from (minutes ago, count) pairs."""
-    return tuple((NOW - timedelta(minutes=minutes), count) for minutes, count in given)
+    return tuple((NOW - timedelta(minutes=minutes), count) for minutes, count in pairs)
 
 
 @pytest.mark.parametrize(
@@ -134,9 +134,9 @@ def test_stabilization_uses_the_most_conservative_recommendation(
 
 def test_default_behavior_uses_the_highest_recommendation_in_the_window() -> None:
     history = History(recommendations=timed_counts((6, 50), (4, 10), (1, 3)))
-    plain = Bounds(1, 1000, None, None, 300)
-    assert stabilize(8, 2, history, plain, NOW).replicas == 10
-    assert stabilize(8, 12, history, plain, NOW).replicas == 12
+    default_bounds = Bounds(1, 1000, None, None, 300)
+    assert stabilize(8, 2, history, default_bounds, NOW).replicas == 10
+    assert stabilize(8, 12, history, default_bounds, NOW).replicas == 12
 
 
 def test_history_drops_entries_older_than_the_window() -> None:

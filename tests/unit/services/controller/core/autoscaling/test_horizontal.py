@@ -87,56 +87,56 @@ def used(*milli: int) -> Reading:
 def observed(
     autoscaler: HorizontalPodAutoscaler, target: TargetScale | None, *readings: Reading, **more: Any
 ) -> Observed:
-    found = {
+    inputs = {
         "error": "",
         "pods": pods(target.spec.replicas if target else 0),
         "selecting_hpas": ["ns/web"],
     }
     rest: dict[str, Any] = {"history": History(), "settings": SETTINGS, "now": NOW}
-    return Observed(autoscaler, target, readings=readings, **(found | rest | more))
+    return Observed(autoscaler, target, readings=readings, **(inputs | rest | more))
 
 
 def actions(inputs: Observed, error_message: str = "") -> list[Any]:
-    found = []
+    result = []
     for action in reconcile(inputs):
-        found.append(action)
+        result.append(action)
         if isinstance(action, TryPatch):
             action.outcome.error = error_message
-    assert found[-1] == RecheckAt(NOW + timedelta(seconds=15))
-    return found[:-1]
+    assert result[-1] == RecheckAt(NOW + timedelta(seconds=15))
+    return result[:-1]
 
 
-def replicas(found: list[Any]) -> int | None:
-    patches = [act for act in found if isinstance(act, TryPatch)]
+def replicas(result: list[Any]) -> int | None:
+    patches = [act for act in result if isinstance(act, TryPatch)]
     return patches[0].tree["spec"]["replicas"] if patches else None
 
 
-def status(found: list[Any]) -> dict[str, Any]:
-    (patch,) = [act for act in found if isinstance(act, Patch) and act.subresource == "status"]
+def status(result: list[Any]) -> dict[str, Any]:
+    (patch,) = [act for act in result if isinstance(act, Patch) and act.subresource == "status"]
     return {key: value for key, value in patch.tree["status"].items() if value is not None}
 
 
-def conditions(found: list[Any]) -> dict[str, str]:
-    written = status(found)["conditions"]
+def conditions(result: list[Any]) -> dict[str, str]:
+    written = status(result)["conditions"]
     return {each["type"]: f"{each['status']} {each['reason']}" for each in written}
 
 
-def events(found: list[Any]) -> list[str]:
-    return [f"{act.reason}: {act.message}" for act in found if isinstance(act, RecordEvent)]
+def events(result: list[Any]) -> list[str]:
+    return [f"{act.reason}: {act.message}" for act in result if isinstance(act, RecordEvent)]
 
 
 def test_high_cpu_utilization_scales_the_target_up() -> None:
-    found = actions(observed(hpa(CPU), scale(3), used(900, 900, 900)))
-    assert replicas(found) == 6
+    result = actions(observed(hpa(CPU), scale(3), used(900, 900, 900)))
+    assert replicas(result) == 6
     reason = "cpu resource utilization (percentage of request) above target"
-    assert events(found) == [f"SuccessfulRescale: New size: 6; reason: {reason}"]
-    assert conditions(found) == {
+    assert events(result) == [f"SuccessfulRescale: New size: 6; reason: {reason}"]
+    assert conditions(result) == {
         "AbleToScale": "True SucceededRescale",
         "ScalingActive": "True ValidMetricFound",
         "ScalingLimited": "False DesiredWithinRange",
     }
     current = {"averageUtilization": 90, "averageValue": "900m"}
-    assert {key: value for key, value in status(found).items() if key != "conditions"} == {
+    assert {key: value for key, value in status(result).items() if key != "conditions"} == {
         "currentMetrics": [{"type": "Resource", "resource": {"name": "cpu", "current": current}}],
         "currentReplicas": 3,
         "desiredReplicas": 6,
@@ -148,19 +148,19 @@ def test_high_cpu_utilization_scales_the_target_up() -> None:
 def test_min_and_max_replicas_apply_regardless_of_metrics(
     current: int, expected: int, word: str
 ) -> None:
-    found = actions(observed(hpa(CPU), scale(current)))
+    result = actions(observed(hpa(CPU), scale(current)))
     bound = "Min" if word == "below" else "Max"
-    assert replicas(found) == expected
-    assert events(found) == [
+    assert replicas(result) == expected
+    assert events(result) == [
         f"SuccessfulRescale: New size: {expected}; "
         f"reason: Current number of replicas {word} Spec.{bound}Replicas"
     ]
 
 
 def test_target_with_zero_replicas_disables_scaling() -> None:
-    found = actions(observed(hpa(CPU), scale(0)))
-    assert replicas(found) is None
-    assert conditions(found)["ScalingActive"] == "False ScalingDisabled"
+    result = actions(observed(hpa(CPU), scale(0)))
+    assert replicas(result) is None
+    assert conditions(result)["ScalingActive"] == "False ScalingDisabled"
 
 
 def test_scale_down_waits_for_the_stabilization_window() -> None:
@@ -179,14 +179,14 @@ def test_metric_with_the_highest_proposal_wins() -> None:
         Reading(values_milli=(15_000,)),
         Reading(values_milli=(20_000, 50_000)),
     )
-    found = actions(inputs)
-    assert replicas(found) == 7
+    result = actions(inputs)
+    assert replicas(result) == 7
     name = (
         "external metric length(&LabelSelector{MatchLabels:map[string]string{queue: a,},"
         "MatchExpressions:[]LabelSelectorRequirement{},})"
     )
-    assert events(found) == [f"SuccessfulRescale: New size: 7; reason: {name} above target"]
-    assert [each[each["type"].lower()]["current"] for each in status(found)["currentMetrics"]] == [
+    assert events(result) == [f"SuccessfulRescale: New size: 7; reason: {name} above target"]
+    assert [each[each["type"].lower()]["current"] for each in status(result)["currentMetrics"]] == [
         {"averageUtilization": 50, "averageValue": "500m"},
         {"averageValue": "12500m"},
         {"value": "15"},
@@ -196,12 +196,12 @@ def test_metric_with_the_highest_proposal_wins() -> None:
 
 def test_missing_metrics_are_reported_and_prevent_scaling() -> None:
     error = "unable to fetch metrics from custom metrics API: no custom metrics API registered"
-    found = actions(observed(hpa(QPS), scale(3), Reading(error=error)))
+    result = actions(observed(hpa(QPS), scale(3), Reading(error=error)))
     text = f"unable to get metric qps: {error}"
-    assert replicas(found) is None
-    assert conditions(found)["ScalingActive"] == "False FailedGetPodsMetric"
-    assert status(found)["currentMetrics"] == [{"type": ""}]
-    assert events(found) == [
+    assert replicas(result) is None
+    assert conditions(result)["ScalingActive"] == "False FailedGetPodsMetric"
+    assert status(result)["currentMetrics"] == [{"type": ""}]
+    assert events(result) == [
         f"FailedGetPodsMetric: {text}",
         "FailedComputeMetricsReplicas: invalid metrics (1 invalid out of 1), "
         f"first error is: failed to get pods metric value: {text}",
@@ -229,10 +229,10 @@ def test_invalid_or_ambiguous_selector_prevents_scaling(
     inputs = observed(
         hpa(CPU), scale(3, selector), used(900, 900, 900), selecting_hpas=selecting_hpas
     )
-    found = actions(inputs)
-    assert replicas(found) is None
-    assert conditions(found)["ScalingActive"] == condition
-    assert len(events(found)) == 2
+    result = actions(inputs)
+    assert replicas(result) is None
+    assert conditions(result)["ScalingActive"] == condition
+    assert len(events(result)) == 2
 
 
 def test_failed_get_or_update_of_the_scale_is_reported() -> None:

@@ -51,8 +51,8 @@ def samples(*milli: int | None) -> dict[str, Sample]:
 
 
 def pods(states: str, count: int) -> list[Pod]:
-    given = states.split()
-    return [pod(f"p{i}", given[i] if i < len(given) else "ready") for i in range(count)]
+    state_names = states.split()
+    return [pod(f"p{i}", state_names[i] if i < len(state_names) else "ready") for i in range(count)]
 
 
 @pytest.mark.parametrize(
@@ -84,9 +84,9 @@ def pods(states: str, count: int) -> list[Pod]:
 def test_replicas_for_a_utilization_target(
     current: int, states: str, milli: tuple[int | None, ...], target: int, expected: int
 ) -> None:
-    found = pods(states, len(milli))
-    groups = replicas.group_pods(found, samples(*milli), "cpu", READINESS_DELAYS, NOW)
-    utilization = Utilization(target, replicas.requests(found, "cpu", ""))
+    target_pods = pods(states, len(milli))
+    groups = replicas.group_pods(target_pods, samples(*milli), "cpu", READINESS_DELAYS, NOW)
+    utilization = Utilization(target, replicas.requests(target_pods, "cpu", ""))
     assert replicas.for_pods(current, groups, utilization, TOLERANCE) == expected
 
 
@@ -119,8 +119,8 @@ def test_replicas_for_a_per_pod_average_value_target(
 def test_replicas_for_a_value_target_use_the_ready_pod_count(
     current: int, states: str, ratio: float, expected: int
 ) -> None:
-    found = pods(states, current)
-    assert replicas.for_value(current, found, min(ratio, 2**40), TOLERANCE) == expected
+    target_pods = pods(states, current)
+    assert replicas.for_value(current, target_pods, min(ratio, 2**40), TOLERANCE) == expected
 
 
 @pytest.mark.parametrize(
@@ -135,15 +135,15 @@ def test_replicas_for_an_object_average_value_target(
 
 @pytest.mark.parametrize(("milli", "expected"), [(900, 9), (995, 10), (1_500, 10), (1_600, 16)])
 def test_tolerances_differ_by_direction(milli: int, expected: int) -> None:
-    found = pods("", 10)
-    groups = replicas.group_pods(found, samples(*[milli] * 10), "cpu", READINESS_DELAYS, NOW)
-    utilization = Utilization(100, replicas.requests(found, "cpu", ""))
+    target_pods = pods("", 10)
+    groups = replicas.group_pods(target_pods, samples(*[milli] * 10), "cpu", READINESS_DELAYS, NOW)
+    utilization = Utilization(100, replicas.requests(target_pods, "cpu", ""))
     assert replicas.for_pods(10, groups, utilization, Tolerance(down=0.01, up=0.5)) == expected
 
 
-def message(*given: Any) -> str:
+def message(*args: Any) -> str:
     with pytest.raises(MetricError) as caught:
-        replicas.group_pods(*given, "cpu", READINESS_DELAYS, NOW)
+        replicas.group_pods(*args, "cpu", READINESS_DELAYS, NOW)
     return str(caught.value)
 
 
@@ -151,9 +151,9 @@ def test_metric_errors_have_the_kubernetes_messages() -> None:
     assert message([], {}) == "no pods returned by selector while calculating replica count"
     unready = "did not receive metrics for targeted pods (pods might be unready)"
     assert message(pods("unready", 1), samples(500)) == unready
-    plain = msgspec.convert(pod_tree("plain"), Pod)
+    plain_pod = msgspec.convert(pod_tree("plain"), Pod)
     with pytest.raises(MetricError, match="missing request for cpu in container main of Pod plain"):
-        replicas.requests([plain], "cpu", "")
+        replicas.requests([plain_pod], "cpu", "")
     with pytest.raises(MetricError, match="container other not found in Pod p0"):
         replicas.requests(pods("", 1), "cpu", "other")
     with pytest.raises(MetricError, match="no metrics returned matched known pods"):
@@ -165,11 +165,11 @@ def test_requests_use_pod_level_resources_or_containers_plus_sidecars() -> None:
     sidecar = {"name": "side", "restartPolicy": "Always", "resources": resources}
     once = {"name": "once", "resources": {"requests": {"cpu": "8"}}}
     tree = pod_tree("p", requests={"cpu": "1"}, initContainers=[once, sidecar])
-    plain = msgspec.convert(tree, Pod)
+    plain_pod = msgspec.convert(tree, Pod)
     pod_level = msgspec.convert(
         {**tree, "spec": {**tree["spec"], "resources": {"requests": {"cpu": "2"}}}}, Pod
     )
-    assert replicas.requests([plain], "cpu", "") == {"p": 1_250}
-    assert replicas.requests([plain], "cpu", "side") == {"p": 250}
+    assert replicas.requests([plain_pod], "cpu", "") == {"p": 1_250}
+    assert replicas.requests([plain_pod], "cpu", "side") == {"p": 250}
     assert replicas.requests([pod_level], "cpu", "") == {"p": 2_000}
     assert replicas.requests([pod_level], "cpu", "main") == {"p": 1_000}

@@ -62,10 +62,10 @@ def pod(name: str, cpu: str = "1", *, age_h: float = 1, **status: Any) -> Pod:
 
 def usage(days: int = 8, cores: float = 0.0) -> dict[str, Usage]:
     """A long history: the bounds are narrow."""
-    found = Usage()
+    pod_usage = Usage()
     for hour in range(24 * days):
-        found = found.with_cpu(cores, NOW - timedelta(hours=24 * days - hour))
-    return {"main": replace(found, samples=24 * 60 * days)}
+        pod_usage = pod_usage.with_cpu(cores, NOW - timedelta(hours=24 * days - hour))
+    return {"main": replace(pod_usage, samples=24 * 60 * days)}
 
 
 def actions(
@@ -76,25 +76,25 @@ def actions(
     error: str = "",
 ) -> list[Any]:
     current = usage() if history is None else history
-    found = []
+    result = []
     for action in reconcile(
         Observed(autoscaler, error, pods, len(pods), current, NO_CHECKPOINTS, (), 60, NOW)
     ):
-        found.append(action)
+        result.append(action)
         if isinstance(action, TryPatch | TryEvict):
             action.outcome.error = resize_error if isinstance(action, TryPatch) else ""
-    assert found.pop() == RecheckAt(NOW + timedelta(seconds=60))
-    return found
+    assert result.pop() == RecheckAt(NOW + timedelta(seconds=60))
+    return result
 
 
-def updates(found: list[Any]) -> list[str]:
+def updates(result: list[Any]) -> list[str]:
     """Summarize the updates as `resize NAME` and `evict NAME`, in order."""
     words = {TryPatch: "resize", TryEvict: "evict"}
-    return [f"{words[type(act)]} {act.obj.metadata.name}" for act in found if type(act) in words]
+    return [f"{words[type(act)]} {act.obj.metadata.name}" for act in result if type(act) in words]
 
 
-def status(found: list[Any]) -> dict[str, Any]:
-    tree: dict[str, Any] = next(act for act in found if type(act) is Patch).tree["status"]
+def status(result: list[Any]) -> dict[str, Any]:
+    tree: dict[str, Any] = next(act for act in result if type(act) is Patch).tree["status"]
     return tree
 
 
@@ -137,8 +137,8 @@ def test_update_mode_selects_resize_eviction_or_nothing(mode: str, done: list[st
 
 
 def test_a_pod_that_cannot_be_resized_is_evicted() -> None:
-    found = actions(vpa("InPlaceOrRecreate"), pod("a"), pod("b"), resize_error="qos")
-    assert updates(found) == ["resize a", "evict a", "resize b"]
+    result = actions(vpa("InPlaceOrRecreate"), pod("a"), pod("b"), resize_error="qos")
+    assert updates(result) == ["resize a", "evict a", "resize b"]
     pending = {"type": "PodResizePending", "status": "True", "reason": "Infeasible"}
     stuck = pod("a", conditions=[pending])
     assert updates(actions(vpa("InPlaceOrRecreate"), stuck, pod("b", "25m"))) == ["evict a"]
@@ -179,8 +179,8 @@ def test_pod_within_the_bounds_is_evicted_only_after_12_hours() -> None:
 
 
 def test_eviction_records_events_on_the_pod_and_the_vpa() -> None:
-    found = actions(vpa("Recreate"), pod("a"), pod("b"))
-    reasons = [(act.about.metadata.name, act.reason) for act in found if type(act) is RecordEvent]
+    result = actions(vpa("Recreate"), pod("a"), pod("b"))
+    reasons = [(act.about.metadata.name, act.reason) for act in result if type(act) is RecordEvent]
     assert reasons == [("a", "EvictedByVPA"), ("web", "EvictedPod")]
 
 

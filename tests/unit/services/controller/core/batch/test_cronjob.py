@@ -45,11 +45,11 @@ def cronjob(schedule: str = "*/5 * * * *", *, last: str = "", **spec: Any) -> Cr
     return msgspec.convert(tree, CronJob)
 
 
-def job(owner: CronJob, moment: str, *, finished: str = "", uid: str = "") -> Job:
+def job(owner: CronJob, scheduled_at: str, *, finished: str = "", uid: str = "") -> Job:
     """The Job for a scheduled time; `finished` is Complete or Failed."""
-    tree = new_job(owner, at(moment))
-    tree["metadata"]["uid"] = uid or f"of {moment}"
-    timestamp = f"2026-01-01T{moment}Z"
+    tree = new_job(owner, at(scheduled_at))
+    tree["metadata"]["uid"] = uid or f"of {scheduled_at}"
+    timestamp = f"2026-01-01T{scheduled_at}Z"
     if finished:
         tree["status"] = {
             "conditions": [{"type": finished, "status": "True"}],
@@ -66,24 +66,24 @@ def active(*jobs: Job) -> dict[str, Any]:
 
 def actions(owner: CronJob, now: str, *jobs: Job, existing_job: Job | None = None) -> list[Any]:
     name = due_name(owner, at(now))
-    found = existing_job or next((each for each in jobs if each.metadata.name == name), None)
-    return list(reconcile(Observed(owner, jobs, found, at(now))))
+    current_job = existing_job or next((each for each in jobs if each.metadata.name == name), None)
+    return list(reconcile(Observed(owner, jobs, current_job, at(now))))
 
 
-def created(found: list[Any]) -> list[str]:
+def created(result: list[Any]) -> list[str]:
     return [
         act.tree["metadata"]["annotations"][SCHEDULED][11:19]
-        for act in found
+        for act in result
         if isinstance(act, Create)
     ]
 
 
-def reasons(found: list[Any]) -> list[str]:
-    return [act.reason for act in found if isinstance(act, RecordEvent)]
+def reasons(result: list[Any]) -> list[str]:
+    return [act.reason for act in result if isinstance(act, RecordEvent)]
 
 
-def status(found: list[Any]) -> dict[str, Any]:
-    (patch,) = [act for act in found if isinstance(act, Patch)]
+def status(result: list[Any]) -> dict[str, Any]:
+    (patch,) = [act for act in result if isinstance(act, Patch)]
     return {key: value for key, value in patch.tree["status"].items() if value is not None}
 
 
@@ -118,10 +118,10 @@ def test_scheduled_timestamp_annotation_uses_the_time_zone() -> None:
 def test_created_job_missing_from_the_status_is_recorded() -> None:
     owner = cronjob()
     created_job = job(owner, "12:05:00")
-    found = actions(owner, "12:06:00", created_job)
-    assert created(found) == []
-    assert status(found)["lastScheduleTime"] == "2026-01-01T12:05:00Z"
-    assert [ref["uid"] for ref in status(found)["active"]] == ["of 12:05:00"]
+    result = actions(owner, "12:06:00", created_job)
+    assert created(result) == []
+    assert status(result)["lastScheduleTime"] == "2026-01-01T12:05:00Z"
+    assert [ref["uid"] for ref in status(result)["active"]] == ["of 12:05:00"]
 
 
 def test_only_the_most_recent_missed_schedule_starts_a_job() -> None:
@@ -130,8 +130,8 @@ def test_only_the_most_recent_missed_schedule_starts_a_job() -> None:
 
 def test_over_100_missed_schedules_record_a_warning() -> None:
     assert reasons(actions(cronjob("* * * * *"), "13:40:00")) == []
-    found = actions(cronjob("* * * * *"), "13:41:00")
-    assert (reasons(found), created(found)) == (["TooManyMissedTimes"], ["13:41:00"])
+    result = actions(cronjob("* * * * *"), "13:41:00")
+    assert (reasons(result), created(result)) == (["TooManyMissedTimes"], ["13:41:00"])
 
 
 def test_schedule_past_the_starting_deadline_is_skipped() -> None:
@@ -150,8 +150,8 @@ def test_changed_schedule_ignores_times_before_the_change() -> None:
 def test_forbid_policy_waits_for_the_active_job() -> None:
     before = job(cronjob(), "12:05:00")
     owner = cronjob(last="12:05:00", concurrencyPolicy="Forbid", status=active(before))
-    found = actions(owner, "12:10:00", before)
-    assert (created(found), reasons(found)) == ([], ["JobAlreadyActive"])
+    result = actions(owner, "12:10:00", before)
+    assert (created(result), reasons(result)) == ([], ["JobAlreadyActive"])
     done = job(cronjob(), "12:05:00", finished="Complete")
     assert created(actions(owner, "12:12:00", done)) == ["12:10:00"]
 
@@ -159,10 +159,10 @@ def test_forbid_policy_waits_for_the_active_job() -> None:
 def test_replace_policy_deletes_the_active_job() -> None:
     before = job(cronjob(), "12:05:00")
     owner = cronjob(last="12:05:00", concurrencyPolicy="Replace", status=active(before))
-    found = actions(owner, "12:10:00", before)
-    assert [act.obj for act in found if isinstance(act, Delete)] == [before]
-    assert created(found) == ["12:10:00"]
-    assert "active" not in status(found)
+    result = actions(owner, "12:10:00", before)
+    assert [act.obj for act in result if isinstance(act, Delete)] == [before]
+    assert created(result) == ["12:10:00"]
+    assert "active" not in status(result)
 
 
 def test_allow_policy_runs_jobs_concurrently() -> None:
@@ -174,9 +174,9 @@ def test_allow_policy_runs_jobs_concurrently() -> None:
 def test_completed_job_event_is_recorded_once() -> None:
     done = job(cronjob(), "12:05:00", finished="Complete")
     owner = cronjob(last="12:05:00", status=active(done))
-    found = actions(owner, "12:06:00", done)
-    assert reasons(found) == ["SawCompletedJob"]
-    assert status(found) == {
+    result = actions(owner, "12:06:00", done)
+    assert reasons(result) == ["SawCompletedJob"]
+    assert status(result) == {
         "lastScheduleTime": "2026-01-01T12:05:00Z",
         "lastSuccessfulTime": "2026-01-01T12:05:00Z",
     }
@@ -186,16 +186,16 @@ def test_completed_job_event_is_recorded_once() -> None:
 
 def test_deleted_job_is_removed_from_status_active() -> None:
     owner = cronjob(last="12:05:00", status=active(job(cronjob(), "12:05:00")))
-    found = actions(owner, "12:06:00")
-    assert reasons(found) == ["MissingJob"]
-    assert "active" not in status(found)
+    result = actions(owner, "12:06:00")
+    assert reasons(result) == ["MissingJob"]
+    assert "active" not in status(result)
 
 
 def test_manually_created_job_does_not_block_forbid() -> None:
     created_job = msgspec.convert({"metadata": {"name": "by-hand", "uid": "h"}}, Job)
     owner = cronjob(concurrencyPolicy="Forbid")
-    found = actions(owner, "12:05:00", created_job)
-    assert (reasons(found), created(found)) == (["UnexpectedJob"], ["12:05:00"])
+    result = actions(owner, "12:05:00", created_job)
+    assert (reasons(result), created(result)) == (["UnexpectedJob"], ["12:05:00"])
 
 
 def test_foreign_job_with_the_same_name_is_left_alone() -> None:
@@ -211,8 +211,8 @@ def test_finished_jobs_beyond_the_history_limits_are_deleted() -> None:
         job(owner, "12:10:00", finished="Failed"),
         job(owner, "12:15:00"),
     ]
-    found = actions(owner, "12:41:00", *jobs)
-    deleted = [act.obj.metadata.uid for act in found if isinstance(act, Delete)]
+    result = actions(owner, "12:41:00", *jobs)
+    deleted = [act.obj.metadata.uid for act in result if isinstance(act, Delete)]
     assert deleted == ["of 12:05:00", "of 12:10:00"]
 
 
@@ -244,6 +244,6 @@ def test_invalid_schedule_or_time_zone_records_a_warning(owner: CronJob, reason:
 def test_most_recent_schedule_is_found_across_irregular_gaps(
     schedule: str, now: str, expected: str
 ) -> None:
-    found = schedules.due(cronjob(schedule), datetime.fromisoformat(now).replace(tzinfo=UTC))
-    assert found is not None
-    assert found.at == datetime.fromisoformat(expected).replace(tzinfo=UTC)
+    due = schedules.due(cronjob(schedule), datetime.fromisoformat(now).replace(tzinfo=UTC))
+    assert due is not None
+    assert due.at == datetime.fromisoformat(expected).replace(tzinfo=UTC)

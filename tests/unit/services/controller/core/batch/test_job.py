@@ -68,22 +68,22 @@ def actions(owner: Job, *pods: Pod) -> list[Any]:
     return list(reconcile(Observed(owner, pods, failures, NOW)))
 
 
-def each(found: list[Any], kind: type[Any]) -> list[Any]:
-    listed = [act for batch in found if isinstance(batch, Batch) for act in batch.actions]
-    return [act for act in (*found, *listed) if isinstance(act, kind)]
+def each(result: list[Any], kind: type[Any]) -> list[Any]:
+    batched = [act for batch in result if isinstance(batch, Batch) for act in batch.actions]
+    return [act for act in (*result, *batched) if isinstance(act, kind)]
 
 
-def status(found: list[Any]) -> dict[str, Any]:
-    (patch,) = [act for act in each(found, Patch) if act.subresource == "status"]
+def status(result: list[Any]) -> dict[str, Any]:
+    (patch,) = [act for act in each(result, Patch) if act.subresource == "status"]
     return {key: value for key, value in patch.tree["status"].items() if value is not None}
 
 
-def released(found: list[Any]) -> list[str]:
-    return [act.obj.metadata.name for act in each(found, Patch) if not act.subresource]
+def released(result: list[Any]) -> list[str]:
+    return [act.obj.metadata.name for act in each(result, Patch) if not act.subresource]
 
 
-def last_condition(found: list[Any]) -> tuple[str, str]:
-    last = status(found)["conditions"][-1]
+def last_condition(result: list[Any]) -> tuple[str, str]:
+    last = status(result)["conditions"][-1]
     return last["type"], last["reason"]
 
 
@@ -120,14 +120,14 @@ def test_indexed_pod_has_its_index_in_name_hostname_and_env() -> None:
 
 def test_finished_pod_is_recorded_then_released_then_counted() -> None:
     done = pod("a", "Succeeded")
-    found = actions(job(completions=2), done)
-    assert (released(found), status(found)["uncountedTerminatedPods"]) == (
+    result = actions(job(completions=2), done)
+    assert (released(result), status(result)["uncountedTerminatedPods"]) == (
         [],
         {"succeeded": ["a"], "failed": None},
     )
     recorded = job(completions=2, status={"uncountedTerminatedPods": {"succeeded": ["a"]}})
-    found = actions(recorded, done)
-    assert (released(found), status(found)["succeeded"]) == (["a"], 1)
+    result = actions(recorded, done)
+    assert (released(result), status(result)["succeeded"]) == (["a"], 1)
     after_crash = actions(recorded)  # a crash after the finalizer was removed
     assert (released(after_crash), status(after_crash)["succeeded"]) == ([], 1)
 
@@ -157,9 +157,9 @@ def test_active_pods_of_a_failed_job_count_as_failed_and_are_deleted() -> None:
 )
 def test_backoff_doubles_with_each_consecutive_failure(failures: int, wait_s: int) -> None:
     terminated = [pod(f"p{n}", "Failed", code=1, ended_s=n - failures) for n in range(failures)]
-    found = actions(job(backoffLimit=99), *terminated)
-    assert each(found, Create) == []
-    assert found[-1] == RecheckAt(NOW + timedelta(seconds=wait_s - 1))
+    result = actions(job(backoffLimit=99), *terminated)
+    assert each(result, Create) == []
+    assert result[-1] == RecheckAt(NOW + timedelta(seconds=wait_s - 1))
     success = pod("good", "Succeeded", ended_s=0)
     assert (
         len(each(actions(job(backoffLimit=99, completions=2), *terminated, success), Create)) == 1
@@ -215,8 +215,8 @@ def test_backoff_doubles_with_each_consecutive_failure(failures: int, wait_s: in
 def test_interim_condition_for_each_success_and_failure_criterion(
     spec: dict[str, Any], pods: list[Pod], expected: tuple[str, str] | None
 ) -> None:
-    found = actions(job(**spec), *pods)
-    assert (last_condition(found) if "conditions" in status(found) else None) == expected
+    result = actions(job(**spec), *pods)
+    assert (last_condition(result) if "conditions" in status(result) else None) == expected
 
 
 def policy(action: str, **rule: Any) -> dict[str, Any]:
@@ -245,30 +245,30 @@ DISRUPTED = {"onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]
 def test_pod_failure_policy_action_is_applied(
     spec: dict[str, Any], failed: Pod, reason: str
 ) -> None:
-    found = actions(job(**spec), failed)
+    result = actions(job(**spec), failed)
     if reason:
-        assert last_condition(found)[1] == reason
+        assert last_condition(result)[1] == reason
     else:
-        assert released(found) == ["a"]
-        assert each(found, RecordEvent) == []
+        assert released(result) == ["a"]
+        assert each(result, RecordEvent) == []
 
 
 def test_pod_replacement_policy_decides_when_a_deleted_pod_is_replaced() -> None:
     terminating = pod("a", metadata={"deletionTimestamp": timestamp(-11)})
     assert len(each(actions(job(), terminating), Create)) == 1
     replaces_failed = job(podReplacementPolicy="Failed")
-    found = actions(replaces_failed, terminating)
-    assert each(found, Create) == []
-    assert (status(found)["terminating"], "failed" in status(found)) == (1, False)
+    result = actions(replaces_failed, terminating)
+    assert each(result, Create) == []
+    assert (status(result)["terminating"], "failed" in status(result)) == (1, False)
 
 
 def test_replacement_pod_inherits_the_index_failure_count() -> None:
     spec = {"completionMode": "Indexed", "backoffLimitPerIndex": 3}
     failed = pod("a", "Failed", index=0, before=1, ended_s=-21)
-    found = actions(job(**spec), failed)
-    (create,) = each(found, Create)
+    result = actions(job(**spec), failed)
+    (create,) = each(result, Create)
     assert create.tree["metadata"]["annotations"][FAILURES] == "2"
-    assert released(found) == []
+    assert released(result) == []
     assert each(actions(job(**spec), pod("b", "Failed", index=0, before=1)), Create) == []
 
 
@@ -276,17 +276,17 @@ def test_pods_with_duplicate_or_invalid_indexes_are_deleted() -> None:
     owner = job(completionMode="Indexed", completions=2, parallelism=2)
     young = pod("young", index=0, metadata={"creationTimestamp": timestamp(-1)})
     old = pod("old", index=0, metadata={"creationTimestamp": timestamp(-9)})
-    found = actions(owner, young, old, pod("outside", index=2))
-    assert {act.obj.metadata.name for act in each(found, Delete)} == {"young", "outside"}
-    assert set(released(found)) == {"young", "outside"}
+    result = actions(owner, young, old, pod("outside", index=2))
+    assert {act.obj.metadata.name for act in each(result, Delete)} == {"young", "outside"}
+    assert set(released(result)) == {"young", "outside"}
 
 
 def test_suspended_job_deletes_its_pods_and_clears_start_time() -> None:
-    found = actions(job(suspend=True), pod("a"))
-    assert last_condition(found) == ("Suspended", "JobSuspended")
-    assert "startTime" not in status(found)
-    assert released(found) == ["a"]
-    assert [act.reason for act in each(found, RecordEvent)] == ["Suspended"]
+    result = actions(job(suspend=True), pod("a"))
+    assert last_condition(result) == ("Suspended", "JobSuspended")
+    assert "startTime" not in status(result)
+    assert released(result) == ["a"]
+    assert [act.reason for act in each(result, RecordEvent)] == ["Suspended"]
 
 
 def test_orphans_are_adopted_with_the_finalizer() -> None:
@@ -340,8 +340,8 @@ def test_index_parsing_skips_malformed_and_out_of_range_parts(
 
 
 def test_indexes_are_formatted_as_ranges() -> None:
-    found = indexes.of([7, 0, 1, 3, 4, 5])
-    assert indexes.format(found) == "0,1,3-5,7"
-    assert [index for index in range(9) if indexes.has(found, index)] == [0, 1, 3, 4, 5, 7]
-    assert (indexes.total(found), indexes.common(found, ((4, 7),))) == (6, 3)
-    assert list(indexes.absent(found, 10)) == [2, 6, 8, 9]
+    index_set = indexes.of([7, 0, 1, 3, 4, 5])
+    assert indexes.format(index_set) == "0,1,3-5,7"
+    assert [index for index in range(9) if indexes.has(index_set, index)] == [0, 1, 3, 4, 5, 7]
+    assert (indexes.total(index_set), indexes.common(index_set, ((4, 7),))) == (6, 3)
+    assert list(indexes.absent(index_set, 10)) == [2, 6, 8, 9]

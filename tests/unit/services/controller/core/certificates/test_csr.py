@@ -97,17 +97,17 @@ def test_signer_validates_names_and_usages(
 
 def test_node_csr_is_approved_with_selfnodeclient_or_nodeclient() -> None:
     kubelet = {"signer": "kube-apiserver-client-kubelet", "usages": NODE}
-    own = request("system:node:n", "system:nodes", username="system:node:n", **kubelet)
-    assert approval.sufficient_permissions(own) == ("selfnodeclient", "nodeclient")
+    renewal = request("system:node:n", "system:nodes", username="system:node:n", **kubelet)
+    assert approval.sufficient_permissions(renewal) == ("selfnodeclient", "nodeclient")
     other = request("system:node:n", "system:nodes", username="bootstrap", **kubelet)
     assert approval.sufficient_permissions(other) == ("nodeclient",)
     assert approval.sufficient_permissions(request("anna", **kubelet)) == ()
-    [patch] = approval.reconcile(approval.Observed(own, "selfnodeclient", NOW))
+    [patch] = approval.reconcile(approval.Observed(renewal, "selfnodeclient", NOW))
     assert isinstance(patch, Patch)
     assert patch.subresource == "approval"
     [decision] = patch.tree["status"]["conditions"]
     assert (decision["type"], decision["reason"]) == ("Approved", "AutoApproved")
-    [recheck] = approval.reconcile(approval.Observed(own, "", NOW))
+    [recheck] = approval.reconcile(approval.Observed(renewal, "", NOW))
     assert recheck == RecheckAt(NOW + approval.RECHECK_AFTER)
 
 
@@ -242,10 +242,10 @@ def test_a_proxy_may_renew_only_its_own_certificate() -> None:
             request(*subject, **{**defaults, "username": subject[0], **more})
         )
 
-    own = "system:kube-proxy:abcdef"
-    assert permissions(own, hosts=signers.PROXY_HOSTS) == ("selfproxy",)
-    assert permissions(own, username="system:kube-proxy:other") == ()
-    assert permissions(own, "system:masters") == ()
-    assert permissions(own, hosts=["kubernetes.default"]) == ()
-    assert permissions(own, usages=[*signers.PROXY_USAGES, "cert sign"]) == ()
+    proxy_user = "system:kube-proxy:abcdef"
+    assert permissions(proxy_user, hosts=signers.PROXY_HOSTS) == ("selfproxy",)
+    assert permissions(proxy_user, username="system:kube-proxy:other") == ()
+    assert permissions(proxy_user, "system:masters") == ()
+    assert permissions(proxy_user, hosts=["kubernetes.default"]) == ()
+    assert permissions(proxy_user, usages=[*signers.PROXY_USAGES, "cert sign"]) == ()
     assert permissions("anna") == ()

@@ -29,8 +29,8 @@ def info(**data: str) -> ConfigMap:
     return msgspec.convert({"metadata": {"name": "cluster-info"}, "data": data}, ConfigMap)
 
 
-def sign(found: ConfigMap, *tokens: Secret) -> list[Action]:
-    return list(bootstrap.sign(bootstrap.Signatures(found, tokens, NOW)))
+def sign(config_map: ConfigMap, *tokens: Secret) -> list[Action]:
+    return list(bootstrap.sign(bootstrap.Signatures(config_map, tokens, NOW)))
 
 
 def test_expired_bootstrap_token_is_deleted() -> None:

@@ -15,15 +15,15 @@ LATER = RecheckAt(NOW + unused_tokens.CHECK_AFTER)
 
 
 def secret(created: str = "2020-01-01T00:00:00Z", **labels: str) -> Secret:
-    named = {"used": LAST_USED, "invalid": INVALID_SINCE}
-    labeled = {named[key]: day for key, day in labels.items()}
+    label_keys = {"used": LAST_USED, "invalid": INVALID_SINCE}
+    labeled = {label_keys[key]: day for key, day in labels.items()}
     metadata = {"name": "t", "creationTimestamp": created, "labels": labeled}
     return msgspec.convert({"metadata": metadata}, Secret)
 
 
-def reconcile(found: Secret, **more: Any) -> list[Action]:
+def reconcile(token_secret: Secret, **more: Any) -> list[Action]:
     fields = {"is_named": True, "is_mounted": False, "tracked_since": date(2021, 1, 1), **more}
-    return list(unused_tokens.reconcile(unused_tokens.Observed(found, now=NOW, **fields)))
+    return list(unused_tokens.reconcile(unused_tokens.Observed(token_secret, now=NOW, **fields)))
 
 
 def test_unused_token_is_invalidated_then_deleted_a_year_later() -> None:

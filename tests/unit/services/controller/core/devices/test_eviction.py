@@ -54,9 +54,9 @@ def actions_for(
 
 
 def test_pod_is_evicted_with_a_disruption_target_condition() -> None:
-    found = pod()
-    event, patch, deleted = actions_for(found, claim())
-    assert event == RecordEvent(found, *EVENT, "Marking for deletion")
+    subject = pod()
+    event, patch, deleted = actions_for(subject, claim())
+    assert event == RecordEvent(subject, *EVENT, "Marking for deletion")
     assert isinstance(patch, Patch)
     assert patch.tree["status"]["conditions"] == [
         {"type": "Ready", "status": "True"},
@@ -68,7 +68,7 @@ def test_pod_is_evicted_with_a_disruption_target_condition() -> None:
             "message": "Device Taint manager: deleting due to NoExecute taint",
         },
     ]
-    assert deleted == Delete(found)
+    assert deleted == Delete(subject)
 
 
 @pytest.mark.parametrize(
@@ -127,6 +127,6 @@ def test_earliest_deadline_among_resource_claims_wins() -> None:
 
 
 def test_pending_eviction_is_cancelled_when_the_taint_no_longer_applies() -> None:
-    found = pod()
-    cancelled = RecordEvent(found, *EVENT, "Cancelling deletion")
-    assert actions_for(found, claim(device="gpu-1"), is_eviction_pending=True) == [cancelled]
+    subject = pod()
+    cancelled = RecordEvent(subject, *EVENT, "Cancelling deletion")
+    assert actions_for(subject, claim(device="gpu-1"), is_eviction_pending=True) == [cancelled]

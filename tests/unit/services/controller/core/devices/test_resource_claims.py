@@ -62,12 +62,12 @@ FROM_TEMPLATE = {"name": "gpu", "resourceClaimTemplateName": "one-gpu"}
 NAMED = {"name": "shared", "resourceClaimName": "everybodys"}
 
 
-def reconcile_pod(found: Pod, *existing: ResourceClaim | ResourceClaimTemplate) -> list[Any]:
+def reconcile_pod(subject: Pod, *existing: ResourceClaim | ResourceClaimTemplate) -> list[Any]:
     by_name = {each.metadata.name: each for each in existing if isinstance(each, ResourceClaim)}
     templates = {
         each.metadata.name: each for each in existing if isinstance(each, ResourceClaimTemplate)
     }
-    return list(pod_claims.reconcile(pod_claims.Observed(found, by_name, templates)))
+    return list(pod_claims.reconcile(pod_claims.Observed(subject, by_name, templates)))
 
 
 def created_tree(action: Any) -> Any:
@@ -97,10 +97,10 @@ def test_long_generate_name_is_truncated_proportionally() -> None:
 
 
 def test_missing_template_records_a_warning() -> None:
-    found = pod(FROM_TEMPLATE)
-    assert reconcile_pod(found) == [
+    subject = pod(FROM_TEMPLATE)
+    assert reconcile_pod(subject) == [
         RecordEvent(
-            found,
+            subject,
             "Warning",
             "FailedResourceClaimCreation",
             'PodResourceClaim gpu: resource claim template "one-gpu": '
@@ -149,8 +149,8 @@ def test_pod_that_needs_no_claim_or_reservation_yields_no_action(
 
 
 def test_resource_claim_owned_by_another_pod_is_not_used() -> None:
-    found = pod(FROM_TEMPLATE, status=claim_statuses(gpu="taken"), node="n")
-    (action,) = reconcile_pod(found, claim("taken", allocated=True), template())
+    subject = pod(FROM_TEMPLATE, status=claim_statuses(gpu="taken"), node="n")
+    (action,) = reconcile_pod(subject, claim("taken", allocated=True), template())
     assert created_tree(action)["metadata"]["generateName"] == "web-gpu-"
 
 

@@ -59,10 +59,10 @@ def test_foreground_deletion_reaches_the_dependents_of_dependents() -> None:
 
 def test_orphan_finalizer_is_removed_after_orphaning_dependents() -> None:
     owner = config_map("o", terminating=True, finalizers=("orphan",))
-    found = actions(owner, dependents=(config_map("d", "o", "other"),))
-    assert [type(act) for act in found] == [Patch, Patch]
-    assert [r["uid"] for r in found[0].tree["metadata"]["ownerReferences"]] == ["other"]
-    assert found[1].tree == {"metadata": {"finalizers": None}}
+    result = actions(owner, dependents=(config_map("d", "o", "other"),))
+    assert [type(act) for act in result] == [Patch, Patch]
+    assert [r["uid"] for r in result[0].tree["metadata"]["ownerReferences"]] == ["other"]
+    assert result[1].tree == {"metadata": {"finalizers": None}}
 
 
 def test_deletion_enqueues_dependents_and_waiting_owners() -> None:

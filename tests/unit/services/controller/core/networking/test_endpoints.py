@@ -80,8 +80,8 @@ def test_up_to_date_slices_are_not_written() -> None:
 
 
 def test_pods_with_other_ports_get_another_slice() -> None:
-    found = slices_of(service(), [pod(1), pod(2, port=9)], [])
-    assert [act.tree["ports"][0]["port"] for act in found] == [9, 8080]
+    result = slices_of(service(), [pod(1), pod(2, port=9)], [])
+    assert [act.tree["ports"][0]["port"] for act in result] == [9, 8080]
 
 
 def test_a_change_touches_one_slice() -> None:
@@ -97,8 +97,8 @@ def test_a_change_touches_one_slice() -> None:
 
 def test_removing_the_last_pod_leaves_a_placeholder_slice() -> None:
     existing = stored(slices_of(service(), [pod(1)], []))
-    found = slices_of(service(), [], existing)
-    assert sorted(type(act).__name__ for act in found) == ["Create", "Delete"]
+    result = slices_of(service(), [], existing)
+    assert sorted(type(act).__name__ for act in result) == ["Create", "Delete"]
 
 
 def test_publish_not_ready_addresses_marks_endpoints_ready() -> None:
@@ -124,12 +124,12 @@ def test_endpoints_separate_ready_and_not_ready_addresses() -> None:
     assert isinstance(delete, Delete)
 
 
-def pod_changed_at(number: int, moment: str, *, ready: bool = True) -> Pod:
-    """A pod whose Ready condition last changed at `moment`."""
+def pod_changed_at(number: int, changed_at: str, *, ready: bool = True) -> Pod:
+    """A pod whose Ready condition last changed at `changed_at`."""
     (condition,) = pod(number, ready=ready).status.conditions
-    changed = replace(condition, last_transition_time=datetime.fromisoformat(moment))
-    found = pod(number, ready=ready)
-    return replace(found, status=replace(found.status, conditions=(changed,)))
+    changed = replace(condition, last_transition_time=datetime.fromisoformat(changed_at))
+    new_pod = pod(number, ready=ready)
+    return replace(new_pod, status=replace(new_pod.status, conditions=(changed,)))
 
 
 def test_last_change_trigger_time_is_the_earliest_pod_transition() -> None:

@@ -55,8 +55,8 @@ def test_automatic_hints_follow_the_cpus_of_zones_unless_that_overloads_an_endpo
     zones: str, share_of_a: float, served: dict[str, int]
 ) -> None:
     shares = {"a": share_of_a, "b": 1 - share_of_a}
-    found = hinted(msgspec.convert(AUTO, Service), endpoints(zones), shares)
-    assert Counter(each.hints.for_zones[0].name for each in found.values()) == served
+    actual = hinted(msgspec.convert(AUTO, Service), endpoints(zones), shares)
+    assert Counter(each.hints.for_zones[0].name for each in actual.values()) == served
 
 
 def test_zones_are_weighed_by_ready_workers() -> None:

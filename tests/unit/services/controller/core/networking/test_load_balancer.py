@@ -33,13 +33,13 @@ class World:
             "spec": self.spec,
             "status": {"loadBalancer": {"ingress": self.ingress}},
         }
-        seen = Observed(
+        observed = Observed(
             msgspec.convert(tree, Service),
             tuple(self.reserved.values()),
             IPv4Network(self.pool) if self.pool else None,
             lambda address: address in self.taken or address in self.reserved,
         )
-        return list(reconcile(seen))
+        return list(reconcile(observed))
 
     def run(self, count: int | None = None) -> tuple[list[str], list[str]]:
         """Perform the first actions; return what the status shows and what is reserved."""
@@ -70,8 +70,8 @@ def test_a_crash_at_any_point_of_a_move_ends_with_one_address(count: int) -> Non
     world = World(loadBalancerIP=FIRST)
     world.run()
     world.spec["loadBalancerIP"] = SECOND
-    shown, reserved = world.run(count)
-    assert set(shown) <= set(reserved)
+    published, reserved = world.run(count)
+    assert set(published) <= set(reserved)
     assert world.run() == ([SECOND], [SECOND])
     assert world.actions() == []
 

@@ -37,15 +37,15 @@ def stored(actions: list[Action]) -> tuple[EndpointSlice, ...]:
     )
 
 
-def mirror(found: Endpoints, *slices: EndpointSlice, of: Service | None = None) -> list[Action]:
-    return list(reconcile(Observed(of or service(), found, slices)))
+def mirror(source: Endpoints, *slices: EndpointSlice, of: Service | None = None) -> list[Action]:
+    return list(reconcile(Observed(of or service(), source, slices)))
 
 
 def test_a_slice_has_the_addresses_of_one_family_and_port() -> None:
-    found = user_endpoints(
+    source = user_endpoints(
         subset(80, "10.0.0.1", "fd00::1", waiting=("10.0.0.2",)), subset(81, "10.0.0.1")
     )
-    actions = mirror(found)
+    actions = mirror(source)
     contents = [
         (each.address_type, each.ports[0].port, [one.addresses[0] for one in each.endpoints])
         for each in stored(actions)
@@ -62,7 +62,7 @@ def test_a_slice_has_the_addresses_of_one_family_and_port() -> None:
         "kubernetes.io/service-name": "db",
         "endpointslice.kubernetes.io/managed-by": "endpointslicemirroring-controller.k8s.io",
     }
-    assert mirror(found, *stored(actions)) == []
+    assert mirror(source, *stored(actions)) == []
 
 
 def test_change_patches_the_existing_slice() -> None:
@@ -102,7 +102,7 @@ def test_addresses_beyond_1000_are_skipped_with_an_event() -> None:
 
 
 def test_user_created_endpoints_are_deleted_with_their_service() -> None:
-    found = user_endpoints(subset(80, "10.0.0.1"))
-    assert list(endpoints.reconcile(endpoints.Observed(None, found, ()))) == []
-    left_over = endpoints.Observed(None, found, (), was_service_deleted=True)
-    assert list(endpoints.reconcile(left_over)) == [Delete(found)]
+    source = user_endpoints(subset(80, "10.0.0.1"))
+    assert list(endpoints.reconcile(endpoints.Observed(None, source, ()))) == []
+    left_over = endpoints.Observed(None, source, (), was_service_deleted=True)
+    assert list(endpoints.reconcile(left_over)) == [Delete(source)]

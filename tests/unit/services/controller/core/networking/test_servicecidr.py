@@ -37,15 +37,15 @@ def cidr(
 
 
 def actions(
-    found: ServiceCIDR, *others: ServiceCIDR, addresses: tuple[str, ...] = ()
+    service_cidr: ServiceCIDR, *others: ServiceCIDR, addresses: tuple[str, ...] = ()
 ) -> list[Action]:
-    return list(reconcile(Observed(found, others, addresses, NOW)))
+    return list(reconcile(Observed(service_cidr, others, addresses, NOW)))
 
 
 def finalizers(action: Action) -> list[str]:
     assert isinstance(action, Patch)
-    found: list[str] = action.tree["metadata"]["finalizers"]
-    return found
+    names: list[str] = action.tree["metadata"]["finalizers"]
+    return names
 
 
 def ready(action: Action) -> str:

@@ -39,14 +39,14 @@ def pod(*, ready: bool) -> Pod:
     return msgspec.convert(tree, Pod)
 
 
-def actions(found: Node, *pods: Pod, heartbeat_age_s: float = 0) -> list[Any]:
+def actions(subject: Node, *pods: Pod, heartbeat_age_s: float = 0) -> list[Any]:
     heartbeat_at = NOW - timedelta(seconds=heartbeat_age_s)
-    return list(reconcile(Observed(found, heartbeat_at, pods, 40, NOW)))
+    return list(reconcile(Observed(subject, heartbeat_at, pods, 40, NOW)))
 
 
 def taints(action: Patch) -> list[tuple[str, str]] | None:
-    listed = action.tree["spec"]["taints"]
-    return listed and [(each["key"].partition("/")[2], each["effect"]) for each in listed]
+    node_taints = action.tree["spec"]["taints"]
+    return node_taints and [(each["key"].partition("/")[2], each["effect"]) for each in node_taints]
 
 
 def test_healthy_node_is_requeued_for_the_end_of_its_grace_period() -> None:
@@ -68,22 +68,22 @@ def test_missed_heartbeats_set_the_node_conditions_to_unknown() -> None:
 
 
 def test_an_unknown_node_is_tainted_and_its_pods_not_ready() -> None:
-    found = actions(node("Unknown"), pod(ready=True), heartbeat_age_s=41)
-    assert found[0].tree["status"]["conditions"][0]["status"] == "False"
-    assert isinstance(found[1], RecordEvent)
-    assert taints(found[2]) == [("unreachable", "NoSchedule"), ("unreachable", "NoExecute")]
-    assert len(found) == 3
+    result = actions(node("Unknown"), pod(ready=True), heartbeat_age_s=41)
+    assert result[0].tree["status"]["conditions"][0]["status"] == "False"
+    assert isinstance(result[1], RecordEvent)
+    assert taints(result[2]) == [("unreachable", "NoSchedule"), ("unreachable", "NoExecute")]
+    assert len(result) == 3
 
 
 def test_node_reporting_not_ready_is_tainted_but_its_pods_are_not_patched() -> None:
-    found = actions(node("False"), pod(ready=True))
-    assert taints(found[1]) == [("not-ready", "NoSchedule"), ("not-ready", "NoExecute")]
-    assert all(act.subresource != "status" for act in found if isinstance(act, Patch))
+    result = actions(node("False"), pod(ready=True))
+    assert taints(result[1]) == [("not-ready", "NoSchedule"), ("not-ready", "NoExecute")]
+    assert all(act.subresource != "status" for act in result if isinstance(act, Patch))
 
 
 def test_no_noexecute_taint_is_set_while_no_node_is_ready() -> None:
-    for found in (node("Unknown"), node("Unknown", tainted_s=1)):
-        *_, patch = reconcile(Observed(found, NOW, (), 40, NOW, any_ready_since=None))
+    for subject in (node("Unknown"), node("Unknown", tainted_s=1)):
+        *_, patch = reconcile(Observed(subject, NOW, (), 40, NOW, any_ready_since=None))
         assert taints(patch) == [("unreachable", "NoSchedule")]
 
 

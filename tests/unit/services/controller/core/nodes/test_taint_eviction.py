@@ -41,10 +41,10 @@ def pod(name: str, bound_s: float = 1_000, **tolerated: int | None) -> Pod:
     return msgspec.convert(tree, Pod)
 
 
-def actions(found: Node, *pods: Pod, observed_s: float = 0, pending: str = "") -> list[Any]:
+def actions(subject: Node, *pods: Pod, observed_s: float = 0, pending: str = "") -> list[Any]:
     """`observed_s` is how long ago the taints were first observed."""
-    since = {(taint.key, ""): NOW - timedelta(seconds=observed_s) for taint in found.spec.taints}
-    return list(reconcile(Observed(found, pods, since, frozenset(pending.split()), NOW)))
+    since = {(taint.key, ""): NOW - timedelta(seconds=observed_s) for taint in subject.spec.taints}
+    return list(reconcile(Observed(subject, pods, since, frozenset(pending.split()), NOW)))
 
 
 def test_intolerant_pod_is_evicted_with_a_disruption_target_condition() -> None:
@@ -75,12 +75,12 @@ def test_existing_disruption_target_condition_is_not_rewritten() -> None:
 
 def test_toleration_seconds_count_from_when_the_taint_was_added() -> None:
     short = pod("short", ill=10)
-    for found, observed_s in ((node("ill", added_s=4), 0), (node("ill"), 4)):
-        assert actions(found, short, observed_s=observed_s) == [
+    for subject, observed_s in ((node("ill", added_s=4), 0), (node("ill"), 4)):
+        assert actions(subject, short, observed_s=observed_s) == [
             RecheckAt(NOW + timedelta(seconds=6))
         ]
-    for found, observed_s in ((node("ill", added_s=10), 0), (node("ill"), 10)):
-        assert actions(found, short, observed_s=observed_s)[-1] == Delete(short)
+    for subject, observed_s in ((node("ill", added_s=10), 0), (node("ill"), 10)):
+        assert actions(subject, short, observed_s=observed_s)[-1] == Delete(short)
 
 
 def test_toleration_counts_from_binding_if_the_taint_is_older() -> None:
@@ -90,8 +90,8 @@ def test_toleration_counts_from_binding_if_the_taint_is_older() -> None:
 
 def test_earliest_expiring_toleration_wins_among_several_taints() -> None:
     both = pod("both", ill=30, full=20)
-    found = actions(node("ill", "full", added_s=5), both)
-    assert found == [RecheckAt(NOW + timedelta(seconds=15))]
+    result = actions(node("ill", "full", added_s=5), both)
+    assert result == [RecheckAt(NOW + timedelta(seconds=15))]
     assert actions(node("ill", "new"), both)[-1] == Delete(both)
 
 
@@ -129,9 +129,9 @@ def test_evictions_from_unreachable_nodes_wait_after_a_control_plane_outage() ->
 
 
 def test_a_pod_without_controller_or_toleration_gets_the_longer_default() -> None:
-    bare, owner = pod("bare"), OwnerReference(name="web", controller=True)
-    metadata = msgspec.structs.replace(bare.metadata, uid="owned", owner_references=(owner,))
-    both = (bare, msgspec.structs.replace(bare, metadata=metadata))
+    standalone, owner = pod("bare"), OwnerReference(name="web", controller=True)
+    metadata = msgspec.structs.replace(standalone.metadata, uid="owned", owner_references=(owner,))
+    both = (standalone, msgspec.structs.replace(standalone, metadata=metadata))
     observed = Observed(node(UNREACHABLE, added_s=0), both, {}, frozenset(), NOW, 300, 5)
     delays_s = {uid: (end - NOW).seconds for uid, end in deadlines(observed).items()}
     assert delays_s == {"bare": 300, "owned": 5}

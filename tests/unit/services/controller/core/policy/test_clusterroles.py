@@ -31,5 +31,5 @@ def test_aggregated_role_gets_each_selected_rule_once() -> None:
 
 
 def test_role_without_aggregation_rule_is_unchanged() -> None:
-    plain = role("plain", "pods")
-    assert list(clusterroles.reconcile(clusterroles.Observed(plain, (plain,)))) == []
+    plain_role = role("plain", "pods")
+    assert list(clusterroles.reconcile(clusterroles.Observed(plain_role, (plain_role,)))) == []

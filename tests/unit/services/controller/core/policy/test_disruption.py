@@ -88,9 +88,9 @@ def test_unready_and_terminating_pods_are_not_healthy() -> None:
 
 
 def test_the_scales_of_all_controllers_are_added() -> None:
-    found = (pod("a"), pod("b"), pod("c", owner="other"))
+    selected_pods = (pod("a"), pod("b"), pod("c", owner="other"))
     assert (
-        written_status(reconcile(make_pdb({"maxUnavailable": 1}), *found, web=2, other=4))[
+        written_status(reconcile(make_pdb({"maxUnavailable": 1}), *selected_pods, web=2, other=4))[
             "expectedPods"
         ]
         == 6

@@ -23,12 +23,12 @@ def quota(hard: dict[str, str], used: dict[str, str] | None = None, version: int
 
 
 def test_usage_is_summed_for_each_hard_limit() -> None:
-    found = quota({"pods": "5", "requests.memory": "1Gi", "services": "3", "strange": "1"})
+    resource_quota = quota({"pods": "5", "requests.memory": "1Gi", "services": "3", "strange": "1"})
     pods = [{"pods": "1", "requests.memory": "100Mi"}, {"pods": "1", "requests.memory": "28Mi"}]
-    [patch] = resourcequota.reconcile(Observed(found, {PODS: pods, SERVICES: ()}))
+    [patch] = resourcequota.reconcile(Observed(resource_quota, {PODS: pods, SERVICES: ()}))
     assert isinstance(patch, Patch)
     assert (patch.subresource, patch.is_versioned) == ("status", True)
-    assert patch.tree["status"]["hard"] == found.spec.hard
+    assert patch.tree["status"]["hard"] == resource_quota.spec.hard
     assert patch.tree["status"]["used"] == {
         "pods": "2",
         "requests.memory": "128Mi",
@@ -44,9 +44,9 @@ def test_usage_of_a_removed_limit_is_cleared() -> None:
 
 
 def test_equal_quantities_in_another_format_are_not_rewritten() -> None:
-    found = quota({"cpu": "5"}, {"cpu": "1000m"})
-    assert list(resourcequota.reconcile(Observed(found, {PODS: [{"cpu": "1"}]}))) == []
-    again = resourcequota.reconcile(Observed(found, {PODS: [{"cpu": "1"}]}, NOW))
+    resource_quota = quota({"cpu": "5"}, {"cpu": "1000m"})
+    assert list(resourcequota.reconcile(Observed(resource_quota, {PODS: [{"cpu": "1"}]}))) == []
+    again = resourcequota.reconcile(Observed(resource_quota, {PODS: [{"cpu": "1"}]}, NOW))
     assert list(again) == [RecheckAt(NOW)]
 
 

@@ -25,26 +25,28 @@ def text_of(kind: str, **tree: Any) -> str:
 
 def series(kind: str, identity: dict[str, str], **tree: Any) -> list[str]:
     """Return `name label=value ... number` for each series, less the identifying labels."""
-    found = []
+    samples = []
     for family in text_string_to_metric_families(text_of(kind, **tree)):
         for sample in family.samples:
             assert identity.items() <= sample.labels.items()
             labels = [f"{k}={v}" for k, v in sample.labels.items() if k not in identity]
-            found.append(" ".join([sample.name, *labels, f"{sample.value:.12g}"]))
-    return found
+            samples.append(" ".join([sample.name, *labels, f"{sample.value:.12g}"]))
+    return samples
 
 
 def namespaced(kind: str, label: str = "", **tree: Any) -> list[str]:
     """Return the series of the object shop/a, less the prefix of their names."""
     tree["metadata"] = NAMED | tree.get("metadata", {})
-    found = series(kind, {"namespace": "shop", label or kind.lower(): "a"}, **tree)
-    return [line.removeprefix(f"kube_{kind.lower()}_") for line in found]
+    samples = series(kind, {"namespace": "shop", label or kind.lower(): "a"}, **tree)
+    return [line.removeprefix(f"kube_{kind.lower()}_") for line in samples]
 
 
 def pod_series(prefix: str, metadata: Any = None, **tree: Any) -> list[str]:
     metadata = NAMED | {"uid": "u"} | (metadata or {})
-    found = series("Pod", {"namespace": "shop", "pod": "a", "uid": "u"}, metadata=metadata, **tree)
-    return [line.removeprefix(prefix).strip() for line in found if line.startswith(prefix)]
+    samples = series(
+        "Pod", {"namespace": "shop", "pod": "a", "uid": "u"}, metadata=metadata, **tree
+    )
+    return [line.removeprefix(prefix).strip() for line in samples if line.startswith(prefix)]
 
 
 def owner(kind: str, name: str, **more: Any) -> dict[str, Any]:
@@ -325,5 +327,7 @@ def test_many_objects_come_in_bounded_chunks_also_for_families_without_series() 
 
 def test_the_document_lists_every_family() -> None:
     rows = re.findall(r"^\| `(kube_\w*)` \| (.*) \|$", DOCUMENT.read_text(), re.MULTILINE)
-    listed = [prefix + name for prefix, names in rows for name in re.findall(r"`(\w+)`", names)]
-    assert sorted(listed) == sorted(family.name for table in TABLES for family in table.families)
+    documented = [prefix + name for prefix, names in rows for name in re.findall(r"`(\w+)`", names)]
+    assert sorted(documented) == sorted(
+        family.name for table in TABLES for family in table.families
+    )

@@ -111,18 +111,18 @@ def test_complete_binding_needs_no_action() -> None:
 def test_smallest_matching_pv_is_chosen_unless_one_is_prebound(
     pvc: PersistentVolumeClaim, existing: list[PersistentVolume], expected: str | None
 ) -> None:
-    found = volumes.best_match(pvc, existing)
-    assert (found.metadata.name if found else None) == expected
+    best = volumes.best_match(pvc, existing)
+    assert (best.metadata.name if best else None) == expected
 
 
 def test_concurrent_pvcs_spread_over_equal_pvs() -> None:
     existing, pvc = [volume(f"pv-{number}") for number in range(20)], claim()
-    found = set()
+    chosen_pvs = set()
     for number in range(20):
         meta = msgspec.structs.replace(pvc.metadata, uid=f"c{number}")
         best = volumes.best_match(msgspec.structs.replace(pvc, metadata=meta), existing)
-        found.add(best.metadata.name if best else None)
-    assert len(found) > 10
+        chosen_pvs.add(best.metadata.name if best else None)
+    assert len(chosen_pvs) > 10
 
 
 @pytest.mark.parametrize(
@@ -172,8 +172,8 @@ def test_wait_for_first_consumer_waits_for_a_pod_and_its_node() -> None:
 
 def test_pvc_without_a_storage_class_gets_the_default_retroactively() -> None:
     pvc = claim(storageClassName=None)
-    (named,) = reconcile_pvc(claims.Observed(pvc, default_class="standard"))
-    assert named == Patch(pvc, {"spec": {"storageClassName": "standard"}})
+    (action,) = reconcile_pvc(claims.Observed(pvc, default_class="standard"))
+    assert action == Patch(pvc, {"spec": {"storageClassName": "standard"}})
     text = "no persistent volumes available for this claim and no storage class is set"
     assert events(reconcile_pvc(claims.Observed(pvc))) == [("FailedBinding", text)]
     none = claim()

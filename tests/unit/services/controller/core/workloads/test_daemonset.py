@@ -106,29 +106,29 @@ def actions(
     return list(daemonset.reconcile(observed))
 
 
-def changes(found: list[Any]) -> tuple[list[str], list[str]]:
+def changes(result: list[Any]) -> tuple[list[str], list[str]]:
     """Return the deleted pods, and the nodes on which a pod is created."""
-    batched = [act for batch in found if isinstance(batch, Batch) for act in batch.actions]
+    batched = [act for batch in result if isinstance(batch, Batch) for act in batch.actions]
     deleted = [act.obj.metadata.name for act in batched if isinstance(act, Delete)]
     created = [msgspec.convert(act.tree, Pod) for act in batched if isinstance(act, Create)]
     return deleted, [daemonset.target_node(each) or "" for each in created]
 
 
-def status(found: list[Any]) -> dict[str, Any]:
-    (patch,) = [act for act in found if isinstance(act, Patch) and act.subresource == "status"]
+def status(result: list[Any]) -> dict[str, Any]:
+    (patch,) = [act for act in result if isinstance(act, Patch) and act.subresource == "status"]
     counts: dict[str, Any] = patch.tree["status"]
     return counts
 
 
 def test_new_daemonset_creates_a_revision_and_a_pod_per_node() -> None:
-    found = actions(agent(), nodes(2), revisions=())
-    assert found[0] == history.create_revision(agent(), 1)
-    assert changes(found) == ([], ["n0", "n1"])
+    result = actions(agent(), nodes(2), revisions=())
+    assert result[0] == history.create_revision(agent(), 1)
+    assert changes(result) == ([], ["n0", "n1"])
 
 
 def test_status_reports_all_counts() -> None:
     cluster_nodes = (*nodes(4), *(nodes(5, key="full", effect="NoSchedule")[4:]))
-    found = actions(
+    result = actions(
         agent("v2", minReadySeconds=30, updateStrategy={"type": "OnDelete"}),
         cluster_nodes,
         pod("a", "n0", "v2"),
@@ -137,7 +137,7 @@ def test_status_reports_all_counts() -> None:
         pod("d", "n4"),
         revisions=[revision(), revision("v2", 2)],
     )
-    assert status(found) == {
+    assert status(result) == {
         "desiredNumberScheduled": 4,
         "currentNumberScheduled": 3,
         "numberMisscheduled": 1,
@@ -147,8 +147,8 @@ def test_status_reports_all_counts() -> None:
         "numberUnavailable": 3,
         "observedGeneration": 2,
     }
-    assert RecheckAt(NOW + timedelta(seconds=20)) in found
-    assert changes(found) == ([], ["n3"])
+    assert RecheckAt(NOW + timedelta(seconds=20)) in result
+    assert changes(result) == ([], ["n3"])
 
 
 def test_noexecute_taint_deletes_the_pod_but_noschedule_does_not() -> None:
@@ -177,22 +177,22 @@ def test_unscheduled_pod_for_a_deleted_node_is_deleted() -> None:
 )
 def test_terminal_pod_is_deleted_before_it_is_replaced(phase: str, reason: str) -> None:
     terminal = pod("a", "n0", phase=phase, ready_s=None)
-    found = actions(agent(), nodes(1), terminal)
-    assert changes(found) == (["a"], [])
-    assert [act.reason for act in found if isinstance(act, RecordEvent)] == [reason]
+    result = actions(agent(), nodes(1), terminal)
+    assert changes(result) == (["a"], [])
+    assert [act.reason for act in result if isinstance(act, RecordEvent)] == [reason]
 
 
 def test_failed_pod_is_not_replaced_during_its_backoff() -> None:
     later = NOW + timedelta(seconds=4)
     for strategy in (ROLLING, SURGE):
-        found = actions(
+        result = actions(
             agent(updateStrategy=strategy),
             nodes(1),
             pod("a", "n0", phase="Failed", ready_s=None),
             replaceable={"a": later},
         )
-        assert changes(found) == ([], [])
-        assert RecheckAt(later) in found
+        assert changes(result) == ([], [])
+        assert RecheckAt(later) in result
 
 
 def test_failed_pod_backoff_doubles_per_node() -> None:
@@ -236,8 +236,8 @@ def test_max_surge_creates_the_new_pod_before_deleting_the_old() -> None:
     first, second = pod("a", "n0"), pod("b", "n1")
     assert changes(actions(owner, nodes(2), first, second, revisions=revisions)) == ([], ["n0"])
     starting = pod("c", "n0", "v2", ready_s=None)
-    found = actions(owner, nodes(2), first, second, starting, revisions=revisions)
-    assert changes(found) == ([], [])
+    result = actions(owner, nodes(2), first, second, starting, revisions=revisions)
+    assert changes(result) == ([], [])
     started = pod("c", "n0", "v2")
     assert changes(actions(owner, nodes(2), first, second, started, revisions=revisions)) == (
         ["a"],
@@ -249,9 +249,9 @@ def test_surge_waits_for_min_ready_seconds_of_the_new_pod() -> None:
     owner = agent("v2", updateStrategy=SURGE, minReadySeconds=30)
     revisions = [revision(), revision("v2", 2)]
     starting = pod("b", "n0", "v2", ready_s=10)
-    found = actions(owner, nodes(1), pod("a", "n0"), starting, revisions=revisions)
-    assert changes(found) == ([], [])
-    assert RecheckAt(NOW + timedelta(seconds=20)) in found
+    result = actions(owner, nodes(1), pod("a", "n0"), starting, revisions=revisions)
+    assert changes(result) == ([], [])
+    assert RecheckAt(NOW + timedelta(seconds=20)) in result
 
 
 def test_on_delete_strategy_replaces_no_pods() -> None:
@@ -262,13 +262,13 @@ def test_on_delete_strategy_replaces_no_pods() -> None:
 
 def test_rollback_makes_the_old_revision_the_newest() -> None:
     revisions = [revision("v1", 1), revision("v2", 2)]
-    found = actions(agent(), nodes(0), revisions=revisions)
-    assert found[0] == Patch(revisions[0], {"revision": 3})
+    result = actions(agent(), nodes(0), revisions=revisions)
+    assert result[0] == Patch(revisions[0], {"revision": 3})
 
 
 def test_revision_name_collision_increments_collision_count() -> None:
-    found = actions(agent(), nodes(2), revisions=(), colliding_revision=revision("v9"))
-    assert found == [Patch(agent(), {"status": {"collisionCount": 1}}, subresource="status")]
+    result = actions(agent(), nodes(2), revisions=(), colliding_revision=revision("v9"))
+    assert result == [Patch(agent(), {"status": {"collisionCount": 1}}, subresource="status")]
 
 
 def test_duplicate_revisions_are_merged_into_the_newer_one() -> None:
@@ -277,16 +277,16 @@ def test_duplicate_revisions_are_merged_into_the_newer_one() -> None:
     metadata = msgspec.structs.replace(duplicate.metadata, name="agent-other", labels=renamed)
     duplicate = msgspec.structs.replace(duplicate, metadata=metadata)
     owned = pod("a", "n0")
-    found = actions(agent(), nodes(1), owned, revisions=[revision(), duplicate])
+    result = actions(agent(), nodes(1), owned, revisions=[revision(), duplicate])
     labels = {"metadata": {"labels": {history.POD_HASH: "other"}}}
-    assert found[:2] == [Patch(owned, labels, is_versioned=False), Delete(revision())]
+    assert result[:2] == [Patch(owned, labels, is_versioned=False), Delete(revision())]
 
 
 def test_history_limit_keeps_revisions_that_have_pods() -> None:
     revisions = [revision(f"v{number}", number) for number in range(1, 6)]
     owner = agent("v5", revisionHistoryLimit=2, updateStrategy={"type": "OnDelete"})
-    found = actions(owner, nodes(1), pod("a", "n0", "v1"), revisions=revisions)
-    assert [act.obj for act in found if isinstance(act, Delete)] == revisions[1:3]
+    result = actions(owner, nodes(1), pod("a", "n0", "v1"), revisions=revisions)
+    assert [act.obj for act in result if isinstance(act, Delete)] == revisions[1:3]
 
 
 def test_terminating_or_select_all_daemonset_creates_no_pods() -> None:

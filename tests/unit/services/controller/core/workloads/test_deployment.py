@@ -77,23 +77,23 @@ def actions(
     return list(reconcile(Observed(owner, sets, colliding_set, (), NOW)))
 
 
-def sizes(found: list[Any]) -> dict[str, int]:
+def sizes(result: list[Any]) -> dict[str, int]:
     return {
         act.obj.metadata.name: act.tree["spec"]["replicas"]
-        for act in found
+        for act in result
         if isinstance(act, Patch) and "spec" in act.tree
     }
 
 
-def conditions(found: list[Any]) -> dict[str, str]:
-    (patch,) = [act for act in found if isinstance(act, Patch) and "status" in act.tree]
+def conditions(result: list[Any]) -> dict[str, str]:
+    (patch,) = [act for act in result if isinstance(act, Patch) and "status" in act.tree]
     return {each["type"]: each["reason"] for each in patch.tree["status"]["conditions"]}
 
 
 def test_a_new_deployment_gets_a_replicaset_of_full_size() -> None:
     owner = deployment()
-    found = actions(owner)
-    create = found[0]
+    result = actions(owner)
+    create = result[0]
     assert isinstance(create, Create)
     assert create.tree["metadata"]["name"] == new_name(owner)
     assert create.tree["spec"]["replicas"] == 3
@@ -109,7 +109,7 @@ def test_a_new_deployment_gets_a_replicaset_of_full_size() -> None:
     }
     assert create.events is not None
     assert create.events.message == "Scaled up replica set {name} from 0 to 3"
-    assert conditions(found) == {
+    assert conditions(result) == {
         "Available": "MinimumReplicasUnavailable",
         "Progressing": "NewReplicaSetCreated",
     }
@@ -134,8 +134,8 @@ def test_replica_failure_condition_is_copied_until_it_clears() -> None:
 
 def test_revision_annotation_is_written_through_the_status_subresource() -> None:
     owner = deployment()
-    found = actions(owner, owned(owner, "v1", 3, 1))
-    (patch,) = [act for act in found if isinstance(act, Patch) and "metadata" in act.tree]
+    result = actions(owner, owned(owner, "v1", 3, 1))
+    (patch,) = [act for act in result if isinstance(act, Patch) and "metadata" in act.tree]
     assert patch.tree == {"metadata": {"annotations": {REVISION: "1"}}}
     assert patch.subresource == "status"
 
@@ -182,9 +182,9 @@ def test_a_paused_deployment_still_scales_in_proportion() -> None:
 
 
 def test_paused_deployment_creates_no_replicaset() -> None:
-    found = actions(deployment(image="v2", paused=True))
-    assert not [act for act in found if isinstance(act, Create)]
-    assert conditions(found)["Progressing"] == "DeploymentPaused"
+    result = actions(deployment(image="v2", paused=True))
+    assert not [act for act in result if isinstance(act, Create)]
+    assert conditions(result)["Progressing"] == "DeploymentPaused"
 
 
 def test_recreate_waits_for_the_last_old_pod() -> None:
@@ -208,8 +208,8 @@ def test_replicasets_beyond_the_history_limit_are_deleted() -> None:
     }
     owner = deployment(1, "v4", revisionHistoryLimit=1, status=done)
     old = [owned(owner, f"v{i}", 0, i) for i in (1, 2, 3)]
-    found = actions(owner, *old, owned(owner, "v4", 1, 4))
-    assert [act.obj.metadata.name for act in found if isinstance(act, Delete)] == [
+    result = actions(owner, *old, owned(owner, "v4", 1, 4))
+    assert [act.obj.metadata.name for act in result if isinstance(act, Delete)] == [
         "web-v1",
         "web-v2",
     ]
@@ -228,8 +228,8 @@ def test_stalled_rollout_exceeds_its_progress_deadline() -> None:
         metadata={"annotations": {REVISION: "2"}},
         status={"conditions": [stuck], "observedGeneration": 1, "unavailableReplicas": 1, **counts},
     )
-    found = actions(owner, owned(owner, "v1", 3, 1), owned(owner, "v2", 1, 2, available=0))
-    assert conditions(found)["Progressing"] == "ProgressDeadlineExceeded"
+    result = actions(owner, owned(owner, "v1", 3, 1), owned(owner, "v2", 1, 2, available=0))
+    assert conditions(result)["Progressing"] == "ProgressDeadlineExceeded"
 
 
 @pytest.mark.parametrize(

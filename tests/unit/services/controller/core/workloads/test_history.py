@@ -61,10 +61,10 @@ def test_collision_count_changes_the_revision_name() -> None:
 
 def test_oldest_unused_revisions_are_surplus() -> None:
     revisions = [revision(StatefulSet, number, f"v{number}") for number in (3, 1, 2, 4)]
-    names = [found.metadata.name for found in history.in_order(revisions)]
+    names = [each.metadata.name for each in history.in_order(revisions)]
 
     def surplus_names(*in_use: str, limit: int | None) -> list[str]:
-        return [found.metadata.name for found in history.surplus(revisions, in_use, limit)]
+        return [each.metadata.name for each in history.surplus(revisions, in_use, limit)]
 
     assert surplus_names(limit=2) == names[:2]
     assert surplus_names(names[0], limit=2) == [names[1]]

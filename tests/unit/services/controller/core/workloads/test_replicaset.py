@@ -58,28 +58,28 @@ def actions(rs: ReplicaSet, *pods: Pod, last_error: str = "") -> list[Any]:
     return list(reconcile(Observed(rs, pods, (), NOW, last_error)))
 
 
-def created(found: list[Any]) -> list[Create]:
+def created(result: list[Any]) -> list[Create]:
     return [
         act
-        for batch in found
+        for batch in result
         if isinstance(batch, Batch)
         for act in batch.actions
         if isinstance(act, Create)
     ]
 
 
-def deleted(found: list[Any]) -> list[str]:
+def deleted(result: list[Any]) -> list[str]:
     return [
         act.obj.metadata.name
-        for batch in found
+        for batch in result
         if isinstance(batch, Batch)
         for act in batch.actions
         if isinstance(act, Delete)
     ]
 
 
-def status(found: list[Any]) -> dict[str, Any]:
-    (patch,) = [act for act in found if isinstance(act, Patch) and act.subresource == "status"]
+def status(result: list[Any]) -> dict[str, Any]:
+    (patch,) = [act for act in result if isinstance(act, Patch) and act.subresource == "status"]
     return {key: value for key, value in patch.tree["status"].items() if value is not None}
 
 
@@ -124,17 +124,17 @@ def test_scale_down_prefers_pods_on_the_same_node() -> None:
 def test_terminating_and_terminal_pods_are_not_counted() -> None:
     terminating = pod("going", node="n", metadata={"deletionTimestamp": NOW.isoformat()})
     terminal = pod("ended", phase="Failed")
-    found = actions(replicaset(1), terminating, terminal)
-    assert len(created(found)) == 1
-    assert "readyReplicas" not in status(found)
+    result = actions(replicaset(1), terminating, terminal)
+    assert len(created(result)) == 1
+    assert "readyReplicas" not in status(result)
 
 
 def test_orphans_are_adopted_and_non_matching_pods_released() -> None:
     orphan = pod("orphan", metadata={"ownerReferences": []})
     relabelled = pod("relabelled", metadata={"labels": {"app": "debug"}})
-    found = actions(replicaset(1), orphan, relabelled)
-    assert [type(act) for act in found] == [Adopt, Patch, Patch]
-    assert found[1].tree == {"metadata": {"ownerReferences": None}}
+    result = actions(replicaset(1), orphan, relabelled)
+    assert [type(act) for act in result] == [Adopt, Patch, Patch]
+    assert result[1].tree == {"metadata": {"ownerReferences": None}}
 
 
 def test_terminating_replicaset_neither_creates_nor_adopts() -> None:
@@ -144,13 +144,13 @@ def test_terminating_replicaset_neither_creates_nor_adopts() -> None:
 
 
 def test_availability_waits_for_min_ready_seconds() -> None:
-    found = actions(
+    result = actions(
         replicaset(2, min_ready_s=30),
         pod("a", ready_s=40, node="n"),
         pod("b", ready_s=10, node="n"),
         pod("going", node="n", metadata={"deletionTimestamp": NOW.isoformat()}),
     )
-    assert status(found) == {
+    assert status(result) == {
         "replicas": 2,
         "fullyLabeledReplicas": 2,
         "readyReplicas": 2,
@@ -158,7 +158,7 @@ def test_availability_waits_for_min_ready_seconds() -> None:
         "terminatingReplicas": 1,
         "observedGeneration": 4,
     }
-    assert found[-1] == RecheckAt(NOW + timedelta(seconds=20))
+    assert result[-1] == RecheckAt(NOW + timedelta(seconds=20))
 
 
 def test_up_to_date_replicaset_needs_no_action() -> None:
@@ -171,9 +171,9 @@ def test_up_to_date_replicaset_needs_no_action() -> None:
 
 
 def test_replica_failure_condition_is_written_before_the_retry() -> None:
-    found = actions(replicaset(3), pod("a"), last_error='pods "web-x" is forbidden: no')
-    assert [type(act) for act in found] == [Patch, Batch]
-    assert status(found)["conditions"] == [
+    result = actions(replicaset(3), pod("a"), last_error='pods "web-x" is forbidden: no')
+    assert [type(act) for act in result] == [Patch, Batch]
+    assert status(result)["conditions"] == [
         {
             "type": "ReplicaFailure",
             "status": "True",
@@ -203,16 +203,16 @@ def test_replicationcontroller_is_reconciled_like_a_replicaset() -> None:
     rc = msgspec.convert(tree, ReplicationController)
     unrelated = pod("stranger", metadata={"labels": {"app": "other"}, "ownerReferences": []})
     orphan = pod("orphan", metadata={"ownerReferences": []}, node="n", ready_s=3)
-    found = list(reconcile(Observed(rc, (unrelated, orphan), (), NOW)))
-    assert found[0] == Adopt(rc, orphan)
-    assert status(found) == {
+    result = list(reconcile(Observed(rc, (unrelated, orphan), (), NOW)))
+    assert result[0] == Adopt(rc, orphan)
+    assert status(result) == {
         "replicas": 1,
         "fullyLabeledReplicas": 1,
         "readyReplicas": 1,
         "availableReplicas": 1,
         "observedGeneration": 4,
     }
-    (create,) = created(found)
+    (create,) = created(result)
     assert create.tree["metadata"]["ownerReferences"] == [
         {**OWNED[0], "apiVersion": "v1", "kind": rc.kind, "blockOwnerDeletion": True}
     ]

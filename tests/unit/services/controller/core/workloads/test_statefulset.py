@@ -234,7 +234,7 @@ def test_ordinal_is_skipped_while_a_foreign_pod_has_its_name() -> None:
 
 
 def test_new_pod_has_its_name_hostname_labels_and_pvcs() -> None:
-    claims = [{"metadata": {"name": "data"}}]
+    templates = [{"metadata": {"name": "data"}}]
     template = {
         "metadata": {"labels": {"app": "db"}, "annotations": {"a": "b"}},
         "spec": {
@@ -243,9 +243,9 @@ def test_new_pod_has_its_name_hostname_labels_and_pvcs() -> None:
             "volumes": [{"name": "data", "emptyDir": {}}, {"name": "tmp", "emptyDir": {}}],
         },
     }
-    owner = db(volumeClaimTemplates=claims, template=template)
-    claim = msgspec.convert({"metadata": {"name": "data-db-0"}}, PersistentVolumeClaim)
-    inputs = observed(owner, revisions=(), claims={"data-db-0": claim})
+    owner = db(volumeClaimTemplates=templates, template=template)
+    pvc = msgspec.convert({"metadata": {"name": "data-db-0"}}, PersistentVolumeClaim)
+    inputs = observed(owner, revisions=(), claims={"data-db-0": pvc})
     _, create, _ = single_actions(inputs)  # after the revision, batched with the status patch
     assert isinstance(create, Create)
     assert create.tree == {

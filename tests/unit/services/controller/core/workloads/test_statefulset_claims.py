@@ -43,8 +43,8 @@ def claim(refs: Refs, **metadata: Any) -> dict[str, PersistentVolumeClaim]:
 def owners(owner: StatefulSet, refs: Refs) -> Refs | None:
     """Return the new ownerReferences of db-1's PVC; None if they are unchanged."""
     pod = msgspec.convert({"metadata": {"name": "db-1", "uid": "pod"}}, Pod)
-    found = [*claims.sync_owners(owner, 1, pod, claim(refs))]
-    written = [action.tree["metadata"] for action in found if isinstance(action, Patch)]
+    result = [*claims.sync_owners(owner, 1, pod, claim(refs))]
+    written = [action.tree["metadata"] for action in result if isinstance(action, Patch)]
     return written[0]["ownerReferences"] or [] if written else None
 
 

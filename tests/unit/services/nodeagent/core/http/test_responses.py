@@ -138,13 +138,13 @@ def pods() -> list[Pod]:
 
 
 def test_summary_reports_node_pod_and_container_usage() -> None:
-    found = msgspec.to_builtins(summary())
-    node = found["node"]
+    document = msgspec.to_builtins(summary())
+    node = document["node"]
     assert node["startTime"] == "2026-01-01T00:00:00Z"
     assert (node["memory"]["availableBytes"], node["memory"]["workingSetBytes"]) == (7168, 3072)
     assert (node["fs"]["usedBytes"], node["fs"]["inodesUsed"]) == (400, 6)
     assert node["systemContainers"][0]["memory"]["availableBytes"] == 60
-    [web] = found["pods"]
+    [web] = document["pods"]
     assert web["podRef"] == {"name": "web", "namespace": "default", "uid": "u"}
     assert [each["name"] for each in web["containers"]] == ["a", "b"]
     cpu = {"time": "2026-01-02T00:00:00Z", "usageNanoCores": 3, "usageCoreNanoSeconds": 2 * 10**9}
@@ -165,12 +165,12 @@ def test_summary_reports_node_pod_and_container_usage() -> None:
 
 
 def test_resource_metrics_carry_their_timestamps() -> None:
-    found = {each.name: each for each in resource_metrics(summary())}
-    assert found["node_cpu_usage_seconds_total"].values == [((), 60.0, AT.timestamp())]
-    container_memory = found["container_memory_working_set_bytes"]
+    by_name = {each.name: each for each in resource_metrics(summary())}
+    assert by_name["node_cpu_usage_seconds_total"].values == [((), 60.0, AT.timestamp())]
+    container_memory = by_name["container_memory_working_set_bytes"]
     assert container_memory.labels == ("container", "pod", "namespace")
     assert container_memory.values[0] == (("a", "web", "default"), 10, AT.timestamp())
-    assert found["pod_cpu_usage_seconds_total"].values == [
+    assert by_name["pod_cpu_usage_seconds_total"].values == [
         (("web", "default"), 2.0, AT.timestamp())
     ]
 
@@ -204,23 +204,23 @@ def test_configz_is_a_valid_kubelet_configuration() -> None:
 def test_cgroup_metrics_match_cadvisor() -> None:
     usage = Usage(cpu_ns=3 * 10**9, memory_bytes=9, working_set_bytes=7, throttled_periods=2)
     web = pods()[0]
-    found = list(groups_of(web, {"a": usage}, total([usage, usage]), [Traffic("eth0", 5)], AT))
+    groups = list(groups_of(web, {"a": usage}, total([usage, usage]), [Traffic("eth0", 5)], AT))
     path = "/kubepods/besteffort/podu"
-    assert [each.labels for each in found] == [
+    assert [each.labels for each in groups] == [
         ("a", f"{path}/1", "x:latest", "1", "default", "web"),
         ("", path, "", "", "default", "web"),
     ]
-    result = {each.name: each.values for each in cadvisor_metrics(found, AT.timestamp())}
+    result = {each.name: each.values for each in cadvisor_metrics(groups, AT.timestamp())}
     assert result["container_cpu_usage_seconds_total"] == [
-        ((*found[0].labels, "total"), 3.0, None),
-        ((*found[1].labels, "total"), 6.0, None),
+        ((*groups[0].labels, "total"), 3.0, None),
+        ((*groups[1].labels, "total"), 6.0, None),
     ]
     assert result["container_memory_working_set_bytes"][0][1] == 7
-    assert result["container_spec_memory_limit_bytes"] == [(found[0].labels, 0, None)]
+    assert result["container_spec_memory_limit_bytes"] == [(groups[0].labels, 0, None)]
     assert result["container_spec_cpu_quota"] == []  # it has no limit, so it is never throttled
     assert [value for _, value, _ in result["container_cpu_cfs_throttled_periods_total"]] == [4]
     assert result["container_network_receive_bytes_total"] == [
-        ((*found[1].labels, "eth0"), 5, None)
+        ((*groups[1].labels, "eth0"), 5, None)
     ]
 
 

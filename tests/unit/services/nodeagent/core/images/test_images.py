@@ -162,14 +162,14 @@ def test_pod_mounts_override_the_images_volumes() -> None:
 
 
 def secret(**auths: Any) -> dict[str, bytes]:
-    named = {key.replace("_", "."): value for key, value in auths.items()}
-    return {".dockerconfigjson": json.dumps({"auths": named}).encode()}
+    by_registry = {key.replace("_", "."): value for key, value in auths.items()}
+    return {".dockerconfigjson": json.dumps({"auths": by_registry}).encode()}
 
 
 def test_pull_secret_credentials_are_tried_longest_path_first() -> None:
     encoded = base64.b64encode(b"ann:a:b").decode()
     old = {".dockercfg": json.dumps({"https://index.docker.io/v1/": {"auth": encoded}}).encode()}
-    found = logins_of(
+    logins = logins_of(
         [
             secret(quay_io={"username": "one", "password": "1"}),
             secret(quay_io={"username": "two", "password": "2"}, broken={"auth": "%"}),
@@ -180,11 +180,11 @@ def test_pull_secret_credentials_are_tried_longest_path_first() -> None:
         ]
     )
     one, two, team = Login("one", "1"), Login("two", "2"), Login("a", "b")
-    assert matching(parse("quay.io/team/app"), found) == (team, one, two)
-    assert matching(parse("quay.io/other/app"), found) == (one, two)
-    assert matching(parse("r.example.com:5000/app"), found) == (Login("u", "", "t"),)
-    assert matching(parse("r.example.com/app"), found) == ()
-    assert matching(parse("nginx"), found) == (Login("ann", "a:b"),)
+    assert matching(parse("quay.io/team/app"), logins) == (team, one, two)
+    assert matching(parse("quay.io/other/app"), logins) == (one, two)
+    assert matching(parse("r.example.com:5000/app"), logins) == (Login("u", "", "t"),)
+    assert matching(parse("r.example.com/app"), logins) == ()
+    assert matching(parse("nginx"), logins) == (Login("ann", "a:b"),)
 
 
 def test_cached_image_requires_credentials_that_pulled_it() -> None:
@@ -203,13 +203,13 @@ def test_registry_mirrors_are_parsed_as_host_pairs() -> None:
 
 
 def test_auto_mode_pulls_only_if_the_host_lacks_the_command() -> None:
-    present = {"is_present": True, "has_program": True}
-    assert wants_image("auto", ["sh"], **present)
+    on_host = {"is_present": True, "has_program": True}
+    assert wants_image("auto", ["sh"], **on_host)
     assert not wants_image("auto", ["sh"], is_present=False, has_program=True)
     assert wants_image("auto", ["nginx"], is_present=False, has_program=False)
     assert wants_image("auto", [], is_present=False, has_program=False)
     assert wants_image("always", ["sh"], is_present=False, has_program=True)
-    assert not wants_image("never", [], **present)
+    assert not wants_image("never", [], **on_host)
 
 
 def test_image_gc_uses_thresholds_and_removes_least_recently_used_first() -> None:

@@ -257,14 +257,14 @@ def test_host_ports_are_forwarded_only_for_pods_with_their_own_ip() -> None:
 
     pods = [pod("a"), pod("b", hostNetwork=True), pod("c", "Succeeded"), pod("d")]
     addresses = {"a": "10.244.1.2", "b": "10.244.1.3", "c": "10.244.1.4"}
-    found = list(claims(pods, addresses, shares_network=False))
-    assert found == [
+    forwarded = list(claims(pods, addresses, shares_network=False))
+    assert forwarded == [
         Claim(pod="shop/a", uid="a", port=8080, to="10.244.1.2:80"),
         Claim("shop/a", "a", 81, "10.244.1.2:81", "127.0.0.1", "UDP"),
     ]
-    assert decode(encode(found)) == tuple(sorted(found, key=lambda each: each.port))
+    assert decode(encode(forwarded)) == tuple(sorted(forwarded, key=lambda each: each.port))
     assert decode("written by hand") == ()
-    assert list(claims(pods, addresses, shares_network=True)) == found[:1]
+    assert list(claims(pods, addresses, shares_network=True)) == forwarded[:1]
 
 
 def test_cloud_provider_annotations_follow_the_flag() -> None:

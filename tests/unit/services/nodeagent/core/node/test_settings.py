@@ -15,11 +15,11 @@ HEAD = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfigura
 
 
 def test_default_eviction_thresholds_match_the_kubelets() -> None:
-    found = {each.signal: each.minimum for each in Settings().thresholds()}
-    assert found["memory.available"] == Amount(100 << 20)
-    assert found["allocatableMemory.available"] == Amount(100 << 20)
-    assert found["nodefs.available"] == Amount(share=0.1)
-    assert found["imagefs.inodesFree"] == Amount(share=0.05)
+    minimums = {each.signal: each.minimum for each in Settings().thresholds()}
+    assert minimums["memory.available"] == Amount(100 << 20)
+    assert minimums["allocatableMemory.available"] == Amount(100 << 20)
+    assert minimums["nodefs.available"] == Amount(share=0.1)
+    assert minimums["imagefs.inodesFree"] == Amount(share=0.05)
 
 
 def test_fields_are_parsed_under_their_kubernetes_names() -> None:
@@ -124,8 +124,8 @@ def test_flags_override_the_file_which_overrides_the_defaults() -> None:
     }
     settings, ignored = settings_of(tree)
     assert ignored == ()
-    found = overlaid(Config(cluster_domain="mine.org", pod_cidr="10.0.0.0/24"), settings)
-    assert found == Config(
+    merged = overlaid(Config(cluster_domain="mine.org", pod_cidr="10.0.0.0/24"), settings)
+    assert merged == Config(
         cluster_domain="mine.org",
         pod_cidr="10.0.0.0/24",
         register_with_taints=("gpu=yes:NoSchedule",),

@@ -27,8 +27,10 @@ def pods(**priorities: int) -> list[Pod]:
 def test_critical_pods_terminate_last() -> None:
     configured = periods_of(shutdownGracePeriod="30s", shutdownGracePeriodCriticalPods="10s")
     assert configured == (Period(0, 20), Period(2_000_000_000, 10))
-    found = groups(configured, pods(dns=2_000_000_000, web=0, batch=-10, api=1000))
-    assert [(each.seconds, [pod.metadata.name for pod in each.pods]) for each in found] == [
+    shutdown_groups = groups(configured, pods(dns=2_000_000_000, web=0, batch=-10, api=1000))
+    assert [
+        (each.seconds, [pod.metadata.name for pod in each.pods]) for each in shutdown_groups
+    ] == [
         (20, ["web", "batch", "api"]),
         (10, ["dns"]),
     ]
@@ -39,8 +41,10 @@ def test_grace_periods_can_be_set_by_pod_priority() -> None:
     names = ("priority", "shutdownGracePeriodSeconds")
     entries = [dict(zip(names, each, strict=True)) for each in values]
     configured = periods_of(shutdownGracePeriodByPodPriority=entries)
-    found = groups(configured, pods(high=99_999, middle=9_999, edge=10_000))
-    assert [(each.seconds, [pod.metadata.name for pod in each.pods]) for each in found] == [
+    shutdown_groups = groups(configured, pods(high=99_999, middle=9_999, edge=10_000))
+    assert [
+        (each.seconds, [pod.metadata.name for pod in each.pods]) for each in shutdown_groups
+    ] == [
         (5, ["middle"]),
         (10, ["high", "edge"]),
     ]

@@ -60,8 +60,8 @@ def test_a_reading_is_compared_with_the_newest_that_is_old_enough(
     readings = Readings()
     for at_s in kept_s:
         readings.add(reading(at_s))
-    found = readings.before(now_s)
-    assert (None if found is None else found.at_s) == compared_s
+    baseline = readings.before(now_s)
+    assert (None if baseline is None else baseline.at_s) == compared_s
 
 
 def test_node_cpu_and_memory_and_process_memory_are_parsed() -> None:

@@ -45,8 +45,8 @@ def requesting(cpu: str = "0", **spec: Any) -> Pod:
 
 
 def rejection(pod: Pod, *others: Pod, **host: Any) -> str:
-    found = admission.refusal(pod, others, replace(HOST, **host))
-    return f"{found.reason}: {found.message}" if found else ""
+    result = admission.refusal(pod, others, replace(HOST, **host))
+    return f"{result.reason}: {result.message}" if result else ""
 
 
 def test_unsafe_sysctls_must_be_allowed_by_the_node() -> None:

@@ -61,8 +61,8 @@ def run(
 def inputs_of(
     subject: Pod, *runs: ContainerRun, sandbox: Sandbox | bool = SANDBOX, **fields: Any
 ) -> Inputs:
-    found = Observed(sandbox or None, {each.name: (each,) for each in runs})
-    return Inputs(subject, found, **({"health": {}, "backoffs": {}, "now": NOW} | fields))
+    observed = Observed(sandbox or None, {each.name: (each,) for each in runs})
+    return Inputs(subject, observed, **({"health": {}, "backoffs": {}, "now": NOW} | fields))
 
 
 def test_a_new_pod_gets_its_sandbox_before_its_containers() -> None:

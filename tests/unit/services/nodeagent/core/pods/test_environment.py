@@ -46,9 +46,9 @@ def test_variables_come_from_config_maps_secrets_and_field_refs() -> None:
             ],
         }
     )
-    found = variables(subject)
-    assert found["P_A"] == "b"
-    assert found["BOTH"] == "10.0.0.2/secret"
+    env = variables(subject)
+    assert env["P_A"] == "b"
+    assert env["BOTH"] == "10.0.0.2/secret"
 
 
 def test_a_missing_object_is_an_error_unless_optional() -> None:
@@ -65,10 +65,10 @@ def test_service_links_are_added_to_the_environment() -> None:
         "metadata": {"name": "my-db", "namespace": "default"},
         "spec": {"clusterIP": "10.96.0.7", "ports": [{"name": "sql", "port": 5432}]},
     }
-    found = variables(pod(), References(services=(msgspec.convert(tree, Service),)))
-    assert found["MY_DB_SERVICE_HOST"] == "10.96.0.7"
-    assert found["MY_DB_SERVICE_PORT_SQL"] == "5432"
-    assert found["MY_DB_PORT"] == "tcp://10.96.0.7:5432"
+    env = variables(pod(), References(services=(msgspec.convert(tree, Service),)))
+    assert env["MY_DB_SERVICE_HOST"] == "10.96.0.7"
+    assert env["MY_DB_SERVICE_PORT_SQL"] == "5432"
+    assert env["MY_DB_PORT"] == "tcp://10.96.0.7:5432"
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ def pieces(*texts: bytes) -> list[Piece]:
 
 
 def take(selection: Selection, *texts: bytes) -> bytes:
-    return b"".join(selection.take(piece) for piece in pieces(*texts))
+    return b"".join(selection.take(chunk) for chunk in pieces(*texts))
 
 
 def test_timestamps_are_added_only_at_the_start_of_a_line() -> None:

@@ -81,8 +81,8 @@ def status_of(inputs: Inputs) -> dict[str, Any]:
 
 
 def resizing(tree: dict[str, Any]) -> dict[str, str]:
-    found = {each["type"]: each.get("reason", "") for each in tree["conditions"]}
-    return {name: reason for name, reason in found.items() if name.startswith("PodResize")}
+    reasons = {each["type"]: each.get("reason", "") for each in tree["conditions"]}
+    return {name: reason for name, reason in reasons.items() if name.startswith("PodResize")}
 
 
 def test_limits_are_resized_in_place() -> None:
@@ -155,12 +155,12 @@ def test_an_ephemeral_container_waits_for_its_target() -> None:
 
 
 def test_an_ephemeral_container_has_a_status_and_is_never_ready() -> None:
-    [found] = status_of(inputs_of(with_debugger(), run(), run("debugger")))[
+    [container_status] = status_of(inputs_of(with_debugger(), run(), run("debugger")))[
         "ephemeralContainerStatuses"
     ]
-    assert found["name"] == "debugger"
-    assert not found.get("ready")
-    assert "running" in found["state"]
+    assert container_status["name"] == "debugger"
+    assert not container_status.get("ready")
+    assert "running" in container_status["state"]
 
 
 def test_ephemeral_containers_do_not_keep_a_pod_running() -> None:
@@ -239,8 +239,8 @@ def test_pod_status_shows_the_old_resources_until_the_resize_completes() -> None
 def test_allocated_resources_default_to_the_sum_of_the_containers() -> None:
     each = {"image": "app", "resources": {"requests": {"cpu": "750m", "memory": "512Mi"}}}
     tree = pod_tree(containers=[each | {"name": "a"}, each | {"name": "b"}])
-    found = status_of(inputs_of(msgspec.convert(tree, Pod)))["allocatedResources"]
-    assert found == {"cpu": "1500m", "memory": "1Gi"}
+    allocated = status_of(inputs_of(msgspec.convert(tree, Pod)))["allocatedResources"]
+    assert allocated == {"cpu": "1500m", "memory": "1Gi"}
 
 
 def test_container_termination_is_counted_once() -> None:

@@ -40,16 +40,16 @@ def status_of(*runs: ContainerRun, health: dict[str, Health] | None = None, **sp
 @pytest.mark.parametrize("is_ready", [True, False])
 def test_pod_is_ready_only_when_its_sidecars_are(is_ready: bool) -> None:
     side = Health(started=True, ready=is_ready)
-    found = status_of(run("side"), run("main"), health={"side": side})
-    ready = next(each for each in found.conditions if each.type == "Ready")
+    pod_status = status_of(run("side"), run("main"), health={"side": side})
+    ready = next(each for each in pod_status.conditions if each.type == "Ready")
     assert (ready.status, ready.message) == (
         ("True", "") if is_ready else ("False", "containers with unready status: [side]")
     )
 
 
 def test_sidecar_exit_code_does_not_affect_the_phase() -> None:
-    found = status_of(run("side", code=137), run("main", code=0), restartPolicy="Never")
-    assert found.phase == "Succeeded"
+    pod_status = status_of(run("side", code=137), run("main", code=0), restartPolicy="Never")
+    assert pod_status.phase == "Succeeded"
 
 
 def test_waiting_reason_emits_its_events_once() -> None:
@@ -66,10 +66,10 @@ def test_waiting_reason_emits_its_events_once() -> None:
 
 def test_pod_is_pending_until_all_containers_have_started() -> None:
     mains = [{"name": name, "image": "i"} for name in ("b", "a")]
-    found = status_of(run("side"), run("a"), containers=mains)
-    assert found.phase == "Pending"
-    assert [each.name for each in found.container_statuses] == ["a", "b"]
-    assert found.container_statuses[1].state.waiting.reason == "PodInitializing"
+    pod_status = status_of(run("side"), run("a"), containers=mains)
+    assert pod_status.phase == "Pending"
+    assert [each.name for each in pod_status.container_statuses] == ["a", "b"]
+    assert pod_status.container_statuses[1].state.waiting.reason == "PodInitializing"
     assert status_of(run("side"), run("a"), run("b"), containers=mains).phase == "Running"
 
 

@@ -177,14 +177,14 @@ def test_static_and_critical_pods_are_never_evicted(
 
 
 def test_message_names_the_resource_and_containers_over_their_requests() -> None:
-    found = select_eviction(
+    decision = select_eviction(
         HARD, [pod("greedy", {"requests": {"memory": "1Mi"}})], [stats("greedy", 60)]
     )
-    assert found.message == (
+    assert decision.message == (
         "The node was low on resource: memory. Threshold quantity: 100Mi, available: 50Mi. "
         "Container main was using 60Mi, request is 1Mi, has larger consumption of memory. "
     )
-    assert (found.grace_s, found.is_disruption) == (1, True)
+    assert (decision.grace_s, decision.is_disruption) == (1, True)
 
 
 def test_soft_eviction_grace_period_is_capped_by_the_pods_own() -> None:
@@ -201,18 +201,18 @@ def test_empty_dir_pod_and_container_storage_limits_cause_eviction() -> None:
     volumes = [{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}]
     full = VolumeStats(name="v", time=NOW, used_bytes=2 * MIB)
     usage = msgspec.structs.replace(stats("a", disk_mib=3), volumes=(full,))
-    found = for_limits(pod("a", volumes=volumes), usage)
-    assert found is not None
-    assert found.message == 'Usage of EmptyDir volume "v" exceeds the limit "1Mi". '
+    decision = for_limits(pod("a", volumes=volumes), usage)
+    assert decision is not None
+    assert decision.message == 'Usage of EmptyDir volume "v" exceeds the limit "1Mi". '
     limited = {"limits": {"ephemeral-storage": "2Mi"}}
-    found = for_limits(pod("a", limited), usage)
-    assert found is not None
-    assert found.message == (
+    decision = for_limits(pod("a", limited), usage)
+    assert decision is not None
+    assert decision.message == (
         "Pod ephemeral local storage usage exceeds the total limit of containers 2Mi. "
     )
     container_only = msgspec.structs.replace(usage, ephemeral_storage=None)
-    found = for_limits(pod("a", limited), container_only)
-    assert found is not None
-    assert found.message == 'Container main exceeded its local ephemeral storage limit "2Mi". '
-    assert not found.is_disruption
+    decision = for_limits(pod("a", limited), container_only)
+    assert decision is not None
+    assert decision.message == 'Container main exceeded its local ephemeral storage limit "2Mi". '
+    assert not decision.is_disruption
     assert for_limits(pod("a", {"limits": {"ephemeral-storage": "3Mi"}}), usage) is None

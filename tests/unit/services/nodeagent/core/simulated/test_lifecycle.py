@@ -55,8 +55,8 @@ def test_a_slow_pod_is_pending_then_running_then_ready() -> None:
 
 def test_crashing_pod_backs_off_exponentially() -> None:
     states = timeline(pod(restartPolicy="Always"), Behaviour(lasts_s=5, exit_code=1), 6)
-    found = [(at, state.status.container_statuses[0]) for at, state in states]
-    assert [(at, each.restart_count, each.ready) for at, each in found] == [
+    statuses = [(at, state.status.container_statuses[0]) for at, state in states]
+    assert [(at, each.restart_count, each.ready) for at, each in statuses] == [
         (0, 0, True),
         (5, 1, True),
         (10, 1, False),
@@ -64,7 +64,7 @@ def test_crashing_pod_backs_off_exponentially() -> None:
         (25, 2, False),
         (45, 3, True),
     ]
-    waiting = found[2][1].state.waiting
+    waiting = statuses[2][1].state.waiting
     assert waiting is not None
     assert waiting.reason == "CrashLoopBackOff"
 

@@ -93,11 +93,11 @@ def test_first_matching_rule_applies_and_annotations_override_it() -> None:
 
 
 def test_each_pod_gets_a_stable_value_within_a_range() -> None:
-    found = [behaviour_for([{"ready": "1s..3s"}], uid=str(i)).ready_after_s for i in range(50)]
-    assert found == [
+    delays = [behaviour_for([{"ready": "1s..3s"}], uid=str(i)).ready_after_s for i in range(50)]
+    assert delays == [
         behaviour_for([{"ready": "1s..3s"}], uid=str(i)).ready_after_s for i in range(50)
     ]
-    assert min(found) < 1.5 < 2.5 < max(found)
+    assert min(delays) < 1.5 < 2.5 < max(delays)
 
 
 def test_invalid_annotation_gives_create_container_config_error() -> None:

@@ -34,7 +34,7 @@ def references(
     """Return the PVC, bound to a local PV whose directory does not exist yet."""
     meta = {"name": "data", "namespace": "default", "uid": "c1"}
     tree = {"metadata": meta, "spec": {"volumeName": "pv"}, "status": {"phase": phase}}
-    claim = msgspec.convert(tree, PersistentVolumeClaim)
+    pvc = msgspec.convert(tree, PersistentVolumeClaim)
     meta = {
         "name": "pv",
         "labels": {local_volumes.NODE: node},
@@ -43,7 +43,7 @@ def references(
     spec = {"local": {"path": str(path)}} | spec
     spec["claimRef"] = {"namespace": "default", "name": "data", "uid": "c1"}
     volume = msgspec.convert({"metadata": meta, "spec": spec}, PersistentVolume)
-    return References(claims={"data": claim}, persistent_volumes={"pv": volume})
+    return References(claims={"data": pvc}, persistent_volumes={"pv": volume})
 
 
 def test_local_pv_directory_is_created_once_and_keeps_its_data(tmp_path: Path) -> None:

@@ -15,10 +15,10 @@ def frame(stream: int, text: bytes) -> bytes:
 
 def parse(data: bytes, chunk_size: int, *, tty: bool) -> list[LogLine]:
     parser = LogParser(tty=tty)
-    found: list[LogLine] = []
+    lines: list[LogLine] = []
     for offset in range(0, len(data), chunk_size):
-        found += parser.feed(data[offset : offset + chunk_size])
-    return found + list(parser.end())
+        lines += parser.feed(data[offset : offset + chunk_size])
+    return lines + list(parser.end())
 
 
 @pytest.mark.parametrize("chunk_size", [1, 7, 1000])
@@ -45,6 +45,6 @@ def test_long_tty_line_is_split_into_parts(chunk_size: int, size: int) -> None:
     text = b"x" * size + b"\r\n"
     parts = [text[offset : offset + 16384] for offset in range(0, len(text), 16384)]
     data = b"".join(STAMP.encode() + b" " + part for part in (*parts, b"y\r\n"))
-    found = parse(data, chunk_size, tty=True)
-    assert [line.text for line in found] == [*parts, b"y\r\n"]
-    assert {line.time for line in found} == {STAMP}
+    lines = parse(data, chunk_size, tty=True)
+    assert [line.text for line in lines] == [*parts, b"y\r\n"]
+    assert {line.time for line in lines} == {STAMP}

@@ -125,7 +125,7 @@ def test_reader_finds_a_log_that_is_created_later(tmp_path: Path) -> None:
 def test_read_is_bounded_while_the_writer_continues(writer: Writer) -> None:
     writer.write(2)
     reader = LogReader(writer.path)
-    present = reader.present_bytes
+    initial_bytes = reader.present_bytes
     writer.write(5)
-    assert numbers(reader, present) == [0, 1]
+    assert numbers(reader, initial_bytes) == [0, 1]
     reader.close()

@@ -43,10 +43,10 @@ class _End(Exception):
 class Bench:
     """A node's volume manager and a CSI driver."""
 
-    def __init__(self, fake: FakeObjects, channel: Any, folder: Path) -> None:
+    def __init__(self, fake: FakeObjects, channel: Any, directory: Path) -> None:
         self.fake = fake
-        self.config = Config(node_name="n", data_dir=folder / "n")
-        self.disks = folder / "disks"
+        self.config = Config(node_name="n", data_dir=directory / "n")
+        self.disks = directory / "disks"
         self.disks.mkdir()
         client = ObjectsClient(channel, field_manager="test", timeout_s=5)
         self.client, clock = client, SystemClock()
@@ -62,8 +62,8 @@ class Bench:
 
     def drivers(self) -> Sequence[CSINodeDriver]:
         """Return the drivers in the CSINode."""
-        found = self.fake.list(CSINode)
-        return found[0].spec.drivers if found else ()
+        csi_nodes = self.fake.list(CSINode)
+        return csi_nodes[0].spec.drivers if csi_nodes else ()
 
     async def bind(self, pod: Pod, references: References) -> Path:
         bound = await self.volumes.bind(pod, pod.spec.containers[0], {}, references, "")
@@ -98,13 +98,13 @@ def pod(name: str, source: dict[str, Any]) -> Pod:
 def bound_pvc(**overrides: Any) -> References:
     """Return a PVC that is bound to a PV of the driver."""
     meta = {"name": "data", "namespace": "default", "uid": "c"}
-    claim = {"metadata": meta, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
+    pvc = {"metadata": meta, "spec": {"volumeName": "pv"}, "status": {"phase": "Bound"}}
     source = {"driver": NAME, "volumeHandle": "disk", **overrides}
     ref = {"namespace": "default", "name": "data", "uid": "c"}
     spec = {"csi": source, "claimRef": ref, "accessModes": ["ReadWriteOncePod"]}
     volume = {"metadata": {"name": "pv"}, "spec": spec}
     return References(
-        claims={"data": msgspec.convert(claim, PersistentVolumeClaim)},
+        claims={"data": msgspec.convert(pvc, PersistentVolumeClaim)},
         persistent_volumes={"pv": msgspec.convert(volume, PersistentVolume)},
     )
 
@@ -218,12 +218,12 @@ async def test_mounted_volume_is_expanded_online(bench: Bench) -> None:
     bench.fake.put(CSIDriver, {"metadata": {"name": NAME}, "spec": {"attachRequired": False}})
     (bench.disks / "disk").mkdir()
     before = bound_pvc()
-    [claim], [volume] = before.claims.values(), before.persistent_volumes.values()
-    assert claim is not None
+    [pvc], [volume] = before.claims.values(), before.persistent_volumes.values()
+    assert pvc is not None
     assert volume is not None
     condition = {"type": "FileSystemResizePending", "status": "True"}
     status = {"phase": "Bound", "capacity": {"storage": "1Gi"}, "conditions": [condition]}
-    tree = msgspec.to_builtins(claim) | {"status": status}
+    tree = msgspec.to_builtins(pvc) | {"status": status}
     bench.fake.put(PersistentVolumeClaim, tree)
     spec = msgspec.structs.replace(volume.spec, capacity={"storage": "2Gi"})
     after = References(
@@ -236,6 +236,6 @@ async def test_mounted_volume_is_expanded_online(bench: Bench) -> None:
         assert bench.driver.sizes == {}
         await bench.volumes.refresh(pod("a", CLAIM), after, "")
         assert bench.driver.sizes == {"disk": 2 << 30}
-        found = bench.fake.get(PersistentVolumeClaim, "data", "default").status
-        assert (found.capacity, found.conditions) == ({"storage": "2Gi"}, ())
+        pvc_status = bench.fake.get(PersistentVolumeClaim, "data", "default").status
+        assert (pvc_status.capacity, pvc_status.conditions) == ({"storage": "2Gi"}, ())
         await bench.volumes.remove("a")

@@ -50,14 +50,14 @@ def mutations(samples: Sequence[bytes], joined_max: int = 3) -> Iterator[tuple[b
         yield data, [data[a:b] for a, b in zip([0, *cuts], [*cuts, None], strict=True)]
 
 
-def read(pieces: Sequence[bytes], *, is_request: bool = True) -> tuple[list[Any], int]:
+def read(chunks: Sequence[bytes], *, is_request: bool = True) -> tuple[list[Any], int]:
     """Return the complete messages as (head, body, trailers), and the status of an error."""
     reader: Any = http1.RequestReader() if is_request else http1.ResponseReader()
     messages: list[Any] = []
     head, body = None, b""
     try:
-        for piece in pieces:
-            reader.pending += piece
+        for chunk in chunks:
+            reader.pending += chunk
             while reader.pending:
                 if reader.is_complete:
                     head, body = reader.read_head() if is_request else reader.read_head(b"GET"), b""
@@ -110,10 +110,10 @@ def test_the_limits_of_a_head_are_exact() -> None:
 @pytest.mark.parametrize("is_request", [True, False])
 def test_messages_do_not_depend_on_how_the_bytes_arrive(is_request: bool) -> None:
     accepted = 0
-    for data, pieces in mutations(REQUESTS if is_request else RESPONSES):
-        whole, split = (read(each, is_request=is_request) for each in ([data], pieces))
-        assert (summary(whole[0]), whole[1]) == (summary(split[0]), split[1]), pieces
-        accepted += len(whole[0])
+    for data, chunks in mutations(REQUESTS if is_request else RESPONSES):
+        unsplit, split = (read(each, is_request=is_request) for each in ([data], chunks))
+        assert (summary(unsplit[0]), unsplit[1]) == (summary(split[0]), split[1]), chunks
+        accepted += len(unsplit[0])
     assert accepted > CASES / 2
 
 
@@ -125,12 +125,14 @@ def test_another_parser_reads_each_forwarded_request_as_exactly_that_request() -
             sent = http1.format_request(request, body, is_end=not trailers)
             other = h11.Connection(h11.SERVER)
             other.receive_data(sent + (http1.format_last_chunk(trailers) if trailers else b""))
-            head, seen = other.next_event(), b""
+            head, received = other.next_event(), b""
             while isinstance(event := other.next_event(), h11.Data):
-                seen += event.data
+                received += event.data
             assert isinstance(head, h11.Request)
             assert isinstance(event, h11.EndOfMessage)
-            assert (head.target, seen, other.trailing_data[0]) == (request.target, body, b""), data
+            assert (head.target, received, other.trailing_data[0]) == (request.target, body, b""), (
+                data
+            )
 
 
 def test_normalized_paths_are_stable_and_cannot_leave_their_directory() -> None:
@@ -159,15 +161,15 @@ def hello(name: str | None) -> bytes:
 
 
 def test_the_server_name_is_found_in_one_record_or_many() -> None:
-    whole = hello("Shop.example")
-    records = b"".join(b"\x16\x03\x01\x00\x01%c" % byte for byte in whole[5:])
-    assert client_hello.server_name(whole) == client_hello.server_name(records) == "shop.example"
+    unsplit = hello("Shop.example")
+    records = b"".join(b"\x16\x03\x01\x00\x01%c" % byte for byte in unsplit[5:])
+    assert client_hello.server_name(unsplit) == client_hello.server_name(records) == "shop.example"
     assert client_hello.server_name(hello(None)) == ""
-    assert client_hello.server_name(whole[:-1]) == len(whole)
+    assert client_hello.server_name(unsplit[:-1]) == len(unsplit)
 
 
 def test_a_damaged_client_hello_gives_a_name_a_larger_size_or_an_error() -> None:
     for data, _ in mutations([hello("shop.example")], joined_max=1):
         with suppress(client_hello.MalformedHello):
-            found = client_hello.server_name(data)
-            assert isinstance(found, str) or len(data) < found <= client_hello.HELLO_BYTES_MAX
+            result = client_hello.server_name(data)
+            assert isinstance(result, str) or len(data) < result <= client_hello.HELLO_BYTES_MAX

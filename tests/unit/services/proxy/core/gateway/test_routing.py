@@ -31,11 +31,11 @@ def router(*hosts: VirtualHost) -> Router:
 
 
 def rules(**matches: Match) -> Router:
-    found = tuple(
+    route_rules = tuple(
         Rule(owner=name, match=match, status=403 * (name == "closed"))
         for name, match in matches.items()
     )
-    return router(VirtualHost(hostname="", rules=found))
+    return router(VirtualHost(hostname="", rules=route_rules))
 
 
 def request(target: str = "/", host: str = "shop", method: str = "GET", **headers: str) -> Request:

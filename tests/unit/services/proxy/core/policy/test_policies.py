@@ -29,7 +29,9 @@ def cluster(*policies) -> State:
 def clients(state, port=5432, protocol="TCP", server=DB, via_gateway=False):
     backend = Backend(server, port)
     return [
-        it for it in (WEB, OTHER, OUTSIDE, NODE) if state.allows(it, backend, protocol, via_gateway)
+        client
+        for client in (WEB, OTHER, OUTSIDE, NODE)
+        if state.allows(client, backend, protocol, via_gateway)
     ]
 
 
@@ -60,8 +62,8 @@ def test_an_isolated_pod_admits_its_peers_and_the_node(peer, expected):
 )
 def test_ports_are_matched_by_name_range_and_protocol(direction, port, expected):
     state = cluster(policy("ports", {}, **{direction: [{"ports": [port]}]}))
-    tried = [("TCP", 5432), ("TCP", 5433), ("TCP", 6000), ("TCP", 6001), ("UDP", 5432)]
-    assert [each for each in tried if WEB in clients(state, each[1], each[0])] == expected
+    probes = [("TCP", 5432), ("TCP", 5433), ("TCP", 6000), ("TCP", 6001), ("UDP", 5432)]
+    assert [each for each in probes if WEB in clients(state, each[1], each[0])] == expected
 
 
 def test_cluster_dns_counts_as_a_kube_dns_pod_that_is_never_isolated():
@@ -120,8 +122,8 @@ def test_an_address_is_closed_until_its_pod_is_known_and_follows_the_newest_pod(
 def test_a_policy_over_the_size_limit_isolates_and_allows_nothing():
     def sized(ports):
         peers = [{"podSelector": app(name)} for name in ("web", *map(str, range(49)))]
-        listed = [{"port": 5432 + each} for each in range(ports)]
-        return policy("large", app("db"), ingress=[{"from": peers, "ports": listed}])
+        port_specs = [{"port": 5432 + each} for each in range(ports)]
+        return policy("large", app("db"), ingress=[{"from": peers, "ports": port_specs}])
 
     state = cluster(sized(50))
     assert clients(state) == [WEB, NODE]
@@ -214,12 +216,12 @@ def test_neither_a_change_nor_a_packet_costs_more_among_many_policies():
             policies += [policy(f"own{i}", app(f"p{i}"), ingress=rules)]
             policies += [policy(f"same{i}", app("p0"), ingress=rules)]
         state.apply(Update(policies, pods=pods))
-        found = [state.compiler.layout]
+        layouts = [state.compiler.layout]
         for update in (Update([(policies[5][0], None)]), Update(pods=[(pods[7][0], None)])):
             state.compiler.elements.take_changes()
             state.apply(update)
-            found += map(len, state.compiler.elements.take_changes())
-        return found
+            layouts += map(len, state.compiler.elements.take_changes())
+        return layouts
 
     assert costs(10) == costs(300)
 

@@ -79,23 +79,26 @@ def test_matches_are_ordered_by_precedence_then_by_age() -> None:
         {},
     ]
     new = route("a", *({"matches": [each], **TO_WEB} for each in reversed(matches)), day=2)
-    found = rules(compiled(new, route("z", day=1)))
-    assert [each.match.path for each in found[:3]] == ["/", "(?:/a|/b)$", "/long"]
-    assert (found[3].match.method, found[4].match.headers[0].name) == ("POST", "version")
-    assert found[5].match.query[0].name == "q"
-    assert [each.owner for each in found[6:]] == ["HTTPRoute shop/z", "HTTPRoute shop/a"]
+    route_rules = rules(compiled(new, route("z", day=1)))
+    assert [each.match.path for each in route_rules[:3]] == ["/", "(?:/a|/b)$", "/long"]
+    assert (route_rules[3].match.method, route_rules[4].match.headers[0].name) == (
+        "POST",
+        "version",
+    )
+    assert route_rules[5].match.query[0].name == "q"
+    assert [each.owner for each in route_rules[6:]] == ["HTTPRoute shop/z", "HTTPRoute shop/a"]
 
 
 def test_grpc_methods_become_paths_and_backends_speak_http2() -> None:
     methods = ({"method": "Get"}, {"service": "a.B"}, {"service": "a.B", "method": "Get"})
     rule = {"matches": [{"method": each} for each in methods], **TO_WEB}
-    found = rules(compiled(route("a", rule, kind="GRPCRoute")))
-    assert [each.match for each in found] == [
+    route_rules = rules(compiled(route("a", rule, kind="GRPCRoute")))
+    assert [each.match for each in route_rules] == [
         Match(path="/a.B/Get", path_type="exact"),
         Match(path="/a.B"),
         Match(path="/(?:[^/]+)/(?:Get)$", path_type="regex"),
     ]
-    assert found[0].targets[0].protocol == "h2c"
+    assert route_rules[0].targets[0].protocol == "h2c"
 
 
 def test_filters_timeouts_and_backend_protocols() -> None:
@@ -194,8 +197,8 @@ def test_attachment(listener: Json, more: Json, reason: str) -> None:
     cluster = FakeCluster(labels={"a": {"team": "a"}})
     result = compiled(route("a", **more), cluster=cluster, listeners=[HTTP | listener])
     assert reasons(of_route(result))["Accepted"][1] == reason
-    served = [each.hostname for each in result.ports[0].listeners[0].hosts if each.rules]
-    assert served == ([listener.get("hostname", "")] if reason == "Accepted" else [])
+    hostnames = [each.hostname for each in result.ports[0].listeners[0].hosts if each.rules]
+    assert hostnames == ([listener.get("hostname", "")] if reason == "Accepted" else [])
 
 
 def terminating(**ref: str) -> Json:
@@ -230,9 +233,14 @@ def test_a_bad_listener_spares_the_others(listener: Json, condition: str, reason
 )
 def test_conflicting_listeners_are_all_refused(second: Json, reason: str) -> None:
     result = compiled(listeners=[HTTP, second])
-    found = of_gateway(result)
-    assert [reasons(each)["Conflicted"] for each in found["listeners"]] == [("True", reason)] * 2
-    assert (reasons(found)["Accepted"], result.ports) == (("False", "ListenersNotValid"), ())
+    gateway_status = of_gateway(result)
+    assert [reasons(each)["Conflicted"] for each in gateway_status["listeners"]] == [
+        ("True", reason)
+    ] * 2
+    assert (reasons(gateway_status)["Accepted"], result.ports) == (
+        ("False", "ListenersNotValid"),
+        (),
+    )
 
 
 @pytest.mark.parametrize(
@@ -265,24 +273,27 @@ def test_a_port_that_cannot_be_bound_is_reported_on_its_listener() -> None:
 
 
 def test_route_status_keeps_other_controllers_entries_and_transition_times() -> None:
-    ours = of_route(compiled(route("a")))
-    theirs = {"controllerName": "traefik.io/gateway-controller", "parentRef": {"name": "other"}}
+    route_status = of_route(compiled(route("a")))
+    foreign_entry = {
+        "controllerName": "traefik.io/gateway-controller",
+        "parentRef": {"name": "other"},
+    }
     stale = {"controllerName": CONTROLLER, "parentRef": {"name": "deleted"}}
-    first = status.parents_patch({"parents": [stale, theirs]}, [ours], EARLIER)
+    first = status.parents_patch({"parents": [stale, foreign_entry]}, [route_status], EARLIER)
     assert [each["parentRef"]["name"] for each in first["parents"]] == ["other", "main"]
-    assert status.parents_patch(first, [ours], NOW) == {}
+    assert status.parents_patch(first, [route_status], NOW) == {}
     broken = of_route(compiled(route("a", {"backendRefs": [{"name": "gone", "port": 80}]})))
     _, changed = status.parents_patch(first, [broken], NOW)["parents"]
     assert [each["lastTransitionTime"][:10] for each in changed["conditions"]] == [
         "2026-01-01",
         "2026-01-02",
     ]
-    assert status.parents_patch(first, [], NOW) == {"parents": [theirs]}
+    assert status.parents_patch(first, [], NOW) == {"parents": [foreign_entry]}
 
 
 def test_gateway_status_is_written_once() -> None:
-    wanted = of_gateway(compiled(route("a")))
-    assert status.status_patch(status.status_patch({}, wanted, EARLIER), wanted, NOW) == {}
+    desired = of_gateway(compiled(route("a")))
+    assert status.status_patch(status.status_patch({}, desired, EARLIER), desired, NOW) == {}
 
 
 def test_every_gateway_name_gives_a_distinct_valid_service_name() -> None:
@@ -307,8 +318,8 @@ LARGE = {"name": "a", "type": "RegularExpression", "value": ".*a.{1000}b"}
 )
 def test_the_valid_matches_of_a_rule_with_an_invalid_one_get_500(bad: object) -> None:
     admin = {"matches": [bad, {"path": {"value": "/admin"}}], **TO_WEB}
-    found = rules(compiled(route("a", TO_WEB, admin)))
-    assert [(each.match.path, each.status) for each in found] == [("/admin", 500), ("/", 0)]
+    route_rules = rules(compiled(route("a", TO_WEB, admin)))
+    assert [(each.match.path, each.status) for each in route_rules] == [("/admin", 500), ("/", 0)]
 
 
 def test_an_unexpected_error_closes_only_its_rule_or_gateway() -> None:

@@ -163,10 +163,10 @@ def test_redirect_annotations() -> None:
     ],
 )
 def test_an_invalid_annotation_is_named_and_nothing_is_forwarded(nginx: Json) -> None:
-    made = compiled(ingress("shop", "a", nginx=nginx))
-    assert [each.over_https.status for each in made.entries] == [503]
-    assert [each.reason for each in made.problems] == ["InvalidAnnotation"]
-    assert next(iter(nginx)) in made.problems[0].message
+    result = compiled(ingress("shop", "a", nginx=nginx))
+    assert [each.over_https.status for each in result.entries] == [503]
+    assert [each.reason for each in result.problems] == ["InvalidAnnotation"]
+    assert next(iter(nginx)) in result.problems[0].message
 
 
 @pytest.mark.parametrize(
@@ -193,11 +193,11 @@ def test_an_invalid_annotation_is_named_and_nothing_is_forwarded(nginx: Json) ->
 def test_an_unsupported_annotation_warns_and_closes_if_it_restricts(key: str, status: int) -> None:
     tree = ingress("shop", "a", defaultBackend=ingress_path()["backend"], nginx={"app-root": "/b"})
     tree["metadata"]["annotations"] |= {key: "x", "example.com/author": "me"}
-    made = compiled(tree)
-    assert {x.status for each in made.entries for x in (each.over_http, each.over_https)} == {
+    result = compiled(tree)
+    assert {x.status for each in result.entries for x in (each.over_http, each.over_https)} == {
         status
     }
-    assert [(x.reason, key in x.message) for x in made.problems] == [
+    assert [(x.reason, key in x.message) for x in result.problems] == [
         ("UnsupportedAnnotation", True)
     ]
 
@@ -211,18 +211,18 @@ def test_bad_backends_paths_and_secrets_are_reported_and_spare_the_rest() -> Non
         resource,
     )
     tls, nginx = [{"secretName": "gone"}], {"use-regex": "true"}
-    made = compiled(ingress("shop", "a", *paths, ingress_path("/\\Qa"), tls=tls, nginx=nginx))
-    assert [x.over_https.targets[0].service for x in made.entries] == [
+    result = compiled(ingress("shop", "a", *paths, ingress_path("/\\Qa"), tls=tls, nginx=nginx))
+    assert [x.over_https.targets[0].service for x in result.entries] == [
         WEB.service,
         None,
         None,
         None,
     ]
-    assert [each.reason for each in made.problems] == [
+    assert [each.reason for each in result.problems] == [
         *["InvalidBackend"] * 3,
         *("InvalidPath", "InvalidSecret"),
     ]
-    assert "ExternalName" in made.problems[1].message
+    assert "ExternalName" in result.problems[1].message
 
 
 def ingress_class(name: str, controller: str, *, is_default: bool = False) -> IngressClass:
@@ -267,9 +267,9 @@ def test_the_ingress_flag_refuses_anything_but_a_mode_or_two_ports(text: str) ->
         ingress_ports.parse(text)
 
 
-def statuses(made: Compiled, *targets: str) -> list[int]:
+def statuses(result: Compiled, *targets: str) -> list[int]:
     """Return the fixed status for each path, beside an older Ingress that serves `/`."""
-    (http, _), _ = merge([made, compiled(ingress("open", "a"))], DEFAULT)
+    (http, _), _ = merge([result, compiled(ingress("open", "a"))], DEFAULT)
     requests = (Request(b"GET", each.encode(), b"a", [], None) for each in targets)
     return [Router(http).route(each, None)[0].status for each in requests]
 
@@ -291,19 +291,19 @@ def test_a_closed_regex_path_stays_closed(path: str, nginx: Json, expected: list
 
 
 def test_an_unexpected_error_closes_only_its_ingress() -> None:
-    made = compiled(ingress("z", "a", ingress_path("/admin", "crash")), day=2)
-    assert statuses(made, "/admin/a", "/shop") == [503, 0]
-    assert [(x.reason, "RuntimeError" in x.message) for x in made.problems] == [
+    result = compiled(ingress("z", "a", ingress_path("/admin", "crash")), day=2)
+    assert statuses(result, "/admin/a", "/shop") == [503, 0]
+    assert [(x.reason, "RuntimeError" in x.message) for x in result.problems] == [
         ("InternalError", True)
     ]
 
 
 def test_the_size_and_number_of_regex_paths_are_limited() -> None:
     texts = ["/.*a.{1000}.{1000}b", "/[^/]{1,100}", *["/a"] * (REGEXES_MAX - 1)]
-    made = compiled(ingress("z", "a", *map(ingress_path, texts), nginx={"use-regex": "true"}))
-    large, many = made.problems
+    result = compiled(ingress("z", "a", *map(ingress_path, texts), nginx={"use-regex": "true"}))
+    large, many = result.problems
     assert ("too large" in large.message, "at most 256" in many.message) == (True, True)
-    assert len(made.entries) == REGEXES_MAX - 1
+    assert len(result.entries) == REGEXES_MAX - 1
 
 
 @pytest.mark.parametrize(("value", "expected"), [("false", (403, 0)), ("true", (0, 0))])
@@ -316,7 +316,7 @@ def test_allow_http(value: str, expected: tuple[int, int]) -> None:
 
 @pytest.mark.parametrize(("host", "expected"), [("a", {"": DEFAULT, "a": OLD}), ("", {"": OLD})])
 def test_the_first_tls_entry_without_hosts_covers_the_rules(host: str, expected: Json) -> None:
-    made = compiled(ingress("shop", host, tls=[{"secretName": "old"}, {"secretName": "new"}]))
-    (_, https), _ = merge([made], DEFAULT)
-    assert made.certificates == ((host, OLD),)
+    result = compiled(ingress("shop", host, tls=[{"secretName": "old"}, {"secretName": "new"}]))
+    (_, https), _ = merge([result], DEFAULT)
+    assert result.certificates == ((host, OLD),)
     assert dict(https.listeners[0].certificates) == expected

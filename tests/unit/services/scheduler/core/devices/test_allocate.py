@@ -32,10 +32,10 @@ def pool(*devices: Tree | str, name: str = "p", **spec: Any) -> Tree:
     """A ResourceSlice; by default the only one of its pool, and available on all nodes."""
     about = {"name": name, "generation": spec.pop("generation", 1)}
     about["resourceSliceCount"] = spec.pop("slices", 1)
-    place = {} if spec.keys() & {"nodeName", "nodeSelector", "perDeviceNodeSelection"} else None
+    placement = {} if spec.keys() & {"nodeName", "nodeSelector", "perDeviceNodeSelection"} else None
     device_trees = [device(each) if isinstance(each, str) else each for each in devices]
     meta = {"name": spec.pop("called", name)}
-    spec = {"allNodes": True} | spec if place is None else spec
+    spec = {"allNodes": True} | spec if placement is None else spec
     return {
         "metadata": meta,
         "spec": {"driver": "d", "pool": about, "devices": device_trees, **spec},
@@ -81,19 +81,19 @@ def consumer(*claims: str, name: str = "web") -> PodInfo:
 
 
 def node_info(name: str = "n") -> NodeInfo:
-    found = NodeInfo(name)
-    found.set_node(node(name, labels={"rack": name}))
-    return found
+    info = NodeInfo(name)
+    info.set_node(node(name, labels={"rack": name}))
+    return info
 
 
 def allocation(devices: Devices, *claims: str, node_name: str = "n") -> str:
     """Return a pod's allocation on a node as `request=device` pairs, or the failure reason."""
     needs = devices.needs(consumer(*claims))
-    found = needs if isinstance(needs, str) else devices.find(needs, node_info(node_name))
-    if isinstance(found, str):
-        return found
+    result = needs if isinstance(needs, str) else devices.find(needs, node_info(node_name))
+    if isinstance(result, str):
+        return result
     return " ".join(
-        f"{each.request.name}={each.candidate.id[2]}" for all_ in found for each in all_
+        f"{each.request.name}={each.candidate.id[2]}" for all_ in result for each in all_
     )
 
 
@@ -175,9 +175,9 @@ def test_devices_are_available_only_on_the_nodes_that_they_select() -> None:
     assert allocation(devices, "c", node_name="elsewhere") == "r=all"
 
     def node_selector_terms(*requests: Tree) -> Any:
-        found = inventory(*slices, claim(*requests))
-        found.assume(consumer("c"), node_info())
-        return msgspec.to_builtins(found.assumed_allocation("c"))["nodeSelector"][
+        device_inventory = inventory(*slices, claim(*requests))
+        device_inventory.assume(consumer("c"), node_info())
+        return msgspec.to_builtins(device_inventory.assumed_allocation("c"))["nodeSelector"][
             "nodeSelectorTerms"
         ]
 

@@ -59,9 +59,9 @@ def inventory(*claims: ResourceClaim) -> Devices:
 
 
 def node_info(name: str) -> NodeInfo:
-    found = NodeInfo(name)
-    found.set_node(node(name, labels={"rack": name}))
-    return found
+    info = NodeInfo(name)
+    info.set_node(node(name, labels={"rack": name}))
+    return info
 
 
 def decide(found: PodInfo, devices: Devices, node_name: str = "a") -> str:

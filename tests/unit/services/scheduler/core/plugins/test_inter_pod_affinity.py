@@ -50,9 +50,9 @@ def pod_with_terms(name: str = "new", app: str = "new", **fields: Any) -> Any:
 
 def reasons(cache: Cluster, incoming: Any) -> dict[str, str]:
     plugin, info = InterPodAffinity(cache.counts), PodInfo.of(incoming)
-    found = {each.name: plugin.filter(info, each) for each in cache.snapshot()}
+    by_node = {each.name: plugin.filter(info, each) for each in cache.snapshot()}
     return {
-        name: rejection.reasons[0] for name, rejection in found.items() if rejection is not None
+        name: rejection.reasons[0] for name, rejection in by_node.items() if rejection is not None
     }
 
 
@@ -108,18 +108,18 @@ def test_anti_affinity_is_symmetric() -> None:
 def test_terms_default_to_the_pods_namespace_unless_others_are_selected() -> None:
     cache = cluster(pod("db", labels={"app": "db"}, namespace="data", node="a1"))
     cache.counts.set_namespace("data", {"team": "x"})
-    own_namespace, named = term("db"), term("db", namespaces=["data"])
+    own_namespace, explicit = term("db"), term("db", namespaces=["data"])
     selected = term("db", namespaceSelector={"matchLabels": {"team": "x"}})
     everywhere = term("db", namespaceSelector={})
 
     def rejected_nodes(anti_affinity: dict[str, Any]) -> set[str]:
         return set(reasons(cache, pod_with_terms(podAntiAffinity=[anti_affinity])))
 
-    found = [
+    actual = [
         rejected_nodes(anti_affinity)
-        for anti_affinity in (own_namespace, named, selected, everywhere)
+        for anti_affinity in (own_namespace, explicit, selected, everywhere)
     ]
-    assert found == [set(), {"a1", "a2"}, {"a1", "a2"}, {"a1", "a2"}]
+    assert actual == [set(), {"a1", "a2"}, {"a1", "a2"}, {"a1", "a2"}]
     assert cache.counts.set_namespace("data", {})
     assert (rejected_nodes(selected), rejected_nodes(everywhere)) == (set(), {"a1", "a2"})
 

@@ -40,9 +40,9 @@ def web(*constraints: dict[str, Any], **fields: Any) -> Pod:
 
 def reasons(cache: Cluster, incoming: Pod) -> dict[str, str]:
     plugin, info = PodTopologySpread(cache), PodInfo.of(incoming)
-    found = {each.name: plugin.filter(info, each) for each in cache.snapshot()}
+    by_node = {each.name: plugin.filter(info, each) for each in cache.snapshot()}
     return {
-        name: rejection.reasons[0] for name, rejection in found.items() if rejection is not None
+        name: rejection.reasons[0] for name, rejection in by_node.items() if rejection is not None
     }
 
 
@@ -121,5 +121,5 @@ def test_default_constraints_spread_pods_of_a_service_or_controller(by: str) -> 
         owner = OwnerReference(kind="ReplicaSet", name="web", controller=True)
         meta = msgspec.structs.replace(incoming.metadata, owner_references=(owner,))
         incoming = msgspec.structs.replace(incoming, metadata=meta)
-    found = scores(cache, incoming)
-    assert found["b1"] == 100 > found["a2"] > found["a1"]
+    node_scores = scores(cache, incoming)
+    assert node_scores["b1"] == 100 > node_scores["a2"] > node_scores["a1"]

@@ -69,9 +69,9 @@ def test_ignored_resources_are_not_checked_for_fit() -> None:
     node_info = node_with(2)
 
     def reasons(**args: Any) -> tuple[str, ...]:
-        found = plugin(Cluster(), "NodeResourcesFit", args).filter(incoming, node_info)
-        assert found is not None
-        return tuple(found.reasons)
+        reason = plugin(Cluster(), "NodeResourcesFit", args).filter(incoming, node_info)
+        assert reason is not None
+        return tuple(reason.reasons)
 
     assert reasons(ignoredResources=["example.com/gpu", "cpu"]) == (
         "Insufficient cpu",
