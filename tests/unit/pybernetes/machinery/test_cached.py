@@ -1,4 +1,4 @@
-"""A cached property is computed once, and never waits for another thread's."""
+"""A cached property is computed once, and never blocks on another thread's computation."""
 
 from threading import Barrier, Thread
 

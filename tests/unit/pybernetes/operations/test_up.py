@@ -14,7 +14,7 @@ from pybernetes.operations.up import ATTEMPTS_MAX, _wait_ready
 
 
 def crash_loop(listener: socket.socket) -> None:
-    """Report a node agent that serves, and exits before its node is Ready."""
+    """Report a node agent that starts serving, but exits before its node is Ready."""
     lines = []
     for restarts in range(ATTEMPTS_MAX):
         for state, count in (("ready", restarts), ("waiting", restarts + 1)):

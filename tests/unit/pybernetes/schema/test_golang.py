@@ -1,4 +1,4 @@
-"""Values in messages look as Go prints them."""
+"""Values in error messages are formatted as in Go."""
 
 from typing import Any
 

@@ -99,7 +99,7 @@ def test_set_element_order_orders_without_items() -> None:
 
 
 def test_items_missing_from_set_element_order_keep_their_place() -> None:
-    # kubectl's order names what the user manages; "side" was injected by the server
+    # $setElementOrder lists only user-managed items; the server injected "side"
     patch = {
         "$setElementOrder/containers": named("a", "new", "b"),
         "containers": [{"name": "new", "image": "i"}],

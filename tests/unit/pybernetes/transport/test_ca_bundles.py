@@ -1,4 +1,4 @@
-"""A process shares one bundle for each CA file, and its followers are notified of changes."""
+"""A process shares one bundle per CA file, and notifies its subscribers of changes."""
 
 import asyncio
 

@@ -382,6 +382,6 @@ async def test_calls_create_no_reference_cycles() -> None:
                     pass
                 channel.unary_unary("/t.T/Echo")(b"wait").cancel()
             await asyncio.sleep(0.05)
-            assert alive() <= 2  # a stack frame may still hold the last ones
+            assert alive() <= 2  # a stack frame may still reference the most recent objects
     finally:
         gc.enable()

@@ -153,7 +153,7 @@ async def test_stream_above_its_high_water_mark_blocks_until_drained(world: Harn
     handler.stream.respond(OK)
     handler.stream.send(bytes(1 << 20))
     assert not handler.stream.is_writable
-    world.exchange()  # the client's window takes 65,535 bytes
+    world.exchange()  # the client's flow-control window allows 65,535 bytes
     assert handler.stream.queued_bytes == (1 << 20) - 65535
     while "writable" not in handler.calls:
         world.client.acknowledge_received_data(65535, stream_id)

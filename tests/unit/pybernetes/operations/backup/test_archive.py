@@ -78,7 +78,8 @@ def test_truncation_or_corruption_never_yields_wrong_content(data):
             content = read(data[:offset] + bytes([data[offset] ^ 0x10]) + data[offset + 1 :])
         except ClusterError:
             continue
-        assert content == expected  # such as the time in the gzip header
+        # the flipped bit was in an ignored field, such as the gzip header's timestamp
+        assert content == expected
 
 
 def manifest(**changes):

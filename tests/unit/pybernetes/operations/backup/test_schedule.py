@@ -29,7 +29,7 @@ def test_retention_keeps_the_new_archive_after_the_clock_was_set_back():
 
 def test_backup_is_due_one_interval_after_the_last_one_per_destination():
     spec = ClusterSpec(Path("/c"), backup_to="/b", backup_interval="1m")
-    last = "1970-01-01T00:16:40Z"  # 1000
+    last = "1970-01-01T00:16:40Z"  # Unix time 1000
     assert history.due_s(spec, History(scheduled_time=last, scheduled_to="/b"), 1010) == 1060
     assert history.due_s(spec, History(scheduled_time=last, scheduled_to="/b"), 500) == 500
     assert history.due_s(spec, History(scheduled_time=last, scheduled_to="/other"), 1010) == 1010

@@ -1,4 +1,4 @@
-"""A machine records that it is fenced even if it cannot write a byte."""
+"""A machine records that it is fenced even if its disk is full."""
 
 import resource
 from dataclasses import replace

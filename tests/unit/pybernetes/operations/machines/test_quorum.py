@@ -1,4 +1,4 @@
-"""Which restarts of a control-plane machine `up` refuses."""
+"""The control-plane machine restarts that `up` rejects because of quorum."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""promtool evaluates the alerts on histories that are too long, or too hard, to produce live."""
+"""promtool evaluates the alert rules on time series that are impractical to produce live."""
 
 from pathlib import Path
 
@@ -40,7 +40,7 @@ REPLICAS = {
 }
 ROLLOUT = "9x3 " + " ".join(f"{updated}x11" for updated in range(9))
 
-# The alert, a name, whether it fires within 20 minutes, and series with a sample every 15 s.
+# Each case: alert, case name, whether it fires within 20 minutes, and series sampled every 15 s.
 HISTORIES = [
     *(
         (alert, name, fires, {bucket.format(le): fast, bucket.format("+Inf"): every})

@@ -35,7 +35,8 @@ def mistyped(value: Any, hint: Any, path: str) -> Iterator[str]:
     elif origin is Literal or (origin is None and issubclass(hint, Enum)):
         if value not in (arguments or [each.value for each in hint]):
             yield path
-    elif hint is DataTransformerConfig and isinstance(value, dict):  # left unread by `from_json`
+    # `from_json` does not parse this field
+    elif hint is DataTransformerConfig and isinstance(value, dict):
         yield from mistyped(hint.from_json(value), hint, path)
     elif not isinstance(value, (int, float) if hint is float else origin or hint):
         yield path

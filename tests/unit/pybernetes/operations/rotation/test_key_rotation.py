@@ -1,4 +1,4 @@
-"""The phases of a key rotation on disk, their encryption, and what blocks the last one."""
+"""Key rotation: its on-disk phases, their encryption, and the preconditions of the last phase."""
 
 import base64
 from dataclasses import replace

@@ -184,7 +184,8 @@ async def test_connections_over_the_limit_are_closed(serve: Any, echo: Any) -> N
         peer = await server.connect()
         peer.send(GET)
         await peer.response()
-        with suppress(ConnectionError):  # it may be closed before it is read
+        # the server may close the connection before the client reads
+        with suppress(ConnectionError):
             assert await server.request(GET) == b""
         peer.send(GET)
         assert (await peer.response())[0] == 200
