@@ -73,7 +73,7 @@ class Scheduler:
         self._reporter = reporter
         self._profiles = {profile.name: profile for profile in profiles}
         self._binds_max = binds_max
-        self._slots = asyncio.Semaphore(binds_max)  # of the current run
+        self._slots = asyncio.Semaphore(binds_max)  # the bind slots of the current run
         self._clock = clock
         self._rng = rng
         self._cluster = cluster

@@ -27,7 +27,7 @@ from .status_http import StatusPages
 from .watching import Hub
 
 RESPONSE_BYTES_MAX = 2**31 - 1
-"""As etcd: kube-apiserver reads up to 10,000 keys at once."""
+"""Maximum response size, as in etcd: kube-apiserver reads up to 10,000 keys at once."""
 
 log = get_logger("store")
 

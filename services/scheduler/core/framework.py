@@ -72,17 +72,17 @@ class PodInfo:
     uid: str
     priority: int
     alike: Likeness
-    """The properties by which other pods' terms can match it."""
+    """The properties that other pods' affinity terms match against."""
     requests: Amounts
     counted: Amounts
     """The requests for scoring, with non-zero defaults for missing ones."""
     host_ports: frozenset[HostPort]
     claims: tuple[str, ...] = ()
-    """Its PVCs, as namespace/name."""
+    """The pod's PVCs, as namespace/name."""
     device_claims: tuple[str, ...] = ()
-    """Its ResourceClaims, as namespace/name."""
+    """The pod's ResourceClaims, as namespace/name."""
     terms: PodTerms = NO_TERMS
-    """Its terms about other pods, such as affinity and anti-affinity."""
+    """The pod's inter-pod terms, such as affinity and anti-affinity."""
 
     @classmethod
     def of(cls, pod: Pod) -> "PodInfo":
@@ -127,7 +127,7 @@ class NodeInfo:
 
     name: str
     node: Node | None = None
-    """None while only its pods are known."""
+    """The Node object; None while only pods bound to the node have been observed."""
     allocatable: Amounts = field(default_factory=dict)
     requested: Amounts = field(default_factory=dict)
     counted: Amounts = field(default_factory=dict)
@@ -192,7 +192,7 @@ class Rejection:
     plugin: str
     reasons: tuple[str, ...]
     is_final: bool = False
-    """Whether it holds even if pods leave the node, so that preemption cannot help."""
+    """Whether the rejection is unresolvable: evicting pods cannot help."""
 
 
 class PluginError(Exception):
@@ -265,11 +265,11 @@ class Profile:
     name: str = DEFAULT_NAME
     """The `schedulerName` of the pods that use it."""
     preemption: DefaultPreemptionArgs | None = DefaultPreemptionArgs()
-    """None: preemption is disabled."""
+    """The preemption settings; None if preemption is disabled."""
     volumes: VolumeBindingArgs | None = VolumeBindingArgs()
-    """None: this profile does not bind PVCs."""
+    """The volume binding settings; None if this profile does not bind PVCs."""
     devices: DynamicResourcesArgs | None = DynamicResourcesArgs()
-    """None: this profile does not allocate ResourceClaims."""
+    """The DRA settings; None if this profile does not allocate ResourceClaims."""
 
     def delay(self, pod: Pod) -> tuple[str, str] | None:
         """Return the PreEnqueue plugin that holds a pod back, and its reason."""

@@ -23,21 +23,24 @@ def concerns(plugin: object, pod: PodInfo) -> bool:
 
 
 class ByKind(Protocol):
-    """Optional: nodes of one kind get one result, which large clusters cache for later pods.
+    """Optional: equivalent nodes share one result, which large clusters cache for later pods.
 
     Results depend only on `pod_key` and `node_key`. `normalise` depends on the set of scores, not
     on how many nodes have each one.
     """
 
     wakes_on: frozenset[Change]
-    """If it includes pod events, a node's kind may change with each pod on it."""
+    """The plugin's queueing hints.
+
+    If they include pod events, a node's key may change with its pods.
+    """
 
     def pod_key(self, pod: PodInfo) -> Hashable:
-        """Return the part of the pod that matters; None if all nodes are equal for it."""
+        """Return the pod's cache key; None if the result is the same on all nodes."""
         ...
 
     def node_key(self, node: NodeInfo) -> Hashable:
-        """Return the part of the node that matters."""
+        """Return the node's cache key: the properties that affect the result."""
         ...
 
 
@@ -67,8 +70,8 @@ class Countable(Protocol):
     """
 
     def excesses(self, pod: PodInfo, node: NodeInfo, lower: Sequence[PodInfo]) -> Iterable[Excess]:
-        """Yield everything that keeps a pod off a node; nothing if it may run there.
+        """Yield every excess that keeps a pod off a node; nothing if the pod fits.
 
-        `lower` are the pods that may be evicted. Without them less must be left of everything.
+        `lower` are the pods that may be evicted. Evicting them must not increase any excess.
         """
         ...

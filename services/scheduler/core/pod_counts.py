@@ -18,7 +18,7 @@ from .pod_needs import Likeness
 from .pod_terms import Preference, Term
 
 QUERIES_MAX = 2000
-"""The most cached queries per namespace; beyond it, the least recently used is evicted."""
+"""Maximum cached queries per namespace; beyond this, the least recently used is evicted."""
 
 TERMS_MIN = 100
 """The minimum number of assigned pods' terms before unused ones are pruned."""
@@ -69,7 +69,7 @@ class Tally(Counter[str]):
 
 
 TalliesByKey = dict[str, Tally]
-"""By topology key."""
+"""Pod counts by topology key."""
 
 K = TypeVar("K")
 
@@ -144,7 +144,7 @@ class PodCounts:
     def __init__(self) -> None:
         self.revision = 0
         """Incremented on every change of pods, nodes or namespaces."""
-        self._labels: dict[str, Mapping[str, str]] = {}  # of namespaces
+        self._labels: dict[str, Mapping[str, str]] = {}  # labels by namespace
         self._pods: dict[str, dict[Likeness, _PodGroup]] = {}  # by namespace
         self._nodes: dict[str, NodeInfo] = {}
         self._values: dict[str, Counter[str]] = {}  # number of nodes by label and value

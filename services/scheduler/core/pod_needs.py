@@ -12,10 +12,10 @@ from pybernetes.machinery.host_ports import HostPort, occupied_by
 from pybernetes.machinery.pod_resources import Amounts
 
 CACHE_MAX: Final = 10_000
-"""The most cached templates or label sets; beyond it, the cache is cleared."""
+"""Maximum cached templates or label sets; beyond this, the cache is cleared."""
 
 Likeness = tuple[str, bool, frozenset[tuple[str, str]]]
-"""Namespace, whether it is terminating, and labels: all that other pods' terms can match on."""
+"""The (namespace, is terminating, labels) of a pod: everything that affinity terms can match on."""
 
 AMOUNT_MAX: Final = 1 << 56
 """Larger amounts are capped, so that 100 times an amount still fits in 64 bits."""

@@ -69,7 +69,7 @@ class PodTerms:
 NO_TERMS = PodTerms()
 
 CACHE_MAX: Final = 10_000
-"""The most cached templates; beyond it, the cache is cleared."""
+"""Maximum cached templates; beyond this, the cache is cleared."""
 
 _cache: Final[dict[tuple[str, bytes], PodTerms]] = {}
 _encode: Final = msgpack.Encoder().encode

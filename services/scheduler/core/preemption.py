@@ -29,10 +29,10 @@ NOT_HELPFUL = Rejection(NAME, ("Preemption is not helpful for scheduling",))
 NOT_TRIED = Rejection(NAME, ("node(s) were not tried for preemption this time",))
 
 RANKED_CANDIDATES_MAX = 20
-"""The most candidates in a large cluster, where nodes are ranked before any is tried."""
+"""Maximum preemption candidates in a large cluster, where nodes are ranked before any is tried."""
 
 TRIED_MAX, SLOW_CANDIDATES_MAX = 100, 10
-"""The most nodes tried, and candidates found, when victim selection needs slow simulation."""
+"""Maximum nodes tried, and candidates found, when victim selection needs slow simulation."""
 
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _PRIORITY_MIN = -(1 << 31)
@@ -44,7 +44,7 @@ class Preemption:
 
     node: str
     victims: tuple[PodInfo, ...]
-    """Without pods that are already terminating."""
+    """The pods to evict, excluding those that are already terminating."""
     violations: int = 0
     """The number of victims whose eviction violates a PDB."""
 

@@ -21,7 +21,7 @@ from .backoff import BACKOFF, Backoff
 from .framework import Change, PodInfo, Size, scheduler_of
 
 UNSCHEDULABLE_MAX_S = 300.0
-"""A missing queueing hint delays a pod by five minutes, not forever. Source: as above."""
+"""Maximum time in the unschedulable queue, in case a queueing hint is missing. Source: as above."""
 
 NO_NODES = ""
 """A pseudo plugin name for pods that are unschedulable because there are no nodes."""
@@ -53,7 +53,7 @@ class Queued:
 
     pod: PodInfo
     number: int
-    """Order of arrival."""
+    """The pod's sequence number, in order of arrival."""
     arrived_s: float = 0.0
     popped_s: float = 0.0
     """When the last attempt began."""
@@ -64,7 +64,7 @@ class Queued:
     backoff_until_s: float = 0.0
     rejected_by: frozenset[str] = frozenset()
     rejection_keys: tuple[RejectionKey, ...] = ()
-    """Set while the pod is UNSCHEDULABLE."""
+    """The rejections that index the pod while it is UNSCHEDULABLE."""
 
 
 class SchedulingQueue:
@@ -75,7 +75,7 @@ class SchedulingQueue:
         self._hints = {**hints, NO_NODES: frozenset({Change.NODE_ADDED})}
         self._pods: dict[str, Queued] = {}
         self._active: list[tuple[int, int, str]] = []  # heap; stale entries are skipped
-        self._timers: list[tuple[float, int, str]] = []  # heap; likewise
+        self._timers: list[tuple[float, int, str]] = []  # heap; stale entries are skipped
         self._unschedulable: dict[RejectionKey, dict[str, Queued]] = {}  # by uid
         self._arrivals = 0
         self.incoming: Counter[tuple[str, str]] = Counter()

@@ -79,7 +79,7 @@ class Unschedulable:
     """No node can run the pod now."""
 
     rejections: Mapping[str, Rejection]
-    """By node."""
+    """The filter rejections by node name."""
     is_for_all: bool = False
     """Whether a PreFilter rejected the pod, regardless of the node."""
 

@@ -115,7 +115,7 @@ def _reprieve(
     pods: Sequence[PodInfo], excesses: Sequence[Excess], can_stay: Callable[[PodInfo], bool]
 ) -> list[PodInfo]:
     """Reprieve each pod that can stay, in order; return the rest as victims."""
-    if len(excesses) == 1:  # the usual case, in a third of the time
+    if len(excesses) == 1:  # fast path for the common case: three times faster
         (excess,) = excesses
         slack, victims = sum(map(excess.held, pods)) - excess.amount, []
         for pod in pods:

@@ -41,7 +41,7 @@ class Volumes:
 
     def __init__(self) -> None:
         self.claims: dict[str, PersistentVolumeClaim] = {}
-        """By namespace/name."""
+        """PVCs by namespace/name."""
         self.volumes: dict[str, PersistentVolume] = {}
         self.classes: dict[str, StorageClass] = {}
         self._free: dict[str, dict[str, PersistentVolume]] = {}  # by StorageClass, then name

@@ -33,11 +33,13 @@ class Attempts:
 
     def __init__(self) -> None:
         self.duration_s: dict[tuple[str, str], Histogram] = {}
-        """From popping a pod until it is bound or rejected, by result and profile."""
+        """Attempt duration, from popping a pod until it is bound or rejected, by result and
+        profile.
+        """
         self.algorithm_s = Histogram(ATTEMPT_S)
-        """The scheduling algorithm alone."""
+        """The duration of the scheduling algorithm alone."""
         self.waited_s: dict[tuple[str], Histogram] = {}
-        """From a pod's arrival to its binding, by the number of attempts."""
+        """End-to-end latency from a pod's arrival to its binding, by the number of attempts."""
         self.tries = Histogram(ATTEMPT_COUNT_BUCKETS)
 
     def end(self, queued: Queued, result: Result, now_s: float) -> None:

@@ -37,10 +37,10 @@ class User(msgspec.Struct, frozen=True, array_like=True):
 
     name: str
     password: bytes = b""
-    """Hashed."""
+    """The password hash."""
     no_password: bool = False
     roles: tuple[str, ...] = ()
-    """Sorted."""
+    """The user's role names, sorted."""
 
 
 class Role(msgspec.Struct, frozen=True, array_like=True):
@@ -48,7 +48,7 @@ class Role(msgspec.Struct, frozen=True, array_like=True):
 
     name: str
     permissions: tuple[Permission, ...] = ()
-    """Sorted by key."""
+    """The role's permissions, sorted by key."""
 
 
 class AuthData(msgspec.Struct, frozen=True, array_like=True):
@@ -68,7 +68,7 @@ class Auth:
         self.is_enabled = data.is_enabled
         self.revision = data.revision
         self.tokens: dict[str, str] = {}
-        """User by token."""
+        """User names by token."""
         self._users = {user.name: user for user in data.users}
         self._roles = {role.name: role for role in data.roles}
         self._ranges: dict[str, tuple[Ranges, Ranges]] = {}

@@ -11,13 +11,13 @@ from .errors import DuplicateKey, EmptyKey, LeaseProvided, TooManyOperations, Va
 from .mvcc import covers
 
 TXN_OPERATIONS_MAX = 128
-"""As etcd."""
+"""Maximum operations per transaction, as in etcd."""
 
 REQUEST_BYTES_MAX = 3 << 19
-"""1.5 MiB, as etcd."""
+"""Maximum request size: 1.5 MiB, as in etcd."""
 
 QUOTA_BYTES = 2 << 30
-"""2 GiB, as etcd."""
+"""The default storage quota: 2 GiB, as in etcd."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,11 +27,11 @@ class Limits:
     request_bytes: int = REQUEST_BYTES_MAX
     txn_operations: int = TXN_OPERATIONS_MAX
     quota_bytes: int = 0
-    """0 means etcd's default; negative means unlimited."""
+    """The storage quota; 0 means etcd's default, and negative means unlimited."""
 
     @property
     def stored_bytes_max(self) -> float:
-        """The quota as a number that sizes can be compared with."""
+        """The effective storage quota in bytes."""
         if self.quota_bytes < 0:
             return inf
         return self.quota_bytes or QUOTA_BYTES

@@ -79,7 +79,9 @@ class _Command(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Range(_Command, frozen=True, tag=1):
-    """Read keys. An empty `end`: the one key; a zero byte: all from `key` on; else exclusive."""
+    """Read keys: one key if `end` is empty, all from `key` on if it is a zero byte, else [key,
+    end).
+    """
 
     key: bytes
     end: bytes = b""
@@ -121,12 +123,12 @@ class Compare(_Command, frozen=True):
     target: CompareTarget
     key: bytes
     operand: int | bytes
-    """Bytes when the target is VALUE."""
+    """The value to compare with: bytes if the target is VALUE, otherwise an integer."""
     end: bytes = b""
 
 
 class Txn(_Command, frozen=True, tag=4):
-    """If every comparison holds then `success`, else `failure`; all at one revision."""
+    """Run `success` if all comparisons hold, otherwise `failure`, atomically at one revision."""
 
     compare: tuple[Compare, ...]
     success: tuple["Operation", ...]

@@ -14,7 +14,7 @@ from ..devices.requests import PendingClaim
 from ..framework import Change, NodeInfo, PodInfo, Rejection, scaled
 
 ALTERNATIVES_MAX = 8
-"""The most subrequests of one request: the first scores this much, the last scores 1."""
+"""Maximum subrequests per request. The first subrequest gets this score, and the last gets 1."""
 
 
 class DynamicResources:
@@ -33,7 +33,8 @@ class DynamicResources:
 
     def __init__(self, devices: Devices) -> None:
         self._devices = devices
-        self._needs: tuple[str, Needs | str] = "", ""  # of the pod in the current scheduling cycle
+        # the needs of the pod in the current scheduling cycle
+        self._needs: tuple[str, Needs | str] = "", ""
         self._ranks: dict[str, int] = {}  # the subrequest score, by node
 
     def preenqueue(self, pod: Pod) -> str:

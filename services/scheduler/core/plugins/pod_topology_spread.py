@@ -35,7 +35,7 @@ DEFAULTS = (
     ),
     TopologySpreadConstraint(max_skew=5, topology_key=ZONE, when_unsatisfiable="ScheduleAnyway"),
 )
-"""For pods without constraints of their own that belong to a Service or a controller."""
+"""The default constraints, for pods that have none and belong to a Service or a controller."""
 
 NAME = "PodTopologySpread"
 UNEVEN = "node(s) didn't match pod topology spread constraints"

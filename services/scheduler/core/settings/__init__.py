@@ -42,10 +42,10 @@ class ProfileSettings(msgspec.Struct, frozen=True):
     """The settings of one profile."""
 
     scheduler_name: str = ""
-    """If empty, --scheduler-name applies."""
+    """The profile's schedulerName; if empty, --scheduler-name applies."""
     plugins: Plugins = Plugins()
     args: Mapping[str, Any] = {}
-    """By plugin: `Arguments` for a built-in one, the raw args for any other."""
+    """Arguments by plugin name: `Arguments` for a built-in plugin, the raw args for any other."""
 
     def args_of(self, type_: type[A]) -> A:
         """Return the arguments of a built-in plugin."""

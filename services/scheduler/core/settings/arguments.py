@@ -36,7 +36,7 @@ class ResourceWeight(Part, frozen=True):
 
     name: str
     weight: int = 1
-    """0 is treated as 1."""
+    """The resource's weight; 0 is treated as 1."""
 
     def __post_init__(self) -> None:
         if not self.weight:
@@ -293,4 +293,4 @@ ARGUMENTS: Final[Mapping[str, type[Arguments]]] = {
         VolumeBindingArgs,
     )
 }
-"""By plugin."""
+"""The argument types by plugin name."""
