@@ -38,9 +38,9 @@ COOLDOWN_MIN_S = 0.01
 """Shorter cooldowns are not worth a timer."""
 
 _RACES = (errors.Conflict, errors.AlreadyExists, errors.NotFound)
-"""Another writer won, or the cache is stale: retry."""
+"""Retryable errors that indicate a concurrent write or a stale cache."""
 _OUTAGES = (errors.Unavailable, errors.Timeout)
-"""The API server did not respond, as opposed to rejecting the request."""
+"""Errors that indicate an API server outage, as opposed to a rejected request."""
 RACES_TOLERATED = 3
 """Conflicts are routine; only more consecutive ones than this are reported as an error."""
 ERROR_CHARACTERS_MAX = 1_024

@@ -18,9 +18,9 @@ from pybernetes.transport.http.request import HttpError, Request
 from .caches import Caches
 
 SCRAPES_MAX: Final = 4
-"""Concurrent scrapes. Each keeps the objects alive as they were when it began."""
+"""Maximum concurrent scrapes; each holds a snapshot of the objects in memory."""
 SCRAPE_S: Final = 120.0
-"""A client that has not read the whole response by then is disconnected."""
+"""The scrape timeout, after which a client that is still reading is disconnected."""
 
 HEADERS: Final = (("Content-Type", CONTENT_TYPE), ("X-Content-Type-Options", "nosniff"))
 STANDBY: Final = b"# This controller is on standby. The leader reports the cluster's objects.\n"

@@ -26,7 +26,10 @@ ABSENT_MAX = 10_000
 """The size of the cache of absent owner uids, which saves a request per dependent."""
 
 WORKERS_MIN = 20
-"""A deleted owner may have thousands of dependents. Source: --concurrent-gc-syncs."""
+"""Minimum workers, since an owner may have thousands of dependents.
+
+Source: --concurrent-gc-syncs.
+"""
 
 RECHECK_AFTER = timedelta(seconds=30)
 """The requeue delay for an object whose owner is not in the caches yet."""
@@ -40,7 +43,10 @@ DEBOUNCE_S = 0.1
 DISCOVERY_BACKOFF_MAX_S = 5.0
 _REQUIRED_VERBS = frozenset({"list", "watch", "delete"})
 _IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
-"""Numerous, short-lived and without owners. Source: DefaultIgnoredResources."""
+"""Resources that the GC ignores: numerous, short-lived and without owners.
+
+Source: DefaultIgnoredResources.
+"""
 
 log = get_logger("garbage-collector")
 

@@ -31,14 +31,16 @@ from .delegation import LEAF, missing_controllers
 
 TICKS_PER_S: Final = os.sysconf("SC_CLK_TCK")
 CONTROLLERS: Final = ("memory", "cpu", "cpuacct", "pids", "hugetlb")
-"""Memory comes first.
+"""The cgroup controllers, with memory first.
 
-A v2 cgroup that has processes rejects it, but would accept cpu or pids and then allow only threaded
-children.
+A v2 cgroup that has processes rejects the memory controller, but would accept cpu or pids and then
+allow only threaded children.
 """
 IO_V1: Final = "blkio"
 IO_V2: Final = "io"
-"""Used only for disk I/O accounting; limits still apply if it is not delegated."""
+"""The cgroup v2 io controller, used only for accounting; limits still apply if it is not
+delegated.
+"""
 KILL_TIMEOUT_S: Final = 2.0
 """How long to wait for killed processes to leave their cgroup."""
 POLL_INTERVAL_S: Final = 0.002
@@ -197,7 +199,7 @@ class V1:
 
     def __init__(self, mounts: Mapping[str, Mount]) -> None:
         self._mounts = mounts
-        """Keyed by controller, or by named hierarchy such as `name=systemd`."""
+        """Mounts keyed by controller, or by named hierarchy such as `name=systemd`."""
 
     def make(self, group: str, values: Values) -> None:
         for controller in CONTROLLERS:

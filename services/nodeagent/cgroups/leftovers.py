@@ -1,4 +1,4 @@
-"""Removes the cgroups left by agents that never restarted; the host's next agent does this.
+"""Removes stale cgroups of node agents that never restarted; run by the host's next agent.
 
 An agent locks its root cgroup's directory, and the kernel releases the lock however the agent
 exits. Containers outlive their agent, so a root with running processes is kept.

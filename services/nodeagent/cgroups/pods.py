@@ -108,7 +108,7 @@ class PodGroups:
         )
         try:
             self._hierarchy.make(f"{self._root}/{PODS}", values)
-        except OSError as error:  # pods already use more than that; eviction will reduce it
+        except OSError as error:  # pod usage already exceeds the limit; eviction will reduce it
             log.warning("cannot enforce reserved resources yet", why=str(error))
 
     def make(self, pod: Pod) -> str:

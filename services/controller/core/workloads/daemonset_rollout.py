@@ -29,9 +29,9 @@ class Daemons:
     generation: str | None
     """The current template generation, if there is one."""
     fits: Mapping[str, Fit]
-    """By node name, for every node."""
+    """The eligibility of every node, by node name."""
     pods: Mapping[str, Sequence[Pod]]
-    """By node name, oldest first; without terminal pods that are being deleted."""
+    """The pods by node name, oldest first, excluding terminal pods that are being deleted."""
     now: datetime
 
     @property

@@ -25,7 +25,10 @@ from . import progress, revisions, rollout
 from .templates import equal_ignoring_hash, template_hash, with_hash_label
 
 UNLIMITED = 2**31 - 1
-"""As `revisionHistoryLimit` or `progressDeadlineSeconds`: no limit. Source: MaxInt32."""
+"""The "no limit" value of `revisionHistoryLimit` and `progressDeadlineSeconds`.
+
+Source: MaxInt32.
+"""
 
 
 @dataclass(frozen=True, slots=True)

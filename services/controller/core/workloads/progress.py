@@ -23,7 +23,7 @@ from . import rollout
 from .replicaset import FAILURE
 
 UNLIMITED = 2**31 - 1
-"""As `progressDeadlineSeconds`: no deadline. Source: HasProgressDeadline."""
+"""The `progressDeadlineSeconds` value that means no deadline. Source: HasProgressDeadline."""
 
 RECHECK_AFTER = timedelta(seconds=1)
 """Requeue this long after the progress deadline, so that it has certainly passed."""

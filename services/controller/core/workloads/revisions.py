@@ -12,7 +12,7 @@ from . import rollout
 REVISION = "deployment.kubernetes.io/revision"
 HISTORY = "deployment.kubernetes.io/revision-history"
 HISTORY_CHARACTERS_MAX = 2_000
-"""Source: maxRevHistoryLengthInChars."""
+"""Maximum length of the revision-history annotation. Source: maxRevHistoryLengthInChars."""
 
 _NOT_COPIED = frozenset(
     {

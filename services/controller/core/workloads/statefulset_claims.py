@@ -15,7 +15,7 @@ from ..ownership import controller_reference
 from .statefulset_identity import claim_name, desired_ordinals, pod_name
 
 Claims = Mapping[str, PersistentVolumeClaim]
-"""By name."""
+"""PVCs by name."""
 
 
 def names(owner: StatefulSet, ordinal: int) -> list[str]:

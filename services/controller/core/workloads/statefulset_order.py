@@ -42,7 +42,7 @@ class Replicas:
 
     owner: StatefulSet
     pods: Mapping[int, Pod]
-    """By ordinal."""
+    """The set's pods by ordinal."""
     taken: frozenset[int]
     """Ordinals whose pod names are taken by pods that the set does not own."""
     claims: claims.Claims

@@ -27,7 +27,7 @@ from .scales import Scales
 from .selections import Selections, pods_of, selector_of
 
 NAME = "horizontal-pod-autoscaler"
-"""Also the source component of its Events, as in Kubernetes."""
+"""The controller name, also used as the source component of its Events, as in Kubernetes."""
 
 
 class HpaObserver:

@@ -28,7 +28,7 @@ from .scales import Scales
 CUSTOM, CUSTOM_VERSIONS = "custom.metrics.k8s.io", ("v1beta2", "v1beta1")
 EXTERNAL = "external.metrics.k8s.io/v1beta1"
 WINDOW_S = 60.0
-"""For samples without a window. Source: metricServerDefaultMetricWindow."""
+"""The default window for samples that have none. Source: metricServerDefaultMetricWindow."""
 
 
 class MetricsClient:

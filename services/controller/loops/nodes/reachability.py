@@ -12,7 +12,7 @@ from ...config import Config
 from ..parts import ControllerContext, Loop
 
 LATE_S = 1.0
-"""A probe that is later than this means that the API server, the store or this process stalled."""
+"""The probe delay that indicates a stall of the API server, the store or this process."""
 
 log = get_logger("node-lifecycle")
 

@@ -50,7 +50,7 @@ class Usages:
 
     @cached_property
     def _classes(self) -> Informer[DeviceClass]:
-        """Watched once a quota counts ResourceClaims."""
+        """The DeviceClass informer, started once a quota counts ResourceClaims."""
         classes = self._context.caches.of(DeviceClass)
         classes.add_handler(lambda old, new: self._changed(quota.DEVICE_CLAIMS, ""))
         return classes

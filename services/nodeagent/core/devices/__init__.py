@@ -1,1 +1,1 @@
-"""What containers get from the DRA devices that drivers have prepared."""
+"""The container configuration for DRA devices that drivers have prepared."""

@@ -37,7 +37,7 @@ class Edits:
     default_env: dict[str, str] = field(default_factory=dict)
     """Environment variables that the container's `env` overrides."""
     annotations: dict[str, str] = field(default_factory=dict)
-    """For a CRI runtime."""
+    """Container annotations, passed to a CRI runtime."""
     names: list[str] = field(default_factory=list)
     """CDI devices that are still to be resolved."""
 

@@ -11,7 +11,7 @@ from pybernetes.machinery import device_claims
 from pybernetes.machinery.dataclass import dataclass
 
 DeviceKey = tuple[str, str, str]
-"""Driver, pool and name."""
+"""A device's identity: driver, pool and device name."""
 Health = tuple[str, str]
 """Healthy, Unhealthy or Unknown, and a message."""
 UNKNOWN: Final[Health] = ("Unknown", "")
@@ -23,7 +23,7 @@ class PreparedDevice:
 
     key: DeviceKey
     requests: tuple[str, ...] = ()
-    """Empty if the device applies to all requests."""
+    """The requests that the device serves; empty if it applies to all requests."""
     cdi_name: str = ""
 
 

@@ -12,7 +12,7 @@ VERBS: Final = {
     "PATCH": "patch",
     "DELETE": "delete",
 }
-"""Other methods map to no verb, so only a wildcard RBAC rule allows them."""
+"""RBAC verbs by HTTP method. Other methods have no verb, so only a wildcard rule allows them."""
 
 FINE_GRAINED: Final = {
     "/pods": "pods",

@@ -88,9 +88,9 @@ class Group:
     usage: Usage
     started_at: datetime
     limits: Limits | None = None
-    """Set only for containers."""
+    """The resource limits; set only for containers."""
     traffic: Sequence[Traffic] = field(default=())
-    """Set for the node, and for pods with their own network namespace."""
+    """Network statistics; set for the node, and for pods with their own network namespace."""
 
 
 def groups_of(

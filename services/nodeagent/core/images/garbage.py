@@ -20,7 +20,7 @@ class Policy:
     low_percent: int = 80
     """Disk usage at which garbage collection stops."""
     age_min: timedelta = timedelta(minutes=2)
-    """Younger images are kept because they may be about to be used."""
+    """The minimum image age for deletion, since a younger image may be about to be used."""
 
 
 @dataclass(frozen=True, slots=True)

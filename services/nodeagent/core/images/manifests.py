@@ -20,7 +20,7 @@ ACCEPTED = (
     "application/vnd.docker.distribution.manifest.v2+json",
 )
 LAYERS_MAX = 127
-"""Docker's limit; the kernel accepts a few more."""
+"""Maximum layers per image: Docker's limit; the kernel accepts a few more."""
 NAME_CHARACTERS = 24
 """Length of a layer directory name: 96 bits of the chain ID; 127 fit into one mount option."""
 
@@ -43,7 +43,7 @@ class Manifest:
 
     config: Blob
     layers: tuple[Blob, ...]
-    """Base layer first."""
+    """The layers, base layer first."""
 
     @property
     def size(self) -> int:

@@ -4,7 +4,7 @@ import ipaddress
 from collections.abc import Collection
 
 FIRST = 2
-"""0 is the network, 1 the gateway."""
+"""The first assignable host number: 0 is the network address, 1 the gateway."""
 
 
 def next_free(cidr: str, used: Collection[str], last: str | None) -> str:
