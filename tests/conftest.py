@@ -56,9 +56,9 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", text)
     # After gc.freeze(), Hypothesis does not see on Python 3.14 what refers to its own generator.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
-    held = ExitStack()
-    config.add_cleanup(held.close)
-    config.stash[CRASH_REPORTS] = held.enter_context(crashes.collecting())
+    stack = ExitStack()
+    config.add_cleanup(stack.close)
+    config.stash[CRASH_REPORTS] = stack.enter_context(crashes.collecting())
 
 
 @pytest.hookimpl(wrapper=True, specname="pytest_runtest_teardown")
@@ -98,10 +98,10 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Assign each test to an xdist group, and run the slowest groups first."""
-    known = json.loads(DURATIONS.read_text())
+    durations = json.loads(DURATIONS.read_text())
     groups = {item: _group(item) for item in items}
     duration_s = {
-        group: known.get(group, DEFAULT_S.get(group.partition("/")[0], 0.0))
+        group: durations.get(group, DEFAULT_S.get(group.partition("/")[0], 0.0))
         for group in groups.values()
     }
     items.sort(key=lambda item: -duration_s[groups[item]])
@@ -135,8 +135,8 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     """Add up how long each group takes, and note unmet requirements."""
     _seconds[dict(report.user_properties)["group"]] += report.duration
     if report.skipped and isinstance(report.longrepr, tuple):
-        _, found, names = report.longrepr[2].partition(f"Skipped: {SKIP_PREFIX}")
-        if found:
+        _, separator, names = report.longrepr[2].partition(f"Skipped: {SKIP_PREFIX}")
+        if separator:
             _missing.append(names.split(", "))
 
 

@@ -84,7 +84,9 @@ class DiscoveredResources:
                 key = (resource.group, resource.plural)
                 resources.setdefault(key, DiscoveredResource(resource, frozenset(verbs)))
         self._resources = resources
-        self._versions = {(found.api_version, found.kind): found for found, _ in response}
+        self._versions = {
+            (discovered.api_version, discovered.kind): discovered for discovered, _ in response
+        }
         if _CRDS in resources and not self._is_watching_crds:
             self._is_watching_crds = True
             self._informer_for(resources[_CRDS].resource).add_handler(self._on_crd_change)

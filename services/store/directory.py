@@ -58,13 +58,13 @@ def read_owner(disk: Disk, path: Path, name: str) -> Owner | None:
         return None
     disk.sync_directory(path)  # a killed process may not have synced it
     try:
-        document = msgspec.json.decode(disk.read(file))
-        if isinstance(document, dict) and document.get("format") != FORMAT:
+        tree = msgspec.json.decode(disk.read(file))
+        if isinstance(tree, dict) and tree.get("format") != FORMAT:
             raise WrongDirectory(
-                f"{file}: written in format {document.get('format')}; this version of the store reads"
+                f"{file}: written in format {tree.get('format')}; this version of the store reads"
                 f" {FORMAT}"
             )
-        owner = msgspec.convert(document, Owner)
+        owner = msgspec.convert(tree, Owner)
     except (msgspec.DecodeError, msgspec.ValidationError) as error:
         raise WrongDirectory(f"{file} cannot be read: {error}") from None
     if owner.name != name:

@@ -85,10 +85,10 @@ async def run_job(env: BenchEnv, start: Start) -> tuple[float, float]:
             await create_and_wait(env, Job, job("first"), is_complete)
             before_s = cpu_s(pid)
             tree = job("many", completions=PODS, parallelism=PARALLELISM)
-            elapsed_s, found = await create_and_wait(
+            elapsed_s, finished = await create_and_wait(
                 env, Job, tree, lambda obj: obj.metadata.name == "many" and is_complete(obj)
             )
-            assert found.status.succeeded == PODS
+            assert finished.status.succeeded == PODS
             return elapsed_s, cpu_s(pid) - before_s
 
 

@@ -70,10 +70,10 @@ def restarted(when: str) -> Json:
 async def rolled_out(client: ObjectsClient, name: str) -> None:
     """Wait until all pods of a Deployment are updated and available."""
     while True:
-        found = await client.get(Deployment, name, NAMESPACE)
-        status, wanted = found.status, found.spec.replicas
+        deployment = await client.get(Deployment, name, NAMESPACE)
+        status, desired = deployment.status, deployment.spec.replicas
         counts = {status.replicas, status.updated_replicas, status.available_replicas}
-        if status.observed_generation == found.metadata.generation and counts == {wanted}:
+        if status.observed_generation == deployment.metadata.generation and counts == {desired}:
             return
         await asyncio.sleep(POLL_S)
 
@@ -91,8 +91,8 @@ async def fill(client: ObjectsClient, spec: ClusterSpec, count: int) -> None:
     tls = TlsFiles(ca_dir / "ca.crt", ca_dir / f"{name}.crt", ca_dir / f"{name}.key")
     async with dial(f"127.0.0.1:{spec.ports['store-1']}", tls) as channel:
         store: Any = pb_grpc.KVStub(channel)
-        found = await store.Range(pb.RangeRequest(key=f"{PODS_KEY}model".encode()))
-        copies = _copies(orjson.loads(found.kvs[0].value), nodes, count)
+        response = await store.Range(pb.RangeRequest(key=f"{PODS_KEY}model".encode()))
+        copies = _copies(orjson.loads(response.kvs[0].value), nodes, count)
 
         async def put() -> None:
             while puts := [each for _, each in zip(range(PUTS), copies, strict=False)]:

@@ -83,13 +83,13 @@ def _pss_mib(pid: int) -> float:
 
 def _channels(stack: AsyncExitStack, servers: Servers, count: int) -> list[Channel]:
     addresses = servers.addresses
-    found = [
+    channels = [
         Channel(addresses[index % len(addresses)], receive_max=MESSAGE_BYTES)
         for index in range(count)
     ]
-    for channel in found:
+    for channel in channels:
         stack.push_async_callback(channel.close)
-    return found
+    return channels
 
 
 async def wait_serving(addresses: list[str]) -> None:

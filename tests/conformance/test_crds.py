@@ -80,8 +80,8 @@ def test_openapi_schema_is_published_only_for_served_versions(api: ApiSession) -
         return sorted(version for version, _ in names)
 
     until(published, ["v1", "v2"])
-    found = api.get("/openapi/v2")["definitions"]["com.example.stable.v2.Shelve"]
-    assert found["description"] == "What holds books."
+    definition = api.get("/openapi/v2")["definitions"]["com.example.stable.v2.Shelve"]
+    assert definition["description"] == "What holds books."
     rename = [{"op": "replace", "path": "/spec/versions/1/name", "value": "v3"}]
     api.patch(path, rename, JSON_PATCH)
     until(published, ["v1", "v3"])
@@ -97,9 +97,9 @@ def test_openapi_schema_is_published_only_for_served_versions(api: ApiSession) -
 def test_crd_status_accepts_arbitrary_conditions(api: ApiSession) -> None:
     define(api.server, "desks")
     path = f"{DEFINITIONS}/desks.stable.example.com/status"
-    found = api.get(path)
-    found["status"]["conditions"].append({"message": "updated"})
-    assert api.put(path, found)["status"]["conditions"][-1]["message"] == "updated"
+    crd = api.get(path)
+    crd["status"]["conditions"].append({"message": "updated"})
+    assert api.put(path, crd)["status"]["conditions"][-1]["message"] == "updated"
     operation = {"op": "add", "path": "/status/conditions", "value": [{"message": "patched"}]}
     patched = api.patch(path, [operation], JSON_PATCH)
     assert [each["message"] for each in patched["status"]["conditions"]] == ["patched"]

@@ -37,36 +37,36 @@ def root(group_version: str) -> str:
 
 
 def test_major_and_minor_version_are_integers(api: ApiSession) -> None:
-    found = api.get("/version")
-    assert (int(found["major"]), int(found["minor"])) == (1, 36)
-    assert found["gitVersion"].startswith("v1.36.")
+    version_info = api.get("/version")
+    assert (int(version_info["major"]), int(version_info["minor"])) == (1, 36)
+    assert version_info["gitVersion"].startswith("v1.36.")
 
 
 @pytest.mark.parametrize("group_version", STABLE)
 def test_stable_resources_are_served(api: ApiSession, group_version: str) -> None:
-    found = api.get(root(group_version))
-    assert (found["kind"], found["groupVersion"]) == ("APIResourceList", group_version)
-    assert STABLE[group_version] <= {each["name"] for each in found["resources"]}
+    discovery = api.get(root(group_version))
+    assert (discovery["kind"], discovery["groupVersion"]) == ("APIResourceList", group_version)
+    assert STABLE[group_version] <= {each["name"] for each in discovery["resources"]}
 
 
 def test_preferred_version_of_each_group_is_served(api: ApiSession) -> None:
-    found = api.get("/apis")
-    assert (found["kind"], found["apiVersion"]) == ("APIGroupList", "v1")
-    for group in found["groups"]:
+    discovery = api.get("/apis")
+    assert (discovery["kind"], discovery["apiVersion"]) == ("APIGroupList", "v1")
+    for group in discovery["groups"]:
         single = api.get(f"/apis/{group['name']}")
         assert single == {"kind": "APIGroup", "apiVersion": "v1", **group}
         assert group["preferredVersion"] in group["versions"]
         for version in group["versions"]:
             assert version["groupVersion"] == f"{group['name']}/{version['version']}"
-            listed = api.get(f"/apis/{version['groupVersion']}")
-            assert listed["groupVersion"] == version["groupVersion"]
-            assert listed["resources"]
+            resource_list = api.get(f"/apis/{version['groupVersion']}")
+            assert resource_list["groupVersion"] == version["groupVersion"]
+            assert resource_list["resources"]
 
 
 def test_core_group_reports_its_version_and_server_address(api: ApiSession) -> None:
-    found = api.get("/api")
-    assert (found["kind"], found["versions"]) == ("APIVersions", ["v1"])
-    [address] = found["serverAddressByClientCIDRs"]
+    discovery = api.get("/api")
+    assert (discovery["kind"], discovery["versions"]) == ("APIVersions", ["v1"])
+    [address] = discovery["serverAddressByClientCIDRs"]
     assert address["clientCIDR"] == "0.0.0.0/0"
     assert address["serverAddress"]
 
@@ -111,10 +111,10 @@ def test_aggregated_discovery_matches_unaggregated_discovery(api: ApiSession) ->
         for group in api.get(path, V2)["items"]:
             for version in group["versions"]:
                 name = group["metadata"].get("name", "")
-                listed = api.get(f"{path}/{name}/{version['version']}".replace("//", "/"))
+                resource_list = api.get(f"{path}/{name}/{version['version']}".replace("//", "/"))
                 unaggregated = {
                     each["name"]: (sorted(each["verbs"]), each["kind"], each["namespaced"])
-                    for each in listed["resources"]
+                    for each in resource_list["resources"]
                 }
                 aggregated = {}
                 for each in version["resources"]:

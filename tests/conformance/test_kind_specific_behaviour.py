@@ -22,11 +22,11 @@ def condition_types(obj: Any) -> list[str]:
 
 def test_namespace_has_finalize_and_status_subresources(api: ApiSession, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}"
-    found = api.get(path)
-    found["spec"]["finalizers"].append("example.com/test")
-    assert api.put(path, found)["spec"]["finalizers"] == ["kubernetes"]
-    found["metadata"].pop("resourceVersion")
-    finalized = api.put(f"{path}/finalize", found)
+    obj = api.get(path)
+    obj["spec"]["finalizers"].append("example.com/test")
+    assert api.put(path, obj)["spec"]["finalizers"] == ["kubernetes"]
+    obj["metadata"].pop("resourceVersion")
+    finalized = api.put(f"{path}/finalize", obj)
     assert finalized["spec"]["finalizers"] == ["kubernetes", "example.com/test"]
     finalized["spec"]["finalizers"].pop()
     assert api.put(f"{path}/finalize", finalized)["spec"]["finalizers"] == ["kubernetes"]
@@ -175,8 +175,8 @@ def test_events_of_both_apis_are_selectable_by_reporting_controller(
         (old, "source=example.com/one"),
         (old, "involvedObject.name=web,reportingComponent=example.com/one"),
     ):
-        [found] = api.get(f"{path}?fieldSelector={field.replace('=', '%3D')}")["items"]
-        assert found["metadata"]["name"] == "one"
+        [obj] = api.get(f"{path}?fieldSelector={field.replace('=', '%3D')}")["items"]
+        assert obj["metadata"]["name"] == "one"
     api.expect_error(400, "GET", f"{new}?fieldSelector=involvedObject.name%3Dweb")
 
 
@@ -231,7 +231,7 @@ def test_malformed_sysctl_names_are_rejected(api: ApiSession, namespace: str) ->
     body = {"metadata": {"name": "tuned"}, "spec": spec}
     refused = api.expect_error(422, "POST", f"/api/v1/namespaces/{namespace}/pods", body)
     invalid_fields = [each["field"] for each in refused["details"]["causes"]]
-    assert invalid_fields == [f"spec.securityContext.sysctls[{place}].name" for place in (0, 3)]
+    assert invalid_fields == [f"spec.securityContext.sysctls[{index}].name" for index in (0, 3)]
 
 
 def test_admission_policies_run_before_the_resource_version_check(

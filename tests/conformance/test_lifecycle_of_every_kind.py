@@ -35,9 +35,9 @@ def test_kind_is_discovered_with_all_verbs(api: ApiSession, kind: SampleKind) ->
         assert group in {each["name"] for each in api.get("/apis")["groups"]}
         versions = api.get(f"/apis/{group}")["versions"]
         assert kind.group_version in {each["groupVersion"] for each in versions}
-    served = {each["name"]: each for each in api.get(kind.root)["resources"]}
-    assert sorted(served[kind.plural]["verbs"]) == VERBS
-    assert served[kind.plural]["namespaced"] == kind.namespaced
+    resources = {each["name"]: each for each in api.get(kind.root)["resources"]}
+    assert sorted(resources[kind.plural]["verbs"]) == VERBS
+    assert resources[kind.plural]["namespaced"] == kind.namespaced
 
 
 @every_kind
@@ -52,10 +52,10 @@ def test_object_supports_every_verb_and_emits_watch_events(
     assert metadata["creationTimestamp"]
     path = f"{collection}/{metadata['name']}"
     assert api.get(path) == created
-    for listed in (collection, kind.all_namespaces):
-        found = api.get(f"{listed}?labelSelector={label}")
-        assert found["kind"] == f"{created['kind']}List"
-        assert names_of(found) == [metadata["name"]]
+    for list_path in (collection, kind.all_namespaces):
+        response = api.get(f"{list_path}?labelSelector={label}")
+        assert response["kind"] == f"{created['kind']}List"
+        assert names_of(response) == [metadata["name"]]
 
     # Go clients send unset fields as null.
     patched = api.patch(
@@ -78,9 +78,9 @@ def test_object_supports_every_verb_and_emits_watch_events(
     events = f"{collection}?watch=1&resourceVersion={version}&labelSelector={label}"
     event_types = []
     with kube.watch(events) as watched:
-        for change, found in watched:
+        for change, response in watched:
             event_types.append(change)
-            assert found["metadata"]["name"] == metadata["name"]
+            assert response["metadata"]["name"] == metadata["name"]
             if change == "DELETED":
                 break
     assert event_types[:3] == ["ADDED", "MODIFIED", "MODIFIED"]

@@ -26,17 +26,17 @@ def test_pages_share_a_resource_version_and_report_remaining_items(
     api: ApiSession, templates: str
 ) -> None:
     page = api.get(f"{templates}?limit={LIMIT}")
-    version, found = page["metadata"]["resourceVersion"], names_of(page)
+    version, names = page["metadata"]["resourceVersion"], names_of(page)
     api.delete(f"{templates}/template-20")
     api.post(templates, {"metadata": {"name": "template-99"}, "template": SPEC})
     while token := page["metadata"].get("continue"):
-        assert page["metadata"]["remainingItemCount"] == COUNT - len(found)
+        assert page["metadata"]["remainingItemCount"] == COUNT - len(names)
         page = api.get(f"{templates}?limit={LIMIT}&continue={token}")
         assert len(page["items"]) <= LIMIT
         assert page["metadata"]["resourceVersion"] == version
-        found += names_of(page)
+        names += names_of(page)
     assert "remainingItemCount" not in page["metadata"]
-    assert found == [f"template-{number:02}" for number in range(COUNT)]
+    assert names == [f"template-{number:02}" for number in range(COUNT)]
     full_list = api.get(templates)
     assert "continue" not in full_list["metadata"]
     assert "template-99" in names_of(full_list)
@@ -46,12 +46,12 @@ def test_pages_share_a_resource_version_and_report_remaining_items(
 def test_pages_with_a_selector_omit_remaining_item_count(api: ApiSession, templates: str) -> None:
     selected = f"{templates}?labelSelector=half%3D1&limit=5"
     page = api.get(selected)
-    found = names_of(page)
+    names = names_of(page)
     while token := page["metadata"].get("continue"):
         assert "remainingItemCount" not in page["metadata"]
         page = api.get(f"{selected}&continue={token}")
-        found += names_of(page)
-    assert found == [f"template-{number:02}" for number in range(1, COUNT, 2)]
+        names += names_of(page)
+    assert names == [f"template-{number:02}" for number in range(1, COUNT, 2)]
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ Versions = dict[str, int]
 def write(kube: ApiServerProcess, maps: str, seed: int) -> None:
     """Randomly create, relabel, patch and delete ConfigMaps, concurrently with other writers."""
     random, api = Random(seed), ApiSession(kube)
-    for turn in range(WRITES):
+    for round_index in range(WRITES):
         name = f"map-{random.randrange(NAMES):02}"
         metadata = {"name": name, "labels": {"team": random.choice(TEAMS)}}
         match random.randrange(4):
@@ -29,7 +29,7 @@ def write(kube: ApiServerProcess, maps: str, seed: int) -> None:
             case 1:
                 api.request("POST", maps, {"metadata": metadata})
             case _:
-                body = {"metadata": metadata, "data": {"turn": f"{seed}-{turn}"}}
+                body = {"metadata": metadata, "data": {"turn": f"{seed}-{round_index}"}}
                 api.request(
                     "PATCH", f"{maps}/{name}", body, content_type="application/merge-patch+json"
                 )
@@ -43,12 +43,12 @@ def versions(objects: list[Any]) -> Versions:
 def list_in_pages(api: ApiSession, path: str, limit: int) -> tuple[Versions, str]:
     """List page by page; return the objects' versions and the list's resourceVersion."""
     page = api.get(f"{path}&limit={limit}")
-    version, found = page["metadata"]["resourceVersion"], page["items"]
+    version, items = page["metadata"]["resourceVersion"], page["items"]
     while token := page["metadata"].get("continue"):
         page = api.get(f"{path}&limit={limit}&continue={token}")
         assert page["metadata"]["resourceVersion"] == version
-        found += page["items"]
-    return versions(found), version
+        items += page["items"]
+    return versions(items), version
 
 
 def follow(kube: ApiServerProcess, path: str, cache: Versions, version: str) -> Versions:
@@ -88,13 +88,13 @@ def test_reflector_converges_to_the_server_state(
 
     with ThreadPoolExecutor(WRITERS + 2 * len(selections)) as pool:
         writers = [pool.submit(write, kube, maps, seed * 10 + n) for n in range(WRITERS)]
-        wanted = [(path, limit) for path in selections for limit in (2, 500)]
-        reflectors = [pool.submit(reflect, *each) for each in wanted]
+        cases = [(path, limit) for path in selections for limit in (2, 500)]
+        reflectors = [pool.submit(reflect, *each) for each in cases]
         for writer in writers:
             writer.result()
         api.post(maps, {"metadata": {"name": LAST, "labels": {"team": "a"}}})
         api.patch(f"{maps}/{LAST}", {"metadata": {"labels": {"team": "c"}}})
-        for (path, _), reflector in zip(wanted, reflectors, strict=True):
+        for (path, _), reflector in zip(cases, reflectors, strict=True):
             cache = reflector.result()
             actual = versions(api.get(path)["items"])
             assert cache.pop(LAST, 0) <= actual.pop(LAST, 1 << 62)

@@ -16,20 +16,20 @@ def claim(**exactly: Any) -> dict[str, Any]:
 
 
 def test_admin_access_needs_a_label_on_the_namespace(api: ApiSession, namespace: str) -> None:
-    claims = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims"
-    error = api.expect_error(422, "POST", claims, claim(adminAccess=True))
+    claims_path = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims"
+    error = api.expect_error(422, "POST", claims_path, claim(adminAccess=True))
     assert "admin access to devices requires" in error["message"]
     labels = {"resource.kubernetes.io/admin-access": "true"}
     api.patch(f"/api/v1/namespaces/{namespace}", {"metadata": {"labels": labels}})
-    api.post(claims, claim(adminAccess=True))
+    api.post(claims_path, claim(adminAccess=True))
 
 
 def test_device_allocation_and_status_updates_need_separate_permissions(
     api: ApiSession, kube: ApiServerProcess, namespace: str
 ) -> None:
-    claims = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims"
-    api.post(claims, claim())
-    user, status = f"system:serviceaccount:{namespace}:driver", f"{claims}/gpu/status"
+    claims_path = f"/apis/resource.k8s.io/v1/namespaces/{namespace}/resourceclaims"
+    api.post(claims_path, claim())
+    user, status = f"system:serviceaccount:{namespace}:driver", f"{claims_path}/gpu/status"
 
     def grant(verbs: str, subresource: str, *names: str) -> None:
         metadata = {"name": f"{namespace}-{subresource}"}

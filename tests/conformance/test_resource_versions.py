@@ -59,8 +59,8 @@ def test_list_honors_resource_version_and_match(
 
 
 def test_reads_observe_the_latest_write(api: ApiSession, maps: str) -> None:
-    for turn in range(20):
-        written = api.patch(f"{maps}/map-1", {"data": {"turn": str(turn)}})
+    for attempt in range(20):
+        written = api.patch(f"{maps}/map-1", {"data": {"turn": str(attempt)}})
         assert api.get(f"{maps}/map-1?resourceVersion={version_of(written)}") == written
         assert api.get(f"{maps}/map-1") == written
         items = api.get(f"{maps}?resourceVersion={version_of(written)}")["items"]
@@ -85,8 +85,8 @@ def test_future_resource_version_times_out(
     assert (status, event["type"]) == (200, "ERROR")  # a started stream reports it as an event
     for status, response in [*responses, (504, event["object"])]:
         assert (status, response["code"], response["reason"]) == (504, 504, "Timeout")
-        wanted = f"Timeout: Too large resource version: {now + 1_000}, current: "
-        assert response["message"].startswith(wanted)
+        expected = f"Timeout: Too large resource version: {now + 1_000}, current: "
+        assert response["message"].startswith(expected)
         assert response["details"]["retryAfterSeconds"] == 1
         [cause] = response["details"]["causes"]
         assert cause["reason"] == "ResourceVersionTooLarge"
@@ -121,8 +121,8 @@ def test_continue_token_expires_after_compaction(kube: ApiServerProcess, maps: s
         session = ApiSession(other)
         token = session.get(f"{maps}?limit=2")["metadata"]["continue"]
         response = None
-        for turn in range(1_000):  # compaction cannot be observed directly, so poll
-            session.patch(f"{maps}/map-1", {"data": {"turn": str(turn)}})
+        for attempt in range(1_000):  # compaction cannot be observed directly, so poll
+            session.patch(f"{maps}/map-1", {"data": {"turn": str(attempt)}})
             response = session.request("GET", f"{maps}?limit=2&continue={token}")
             if response.status != 200:
                 break

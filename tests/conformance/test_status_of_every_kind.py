@@ -147,13 +147,13 @@ IGNORES_METADATA = {
 every_status = pytest.mark.parametrize("resource", STATUSES)
 
 
-def contains(found: Any, wanted: Any) -> bool:
-    """Return whether `found` equals `wanted`, ignoring extra object members in `found`."""
-    if isinstance(wanted, dict):
-        return all(key in found and contains(found[key], each) for key, each in wanted.items())
-    if isinstance(wanted, list):
-        return len(found) == len(wanted) and all(map(contains, found, wanted))
-    return bool(found == wanted)
+def contains(actual: Any, expected: Any) -> bool:
+    """Return whether `actual` equals `expected`, ignoring extra object members in `actual`."""
+    if isinstance(expected, dict):
+        return all(key in actual and contains(actual[key], each) for key, each in expected.items())
+    if isinstance(expected, list):
+        return len(actual) == len(expected) and all(map(contains, actual, expected))
+    return bool(actual == expected)
 
 
 def create_sample(api: ApiSession, resource: str, namespace: str) -> tuple[str, dict[str, Any]]:

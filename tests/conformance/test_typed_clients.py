@@ -44,8 +44,8 @@ def test_kind_round_trips_through_protobuf(
     status, updated = protobuf_request(kube, "PUT", path, created)
     assert (status, updated["metadata"]["annotations"]["typed"]) == (200, "twice")
     assert {**updated, "metadata": {}} == {**created, "metadata": {}}
-    _, listed = protobuf_request(kube, "GET", f"{collection}?labelSelector=typed")
-    assert {**updated, **listed["items"][0]} == updated
+    _, response = protobuf_request(kube, "GET", f"{collection}?labelSelector=typed")
+    assert {**updated, **response["items"][0]} == updated
     status, deleted = protobuf_request(kube, "DELETE", path, ORPHAN)
     assert status == 200
     assert deleted.get("status") == "Success" or "deletionTimestamp" in deleted["metadata"]

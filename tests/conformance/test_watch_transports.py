@@ -40,8 +40,8 @@ def websocket(
     """Request a WebSocket upgrade; yield the status code and a message iterator."""
     connection = kube.connect(user)
     try:
-        named = {name.replace("_", "-"): value for name, value in headers.items()}
-        connection.request("GET", path, headers={**HANDSHAKE, **named})
+        header_fields = {name.replace("_", "-"): value for name, value in headers.items()}
+        connection.request("GET", path, headers={**HANDSHAKE, **header_fields})
         response = connection.getresponse()
         yield response.status, messages(response)
     finally:
@@ -79,8 +79,8 @@ def test_websocket_closes_after_timeout_seconds(kube: ApiServerProcess, maps: st
     with websocket(kube, f"{maps}?watch=1&timeoutSeconds=1", Accept=protobuf) as (_, received):
         [message] = received
     event = kube_messages.classes()["kube.meta.v1.WatchEvent"].FromString(bytes(message))
-    found = kube_messages.decode_body(event.object.raw)
-    assert (event.type, found["metadata"]["name"]) == ("ADDED", "seen")
+    obj = kube_messages.decode_body(event.object.raw)
+    assert (event.type, obj["metadata"]["name"]) == ("ADDED", "seen")
 
 
 def test_websocket_with_an_invalid_resource_version_is_rejected(kube: ApiServerProcess) -> None:
@@ -100,8 +100,11 @@ def test_websocket_with_an_invalid_resource_version_is_rejected(kube: ApiServerP
 def test_bearer_token_is_accepted_as_a_subprotocol(
     kube: ApiServerProcess, maps: str, protocols: str, status: int
 ) -> None:
-    with websocket(kube, f"{maps}?watch=1", None, Sec_WebSocket_Protocol=protocols) as (found, _):
-        assert found == status
+    with websocket(kube, f"{maps}?watch=1", None, Sec_WebSocket_Protocol=protocols) as (
+        connection,
+        _,
+    ):
+        assert connection == status
 
 
 @pytest.mark.needs("curl")
@@ -116,7 +119,7 @@ def test_events_are_flushed_immediately_over_http1_and_http2(
     with subprocess.Popen(command, stdout=subprocess.PIPE) as curl:
         assert curl.stdout is not None
         assert type_and_name(orjson.loads(curl.stdout.readline())) == ("ADDED", "seen")
-        for turn in range(3):
-            api.patch(f"{maps}/seen", {"data": {"turn": str(turn)}})
-            assert orjson.loads(curl.stdout.readline())["object"]["data"] == {"turn": str(turn)}
+        for index in range(3):
+            api.patch(f"{maps}/seen", {"data": {"turn": str(index)}})
+            assert orjson.loads(curl.stdout.readline())["object"]["data"] == {"turn": str(index)}
         curl.terminate()

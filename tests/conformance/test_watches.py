@@ -76,7 +76,7 @@ def test_object_that_stops_matching_a_selector_emits_a_deleted_event(
         received = [
             (change, obj["data"]["turn"], version_of(obj)) for change, obj in islice(events, 4)
         ]
-    assert [(change, turn) for change, turn, _ in received] == [
+    assert [(change, index) for change, index, _ in received] == [
         ("MODIFIED", "1"),
         ("DELETED", "1"),  # the last matching state, with the resourceVersion of the change
         ("ADDED", "4"),
@@ -151,8 +151,8 @@ def test_initial_events_depend_on_the_resource_version(
         return received
 
     with ThreadPoolExecutor(len(EXPECTED_EVENTS)) as pool:
-        found = dict(zip(EXPECTED_EVENTS, pool.map(follow, EXPECTED_EVENTS), strict=True))
-    assert found == EXPECTED_EVENTS
+        actual = dict(zip(EXPECTED_EVENTS, pool.map(follow, EXPECTED_EVENTS), strict=True))
+    assert actual == EXPECTED_EVENTS
 
 
 @pytest.mark.parametrize(

@@ -114,5 +114,7 @@ async def test_multiplexed_calls_each_get_their_own_response(
     handlers = {"Echo": grpc.unary_unary_rpc_method_handler(echo)}
     async with pairing.connected(handlers) as channel:
         method = channel.unary_unary(f"/{SERVICE}/Echo")
-        wanted = [b"%d" % number for number in range(500)]
-        assert await asyncio.gather(*(method(text, timeout=WAIT_S) for text in wanted)) == wanted
+        expected = [b"%d" % number for number in range(500)]
+        assert (
+            await asyncio.gather(*(method(text, timeout=WAIT_S) for text in expected)) == expected
+        )

@@ -45,11 +45,13 @@ async def test_reflection_lists_services_and_describes_them(pairing: Pairing) ->
         stub: Any = reflection_pb2_grpc.ServerReflectionStub(channel)
         call = stub.ServerReflectionInfo(timeout=CALL_S)
         await call.write(reflection_pb2.ServerReflectionRequest(list_services=""))
-        listed = await call.read()
-        assert [service.name for service in listed.list_services_response.service] == sorted(names)
-        wanted = reflection_pb2.ServerReflectionRequest(file_containing_symbol=names[0])
-        await call.write(wanted)
-        described = await call.read()
-        (file,) = described.file_descriptor_response.file_descriptor_proto
+        list_response = await call.read()
+        assert [service.name for service in list_response.list_services_response.service] == sorted(
+            names
+        )
+        request = reflection_pb2.ServerReflectionRequest(file_containing_symbol=names[0])
+        await call.write(request)
+        file_response = await call.read()
+        (file,) = file_response.file_descriptor_response.file_descriptor_proto
         assert file == health_pb2.DESCRIPTOR.serialized_pb
         await call.done_writing()

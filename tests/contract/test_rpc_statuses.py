@@ -351,16 +351,16 @@ async def test_server_sees_the_peer_address(pairing: Pairing) -> None:
 
 
 async def test_done_callbacks_run_on_both_sides(pairing: Pairing) -> None:
-    served = asyncio.Event()
+    server_done = asyncio.Event()
     called = asyncio.Event()
 
     async def echo(request: bytes, context: Any) -> bytes:
-        context.add_done_callback(lambda _: served.set())
+        context.add_done_callback(lambda _: server_done.set())
         return request
 
     async with pairing.connected(unary(echo)) as channel, asyncio.timeout(10):
         call = channel.unary_unary(path("Call"))(b"")
         call.add_done_callback(lambda _: called.set())
         await call
-        await served.wait()
+        await server_done.wait()
         await called.wait()

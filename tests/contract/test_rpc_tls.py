@@ -101,9 +101,9 @@ async def test_server_certificate_for_another_address_is_rejected(
 async def test_client_can_override_the_expected_server_name(
     pairing: Pairing, ca: CertificateAuthority
 ) -> None:
-    named = ca.certificate("server", address="store.example")
+    certificate = ca.certificate("server", address="store.example")
     async with (
-        pairing.serving(HANDLERS, tls=named) as serving,
+        pairing.serving(HANDLERS, tls=certificate) as serving,
         pairing.channel(
             serving.address, tls=ca.certificate("alice"), server_name="store.example"
         ) as channel,

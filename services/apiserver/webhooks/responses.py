@@ -58,11 +58,11 @@ def read(status: int, content_type: str, body: bytes) -> Json:
 def _error_status(status: int, content_type: str, body: bytes) -> Json:
     """Return the Status in an error response, or build one from its body."""
     try:
-        found = orjson.loads(body)
+        document = orjson.loads(body)
     except orjson.JSONDecodeError:
-        found = None
-    if isinstance(found, dict) and found.get("kind") == "Status":
-        return found
+        document = None
+    if isinstance(document, dict) and document.get("kind") == "Status":
+        return document
     body_text = "unknown"
     if content_type.startswith("text/"):
         body_text = body[:TEXT_BYTES_MAX].decode(errors="replace").strip()

@@ -180,9 +180,9 @@ def _of_kind(value: Json, type_: Type) -> Json:
     value["apiVersion"], value["kind"] = version, kind
     if version == expected and kind == short:
         return value
-    group, _, bare_version = version.rpartition("/")
-    subject = f'{kind} in version "{bare_version}" cannot be handled as a {short}: '
-    if scheme.load().kind(group, bare_version, kind) is None:
+    group, _, bare = version.rpartition("/")
+    subject = f'{kind} in version "{bare}" cannot be handled as a {short}: '
+    if scheme.load().kind(group, bare, kind) is None:
         raise BadRequest(
             f'{subject}no kind "{kind}" is registered for version "{version}" '
             'in scheme "pkg/api/legacyscheme/scheme.go:30"'
@@ -190,7 +190,7 @@ def _of_kind(value: Json, type_: Type) -> Json:
     if kind != short:
         internal = type_.group.partition(".")[0] or "core"
         raise BadRequest(
-            f"{subject}converting ({bare_version}.{kind}) to ({internal}.{short}): unknown conversion"
+            f"{subject}converting ({bare}.{kind}) to ({internal}.{short}): unknown conversion"
         )
     raise BadRequest(
         f"the API version in the data ({version}) does not match "

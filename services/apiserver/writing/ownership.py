@@ -62,21 +62,21 @@ class Ownership:
         served: ResourceType,
         old: Json,
         new: Json,
-        client_entries: Any,
+        supplied: Any,
         manager: str,
         subresource: str,
     ) -> list[Json]:
-        """Return the managedFields after an update; `client_entries` are those that the client sent.
+        """Return the managedFields after an update; `supplied` are those that the client sent.
 
         Sending one empty entry resets managedFields; the next apply restarts tracking.
         """
         stored = _entries(old)
         managers = entries.read(stored, is_stored=True)
         # a patch includes the stored ones
-        if not subresource and client_entries is not None and client_entries != stored:
-            if client_entries == [{}]:
+        if not subresource and supplied is not None and supplied != stored:
+            if supplied == [{}]:
                 return []
-            managers = entries.read(client_entries) or managers
+            managers = entries.read(supplied) or managers
         if not managers:
             return []
         key = Manager(manager, UPDATE, served.resource.api_version, subresource)

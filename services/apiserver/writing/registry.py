@@ -240,17 +240,9 @@ class Registry:
             return new
 
         def decide(old: Json | None, new: Json) -> Decision:
-            entry_list = list(entries)
+            fields = list(entries)
             return self._preparer.replaced(
-                served,
-                namespace,
-                name,
-                old,
-                new,
-                options,
-                subresource,
-                part=part,
-                entries=entry_list,
+                served, namespace, name, old, new, options, subresource, part=part, entries=fields
             )
 
         tries_left = APPLY_TRIES

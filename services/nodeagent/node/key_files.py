@@ -80,9 +80,9 @@ class KeyFiles:
         from cryptography.hazmat.primitives.asymmetric import ec
 
         try:
-            found = serialization.load_pem_private_key(self._pending.read_bytes(), None)
-            if isinstance(found, ec.EllipticCurvePrivateKey):
-                return found
+            private_key = serialization.load_pem_private_key(self._pending.read_bytes(), None)
+            if isinstance(private_key, ec.EllipticCurvePrivateKey):
+                return private_key
         except (FileNotFoundError, ValueError):
             pass
         key = ec.generate_private_key(ec.SECP256R1())

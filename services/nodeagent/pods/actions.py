@@ -122,14 +122,16 @@ class PodActions:
         """Return the runtime handler of a RuntimeClass. Raises StartError."""
         if not runtime_class:
             return ""
-        class_object = await self.references.runtime_class(runtime_class)
-        if class_object is None:
+        resolved = await self.references.runtime_class(runtime_class)
+        if resolved is None:
             text = f'failed to get sandbox runtime: RuntimeClass "{runtime_class}" not found'
             raise StartError("FailedCreatePodSandBox", text)
-        if all(class_object.handler != each.name for each in self.runtime.handlers):
-            text = f'failed to get sandbox runtime: no runtime for "{class_object.handler}" is configured'
+        if all(resolved.handler != each.name for each in self.runtime.handlers):
+            text = (
+                f'failed to get sandbox runtime: no runtime for "{resolved.handler}" is configured'
+            )
             raise StartError("FailedCreatePodSandBox", text)
-        return class_object.handler
+        return resolved.handler
 
     async def start_container(self, pod: Pod, step: StartContainer, ip: str) -> None:
         """Start a container. Raises StartError with the waiting reason for its status."""

@@ -82,7 +82,7 @@ def bind(
     root: Path, container: str, mounts: Iterable[Mount], volume_paths: Mapping[str, Path]
 ) -> list[BoundMount]:
     """Return a container's bind mounts. Raises ConfigError."""
-    found, nested = [], []
+    bind_mounts, nested = [], []
     for number, mount in enumerate(mounts):
         if mount.volume not in volume_paths:
             text = f'cannot find volume "{mount.volume}" to mount into container "{container}"'
@@ -104,7 +104,7 @@ def bind(
             source = _sub_path(source, mount, container, mount_point)
         if mount.recursive_read_only and is_root():
             source = _recursive_read_only(source, mount, mount_point)
-        found.append(
+        bind_mounts.append(
             BoundMount(
                 source=str(source),
                 target=mount.target,
@@ -113,8 +113,8 @@ def bind(
                 propagation=mount.propagation,
             )
         )
-    targets = {each.target for each in found}
-    return found + [each for each in nested if each.target not in targets]
+    targets = {each.target for each in bind_mounts}
+    return bind_mounts + [each for each in nested if each.target not in targets]
 
 
 def root_of(data_dir: Path, uid: str) -> Path:

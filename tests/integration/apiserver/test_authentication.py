@@ -45,14 +45,14 @@ SELF_SUBJECT_REVIEWS = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 def provider(tmp_path_factory: pytest.TempPathFactory) -> Iterator[IdentityProvider]:
     directory = tmp_path_factory.mktemp("provider")
     files = issuer.issue(issuer.make_ca(directory), "provider", [], ["127.0.0.1"], directory)
-    with identity_provider(files) as found:
-        found.review_statuses["opaque"] = {
+    with identity_provider(files) as idp:
+        idp.review_statuses["opaque"] = {
             "authenticated": True,
             "user": {"username": "olga", "groups": ["ops"], "extra": {"team": ["red"]}},
         }
-        found.directory = directory
+        idp.directory = directory
         for path in ("review", "audit"):
-            cluster = {"server": f"{found.url}/{path}", "certificate-authority": str(files.ca)}
+            cluster = {"server": f"{idp.url}/{path}", "certificate-authority": str(files.ca)}
             config = {
                 "kind": "Config",
                 "current-context": "it",
@@ -61,7 +61,7 @@ def provider(tmp_path_factory: pytest.TempPathFactory) -> Iterator[IdentityProvi
             }
             (directory / f"{path}.yaml").write_text(yaml.safe_dump(config))
         (directory / "policy.yaml").write_text(yaml.safe_dump(POLICY))
-        yield found
+        yield idp
 
 
 @pytest.fixture(scope="module")
@@ -69,9 +69,9 @@ def server(
     tmp_path_factory: pytest.TempPathFactory, provider: IdentityProvider
 ) -> Iterator[ApiServerProcess]:
     directory = tmp_path_factory.mktemp("callers")
-    found = ApiServerProcess(directory, "pybernetes")
-    _add_certificates(found, directory)
-    found.flags = (
+    process = ApiServerProcess(directory, "pybernetes")
+    _add_certificates(process, directory)
+    process.flags = (
         f"--authentication-token-webhook-config-file={provider.directory}/review.yaml",
         f"--audit-policy-file={provider.directory}/policy.yaml",
         f"--audit-log-path={directory}/audit/audit.log",
@@ -87,11 +87,11 @@ def server(
         "--requestheader-uid-headers=X-Remote-Uid",
     )
     try:
-        found.start_store()
-        found.start_apiserver()
-        yield found
+        process.start_store()
+        process.start_apiserver()
+        yield process
     finally:
-        found.stop_all()
+        process.stop_all()
 
 
 def _add_certificates(server: ApiServerProcess, directory: Path) -> None:
@@ -158,9 +158,9 @@ def test_bootstrap_token_authenticates_until_deleted(server: ApiServerProcess) -
     assert whoami(server, None, Authorization=token) == (401, "Unauthorized")
     path = "/api/v1/namespaces/kube-system/secrets"
     assert server.request("POST", path, secret)[0] == 201
-    found = whoami(server, None, Authorization=token)
-    assert found["username"] == "system:bootstrap:abcdef"
-    assert found["groups"] == ["system:bootstrappers", "system:authenticated"]
+    user_info = whoami(server, None, Authorization=token)
+    assert user_info["username"] == "system:bootstrap:abcdef"
+    assert user_info["groups"] == ["system:bootstrappers", "system:authenticated"]
     server.request("DELETE", f"{path}/bootstrap-token-abcdef")
     assert whoami(server, None, Authorization=token) == (401, "Unauthorized")
 
@@ -171,8 +171,8 @@ def test_oidc_tokens_authenticate_across_key_rotation(
     def authenticate(**claims: Any) -> Any:
         return whoami(server, None, Authorization=f"Bearer {provider.token(**claims)}")
 
-    found = authenticate(sub="jane", roles=["dev"], tenant="acme", jti="7")
-    assert found == {
+    user_info = authenticate(sub="jane", roles=["dev"], tenant="acme", jti="7")
+    assert user_info == {
         "username": f"{provider.url}#jane",
         "groups": ["dev", "system:authenticated"],
         "extra": {"authentication.kubernetes.io/credential-id": ["JTI=7"]},

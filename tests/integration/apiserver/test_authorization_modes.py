@@ -20,9 +20,9 @@ REVIEWS = "/apis/authorization.k8s.io/v1"
 def webhook(tmp_path_factory: pytest.TempPathFactory) -> Iterator[IdentityProvider]:
     directory = tmp_path_factory.mktemp("webhook")
     files = issuer.issue(issuer.make_ca(directory), "webhook", [], ["127.0.0.1"], directory)
-    with identity_provider(files) as found:
-        found.directory = directory
-        cluster = {"server": f"{found.url}/review", "certificate-authority": str(files.ca)}
+    with identity_provider(files) as idp:
+        idp.directory = directory
+        cluster = {"server": f"{idp.url}/review", "certificate-authority": str(files.ca)}
         config = {
             "kind": "Config",
             "current-context": "it",
@@ -30,7 +30,7 @@ def webhook(tmp_path_factory: pytest.TempPathFactory) -> Iterator[IdentityProvid
             "clusters": [{"name": "it", "cluster": cluster}],
         }
         (directory / "config.yaml").write_text(yaml.safe_dump(config))
-        yield found
+        yield idp
 
 
 @pytest.fixture(scope="module")
@@ -66,13 +66,13 @@ def server(
     }
     file = directory / "authorization.yaml"
     file.write_text(yaml.safe_dump(config))
-    found = ApiServerProcess(directory, "pybernetes", flags=(f"--authorization-config={file}",))
+    process = ApiServerProcess(directory, "pybernetes", flags=(f"--authorization-config={file}",))
     try:
-        found.start_store()
-        found.start_apiserver()
-        yield found
+        process.start_store()
+        process.start_apiserver()
+        yield process
     finally:
-        found.stop_all()
+        process.stop_all()
 
 
 def test_webhook_allows_denies_or_defers_to_rbac(
@@ -84,8 +84,8 @@ def test_webhook_allows_denies_or_defers_to_rbac(
     assert response["message"].endswith('in the namespace "default": ask later')
     webhook.review_statuses[BOB] = {"allowed": False, "denied": True, "reason": "never"}
     review = {"spec": {"user": BOB, "resourceAttributes": {"verb": "list", "resource": "pods"}}}
-    found = server.request("POST", f"{REVIEWS}/subjectaccessreviews", review)[1]["status"]
-    assert found == {"allowed": False, "denied": True, "reason": "never"}
+    result = server.request("POST", f"{REVIEWS}/subjectaccessreviews", review)[1]["status"]
+    assert result == {"allowed": False, "denied": True, "reason": "never"}
     webhook.review_statuses[BOB] = {"allowed": True}
     assert server.request("GET", f"{PODS}?labelSelector=app%3Dweb", user=BOB)[0] == 200
     assert webhook.reviews[-1]["spec"] == {
@@ -129,8 +129,8 @@ def test_authorization_config_is_reloaded(server: ApiServerProcess) -> None:
 
 def test_rules_review_is_incomplete_with_a_webhook_authorizer(server: ApiServerProcess) -> None:
     review = {"spec": {"namespace": "default"}}
-    found = server.request("POST", f"{REVIEWS}/selfsubjectrulesreviews", review, user=BOB)[1]
-    assert found["status"]["incomplete"] is True
-    assert found["status"]["evaluationError"] == (
+    result = server.request("POST", f"{REVIEWS}/selfsubjectrulesreviews", review, user=BOB)[1]
+    assert result["status"]["incomplete"] is True
+    assert result["status"]["evaluationError"] == (
         "webhook authorizer does not support user rule resolution"
     )

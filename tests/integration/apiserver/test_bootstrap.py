@@ -38,7 +38,7 @@ HOOK = {
 def classes_after_a_restart(server: ApiServerProcess) -> list[str]:
     server.kill("apiserver")
     server.start_apiserver()
-    return [found["metadata"]["name"] for found in server.request("GET", CLASSES)[1]["items"]]
+    return [item["metadata"]["name"] for item in server.request("GET", CLASSES)[1]["items"]]
 
 
 def test_bootstrap_skips_webhooks_and_does_not_recreate_storage_class(

@@ -106,8 +106,8 @@ async def is_rejected(channel: grpc.aio.Channel) -> bool:
 def resume_session(port: int, context: ssl.SSLContext, session: ssl.SSLSession | None):
     """Return whether a session was resumed, and the new one. Raises OSError if refused."""
     with (
-        socket.create_connection(("127.0.0.1", port), WAIT_S) as plain,
-        context.wrap_socket(plain, server_hostname="127.0.0.1", session=session) as secure,
+        socket.create_connection(("127.0.0.1", port), WAIT_S) as tcp_socket,
+        context.wrap_socket(tcp_socket, server_hostname="127.0.0.1", session=session) as secure,
     ):
         secure.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0")
         if not secure.recv(1):

@@ -109,8 +109,8 @@ def test_crd_is_served_and_removed_without_delay(api: ApiSession) -> None:
     for _ in range(3):
         path = define(api.server, "comets")
         api.post(path, resource("Comet", "one"))
-        listed = api.get(f"/apis/{GROUP}/v1")["resources"]
-        assert "comets" in {each["name"] for each in listed}
+        resources = api.get(f"/apis/{GROUP}/v1")["resources"]
+        assert "comets" in {each["name"] for each in resources}
         api.delete(f"{DEFINITIONS}/comets.{GROUP}")
         deadline = time.monotonic() + WAIT_S
         while api.request("GET", f"{DEFINITIONS}/comets.{GROUP}").status != 404:
@@ -200,11 +200,11 @@ def test_crd_versions_can_be_added_deprecated_and_unserved(api: ApiSession) -> N
     response = api.request("GET", older)
     assert response.warnings == (f"{GROUP}/v1beta1 Sun is deprecated; use {GROUP}/v1 Sun",)
     assert [item["apiVersion"] for item in response.body["items"]] == [f"{GROUP}/v1beta1"]
-    found = api.get(f"{DEFINITIONS}/suns.{GROUP}")
-    found["spec"]["versions"] = [version("v1", storage=False), version("v2", storage=True)]
-    found["spec"]["versions"].append(version("v1beta1", served=False))
-    found = api.put(f"{DEFINITIONS}/suns.{GROUP}", found)
-    assert found["status"]["storedVersions"] == ["v1", "v2"]
+    crd = api.get(f"{DEFINITIONS}/suns.{GROUP}")
+    crd["spec"]["versions"] = [version("v1", storage=False), version("v2", storage=True)]
+    crd["spec"]["versions"].append(version("v1beta1", served=False))
+    crd = api.put(f"{DEFINITIONS}/suns.{GROUP}", crd)
+    assert crd["status"]["storedVersions"] == ["v1", "v2"]
     assert api.get(f"{path.replace('/v1/', '/v2/')}/one")["spec"] == {"image": "a"}
     api.expect_error(404, "GET", older)
 
@@ -228,8 +228,8 @@ def test_custom_resources_reject_protobuf_and_strategic_merge(
     assert "kind: Dwarf" in api.request("GET", f"{path}/one", accept="application/yaml").body
     body = b"k8s\x00\n\x00"
     api.expect_error(400, "POST", path, body, content_type=PROTOBUF)
-    listed = api.expect_error(415, "PATCH", f"{path}/one", {}, content_type=STRATEGIC)
-    assert listed["message"].endswith(f"application/json-patch+json, {MERGE}, {APPLY}")
+    error = api.expect_error(415, "PATCH", f"{path}/one", {}, content_type=STRATEGIC)
+    assert error["message"].endswith(f"application/json-patch+json, {MERGE}, {APPLY}")
     table = api.get(path, accept=TABLE)
     assert [column["name"] for column in table["columnDefinitions"]] == ["Name", "Age"]
 

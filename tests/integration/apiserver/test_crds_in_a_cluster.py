@@ -56,7 +56,7 @@ def test_dependents_of_a_custom_resource_are_garbage_collected(namespaced: Pyb) 
     namespaced.delete("pressers", "big")
     namespaced.settle()
     assert namespaced.list("pressers") == []
-    assert "notes" not in {found.metadata.name for found in namespaced.list(ConfigMap)}
+    assert "notes" not in {item.metadata.name for item in namespaced.list(ConfigMap)}
 
 
 def test_namespace_deletion_deletes_custom_resources(one_node: Cluster, namespaced: Pyb) -> None:
@@ -78,9 +78,9 @@ def test_custom_resources_are_counted_by_quotas(namespaced: Pyb) -> None:
     quota = {"kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": hard}}
     namespaced.apply({"apiVersion": "v1", **quota})
     create_crd(namespaced, "drills")
-    namespaced.wait(ResourceQuota, "few", lambda found: found.status.used)
+    namespaced.wait(ResourceQuota, "few", lambda item: item.status.used)
     namespaced.apply(machine("Drill", "one"))
-    namespaced.wait(ResourceQuota, "few", lambda found: found.status.used == hard)
+    namespaced.wait(ResourceQuota, "few", lambda item: item.status.used == hard)
     with pytest.raises(errors.Forbidden, match="exceeded quota: few"):
         namespaced.apply(machine("Drill", "two"))
     namespaced.delete("drills", "one")
@@ -95,4 +95,4 @@ def test_hpa_scales_a_custom_resource_with_a_scale_subresource(namespaced: Pyb) 
     spec = {"scaleTargetRef": target, "minReplicas": 3, "maxReplicas": 5}
     hpa = {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "spec": spec}
     namespaced.apply({**hpa, "metadata": {"name": "one"}})
-    namespaced.wait("mills", "one", lambda found: found["spec"]["size"] == 3)
+    namespaced.wait("mills", "one", lambda item: item["spec"]["size"] == 3)

@@ -35,7 +35,7 @@ def test_approved_csr_yields_a_working_client_certificate(namespaced: Pyb, tmp_p
     namespaced.settle()
     assert namespaced.get(CertificateSigningRequest, "anna").status.certificate == ""
     namespaced.kubectl("certificate", "approve", "anna")
-    csr = namespaced.wait(CertificateSigningRequest, "anna", lambda found: found.status.certificate)
+    csr = namespaced.wait(CertificateSigningRequest, "anna", lambda item: item.status.certificate)
     (tmp_path / "anna.crt").write_bytes(base64.b64decode(csr.status.certificate))
     key = private_key().private_bytes(
         serialization.Encoding.PEM,
@@ -54,7 +54,7 @@ def test_node_client_csr_is_auto_approved(namespaced: Pyb) -> None:
     kubelet = "kube-apiserver-client-kubelet"
     usages = ["digital signature", "client auth"]
     namespaced.apply(request_tree("system:node:new", "system:nodes", signer=kubelet, usages=usages))
-    namespaced.wait(CertificateSigningRequest, "new", lambda found: found.status.certificate)
+    namespaced.wait(CertificateSigningRequest, "new", lambda item: item.status.certificate)
 
 
 def test_token_secret_is_populated_and_deleted_with_its_service_account(namespaced: Pyb) -> None:
@@ -62,7 +62,7 @@ def test_token_secret_is_populated_and_deleted_with_its_service_account(namespac
     type_ = "kubernetes.io/service-account-token"
     namespaced.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "bot"}})
     namespaced.apply({"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": type_})
-    secret = namespaced.wait(Secret, "bot", lambda found: found.data.get("token"))
+    secret = namespaced.wait(Secret, "bot", lambda item: item.data.get("token"))
     assert sorted(secret.data) == ["ca.crt", "namespace", "token"]
     token = base64.b64decode(secret.data["token"]).decode()
 
@@ -82,7 +82,7 @@ def test_token_secret_is_populated_and_deleted_with_its_service_account(namespac
     namespaced.delete("serviceaccount", "bot")
     namespaced.settle()
     assert namespaced.list(Secret) == []
-    assert [found.metadata.name for found in namespaced.list(ServiceAccount)] == ["default"]
+    assert [item.metadata.name for item in namespaced.list(ServiceAccount)] == ["default"]
 
 
 def test_cluster_info_is_signed_with_the_bootstrap_token(namespaced: Pyb) -> None:

@@ -94,19 +94,19 @@ def test_aggregated_discovery_is_negotiated_and_supports_etag(
         response, raw = get(api, path, Accept=f"{accept},application/json")
         assert response.getheader("content-type") == accept
         assert response.getheader("vary") == "Accept"
-        found = json.loads(raw)
-        assert found["apiVersion"] == f"apidiscovery.k8s.io/{version}"
+        discovery = json.loads(raw)
+        assert discovery["apiVersion"] == f"apidiscovery.k8s.io/{version}"
         etag = response.getheader("etag") or ""
         again, _ = get(api, path, Accept=accept, If_None_Match=etag)
         assert again.status == 304
-        plain, raw = get(api, path, Accept="application/json", If_None_Match=etag)
-        assert plain.status == 200
+        legacy, raw = get(api, path, Accept="application/json", If_None_Match=etag)
+        assert legacy.status == 200
         assert json.loads(raw)["kind"] in ("APIVersions", "APIGroupList")
 
 
 def test_legacy_discovery_lists_names_and_storage_version_hashes(api: ApiServerProcess) -> None:
-    listed = json.loads(get(api, "/api/v1")[1])["resources"]
-    (maps,) = (one for one in listed if one["name"] == "configmaps")
+    resources = json.loads(get(api, "/api/v1")[1])["resources"]
+    (maps,) = (one for one in resources if one["name"] == "configmaps")
     assert (maps["singularName"], maps["shortNames"]) == ("configmap", ["cm"])
     assert maps["storageVersionHash"] == "qFsyl6wFWjQ="
     events = json.loads(get(api, "/apis/events.k8s.io/v1")[1])["resources"]
@@ -133,10 +133,10 @@ def test_legacy_discovery_is_served_as_protobuf_and_yaml(api: ApiServerProcess) 
         assert response.getheader("content-type") == "application/vnd.kubernetes.protobuf"
         envelope = wire.unwrap(raw)
         assert envelope.kind == kind
-        plain = json.loads(get(api, path)[1])
+        as_json = json.loads(get(api, path)[1])
         decoded = wire_decode.decode(types[f"meta.v1.{kind}"], envelope.raw)
-        assert decoded.keys() == plain.keys() - {"kind", "apiVersion"}
-        assert yaml.safe_load(get(api, path, Accept="application/yaml")[1]) == plain
+        assert decoded.keys() == as_json.keys() - {"kind", "apiVersion"}
+        assert yaml.safe_load(get(api, path, Accept="application/yaml")[1]) == as_json
     pretty = get(api, "/apis", Accept="application/json;pretty=1")[1]
     assert pretty.startswith(b"{\n  ")
 
@@ -167,9 +167,9 @@ def test_deprecated_watch_paths_are_served(api: ApiServerProcess) -> None:
         assert api.request("POST", maps, config_map)[0] == 201
     one = "/api/v1/watch/namespaces/default/configmaps/watched?timeoutSeconds=1"
     with api.watch(one) as events:
-        assert [found["metadata"]["name"] for _, found in events] == ["watched"]
+        assert [obj["metadata"]["name"] for _, obj in events] == ["watched"]
     with api.watch("/api/v1/watch/configmaps?timeoutSeconds=1") as events:
-        assert {"watched", "unwatched"} <= {found["metadata"]["name"] for _, found in events}
+        assert {"watched", "unwatched"} <= {obj["metadata"]["name"] for _, obj in events}
 
 
 def test_kubectl_explain_works_with_openapi_v2_and_v3(api: ApiServerProcess) -> None:
@@ -223,12 +223,12 @@ def test_metrics_have_kubernetes_names(api: ApiServerProcess) -> None:
     families = {one.name: one for one in text_string_to_metric_families(text)}
 
     def sample(family: str, **labels: str) -> float:
-        (found,) = (
+        (value,) = (
             one.value
             for one in families[family].samples
             if labels.items() <= one.labels.items() and not one.name.endswith(("_bucket", "_sum"))
         )
-        return found
+        return value
 
     posted = {"verb": "POST", "resource": "configmaps", "scope": "resource", "dry_run": ""}
     assert sample("apiserver_request", **posted, code="201", component="apiserver") >= 1

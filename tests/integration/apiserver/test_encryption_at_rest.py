@@ -18,14 +18,16 @@ PATH = "/api/v1/namespaces/default/secrets"
 
 def configure(directory: Path, *keys: str) -> Path:
     """Write an EncryptionConfiguration that encrypts with the first key and decrypts with all."""
-    listed = [{"name": key, "secret": base64.b64encode(key.encode() * 16).decode()} for key in keys]
+    key_entries = [
+        {"name": key, "secret": base64.b64encode(key.encode() * 16).decode()} for key in keys
+    ]
     tree = {
         "kind": "EncryptionConfiguration",
         "apiVersion": "apiserver.config.k8s.io/v1",
         "resources": [
             {
                 "resources": ["secrets"],
-                "providers": [{"aesgcm": {"keys": listed}}, {"identity": {}}],
+                "providers": [{"aesgcm": {"keys": key_entries}}, {"identity": {}}],
             }
         ],
     }
@@ -36,24 +38,24 @@ def configure(directory: Path, *keys: str) -> Path:
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[ApiServerProcess]:
-    found = ApiServerProcess(tmp_path, "pybernetes")
+    process = ApiServerProcess(tmp_path, "pybernetes")
     try:
-        found.start_store()
-        found.start_apiserver()
-        yield found
+        process.start_store()
+        process.start_apiserver()
+        yield process
     finally:
-        found.stop_all()
+        process.stop_all()
 
 
 async def stored_value(server: ApiServerProcess, name: str) -> bytes:
     """Return a Secret's raw value in the store."""
     etcd = Etcd([f"127.0.0.1:{server.store_port}"], None)
     try:
-        found = await etcd.get(f"/registry/secrets/default/{name}")
+        record = await etcd.get(f"/registry/secrets/default/{name}")
     finally:
         await etcd.close()
-    assert found is not None
-    return found.value
+    assert record is not None
+    return record.value
 
 
 async def test_secrets_are_encrypted_and_keys_rotated(

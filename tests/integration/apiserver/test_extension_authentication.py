@@ -28,9 +28,9 @@ def wait_for_data(
     """Watch the ConfigMap until its data satisfies the predicate, and return the data."""
     selector = "fieldSelector=metadata.name=extension-apiserver-authentication"
     with api.watch(f"{CONFIG_MAPS}?watch=1&{selector}", timeout_s=TIMEOUT_S) as events:
-        for kind, found in events:
-            if kind != "DELETED" and predicate(found["data"]):
-                data: dict[str, str] = found["data"]
+        for kind, obj in events:
+            if kind != "DELETED" and predicate(obj["data"]):
+                data: dict[str, str] = obj["data"]
                 return data
     raise AssertionError("the watch has ended")
 

@@ -60,16 +60,16 @@ RESTRICTIVE_CONFIG = [
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
-    found = ApiServerProcess(tmp_path_factory.mktemp("flow"), "pybernetes")
-    found.flags = ("--enable-priority-and-fairness",)
-    ca = issuer.make_ca(found.pki)
-    found.certificates[FLOODER] = issuer.issue(ca, FLOODER, [], [], found.pki)
+    process = ApiServerProcess(tmp_path_factory.mktemp("flow"), "pybernetes")
+    process.flags = ("--enable-priority-and-fairness",)
+    ca = issuer.make_ca(process.pki)
+    process.certificates[FLOODER] = issuer.issue(ca, FLOODER, [], [], process.pki)
     try:
-        found.start_store()
-        found.start_apiserver()
-        yield found
+        process.start_store()
+        process.start_apiserver()
+        yield process
     finally:
-        found.stop_all()
+        process.stop_all()
 
 
 @pytest.mark.quick
@@ -95,7 +95,7 @@ def test_request_flood_does_not_block_node_heartbeats(server: ApiServerProcess) 
 
     def wave(number: int) -> Counter[int]:
         connection = server.connect(FLOODER)
-        found: Counter[int] = Counter()
+        counts: Counter[int] = Counter()
         for each in range(20):
             body = f'{{"metadata": {{"name": "flood-{number}-{each}"}}}}'
             connection.request("POST", path, body, {"Content-Type": "application/json"})
@@ -103,9 +103,9 @@ def test_request_flood_does_not_block_node_heartbeats(server: ApiServerProcess) 
             response.read()
             assert (response.getheader("Retry-After") == "1") is (response.status == 429)
             assert response.getheader("X-Kubernetes-PF-FlowSchema-UID")
-            found[response.status] += 1
+            counts[response.status] += 1
         connection.close()
-        return found
+        return counts
 
     leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
     status, lease = server.request("POST", leases, {"metadata": {"name": "node-1"}}, user=NODE)

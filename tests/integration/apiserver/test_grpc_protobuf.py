@@ -63,13 +63,13 @@ async def test_every_rpc_supports_the_protobuf_payload(stub: "pb_grpc.ObjectsAsy
     assert decode_object((await stub.Patch(patch, timeout=TIMEOUT_S)).object)["data"] == {"k": "3"}
 
     get = pb.GetRequest(ref=ref_to("a"), payload=PROTOBUF)
-    found = decode_object((await stub.Get(get, timeout=TIMEOUT_S)).object)
+    obj = decode_object((await stub.Get(get, timeout=TIMEOUT_S)).object)
     as_json = orjson.loads(
         (await stub.Get(pb.GetRequest(ref=ref_to("a")), timeout=TIMEOUT_S)).object
     )
-    assert found == {key: as_json[key] for key in as_json if key != "apiVersion"}
-    listed = await stub.List(pb.ListRequest(ref=MAPS, payload=PROTOBUF), timeout=TIMEOUT_S)
-    assert "a" in [decode_object(item)["metadata"]["name"] for item in listed.items]
+    assert obj == {key: as_json[key] for key in as_json if key != "apiVersion"}
+    list_response = await stub.List(pb.ListRequest(ref=MAPS, payload=PROTOBUF), timeout=TIMEOUT_S)
+    assert "a" in [decode_object(item)["metadata"]["name"] for item in list_response.items]
 
     delete = pb.DeleteRequest(ref=ref_to("a"), payload=PROTOBUF)
     assert (

@@ -135,15 +135,15 @@ class Harness:
             return [each for each in map(json.loads, lines) if each["auditID"] in ids]
 
         until(lambda: {e["auditID"] for e in logged() if e["stage"] == "ResponseComplete"}, ids)
-        found: dict[str, list[Any]] = {}
+        by_id: dict[str, list[Any]] = {}
         for event in logged():
             event["user"].pop("extra", None)
             keys = ("stage", "verb", "user", "impersonatedUser", "objectRef", "annotations")
             record = {key: event.get(key) for key in keys}
             record["path"] = event["requestURI"].partition("?")[0]
             record["code"] = event["responseStatus"]["code"]
-            found.setdefault(event["auditID"], []).append(record)
-        return found
+            by_id.setdefault(event["auditID"], []).append(record)
+        return by_id
 
     def compare(self, calls: list[Call]) -> dict[Call, tuple[int, list[Any]]]:
         """Assert that both protocols agree; return the code and admission reviews of each call."""
@@ -151,7 +151,7 @@ class Harness:
         audit = self.audit({each[0] for pair in sent.values() for each in pair})
         differences = []
         for call, ((rest_id, *over_rest), (grpc_id, *over_grpc)) in sent.items():
-            expected, found = (over_rest, audit[rest_id]), (over_grpc, audit[grpc_id])
+            expected, actual = (over_rest, audit[rest_id]), (over_grpc, audit[grpc_id])
             if call.subresource in STREAMS and over_rest[0] != 403 and over_grpc[0] != 404:
                 # REST opens the stream; gRPC does not support it and must have no side effects.
                 record = audit[rest_id][-1]
@@ -159,8 +159,8 @@ class Harness:
                     k: v for k, v in record["annotations"].items() if "authorization" in k
                 }
                 expected = [405, []], [{**record, "annotations": annotations, "code": 405}]
-            if found != expected:
-                differences.append(f"{call}\n  REST {expected}\n  gRPC {found}")
+            if actual != expected:
+                differences.append(f"{call}\n  REST {expected}\n  gRPC {actual}")
         assert not differences, f"{len(differences)} differ:\n" + "\n".join(differences[:10])
         return {call: over_grpc[1:] for call, (_, over_grpc) in sent.items()}
 
@@ -271,9 +271,9 @@ def discovered(harness: Harness) -> Iterator[tuple[str, Any, list[str]]]:
     groups = harness.admin.request("GET", "/apis").body["groups"]
     for version in ["v1", *(v["groupVersion"] for group in groups for v in group["versions"])]:
         root = "apis" if "/" in version else "api"
-        listed = harness.admin.request("GET", f"/{root}/{version}").body["resources"]
-        names = [each["name"].partition("/") for each in listed]
-        for resource in listed:
+        api_resources = harness.admin.request("GET", f"/{root}/{version}").body["resources"]
+        names = [each["name"].partition("/") for each in api_resources]
+        for resource in api_resources:
             if "/" not in resource["name"]:
                 parts = [sub for parent, _, sub in names if parent == resource["name"] and sub]
                 yield version, resource, parts
@@ -282,9 +282,11 @@ def discovered(harness: Harness) -> Iterator[tuple[str, Any, list[str]]]:
 @pytest.fixture(scope="module")
 def resources(harness: Harness) -> list[tuple[str, Any, list[str]]]:
     """Return discovery, after storing an object NAME of each resource, bypassing validation."""
-    found = list(discovered(harness))
+    all_resources = list(discovered(harness))
     with grpc.insecure_channel(f"127.0.0.1:{harness.server.store_port}") as store:
-        for version, resource, _ in reversed(found):  # the preferred version is written last
+        for version, resource, _ in reversed(
+            all_resources
+        ):  # the preferred version is written last
             if "watch" not in resource["verbs"]:
                 continue
             namespace = NAMESPACE if resource["namespaced"] else ""
@@ -298,7 +300,7 @@ def resources(harness: Harness) -> list[tuple[str, Any, list[str]]]:
                 key=key.encode(), value=json.dumps(tree, separators=(",", ":")).encode()
             )
             rpc_pb2_grpc.KVStub(store).Put(put)
-    return found
+    return all_resources
 
 
 def calls_to(version: str, resource: Any, subresources: list[str]) -> Iterator[Call]:

@@ -44,8 +44,8 @@ def create(api: ApiServerProcess, *args: Any, **data: str) -> dict[str, Any]:
 
 
 def version(obj: dict[str, Any]) -> str:
-    found: str = obj["metadata"]["resourceVersion"]
-    return found
+    resource_version: str = obj["metadata"]["resourceVersion"]
+    return resource_version
 
 
 def test_update_with_a_stale_resource_version_conflicts(api: ApiServerProcess) -> None:
@@ -99,19 +99,19 @@ def test_generate_name_yields_unique_names(api: ApiServerProcess) -> None:
 def test_paginated_list_is_a_consistent_snapshot(api: ApiServerProcess) -> None:
     for number in range(7):
         create(api, f"page-{number}", {"paged": "yes"})
-    found: list[str] = []
+    names: list[str] = []
     path = f"{MAPS}?labelSelector=paged&limit=3"
     _, first = api.request("GET", path)
     create(api, "page-9", {"paged": "yes"})
     page = first
     while True:
-        found += [item["metadata"]["name"] for item in page["items"]]
+        names += [item["metadata"]["name"] for item in page["items"]]
         assert version(page) == version(first)
         token = page["metadata"].get("continue")
         if not token:
             break
         _, page = api.request("GET", f"{path}&continue={token}")
-    assert found == [f"page-{number}" for number in range(7)]
+    assert names == [f"page-{number}" for number in range(7)]
     exact = f"{MAPS}?labelSelector=paged&resourceVersionMatch=Exact&resourceVersion="
     _, old = api.request("GET", exact + version(first))
     assert len(old["items"]) == 7
@@ -119,8 +119,8 @@ def test_paginated_list_is_a_consistent_snapshot(api: ApiServerProcess) -> None:
 
 def test_field_selectors_filter_and_unknown_fields_are_rejected(api: ApiServerProcess) -> None:
     create(api, "chosen")
-    _, found = api.request("GET", f"{MAPS}?fieldSelector=metadata.name=chosen")
-    assert [item["metadata"]["name"] for item in found["items"]] == ["chosen"]
+    _, body = api.request("GET", f"{MAPS}?fieldSelector=metadata.name=chosen")
+    assert [item["metadata"]["name"] for item in body["items"]] == ["chosen"]
     status, error = api.request("GET", f"{MAPS}?fieldSelector=data.x=1")
     assert status == 400
     assert '"data.x" is not a known field selector' in error["message"]
@@ -176,9 +176,9 @@ def test_table_and_partial_object_metadata_are_negotiated(api: ApiServerProcess)
     assert table["kind"] == "Table"
     assert table["rows"][0]["cells"][:2] == ["tabled", 1]
     partial = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"
-    _, listed = api.request("GET", MAPS, headers={"Accept": partial})
-    assert listed["kind"] == "PartialObjectMetadataList"
-    assert "data" not in listed["items"][0]
+    _, list_body = api.request("GET", MAPS, headers={"Accept": partial})
+    assert list_body["kind"] == "PartialObjectMetadataList"
+    assert "data" not in list_body["items"][0]
 
 
 def test_unknown_media_types_are_rejected(api: ApiServerProcess) -> None:
@@ -210,8 +210,8 @@ def test_a_dry_run_changes_nothing(api: ApiServerProcess) -> None:
 def test_a_collection_is_deleted_by_selector(api: ApiServerProcess) -> None:
     create(api, "sweep-1", {"sweep": "yes"})
     create(api, "sweep-2", {"sweep": "no"})
-    status, listed = api.request("DELETE", f"{MAPS}?labelSelector=sweep%3Dyes")
-    assert (status, [item["metadata"]["name"] for item in listed["items"]]) == (200, ["sweep-1"])
+    status, list_body = api.request("DELETE", f"{MAPS}?labelSelector=sweep%3Dyes")
+    assert (status, [item["metadata"]["name"] for item in list_body["items"]]) == (200, ["sweep-1"])
     assert api.request("GET", f"{MAPS}/sweep-2")[0] == 200
 
 
@@ -288,8 +288,8 @@ def test_data_and_watches_survive_store_and_apiserver_restarts(api: ApiServerPro
         assert next(events)[1]["metadata"]["name"] == "after-2"
     api.kill("apiserver")
     api.start_apiserver()
-    _, found = api.request("GET", f"{MAPS}/kept")
-    assert found == created
+    _, body = api.request("GET", f"{MAPS}/kept")
+    assert body == created
     assert api.stop("apiserver") == 0
     api.start_apiserver()
     with api.watch(f"{MAPS}?watch=1&resourceVersion={start}") as events:

@@ -107,11 +107,11 @@ async def served(
         yield server
 
 
-async def curl(served: RunningServer, *arguments: str) -> tuple[str, bytes]:
+async def curl(server: RunningServer, *arguments: str) -> tuple[str, bytes]:
     """Return the HTTP version and status code that curl reports, and the response body."""
     command = ["curl", "-sS", "--max-time", "20", "-w", "%{stderr}%{http_version} %{http_code}"]
-    if served.is_secure:
-        bob = served.bob
+    if server.is_secure:
+        bob = server.bob
         command += ["--cacert", str(bob.ca), "--cert", str(bob.cert), "--key", str(bob.key)]
     result = await asyncio.to_thread(
         subprocess.run,
@@ -155,9 +155,9 @@ async def test_curl_downloads_and_uploads_over_http1_and_http2(
 
 @pytest_curl
 async def test_h2c_upgrade_is_ignored_and_curl_stays_on_http1(files: dict[str, TlsFiles]) -> None:
-    async with running_server(files, is_secure=False) as served:
+    async with running_server(files, is_secure=False) as server:
         for arguments in ([], ["-d", "body"]):
-            status, body = await curl(served, "--http2", *arguments, f"{served.url}/sent")
+            status, body = await curl(server, "--http2", *arguments, f"{server.url}/sent")
             assert status == "1.1 200"
             assert body.endswith(b"4" if arguments else b"0")
 
@@ -248,6 +248,6 @@ async def test_certificate_from_another_ca_fails_the_handshake(
         finally:
             writer.transport.abort()
 
-    async with running_server(files, is_secure=True) as served:
+    async with running_server(files, is_secure=True) as server:
         with pytest.raises((ssl.SSLError, ConnectionError)):
-            await send_requests(served.port)
+            await send_requests(server.port)

@@ -19,8 +19,8 @@ from tests.support.apiserver_process import (
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
-    with running_apiserver(tmp_path_factory.mktemp("identity"), "pybernetes") as found:
-        yield found
+    with running_apiserver(tmp_path_factory.mktemp("identity"), "pybernetes") as process:
+        yield process
 
 
 @pytest.mark.quick

@@ -72,11 +72,11 @@ def connect(api: ApiServerProcess, query: str = "", *protocols: str) -> WebSocke
 
 def messages(socket: WebSocket) -> list[tuple[int, bytes]]:
     """Return the opcode and data of each message until the server closes the socket."""
-    found = []
+    received = []
     while (message := socket.recv_data())[0] != ABNF.OPCODE_CLOSE:
-        found.append(message)
+        received.append(message)
     socket.close()
-    return found
+    return received
 
 
 @pytest.mark.parametrize("protocols", [(), ("binary.k8s.io",), ("other", "binary.k8s.io")])

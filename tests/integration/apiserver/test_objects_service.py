@@ -66,8 +66,8 @@ async def test_pod_is_bound_updated_and_deleted_gracefully(client: ObjectsClient
     await client.create(Pod, binding, "default", subresource="binding", name=name)
     with pytest.raises(errors.Conflict, match='is already assigned to node "node-1"'):
         await client.create(Pod, binding, "default", subresource="binding", name=name)
-    found = await client.list(Pod, field_selector="spec.nodeName=node-1")
-    assert [each.metadata.name for each in found.items] == [name]
+    pods = await client.list(Pod, field_selector="spec.nodeName=node-1")
+    assert [each.metadata.name for each in pods.items] == [name]
     ready = {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
     pod = await client.patch(
         Pod, name, ready, "default", patch_type=PatchType.STRATEGIC, subresource="status"
@@ -123,14 +123,14 @@ async def test_watch_survives_a_store_restart(api: ApiServerProcess, client: Obj
 
 
 async def test_discovery_lists_resources_and_verbs(client: ObjectsClient) -> None:
-    found = {
+    verbs_by_plural = {
         resource.plural: verbs
         for resource, verbs in await client.discover()
         if resource.group != "metrics.k8s.io"  # its "pods" resource is PodMetrics
     }
-    assert {"pods", "deployments", "endpointslices", "leases"} <= set(found)
-    assert "deletecollection" in found["pods"]
-    assert found["tokenreviews"] == ("create",)
+    assert {"pods", "deployments", "endpointslices", "leases"} <= set(verbs_by_plural)
+    assert "deletecollection" in verbs_by_plural["pods"]
+    assert verbs_by_plural["tokenreviews"] == ("create",)
 
 
 async def test_progress_request_sends_bookmarks_to_watches(client: ObjectsClient) -> None:

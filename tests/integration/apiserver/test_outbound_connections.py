@@ -69,8 +69,8 @@ def chain(tmp_path_factory: pytest.TempPathFactory) -> Path:
     private = key.private_bytes(
         PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
-    served = [(directory / f"{name}.crt").read_bytes() for name in ("leaf", "intermediate")]
-    (directory / "server.pem").write_bytes(b"".join([private, *served]))
+    pems = [(directory / f"{name}.crt").read_bytes() for name in ("leaf", "intermediate")]
+    (directory / "server.pem").write_bytes(b"".join([private, *pems]))
     return directory
 
 

@@ -83,10 +83,10 @@ def test_every_verb_supports_protobuf(api: ApiServerProcess) -> None:
         created["spec"]["template"]["spec"]["containers"][0]["terminationMessagePolicy"] == "File"
     )
 
-    found = protobuf_request(api, "GET", f"{DEPLOYMENTS}/web")
+    obj = protobuf_request(api, "GET", f"{DEPLOYMENTS}/web")
     _, as_json = api.request("GET", f"{DEPLOYMENTS}/web")
-    assert found["metadata"]["uid"] == as_json["metadata"]["uid"]
-    assert decode_body(encode_body(as_json)) == {key: found[key] for key in found if key != "code"}
+    assert obj["metadata"]["uid"] == as_json["metadata"]["uid"]
+    assert decode_body(encode_body(as_json)) == {key: obj[key] for key in obj if key != "code"}
 
     as_json["spec"]["replicas"] = 2
     updated = protobuf_request(api, "PUT", f"{DEPLOYMENTS}/web", as_json)
@@ -103,10 +103,13 @@ def test_every_verb_supports_protobuf(api: ApiServerProcess) -> None:
     scaled = protobuf_request(api, "PUT", f"{DEPLOYMENTS}/web/scale", scale)
     assert scaled["spec"]["replicas"] == 1
 
-    listed = protobuf_request(api, "GET", DEPLOYMENTS)
-    assert (listed["apiVersion"], listed["kind"]) == ("apps/v1", "DeploymentList")
-    assert [item["metadata"]["name"] for item in listed["items"]] == ["web"]
-    assert listed["items"][0]["spec"] == protobuf_request(api, "GET", f"{DEPLOYMENTS}/web")["spec"]
+    object_list = protobuf_request(api, "GET", DEPLOYMENTS)
+    assert (object_list["apiVersion"], object_list["kind"]) == ("apps/v1", "DeploymentList")
+    assert [item["metadata"]["name"] for item in object_list["items"]] == ["web"]
+    assert (
+        object_list["items"][0]["spec"]
+        == protobuf_request(api, "GET", f"{DEPLOYMENTS}/web")["spec"]
+    )
 
     options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}
     deleted = protobuf_request(api, "DELETE", f"{DEPLOYMENTS}/web", options)
@@ -251,15 +254,15 @@ def test_large_list_is_complete_with_and_without_gzip(api: ApiServerProcess) -> 
         body = config_map(name, text="x" * 1000)
         body["metadata"]["labels"] = {"many": "yes"}
         assert api.request("POST", MAPS, body)[0] == 201
-    plain = protobuf_request(api, "GET", MAPS)
-    found = {item["metadata"]["name"] for item in plain["items"]}
-    assert found >= set(names)
+    uncompressed = protobuf_request(api, "GET", MAPS)
+    obj = {item["metadata"]["name"] for item in uncompressed["items"]}
+    assert obj >= set(names)
     selected = protobuf_request(api, "GET", f"{MAPS}?labelSelector=many")
     assert [item["metadata"]["name"] for item in selected["items"]] == names
     response, raw = send(api, "GET", MAPS, Accept_Encoding="gzip")
     assert response.getheader("content-encoding") == "gzip"
     unpacked = decode_body(gzip.decompress(raw))
-    assert unpacked["items"] == plain["items"]
+    assert unpacked["items"] == uncompressed["items"]
     page = protobuf_request(api, "GET", f"{MAPS}?labelSelector=many&limit=2")
     assert len(page["items"]) == 2
     assert page["metadata"]["continue"]
@@ -418,12 +421,12 @@ def test_protobuf_decoded_by_kubectl_equals_the_json_response(api: ApiServerProc
 
     dumped = api.kubectl("cluster-info", "dump", "--namespaces=default", "-o", "json")
     lists = list(_documents(dumped))
-    assert {"PodList", "DeploymentList", "ServiceList"} <= {found["kind"] for found in lists}
+    assert {"PodList", "DeploymentList", "ServiceList"} <= {obj["kind"] for obj in lists}
     compared = 0
-    for found in lists:
-        for item in found.get("items") or ():
-            plural = found["kind"].removesuffix("List").lower() + "s"
-            group = "api/v1" if found["apiVersion"] == "v1" else f"apis/{found['apiVersion']}"
+    for obj in lists:
+        for item in obj.get("items") or ():
+            plural = obj["kind"].removesuffix("List").lower() + "s"
+            group = "api/v1" if obj["apiVersion"] == "v1" else f"apis/{obj['apiVersion']}"
             scope = f"namespaces/{item['metadata']['namespace']}/" if plural != "nodes" else ""
             _, as_json = api.request("GET", f"/{group}/{scope}{plural}/{item['metadata']['name']}")
             as_json["metadata"].pop("managedFields", None)  # kubectl hides them
@@ -438,8 +441,8 @@ def _documents(text: str) -> Iterator[Json]:
     decoder = json.JSONDecoder()
     offset = text.find("{")
     while offset >= 0:
-        found, offset = decoder.raw_decode(text, offset)
-        yield found
+        document, offset = decoder.raw_decode(text, offset)
+        yield document
         offset = text.find("{", offset)
 
 

@@ -44,10 +44,10 @@ async def test_object_written_over_rest_is_readable_over_grpc(api: ApiServerProc
     for port in {api.port, api.grpc_port}:
         channel = dial(f"127.0.0.1:{port}", api.certificates[ADMIN])
         try:
-            found = await ObjectsClient(channel, field_manager="test").get(
+            config_map = await ObjectsClient(channel, field_manager="test").get(
                 ConfigMap, "shared", "default"
             )
-            assert found.data == {"a": "b"}
+            assert config_map.data == {"a": "b"}
         finally:
             await channel.close()
     await asyncio.to_thread(api.request, "DELETE", f"{MAPS}/shared")

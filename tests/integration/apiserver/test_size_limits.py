@@ -43,8 +43,8 @@ def server(
 ) -> Iterator[ApiServerProcess]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYBERNETES_TRANSPORT", request.param)
-        with running_apiserver(tmp_path_factory.mktemp("limits"), "pybernetes") as found:
-            yield found
+        with running_apiserver(tmp_path_factory.mktemp("limits"), "pybernetes") as process:
+            yield process
 
 
 async def test_list_larger_than_one_grpc_message_is_paginated(server: ApiServerProcess) -> None:
@@ -78,8 +78,8 @@ async def test_list_larger_than_one_grpc_message_is_paginated(server: ApiServerP
         page = await ObjectsStub(channel).List(exact)
         assert (len(page.items), page.remaining_item_count) == (3, COUNT - 3)
         client = ObjectsClient(channel, field_manager="test", timeout_s=60)
-        listed = await client.list(Secret, "default")
-        assert [each.metadata.name for each in listed.items] == [f"s{n:02}" for n in range(COUNT)]
+        secrets = await client.list(Secret, "default")
+        assert [each.metadata.name for each in secrets.items] == [f"s{n:02}" for n in range(COUNT)]
         sizes = []
         await client.list(SecretMetadata, "default", decode=lambda raw: sizes.append(len(raw)))
         assert (len(sizes), max(sizes) < 1_000) == (COUNT, True)

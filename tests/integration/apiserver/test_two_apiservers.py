@@ -60,9 +60,9 @@ def run_writers(work: Callable[[int], None]) -> None:
 
 
 def list_by_name(api: ApiServerProcess, path: str) -> dict[str, dict[str, Any]]:
-    status, found = api.request("GET", path)
-    assert status == 200, found
-    return {item["metadata"]["name"]: item for item in found["items"]}
+    status, body = api.request("GET", path)
+    assert status == 200, body
+    return {item["metadata"]["name"]: item for item in body["items"]}
 
 
 @pytest.mark.quick
@@ -74,17 +74,17 @@ def test_concurrent_updates_are_not_lost(pair: Pair) -> None:
         for iteration in range(ROUNDS):
             while True:
                 api = pair[(number + iteration) % 2]
-                _, found = api.request("GET", f"{MAPS}/counter")
-                found["data"]["count"] = str(int(found["data"]["count"]) + 1)
-                status, response = pair[iteration % 2].request("PUT", f"{MAPS}/counter", found)
+                _, obj = api.request("GET", f"{MAPS}/counter")
+                obj["data"]["count"] = str(int(obj["data"]["count"]) + 1)
+                status, response = pair[iteration % 2].request("PUT", f"{MAPS}/counter", obj)
                 if status == 200:
                     break
                 assert (status, response["reason"]) == (409, "Conflict")
 
     run_writers(count)
     for api in pair:
-        _, found = api.request("GET", f"{MAPS}/counter")
-        assert found["data"]["count"] == str(WRITERS * ROUNDS)
+        _, obj = api.request("GET", f"{MAPS}/counter")
+        assert obj["data"]["count"] == str(WRITERS * ROUNDS)
 
 
 def test_concurrent_patches_through_both_servers_are_all_applied(pair: Pair) -> None:
@@ -104,8 +104,8 @@ def test_concurrent_patches_through_both_servers_are_all_applied(pair: Pair) -> 
     run_writers(patch)
     expected = {f"{number}-{iteration}" for number in range(WRITERS) for iteration in range(ROUNDS)}
     for api in pair:
-        _, found = api.request("GET", f"{MAPS}/patched")
-        assert set(found["data"]) == expected
+        _, obj = api.request("GET", f"{MAPS}/patched")
+        assert set(obj["data"]) == expected
 
 
 def test_watches_on_both_servers_see_the_same_event_order(pair: Pair) -> None:
@@ -190,21 +190,21 @@ def test_cluster_ips_and_node_ports_stay_unique_when_a_server_dies(pair: Pair) -
     other.start_apiserver()
     for api in pair:
         services = list_by_name(api, SERVICES)
-        addresses = [found["spec"]["clusterIP"] for found in services.values()]
+        addresses = [obj["spec"]["clusterIP"] for obj in services.values()]
         ports = [
             port["nodePort"]
-            for found in services.values()
-            for port in found["spec"]["ports"]
+            for obj in services.values()
+            for port in obj["spec"]["ports"]
             if "nodePort" in port
         ]
         assert len(services) > WRITERS * SERVICES_EACH // 2
         assert len(set(addresses)) == len(addresses)
         assert len(set(ports)) == len(ports)
         holders = {
-            name: found["spec"]["parentRef"]["name"]
-            for name, found in list_by_name(api, ADDRESSES).items()
+            name: obj["spec"]["parentRef"]["name"]
+            for name, obj in list_by_name(api, ADDRESSES).items()
         }
-        assert holders == {found["spec"]["clusterIP"]: name for name, found in services.items()}
+        assert holders == {obj["spec"]["clusterIP"]: name for name, obj in services.items()}
     for name in list_by_name(one, SERVICES):
         if name != "kubernetes":
             assert one.request("DELETE", f"{SERVICES}/{name}")[0] == 200
@@ -222,6 +222,6 @@ def test_watch_resumes_on_a_freshly_started_server(pair: Pair) -> None:
     other.kill("apiserver")
     other.start_apiserver()
     with other.watch(f"{MAPS}?watch=1&resourceVersion={version}") as events:
-        received = [(kind, found["metadata"]["name"]) for kind, found in islice(events, 3)]
+        received = [(kind, obj["metadata"]["name"]) for kind, obj in islice(events, 3)]
     assert received == [("ADDED", "here"), ("ADDED", "gone"), ("DELETED", "gone")]
     assert one.request("DELETE", f"{MAPS}/here")[0] == 200

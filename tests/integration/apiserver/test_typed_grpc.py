@@ -97,14 +97,14 @@ def test_reflection_describes_every_service_in_both_versions(harness: Harness) -
             reflection_pb2.ServerReflectionRequest.SerializeToString,
             reflection_pb2.ServerReflectionResponse.FromString,
         )
-        (listed,) = call(iter([reflection_pb2.ServerReflectionRequest(list_services="")]), 60)
-        names = {each.name for each in listed.list_services_response.service}
+        (response,) = call(iter([reflection_pb2.ServerReflectionRequest(list_services="")]), 60)
+        names = {each.name for each in response.list_services_response.service}
         assert names > {*expected, f"kube.{CUSTOM}", "pybernetes.objects.v1.Objects"}
     for name in (*names, "google.rpc.BadRequest"):
         assert harness.admin.pool.FindFileContainingSymbol(name)
     for name, served in expected.items():
-        described = harness.admin.pool.FindServiceByName(name).methods_by_name
-        assert list(described) == [each.name for each in methods_of(served, built_in)]
+        methods = harness.admin.pool.FindServiceByName(name).methods_by_name
+        assert list(methods) == [each.name for each in methods_of(served, built_in)]
     assert {"kube.networking.v1.NetworkPolicies", "kube.core.v1.EndpointsService"} < names
 
 
@@ -126,14 +126,14 @@ def test_object_lifecycle_for_every_kind(harness: Harness, kind: SampleKind) -> 
 
     created = call("Create", sent)
     over_rest = harness.rest.get_settled(f"{kind.collection('default')}/{ref['name']}")
-    found = call("Get", ref)
-    assert found.metadata.uid == created.metadata.uid == over_rest["metadata"]["uid"]
-    decoded = wire.decode(served.type, found.SerializeToString())
+    obj = call("Get", ref)
+    assert obj.metadata.uid == created.metadata.uid == over_rest["metadata"]["uid"]
+    decoded = wire.decode(served.type, obj.SerializeToString())
     normalise(served.type, decoded)
     for key in over_rest.keys() - {"kind", "apiVersion", "metadata", "status"}:
         assert decoded[key] == over_rest[key]
     selected = {**scope, "labelSelector": f"typed={kind.plural}"}
-    assert found.metadata.uid in [each.metadata.uid for each in call("List", selected).items]
+    assert obj.metadata.uid in [each.metadata.uid for each in call("List", selected).items]
     events = call("Watch", ref)
     assert (next(events).type, events.cancel()) == ("ADDED", True)
     patched = call("Patch", {**ref, "patch": '{"metadata": {"labels": {"b": "c"}}}'})
@@ -325,10 +325,12 @@ def test_request_size_limits_are_enforced(harness: Harness) -> None:
     labels = {f"ü {number}": "ü" for number in range(500)}
     with pytest.raises(grpc.RpcError) as raised:  # all 1,500 causes would not fit into trailers
         harness.admin(f"{MAPS}/Create", {"metadata": {**SCOPE, "name": "a", "labels": labels}})
-    found = details(raised.value)
+    error_details = details(raised.value)
     assert raised.value.code() is grpc.StatusCode.INVALID_ARGUMENT
     assert (
-        1 < len(found["BadRequest"].field_violations) < int(found["ErrorInfo"].metadata["causes"])
+        1
+        < len(error_details["BadRequest"].field_violations)
+        < int(error_details["ErrorInfo"].metadata["causes"])
     )
 
 
@@ -395,8 +397,8 @@ def over_rest(harness: Harness, verb: str, plural: str, body: Any, headers: dict
     if response.status < 300:
         return 200, list(response.warnings), []
     retry = response.body.get("details", {}).get("retryAfterSeconds")
-    found = [response.body["message"], *response.causes, *filter(None, [retry])]
-    return response.status, list(response.warnings), found
+    parts = [response.body["message"], *response.causes, *filter(None, [retry])]
+    return response.status, list(response.warnings), parts
 
 
 def over_grpc(harness: Harness, verb: str, plural: str, body: Any, headers: dict[str, str]) -> Any:
@@ -412,11 +414,15 @@ def over_grpc(harness: Harness, verb: str, plural: str, body: Any, headers: dict
     except grpc.RpcError as error:
         if error.code() is grpc.StatusCode.UNAUTHENTICATED:
             return 401, [], [error.details().partition(":")[0]]
-        found = details(error)
-        violations = found["BadRequest"].field_violations if "BadRequest" in found else ()
+        error_details = details(error)
+        violations = (
+            error_details["BadRequest"].field_violations if "BadRequest" in error_details else ()
+        )
         causes = [(each.field, each.reason, each.description) for each in violations]
-        causes += [found["RetryInfo"].retry_delay.seconds] if "RetryInfo" in found else []
-        return int(found["ErrorInfo"].metadata["httpCode"]), [], [error.details(), *causes]
+        causes += (
+            [error_details["RetryInfo"].retry_delay.seconds] if "RetryInfo" in error_details else []
+        )
+        return int(error_details["ErrorInfo"].metadata["httpCode"]), [], [error.details(), *causes]
     return 200, [value for key, value in harness.plain.headers if key == "warning"], []
 
 

@@ -105,8 +105,8 @@ def test_bad_request_errors_include_the_cause(admin: TypedClient) -> None:
         ("PortForward", [{"start": POD}], "INVALID_ARGUMENT", "between 1 and 65535"),
         ("PortForward", [{"start": {**POD, "port": 9}}], "UNAVAILABLE", "9"),
     ):
-        found = rpc_error(admin, f"core.v1.Pods/{method}", request)
-        assert (found[0], message in found[1]) == (code, True), found
+        error = rpc_error(admin, f"core.v1.Pods/{method}", request)
+        assert (error[0], message in error[1]) == (code, True), error
 
 
 def test_each_stream_needs_its_own_permission(

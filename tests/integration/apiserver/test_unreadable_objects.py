@@ -32,8 +32,8 @@ MERGE = {"Content-Type": "application/merge-patch+json"}
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[ApiServerProcess]:
-    with running_apiserver(tmp_path, "pybernetes") as found:
-        yield found
+    with running_apiserver(tmp_path, "pybernetes") as process:
+        yield process
 
 
 def put(server: ApiServerProcess, values: dict[bytes, bytes]) -> None:
@@ -236,11 +236,13 @@ def test_dependents_of_an_unreadable_owner_stay_until_it_is_deleted(pyb_factory:
 
 
 def encrypt_with(server: ApiServerProcess, *keys: str) -> None:
-    listed = [{"name": key, "secret": base64.b64encode(key.encode() * 16).decode()} for key in keys]
+    key_entries = [
+        {"name": key, "secret": base64.b64encode(key.encode() * 16).decode()} for key in keys
+    ]
     tree = {
         "kind": "EncryptionConfiguration",
         "apiVersion": "apiserver.config.k8s.io/v1",
-        "resources": [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": listed}}]}],
+        "resources": [{"resources": ["secrets"], "providers": [{"aescbc": {"keys": key_entries}}]}],
     }
     file = server.directory / "encryption.yaml"
     file.write_text(yaml.safe_dump(tree))

@@ -39,11 +39,11 @@ def test_official_client_manages_custom_resources(kube: ApiServerProcess, tmp_pa
         resources = dynamic.DynamicClient(
             api, cache_file=str(tmp_path / "discovery.json")
         ).resources
-        found = resources.get(api_version=f"{GROUP}/v1", kind="Gadget")
-        one = found.get(name="official", namespace="default")
+        gadgets = resources.get(api_version=f"{GROUP}/v1", kind="Gadget")
+        one = gadgets.get(name="official", namespace="default")
         assert (one.spec.size, one.status.ok) == (1, True)
-        found.delete(name="official", namespace="default")
-        assert found.get(namespace="default").items == []
+        gadgets.delete(name="official", namespace="default")
+        assert gadgets.get(namespace="default").items == []
         api.rest_client.pool_manager.clear()
 
 
@@ -65,8 +65,8 @@ async def test_kr8s_manages_custom_resources(kube: ApiServerProcess) -> None:
     gadget = new_class("Gadget", f"{GROUP}/v1", plural="gadgets", asyncio=True)
     one = await gadget(resource("Gadget", "kr8s", size=1), api=api)
     await one.create()
-    found = [each async for each in api.get(f"gadgets.{GROUP}")]
-    assert [(each.name, each.spec.size) for each in found] == [("kr8s", 1)]
+    gadgets = [each async for each in api.get(f"gadgets.{GROUP}")]
+    assert [(each.name, each.spec.size) for each in gadgets] == [("kr8s", 1)]
     await one.delete()
     await api._session.aclose()
     assert isinstance(api, kr8s.asyncio.Api)
@@ -81,8 +81,8 @@ async def test_pybernetes_client_manages_custom_resources(kube: ApiServerProcess
         await api.patch_raw(
             gadget_resource, "own", {"status": {"ok": True}}, "default", subresource="status"
         )
-        found = await api.get_raw(gadget_resource, "own", "default")
-        assert (found["spec"], found["status"]) == ({"size": 1}, {"ok": True})
+        gadget = await api.get_raw(gadget_resource, "own", "default")
+        assert (gadget["spec"], gadget["status"]) == ({"size": 1}, {"ok": True})
         assert (gadget_resource, "own") in [
             (one, "own") for one, _ in await api.discover() if one.plural == "gadgets"
         ]

@@ -221,8 +221,8 @@ def test_default_chart_from_helm_create_installs_unchanged(session: Session) -> 
     flags = "--set ingress.enabled=true,autoscaling.enabled=true"
     assert "STATUS: deployed" in session.run(f"helm install shop ./shop {flags}")
     kinds = "deployment,service,ingress,horizontalpodautoscaler,serviceaccount"
-    found = session.run(f"kubectl get {kinds} -l app.kubernetes.io/instance=shop -o name")
-    assert len(found.splitlines()) == len(kinds.split(","))
+    output = session.run(f"kubectl get {kinds} -l app.kubernetes.io/instance=shop -o name")
+    assert len(output.splitlines()) == len(kinds.split(","))
 
 
 @pytest.mark.parametrize("cluster", ["process"], indirect=True)

@@ -70,8 +70,8 @@ def test_create_handler_runs_once_and_a_finalizer_is_added(
 ) -> None:
     create(with_operator, MAPS, "ConfigMap", "one", data={"colour": "red"})
     until(annotation(with_operator, f"{MAPS}/one", "kopf.zalando.org/last-handled-configuration"))
-    _, found = with_operator.request("GET", f"{MAPS}/one")
-    assert found["metadata"]["finalizers"] == ["kopf.zalando.org/KopfFinalizerMarker"]
+    _, obj = with_operator.request("GET", f"{MAPS}/one")
+    assert obj["metadata"]["finalizers"] == ["kopf.zalando.org/KopfFinalizerMarker"]
     assert any(event["message"] == "hello one" for event in until(events(with_operator, "one")))
 
 
@@ -137,8 +137,8 @@ def test_custom_resource_handlers_update_the_status(with_operator: ApiServerProc
         headers={"Content-Type": "application/merge-patch+json"},
     )
     until(lambda: arms() == 3)
-    found = with_operator.request("GET", f"{path}/one")[1]
-    assert found["status"]["assembled"] == {"message": "assembled"}
+    obj = with_operator.request("GET", f"{path}/one")[1]
+    assert obj["status"]["assembled"] == {"message": "assembled"}
     with_operator.request("DELETE", f"{path}/one")
     until(lambda: with_operator.request("GET", f"{path}/one")[0] == 404)
 

@@ -42,8 +42,8 @@ async def config_map(api: kr8s.asyncio.Api, name: str, **data: str) -> ConfigMap
 async def test_version_whoami_and_discovery(api: kr8s.asyncio.Api) -> None:
     assert (await api.version())["gitVersion"] == "v1.36.0"
     assert await api.whoami() == "kubernetes-admin"
-    found = {(each["name"], each["kind"]) for each in await api.api_resources()}
-    assert {("pods", "Pod"), ("deployments", "Deployment"), ("leases", "Lease")} <= found
+    resources = {(each["name"], each["kind"]) for each in await api.api_resources()}
+    assert {("pods", "Pod"), ("deployments", "Deployment"), ("leases", "Lease")} <= resources
     assert "apps/v1" in [version async for version in api.api_versions()]
     assert await api.lookup_kind("deploy") == ("deployment.apps/v1", "deployments", True)
 
@@ -53,8 +53,8 @@ async def test_objects_are_created_patched_labelled_and_deleted(api: kr8s.asynci
     await one.patch({"data": {"a": "2"}})
     await one.label(tier="front")
     await one.annotate(note="yes")
-    found = [item async for item in api.get("configmaps", label_selector="tier=front")]
-    assert [(item.name, item.raw["data"]["a"]) for item in found] == [("one", "2")]
+    items = [item async for item in api.get("configmaps", label_selector="tier=front")]
+    assert [(item.name, item.raw["data"]["a"]) for item in items] == [("one", "2")]
     await one.remove_label("tier")
     assert dict(one.labels) == {}
     assert await one.exists()
@@ -92,12 +92,12 @@ async def test_watch_yields_current_objects(api: kr8s.asyncio.Api) -> None:
     await config_map(api, "one", a="1")
     received = []
     async with asyncio.timeout(WAIT_S):
-        async for event, found in api.watch("configmaps"):
-            received.append((event, found.name, found.raw["data"]["a"]))
+        async for event, obj in api.watch("configmaps"):
+            received.append((event, obj.name, obj.raw["data"]["a"]))
             if event == "ADDED":
-                await found.patch({"data": {"a": "2"}})
+                await obj.patch({"data": {"a": "2"}})
             elif event == "MODIFIED":
-                await found.delete()
+                await obj.delete()
             else:
                 break
     assert received == [("ADDED", "one", "1"), ("MODIFIED", "one", "2"), ("DELETED", "one", "2")]

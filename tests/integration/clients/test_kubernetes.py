@@ -77,8 +77,8 @@ def test_objects_are_created_read_replaced_and_deleted(
         "web", namespace, {"status": {"replicas": 5, "readyReplicas": 4}}
     )
     assert (status.spec.replicas, status.status.ready_replicas) == (5, 4)
-    listed = apps.list_namespaced_deployment(namespace, field_selector="metadata.name=web")
-    assert [item.metadata.name for item in listed.items] == ["web"]
+    deployments = apps.list_namespaced_deployment(namespace, field_selector="metadata.name=web")
+    assert [item.metadata.name for item in deployments.items] == ["web"]
     assert apps.delete_namespaced_deployment("web", namespace)["status"] == "Success"
     with pytest.raises(ApiException) as missing:
         apps.read_namespaced_deployment("web", namespace)
@@ -88,7 +88,7 @@ def test_objects_are_created_read_replaced_and_deleted(
 def test_create_from_yaml_creates_every_kind(kube: ApiServerProcess, api: client.ApiClient) -> None:
     namespace = "every"  # the Event manifests refer to this namespace
     kube.add_namespace(namespace)
-    served = {
+    group_versions = {
         (group["name"], version["version"])
         for group in kube.request("GET", "/apis")[1]["groups"]
         for version in group["versions"]
@@ -98,7 +98,7 @@ def test_create_from_yaml_creates_every_kind(kube: ApiServerProcess, api: client
         for tree in yaml.safe_load_all(path.read_text()):
             group, _, version = tree["apiVersion"].rpartition("/")
             is_known = group != "autoscaling.k8s.io"  # a custom resource for this library
-            if is_known and (not group or (group, version) in served):
+            if is_known and (not group or (group, version) in group_versions):
                 trees.append(tree)
     created = utils.create_from_yaml(api, yaml_objects=trees, namespace=namespace)
     kinds = [(item.api_version, item.kind) for [item] in created]
@@ -177,8 +177,8 @@ def test_watch_resumes_from_the_last_resource_version(
 def test_dynamic_client_discovers_and_manages_resources(
     api: client.ApiClient, namespace: str, tmp_path: Path
 ) -> None:
-    found = dynamic.DynamicClient(api, cache_file=str(tmp_path / "discovery.json"))
-    maps = found.resources.get(api_version="v1", kind="ConfigMap")
+    dynamic_client = dynamic.DynamicClient(api, cache_file=str(tmp_path / "discovery.json"))
+    maps = dynamic_client.resources.get(api_version="v1", kind="ConfigMap")
     body = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "one"}}
     created = maps.create(body={**body, "data": {"a": "1"}}, namespace=namespace)
     assert created.data.a == "1"
@@ -195,7 +195,7 @@ def test_dynamic_client_discovers_and_manages_resources(
     )
     assert next(events)["object"].data.a == "2"
     events.close()
-    deployments = found.resources.get(api_version="apps/v1", kind="Deployment")
+    deployments = dynamic_client.resources.get(api_version="apps/v1", kind="Deployment")
     assert "scale" in deployments.subresources
     assert [item.metadata.name for item in maps.get(namespace=namespace).items] == ["one"]
     maps.delete(name="one", namespace=namespace)
@@ -210,7 +210,8 @@ def test_informer_maintains_its_cache(api: client.ApiClient, namespace: str) -> 
     maps = informer.SharedInformer(core.list_namespaced_config_map, namespace=namespace)
     for kind in ("ADDED", "MODIFIED", "DELETED"):
         maps.add_event_handler(
-            kind, lambda found, kind=kind: events.put(f"{kind} {found.metadata.name}")
+            kind,
+            lambda dynamic_client, kind=kind: events.put(f"{kind} {dynamic_client.metadata.name}"),
         )
     maps.start()
     try:

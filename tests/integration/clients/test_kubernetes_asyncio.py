@@ -48,8 +48,8 @@ async def test_objects_are_created_patched_listed_and_deleted(
             tasks.create_task(core.create_namespaced_config_map(namespace, body))
     patched = await core.patch_namespaced_config_map("map-00", namespace, {"data": {"a": "2"}})
     assert patched.data == {"a": "2"}
-    listed = await core.list_namespaced_config_map(namespace)
-    assert [item.metadata.name for item in listed.items] == [f"map-{n:02}" for n in range(20)]
+    config_maps = await core.list_namespaced_config_map(namespace)
+    assert [item.metadata.name for item in config_maps.items] == [f"map-{n:02}" for n in range(20)]
     await core.delete_collection_namespaced_config_map(namespace)
     assert (await core.list_namespaced_config_map(namespace)).items == []
     with pytest.raises(ApiException) as missing:
@@ -102,8 +102,8 @@ async def test_watch_streams_live_events(api: client.ApiClient, namespace: str) 
 async def test_the_dynamic_client_discovers_kinds(
     api: client.ApiClient, namespace: str, tmp_path: Path
 ) -> None:
-    found = await dynamic.DynamicClient(api, cache_file=str(tmp_path / "discovery.json"))
-    jobs = await found.resources.get(api_version="batch/v1", kind="Job")
+    dynamic_client = await dynamic.DynamicClient(api, cache_file=str(tmp_path / "discovery.json"))
+    jobs = await dynamic_client.resources.get(api_version="batch/v1", kind="Job")
     container = {"name": "main", "image": "busybox:1"}
     body = {
         "apiVersion": "batch/v1",

@@ -84,12 +84,12 @@ async def test_list_supports_pagination_and_selectors(api: AsyncClient) -> None:
     for number in range(7):
         tier = "front" if number % 2 else "back"
         await api.create(config_map(f"map-{number}", {"tier": tier}))
-    listed = [item.metadata async for item in api.list(ConfigMap, chunk_size=3)]
-    assert [found.name for found in listed if found] == [f"map-{n}" for n in range(7)]
+    metas = [item.metadata async for item in api.list(ConfigMap, chunk_size=3)]
+    assert [obj.name for obj in metas if obj] == [f"map-{n}" for n in range(7)]
     front = [
         item.metadata async for item in api.list(ConfigMap, labels={"tier": in_(["front", "none"])})
     ]
-    assert [found.name for found in front if found] == ["map-1", "map-3", "map-5"]
+    assert [obj.name for obj in front if obj] == ["map-1", "map-3", "map-5"]
     one = [item async for item in api.list(ConfigMap, fields={"metadata.name": "map-4"})]
     assert len(one) == 1
     await api.deletecollection(ConfigMap)
@@ -100,9 +100,9 @@ async def test_watch_starts_with_existing_objects(api: AsyncClient) -> None:
     await api.create(config_map("before"))
     received = []
     async with asyncio.timeout(WAIT_S):
-        async for event, found in api.watch(ConfigMap):
-            assert found.metadata is not None
-            received.append((event, found.metadata.name))
+        async for event, obj in api.watch(ConfigMap):
+            assert obj.metadata is not None
+            received.append((event, obj.metadata.name))
             if len(received) == 1:
                 await api.create(config_map("after"))
             elif len(received) == 2:
@@ -137,4 +137,4 @@ async def test_scale_subresource_has_its_own_type(api: AsyncClient) -> None:
     assert node.metadata is not None
     assert node.metadata.name is not None
     await api.delete(Node, node.metadata.name)
-    assert [found async for found in api.list(Pod, namespace="*")] == []
+    assert [obj async for obj in api.list(Pod, namespace="*")] == []

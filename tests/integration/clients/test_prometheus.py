@@ -88,12 +88,12 @@ def tls(kube: ApiServerProcess) -> dict[str, str]:
 def discovery_job(kube: ApiServerProcess, role: str) -> dict[str, Any]:
     """Return a job that discovers a role's targets and redirects each scrape to the API server."""
     server = f"127.0.0.1:{kube.port}"
-    found = {"role": role, "api_server": f"https://{server}", "tls_config": tls(kube)}
+    sd_config = {"role": role, "api_server": f"https://{server}", "tls_config": tls(kube)}
     return {
         "job_name": role,
         "scheme": "https",
         "tls_config": tls(kube),
-        "kubernetes_sd_configs": [found],
+        "kubernetes_sd_configs": [sd_config],
         "relabel_configs": [
             {"source_labels": ["__meta_kubernetes_service_name"], "regex": "kubernetes"}
             | {"action": "drop"},
@@ -233,9 +233,9 @@ def test_nodes_are_scraped_by_a_service_account(small_cluster: LocalCluster, acc
     jobs = []
     for path in KUBELET_PATHS:
         job = kubelet_job(account, path)
-        found = {"role": "node", "api_server": server, "tls_config": job["tls_config"]}
+        sd_config = {"role": "node", "api_server": server, "tls_config": job["tls_config"]}
         jobs.append(
-            job | {"kubernetes_sd_configs": [found | {"authorization": job["authorization"]}]}
+            job | {"kubernetes_sd_configs": [sd_config | {"authorization": job["authorization"]}]}
         )
     flags = ("-promscrape.config=CONFIG", "-storageDataPath=DATA", "-httpListenAddr=ADDRESS")
     with run_scraper(account, jobs, "victoria-metrics", *flags) as api:

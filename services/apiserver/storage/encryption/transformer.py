@@ -117,11 +117,11 @@ class Transformer:
         owner = self._owner_of(path)
         if owner is None:
             return _PLAIN
-        found = self._ciphers.get(owner)
-        if found is None:
+        owner_ciphers = self._ciphers.get(owner)
+        if owner_ciphers is None:
             matching = (ciphers for each, ciphers in self._settings if each.cover(*owner))
-            found = self._ciphers[owner] = next(matching, _PLAIN)
-        return found
+            owner_ciphers = self._ciphers[owner] = next(matching, _PLAIN)
+        return owner_ciphers
 
     def _prefixed_cipher(self, provider: Provider) -> _PrefixedCipher:
         if provider.kind == "identity":

@@ -90,7 +90,7 @@ class Bounds:
     @property
     def period_s(self) -> int:
         """Return the longest period of any policy."""
-        rules = [found for found in (self.up, self.down) if found is not None]
+        rules = [direction for direction in (self.up, self.down) if direction is not None]
         return max((each.period_seconds for rule in rules for each in rule.policies), default=0)
 
 

@@ -137,8 +137,8 @@ def _node_error(names: Names, usages: Sequence[str], *, is_server: bool) -> str:
     others = {"Email": names.emails, "URI": names.uris}
     if not is_server:
         others = {"DNS": names.hosts, "Email": names.emails, "IP": names.addresses, **others}
-    for kind, found in others.items():
-        if found:
+    for kind, values in others.items():
+        if values:
             return f"{kind} subjectAltNames are not allowed"
     required = {"digital signature", "server auth" if is_server else "client auth"}
     if set(usages) - {"key encipherment"} != required:

@@ -36,9 +36,9 @@ def cronjobs(context: ControllerContext, _: Config) -> Loop:
     )
 
     def cronjob_changed(old: CronJob | None, new: CronJob | None) -> None:
-        for found in (old, new):
-            if found is not None:
-                controller.queue.add(key_of(found))
+        for version in (old, new):
+            if version is not None:
+                controller.queue.add(key_of(version))
         if new is None and old is not None:
             schedule_changed_at.pop(old.metadata.uid, None)
         elif new is not None and old is not None and _schedule_fields(old) != _schedule_fields(new):

@@ -73,10 +73,10 @@ class JobController:
 
     def _job_changed(self, old: Job | None, new: Job | None) -> None:
         if new is None or job_conditions.finished(new) is not None:
-            for job in (old, new):
-                if job is not None:
-                    self._failures.pop(job.metadata.uid, None)
-                    self._controller.queue.add(key_of(job))
+            for version in (old, new):
+                if version is not None:
+                    self._failures.pop(version.metadata.uid, None)
+                    self._controller.queue.add(key_of(version))
             return
         if old is None or old.metadata.uid != new.metadata.uid:
             for pod in self._caches.pods.by_index("controller", new.metadata.uid):

@@ -25,8 +25,8 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
     caches = context.caches
 
     async def observe(name: str) -> namespace.Observed | None:
-        found = caches.namespaces.get("", name)
-        if found is None or found.metadata.deletion_timestamp is None:
+        obj = caches.namespaces.get("", name)
+        if obj is None or obj.metadata.deletion_timestamp is None:
             return None
         contents, failures = await _contents(context.client, name)
         last_error = controller.queue.failure(name)
@@ -37,14 +37,14 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
             key: _summarize(key, remaining) for key, remaining in aggregated.objects.items()
         }
         return namespace.Observed(
-            found, contents, context.clock.now(), failures, aggregated.undiscovered
+            obj, contents, context.clock.now(), failures, aggregated.undiscovered
         )
 
     controller = context.controller(
         "namespace",
         observe=observe,
         reconcile=namespace.reconcile,
-        keys=lambda: [found.metadata.name for found in caches.namespaces.list()],
+        keys=lambda: [obj.metadata.name for obj in caches.namespaces.list()],
         needs=(caches.namespaces,),
         size=lambda observed: (
             LIVE_READ_COST * sum(remaining.count for remaining in observed.contents.values())
@@ -52,8 +52,8 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
     )
 
     def is_terminating(name: str) -> bool:
-        found = caches.namespaces.get("", name)
-        return found is not None and found.metadata.deletion_timestamp is not None
+        obj = caches.namespaces.get("", name)
+        return obj is not None and obj.metadata.deletion_timestamp is not None
 
     def namespace_changed(old: Namespace | None, new: Namespace | None) -> None:
         if new is not None and new.metadata.deletion_timestamp is not None:

@@ -56,9 +56,9 @@ def taint_evictions(context: ControllerContext, config: Config) -> Loop:
 
     def node_changed(old: Node | None, new: Node | None) -> None:
         before, after = (no_execute_taints(node) if node else [] for node in (old, new))
-        found = new or old
-        if found is not None and before != after:
-            controller.queue.add(found.metadata.name)
+        obj = new or old
+        if obj is not None and before != after:
+            controller.queue.add(obj.metadata.name)
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         if new is None or not new.spec.node_name:

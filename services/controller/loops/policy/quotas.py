@@ -28,47 +28,40 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
     charges = resourcequota.Charges()
 
     def objects_changed(resource: quota.GroupResource, namespace: str) -> None:
-        for resource_quota in quotas.list(namespace):
-            if resource in resourcequota.tracked(resource_quota):
-                controller.queue.add(key_of(resource_quota))
+        for obj in quotas.list(namespace):
+            if resource in resourcequota.tracked(obj):
+                controller.queue.add(key_of(obj))
 
     usages = Usages(context, objects_changed)
 
     async def observe(key: Key) -> resourcequota.Observed | None:
-        resource_quota = quotas.get(*key)
-        if resource_quota is None:
+        obj = quotas.get(*key)
+        if obj is None:
             return None
         informers = {
-            resource: await usages.follow(resource)
-            for resource in resourcequota.tracked(resource_quota)
+            resource: await usages.follow(resource) for resource in resourcequota.tracked(obj)
         }
-        synced_caches = {
-            resource: cache for resource, cache in informers.items() if cache is not None
-        }
-        resource_quota = quotas.get(
-            *key
-        )  # the quota may have been charged while an informer synced
-        if resource_quota is None:
+        synced = {resource: cache for resource, cache in informers.items() if cache is not None}
+        obj = quotas.get(*key)  # the quota may have been charged while an informer synced
+        if obj is None:
             return None
-        await check_caches_current(key, resource_quota, synced_caches)
-        now, namespace = clock.now(), resource_quota.metadata.namespace
-        spec = msgspec.to_builtins(resource_quota.spec)
-        usage_by_resource = {
-            resource: [*usages.of(resource, namespace, spec, now)] for resource in synced_caches
-        }
-        recheck_at = usages.next_expiry(namespace, now) if quota.PODS in synced_caches else None
-        return resourcequota.Observed(resource_quota, usage_by_resource, recheck_at)
+        await check_caches_current(key, obj, synced)
+        now, namespace = clock.now(), obj.metadata.namespace
+        spec = msgspec.to_builtins(obj.spec)
+        by_kind = {resource: [*usages.of(resource, namespace, spec, now)] for resource in synced}
+        recheck_at = usages.next_expiry(namespace, now) if quota.PODS in synced else None
+        return resourcequota.Observed(obj, by_kind, recheck_at)
 
     async def check_caches_current(
         key: Key,
-        resource_quota: ResourceQuota,
-        synced_caches: dict[quota.GroupResource, Informer[Any]],
+        obj: ResourceQuota,
+        synced: dict[quota.GroupResource, Informer[Any]],
     ) -> None:
         """Raise Conflict unless the caches include every object that the quota was charged for."""
         stale = [
             cache.name
-            for resource, cache in synced_caches.items()
-            if cache.revision < charges.last(resource_quota, resource)
+            for resource, cache in synced.items()
+            if cache.revision < charges.last(obj, resource)
         ]
         if stale:
             if controller.queue.retries(key) >= RETRIES_BEFORE_PROGRESS_REQUEST:
@@ -79,9 +72,9 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
 
     def initial_keys() -> Iterator[Key]:
         """Yield the keys for a new term; the last leader may have had newer caches."""
-        for resource_quota in quotas.list():
-            charges.change(None, resource_quota)
-            yield key_of(resource_quota)
+        for obj in quotas.list():
+            charges.change(None, obj)
+            yield key_of(obj)
 
     controller = context.controller(
         "resourcequota",

@@ -52,9 +52,9 @@ def attacher(context: ControllerContext, _: Config) -> Loop:
             enqueue(new.metadata.name)
 
     def attachment_changed(old: VolumeAttachment | None, new: VolumeAttachment | None) -> None:
-        found = new or old
-        if found is not None:
-            enqueue(found.spec.source.persistent_volume_name or "")
+        obj = new or old
+        if obj is not None:
+            enqueue(obj.spec.source.persistent_volume_name or "")
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
         pod = new or old

@@ -53,8 +53,8 @@ async def require_engine(docker: Docker, timeout_s: float) -> tuple[dict[str, An
     except (aiohttp.ClientError, OSError, TypeError, ValueError) as error:
         cause = f"{address} does not respond like a Docker engine: {error}"
     else:
-        if found := _restriction(address, version, info):
-            raise UnusableEngine(found, answered=True)
+        if problem := _restriction(address, version, info):
+            raise UnusableEngine(problem, answered=True)
         return version, info
     raise UnusableEngine(Restriction(cause, (NO_ENGINE if _is_root() else NEEDS_ROOT).fix))
 

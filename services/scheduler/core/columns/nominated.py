@@ -21,10 +21,10 @@ def nominated(pod: PodInfo, table: Table, nominations: Nominations) -> Callable[
     ]
 
     def amounts(resource: str) -> Ints:
-        found = np.zeros(len(table), np.int64)
+        totals = np.zeros(len(table), np.int64)
         for row, each in nominees:
-            found[row] += 1 if resource == PODS else each.requests.get(resource, 0)
-        return found
+            totals[row] += 1 if resource == PODS else each.requests.get(resource, 0)
+        return totals
 
     return amounts
 

@@ -55,9 +55,9 @@ def _result(
 def _class_configs(allocated: Sequence[AllocatedDevice]) -> Iterator[DeviceAllocationConfiguration]:
     """Yield each DeviceClass's configuration, once for all requests that use the class."""
     classes = {each.request.name: each.request.device_class for each in allocated}
-    for found in {each.metadata.name: each for each in classes.values()}.values():
-        names = tuple(name for name, device_class in classes.items() if device_class is found)
-        for config in found.spec.config:
+    for used_class in {each.metadata.name: each for each in classes.values()}.values():
+        names = tuple(name for name, device_class in classes.items() if device_class is used_class)
+        for config in used_class.spec.config:
             yield DeviceAllocationConfiguration(
                 source="FromClass", requests=names, opaque=config.opaque
             )

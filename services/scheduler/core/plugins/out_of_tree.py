@@ -86,9 +86,9 @@ def _checked_score(call: Callable[..., Any]) -> Callable[..., Any]:
     """Wrap a score method so that it must return an int."""
 
     def score(pod: PodInfo, node: NodeInfo) -> int:
-        found = call(pod, node)
-        if not isinstance(found, int):
-            raise TypeError(f"returned {found!r}, not an int")
-        return found
+        result = call(pod, node)
+        if not isinstance(result, int):
+            raise TypeError(f"returned {result!r}, not an int")
+        return result
 
     return score
