@@ -107,7 +107,7 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
 def _copy_files(
     container: Container, saved: ClusterSpec | None, overrides: dict[str, Any]
 ) -> dict[str, str]:
-    """Copy the files that flags name, now or earlier; return the new paths of the `overrides` ones."""
+    """Copy the files that flags name, now or earlier; return the new paths for `overrides`."""
     for name in FILES:
         earlier = getattr(saved, name, "")
         if earlier.startswith(HOST_FILES) and name not in overrides:

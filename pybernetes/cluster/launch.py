@@ -137,8 +137,8 @@ def refuse_other_settings(spec: ClusterSpec, environ: Mapping[str, str]) -> None
     launch = read(spec)
     for name, value in settings_of(environ).items():
         if launch.code and launch.settings.get(name, "") != value:
-            difference = "with another value" if name in launch.settings else "without it"
+            detail = "with another value" if name in launch.settings else "without it"
             raise ClusterError(
-                f"{name}: this cluster is running {difference}; run `pybernetes down`, then `up` with"
+                f"{name}: this cluster is running {detail}; run `pybernetes down`, then `up` with"
                 " this variable"
             )

@@ -96,61 +96,55 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     """Wait for the store, then serve; return once both listeners are bound."""
     tls, etcd_tls = _credentials(config)
     clock, ids, rng = SystemClock(), SystemIds(), random.Random()
-    served_resources = ServedResources(schemes.load())
-    layout = paths.Layout(served_resources.scheme)
+    served = ServedResources(schemes.load())
+    layout = paths.Layout(served.scheme)
     vault = optional.vault(config, layout, clock, ids, tasks)
     etcd = Etcd(config.etcd_servers, etcd_tls, timings=Timings(layout.owner), vault=vault)
     resources.push_async_callback(etcd.close)
-    caches = Caches(etcd, layout, partial(_fields_of, served_resources))
+    caches = Caches(etcd, layout, partial(_fields_of, served))
     await _load(caches, tasks)
 
     reader, watches = Reader(etcd, caches), Watches(caches)
-    nodes = Nodes(served_resources, reader, tls)
+    nodes = Nodes(served, reader, tls)
     resources.push_async_callback(nodes.close)
     webhooks = Webhooks(caches.of, nodes, clock, rng)
     resources.push_async_callback(webhooks.close)
-    served_resources.custom.converter = Conversions(
-        webhooks, ids, tasks, caches.unreadable.unconverted
-    )
+    served.custom.converter = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted)
 
     transactor = _transactor(config, etcd, caches, clock, ids, rng)
-    hooks = WebhookSettings(webhooks, served_resources, caches, clock, ids, lambda: authorizers)
+    hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
     registry, raw_registry = (
         Registry(transactor, clock, ids, admission),
         Registry(transactor, clock, ids),
     )
-    _supervise(
-        tasks, "definitions", (crds := Definitions(served_resources, registry, caches, clock)).run
-    )
+    _supervise(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
-        config, served_resources, reader, registry, authorizers, clock, ids, tls, resources
+        config, served, reader, registry, authorizers, clock, ids, tls, resources
     )
     operations = _operations(
-        served_resources, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
+        served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
-    roles = DefaultRoles(served_resources, raw_registry, transactor, caches, clock, ids)
-    bootstrap = _bootstrap(config, served_resources, raw_registry, caches, clock)
+    roles = DefaultRoles(served, raw_registry, transactor, caches, clock, ids)
+    bootstrap = _bootstrap(config, served, raw_registry, caches, clock)
     addresses = partial(
         ensure_addresses,
-        served_resources,
+        served,
         raw_registry,
         caches,
         clock,
         config.service_cidr,
     )
-    seed = partial(
-        _create_system_objects, addresses, roles, bootstrap, served_resources, caches, tasks
-    )
+    seed = partial(_create_system_objects, addresses, roles, bootstrap, served, caches, tasks)
     may_compact = bool(config.compaction_interval_s)
     await (compacting_if_full(etcd, reader.forget, seed) if may_compact else seed())
 
     streams = Streams(operations, nodes, rng, tls)
     auditor = optional.auditor(config, clock, tasks, resources)
-    recorder = Recorder(served_resources, clock.monotonic_s)
+    recorder = Recorder(served, clock.monotonic_s)
     flow_control = optional.flow_control(
-        config, served_resources, raw_registry, caches, watches, clock, tasks
+        config, served, raw_registry, caches, watches, clock, tasks
     )
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids, recorder)
     rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
@@ -158,7 +152,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         *(recorder, watches, caches, etcd.timings, VERSION, hooks.metrics),
         *(flow_control, identity.callers, crds),
     )
-    documents = _documents(config, served_resources, caches, clock, Metrics(metrics.collect))
+    documents = _documents(config, served, caches, clock, Metrics(metrics.collect))
     handler = Handler(
         operations,
         documents,
@@ -171,12 +165,12 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
-        trust = ClusterTrust(served_resources, raw_registry, reader, watches, clock, tls, config)
+        trust = ClusterTrust(served, raw_registry, reader, watches, clock, tls, config)
         _supervise(tasks, "cluster-trust", trust.run)
-    local = LocalServices(served_resources, registry, transactor, caches, clock, ids)
+    local = LocalServices(served, registry, transactor, caches, clock, ids)
     parts = (
         local,
-        served_resources,
+        served,
         registry,
         caches,
         webhooks,

@@ -72,9 +72,9 @@ def _refuse_quorum(spec: ClusterSpec) -> None:
     if etcd.has_quorum(stores.servers(spec)):
         raise ClusterError("the store has a quorum: there is nothing to recover")
     restored = {spec.fenced_by: "the restored machine"} if spec.fenced_by else {}
-    if quorate_servers := peers.with_quorum(spec, {**restored, **_other_servers(spec)}):
+    if quorate := peers.with_quorum(spec, {**restored, **_other_servers(spec)}):
         raise ClusterError(
-            f"the store has a quorum without this machine, at {peers.describe(quorate_servers)}: there is"
+            f"the store has a quorum without this machine, at {peers.describe(quorate)}: there is"
             " nothing to recover; see `pybernetes status` here and there"
         )
 

@@ -49,9 +49,9 @@ class Directory:
         target_paths = (
             self._path / f"{name}{suffix}" for name in new for suffix in ("", ".partial")
         )
-        if conflicts := [str(each) for each in target_paths if os.path.lexists(each)]:
+        if foreign := [str(each) for each in target_paths if os.path.lexists(each)]:
             raise ClusterError(
-                f"not overwriting what `pybernetes monitoring` did not write: {', '.join(conflicts)};"
+                f"not overwriting what `pybernetes monitoring` did not write: {', '.join(foreign)};"
                 " move it away, or use another DIR"
             )
 

@@ -74,33 +74,29 @@ def find(
     assert state.phase == SIGN
     since = timestamps.parse(state.since)
     if CA in state.keys:
-        if object_names := _joined_with_old_ca(state, set(own_nodes), nodes):
+        if stale := _joined_with_old_ca(state, set(own_nodes), nodes):
             yield (
                 "Nodes that joined with a bootstrap kubeconfig, whose agent and proxy have the old"
-                f" CA: {names(object_names)}. Join them again with a new `pybernetes token`."
+                f" CA: {names(stale)}. Join them again with a new `pybernetes token`."
             )
-        if object_names := [
-            _name(pod) for pod in pods if _mounts_ca(pod) and _started_by(pod, since)
-        ]:
+        if stale := [_name(pod) for pod in pods if _mounts_ca(pod) and _started_by(pod, since)]:
             yield (
                 f"Pods that started before {state.since}, and may have read ca.crt only once:"
-                f" {names(object_names)}. Restart those that call the API."
+                f" {names(stale)}. Restart those that call the API."
             )
     if TOKEN_KEY in state.keys:
         new = key_id(state)
-        if object_names := [node.metadata.name for node in with_old_tokens(nodes, new)]:
+        if stale := [node.metadata.name for node in with_old_tokens(nodes, new)]:
             yield (
-                f"Nodes that have not replaced their pods' tokens: {names(object_names)}. Start or upgrade"
+                f"Nodes that have not replaced their pods' tokens: {names(stale)}. Start or upgrade"
                 " their agents, or delete the Nodes."
             )
-        if object_names := [_name(each) for each in secrets if has_old_token(each, new)]:
-            yield f"Immutable Secrets with an old token: {names(object_names)}. Create them again."
-        object_names = [
-            _name(pod) for pod in pods if _mounts_token(pod) and _started_by(pod, since)
-        ]
-        if object_names and now < since + TOKEN_RELOAD:
+        if stale := [_name(each) for each in secrets if has_old_token(each, new)]:
+            yield f"Immutable Secrets with an old token: {names(stale)}. Create them again."
+        stale = [_name(pod) for pod in pods if _mounts_token(pod) and _started_by(pod, since)]
+        if stale and now < since + TOKEN_RELOAD:
             yield (
-                f"Pods that may not have read their new token yet: {names(object_names)}. Wait until"
+                f"Pods that may not have read their new token yet: {names(stale)}. Wait until"
                 f" {timestamps.format(since + TOKEN_RELOAD)}."
             )
 

@@ -88,9 +88,9 @@ def with_condition(apiservice: Json, new: Condition, now: datetime) -> Json | No
 
 
 def _current(apiservice: Json) -> Json | None:
-    for found in trees.items(apiservice, "status.conditions"):
-        if found.get("type") == AVAILABLE:
-            condition: Json = found
+    for existing in trees.items(apiservice, "status.conditions"):
+        if existing.get("type") == AVAILABLE:
+            condition: Json = existing
             return condition
     return None
 

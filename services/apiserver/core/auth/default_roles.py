@@ -119,28 +119,28 @@ def roles_of(text: str) -> Iterator[Json]:
     yield role
 
 
-def reconciled(found: Json, desired: Json) -> Json | None:
+def reconciled(stored: Json, desired: Json) -> Json | None:
     """Reconcile a default object, keeping user additions. Return None if it is up to date.
 
     The autoupdate annotation can opt it out. A result without a uid must replace the stored object.
     """
-    metadata, expected = found["metadata"], desired["metadata"]
+    metadata, expected = stored["metadata"], desired["metadata"]
     if (metadata.get("annotations") or {}).get(AUTOUPDATE) == "false":
         return None
     marks = {
         key: {**expected[key], **(metadata.get(key) or {})} for key in ("annotations", "labels")
     }
-    new = {**found, "metadata": {**metadata, **marks}}
+    new = {**stored, "metadata": {**metadata, **marks}}
     if "roleRef" not in desired:
         _reconcile_rules(new, desired)
-    elif found["roleRef"] != desired["roleRef"]:
+    elif stored["roleRef"] != desired["roleRef"]:
         return desired
     else:
-        existing = found.get("subjects") or []
+        existing = stored.get("subjects") or []
         missing = [each for each in desired.get("subjects", ()) if each not in existing]
         if missing:
             new["subjects"] = [*existing, *missing]
-    return new if new != found else None
+    return new if new != stored else None
 
 
 def _allow_patch(role: Json) -> None:

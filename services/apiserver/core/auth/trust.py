@@ -43,15 +43,15 @@ def with_proxies(
     `lists` has the server's value for each key of LISTS. No allowed names means any name is
     allowed.
     """
-    found = dict(data)
-    found[REQUEST_HEADER_CA] = data[REQUEST_HEADER_CA].rstrip("\n") + "\n" + ca_pem
+    trust_data = dict(data)
+    trust_data[REQUEST_HEADER_CA] = data[REQUEST_HEADER_CA].rstrip("\n") + "\n" + ca_pem
     for key in LISTS:
         merged = [*_parse_list(data[key]), *lists[key]]
         if key != ALLOWED_NAMES:
-            found[key] = _format_list(_unique_headers(merged))
+            trust_data[key] = _format_list(_unique_headers(merged))
         else:
-            found[key] = _format_list(dict.fromkeys(merged) if list(lists[key]) else ())
-    return found
+            trust_data[key] = _format_list(dict.fromkeys(merged) if list(lists[key]) else ())
+    return trust_data
 
 
 def _unique_headers(names: Iterable[str]) -> list[str]:
@@ -69,16 +69,16 @@ def combined(
 
     Invalid certificates and malformed values are dropped.
     """
-    found = {}
+    trust_data = {}
     for key in (CLIENT_CA, REQUEST_HEADER_CA):
         merged = [*certificates(data.get(key, "")), *certificates(local.get(key, ""))]
         if valid := [each for each in dict.fromkeys(merged) if is_valid(each)]:
-            found[key] = "".join(f"{each}\n" for each in valid)
-    if REQUEST_HEADER_CA in found:
+            trust_data[key] = "".join(f"{each}\n" for each in valid)
+    if REQUEST_HEADER_CA in trust_data:
         for key in LISTS:
             merged = [*_parse_list(data.get(key, "")), *_parse_list(local.get(key, ""))]
-            found[key] = _format_list(dict.fromkeys(merged))
-    return found
+            trust_data[key] = _format_list(dict.fromkeys(merged))
+    return trust_data
 
 
 def certificates(bundle: str) -> list[str]:

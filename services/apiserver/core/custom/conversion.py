@@ -125,19 +125,19 @@ def _restore_metadata(before: Json, after: Json) -> str:
     return ""
 
 
-def _check_string_map(name: str, found: Any, original: Any) -> str:
-    if not isinstance(found, dict):
-        return f"invalid metadata.{name} of type {golang.type_of(found)} in converted object"
-    for key, value in found.items():
+def _check_string_map(name: str, string_map: Any, original: Any) -> str:
+    if not isinstance(string_map, dict):
+        return f"invalid metadata.{name} of type {golang.type_of(string_map)} in converted object"
+    for key, value in string_map.items():
         if not isinstance(value, str):
             actual = golang.type_of(value)
             return f"metadata.{name}[{key}] must be a string, but is {actual} in converted object"
-    if found == original:
+    if string_map == original:
         return ""
     causes = (
-        checks.labels("metadata.labels", found)
+        checks.labels("metadata.labels", string_map)
         if name == "labels"
-        else checks.annotation_keys("metadata.annotation", found)
+        else checks.annotation_keys("metadata.annotation", string_map)
     )
     messages = [f"{cause.field}: {cause.message}" for cause in causes]
     return messages[0] if len(messages) == 1 else f"[{', '.join(messages)}]" if messages else ""

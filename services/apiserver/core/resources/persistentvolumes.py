@@ -203,13 +203,13 @@ def _source(spec: Json, before: Json) -> Json:
     return sources
 
 
-def _with_ga_labels(found: Any) -> Any:
+def _with_ga_labels(subtree: Any) -> Any:
     """Return a node affinity with beta labels replaced by their GA names."""
-    if isinstance(found, list):
-        return [_with_ga_labels(each) for each in found]
-    if not isinstance(found, dict):
-        return found
-    renamed = {key: _with_ga_labels(value) for key, value in found.items()}
-    if found.get("key") in _BETA_LABELS:
-        renamed["key"] = _BETA_LABELS[found["key"]]
+    if isinstance(subtree, list):
+        return [_with_ga_labels(each) for each in subtree]
+    if not isinstance(subtree, dict):
+        return subtree
+    renamed = {key: _with_ga_labels(value) for key, value in subtree.items()}
+    if subtree.get("key") in _BETA_LABELS:
+        renamed["key"] = _BETA_LABELS[subtree["key"]]
     return renamed

@@ -98,7 +98,8 @@ def _deadline_faults(after: Json, before: Json) -> Causes:
 
 def _toleration_faults(after: Json, before: Json) -> Causes:
     new_tolerations = [
-        trees.without(found, "tolerationSeconds") for found in after.get("tolerations") or ()
+        trees.without(new_toleration, "tolerationSeconds")
+        for new_toleration in after.get("tolerations") or ()
     ]
     for toleration in trees.items(before, "tolerations"):
         if trees.without(toleration, "tolerationSeconds") not in new_tolerations:
