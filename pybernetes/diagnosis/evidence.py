@@ -1,6 +1,6 @@
-"""Evidence from outside the API's objects: container logs, and the components' own reports.
+"""Collects diagnostic evidence beyond API objects: container logs and component reports.
 
-Everything is read with the caller's credentials. What cannot be read is returned as a `Gap`.
+All reads use the caller's credentials. An unreadable source is returned as a `Gap`.
 """
 
 import asyncio
@@ -33,9 +33,11 @@ LOG_LINES: Final = 10
 LOG_LINE_CHARS_MAX: Final = 500
 LOG_BYTES_MAX: Final = 256 << 10
 LOGS_MAX: Final = 20
-"""Only this many of the worst findings get a log."""
+"""The maximum number of findings, worst first, for which logs are fetched."""
 TIMEOUT_S: Final = 3.0
-"""For one log or report: a frozen node or component must not hold up the diagnosis."""
+"""The timeout for one log or report, so that a frozen node or component cannot block the
+diagnosis.
+"""
 FORBIDDEN: Final = "forbidden"
 
 Addresses = Mapping[str, str]

@@ -26,10 +26,12 @@ from .evidence import FORBIDDEN, Gap
 NAMESPACED: Final = tuple(each for each in KINDS if each.resource.namespaced)
 CLASSES: Final[tuple[type[Any], ...]] = (StorageClass, IngressClass)
 GETS_MAX: Final = 50
-"""With more objects to get by name, one list is cheaper."""
+"""The maximum number of individual GETs; beyond it, one list is cheaper."""
 NAMESPACES_SHOWN: Final = 5
 _FATAL: Final = (errors.Unauthorized, errors.Unavailable, errors.Timeout)
-"""Other errors concern one resource, and leave a gap."""
+"""Errors that abort the diagnosis; any other error affects one resource and is recorded as
+a gap.
+"""
 
 
 async def run_concurrently(work: Iterable[Coroutine[Any, Any, None]]) -> None:
@@ -87,7 +89,8 @@ class Reader:
             *(item for item in snapshot.terminating() if type(item) is Pod),
         ]
         work = []
-        if snapshot.list(NetworkPolicy):  # which a node may not enforce, or which block the gateway
+        # a node may not enforce the policies, or they may block the gateway
+        if snapshot.list(NetworkPolicy):
             pods += snapshot.list(Pod)
             work.append(self._get(Namespace, [GATEWAY.namespace]))
         work.append(self._nodes({each.spec.node_name for each in pods}))
@@ -136,7 +139,10 @@ class Reader:
                 self._read_in.setdefault(kind, set()).add(namespace)
 
     async def _nodes(self, names: set[str]) -> None:
-        """Read the nodes of some pods. A pod without one concerns all nodes, if they are few."""
+        """Read the nodes of the given pods.
+
+        For an unscheduled pod, read all nodes if there are few.
+        """
         if "" in names:
             with self._reading(Node):
                 async with aclosing(self._client.pages(Node, limit=GETS_MAX + 1)) as pages:

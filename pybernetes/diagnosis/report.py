@@ -1,4 +1,4 @@
-"""One diagnosis from start to end, for `pybernetes why` and a failed `pyb.wait`."""
+"""Runs a complete diagnosis, for `pybernetes why` and a failed `pyb.wait`."""
 
 from collections.abc import Iterator
 from contextlib import suppress

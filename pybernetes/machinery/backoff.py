@@ -6,10 +6,10 @@ _DOUBLINGS_MAX = 62  # exceeds any delay in use; bounds the exponent
 
 
 def delay_s(attempt: int, *, initial_s: float, max_s: float, rng: random.Random) -> float:
-    """Return how long to wait after failed attempt `attempt` (0 is the first), in seconds.
+    """Return the delay in seconds after failed attempt `attempt` (0 is the first).
 
-    Doubles from `initial_s` up to `max_s`, then takes off up to half at random, so that
-    clients that failed together do not return together.
+    The delay doubles from `initial_s` up to `max_s`. Random jitter subtracts up to half, so that
+    clients that failed together do not retry together.
     """
     return doubled_s(attempt, initial_s=initial_s, max_s=max_s) * (0.5 + 0.5 * rng.random())
 

@@ -31,7 +31,9 @@ SIZE_MAX = 1 << 16
 """Exclusive upper bound on a terminal's rows and columns."""
 
 PAYLOAD_BYTES_MAX = 32 << 10
-"""Matches the kubelet. httpx-ws, which kr8s and lightkube use, rejects messages above 64 KiB."""
+"""The maximum payload size, as in the kubelet. httpx-ws, which kr8s and lightkube use, rejects
+messages above 64 KiB.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +42,7 @@ class Framing:
 
     is_base64: bool = False
     has_status: bool = True
-    """The outcome is a Status in JSON."""
+    """Whether the exit status is sent as a JSON Status."""
     can_close: bool = False
 
     def encode(self, channel: int, data: bytes) -> bytes | str:

@@ -29,7 +29,7 @@ THROTTLED = "Too many requests, please try again later."
 
 NO_QUORUM = "this API server cannot reach a quorum of the store; try another one"
 STOPPING = "this API server is shutting down; try another one"
-"""The messages of requests that one API server refused without acting on them."""
+"""The error messages for requests that an API server rejected without processing them."""
 
 
 class ApiError(Exception):
@@ -221,7 +221,7 @@ class Unavailable(ApiError):
 
 
 class Timeout(ApiError):
-    """The deadline passed; whether the work was done is unknown."""
+    """The deadline was exceeded; the operation may or may not have completed."""
 
     reason = "Timeout"
     http_code = 504

@@ -25,7 +25,7 @@ class Term:
 
 @dataclass(frozen=True, slots=True)
 class FieldSelector:
-    """All terms must hold; without any, everything matches."""
+    """A field selector: all terms must match, and an empty selector matches everything."""
 
     terms: tuple[Term, ...] = ()
 

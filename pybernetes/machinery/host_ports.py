@@ -50,7 +50,7 @@ class Claim(msgspec.Struct, frozen=True, omit_defaults=True):
     """A mapping from a hostPort to a pod, published by the node agent for the proxy."""
 
     pod: str
-    """namespace/name."""
+    """The pod, as namespace/name."""
     uid: str
     port: int
     """The hostPort."""

@@ -6,11 +6,13 @@ from typing import Final
 from .names import PORT_MAX
 
 CONTROLLER_NAME: Final = "pybernetes-gateway"
-"""The label `service.kubernetes.io/service-proxy-name` of the Services that it serves."""
+"""The `service.kubernetes.io/service-proxy-name` label value of the built-in gateway's Services."""
 URLS_FILE: Final = "urls.json"
 """In the proxy's data directory: the localhost URLs of the Ingress controller and each Gateway."""
 LOCALHOST_PORTS: Final = "pybernetes.io/localhost-ports"
-"""On their Services: the port on 127.0.0.1 for each port, such as `80=64080,443=64443`."""
+"""Annotation on Ingress and Gateway Services that maps each port to a localhost port:
+`80=64080,443=64443`.
+"""
 
 
 def parse(text: str) -> dict[int, int]:

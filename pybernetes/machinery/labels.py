@@ -63,11 +63,11 @@ class Requirement:
 
 @dataclass(frozen=True, slots=True)
 class Selector:
-    """All requirements must hold; without any, everything matches."""
+    """A label selector: all requirements must match, and an empty selector matches everything."""
 
     requirements: tuple[Requirement, ...] = ()
     is_nothing: bool = False
-    """Matches no object at all: an absent LabelSelector."""
+    """Whether the selector matches no objects, as a nil LabelSelector does."""
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether an object with these labels is selected."""

@@ -1,4 +1,4 @@
-"""Where the components of one machine serve their metrics. Pure."""
+"""The metrics endpoints of one machine's components. Pure."""
 
 import re
 from collections.abc import Iterable

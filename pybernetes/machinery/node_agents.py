@@ -15,9 +15,11 @@ NEIGHBORS: Final = "pybernetes.io/neighbors"
 """The CIDR of the machines that the node's machine reaches without VXLAN."""
 
 REFRESH_TOKENS: Final = "pybernetes.io/refresh-tokens"
-"""A new value makes the agent replace the projected ServiceAccount tokens of its pods."""
+"""Setting this annotation to a new value makes the agent refresh its pods' projected ServiceAccount
+tokens.
+"""
 TOKENS_REFRESHED: Final = "pybernetes.io/tokens-refreshed"
-"""The agent copies that value here once it has done so."""
+"""The agent copies the REFRESH_TOKENS value to this annotation once the tokens are refreshed."""
 CA: Final = "pybernetes.io/ca"
 """On a node that joined with a bootstrap kubeconfig: the name of the CA in that kubeconfig."""
 

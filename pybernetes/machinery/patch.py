@@ -12,7 +12,7 @@ import orjson
 from .errors import BadRequest, Invalid, RequestEntityTooLarge
 
 COPIED_BYTES_MAX = 3 << 20
-"""As in Kubernetes: repeated `copy` operations can double the size each time."""
+"""The size limit for `copy` operations, as in Kubernetes: each one can double the document."""
 
 OPERATIONS_MAX = 10_000  # as in Kubernetes; bounds the work that one patch can cause
 

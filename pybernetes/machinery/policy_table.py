@@ -5,10 +5,10 @@ from typing import Final
 from zlib import crc32
 
 ANNOTATION: Final = "pybernetes.io/network-policy"
-"""On a Node: ENFORCED, or why policies do not apply to its pods."""
+"""Node annotation: ENFORCED, or the reason that NetworkPolicies are not enforced for its pods."""
 ENFORCED: Final = "enforced"
 PODS: Final = "pods"
-"""The set of the pods whose policies are in force."""
+"""The nftables set of pods whose NetworkPolicies are enforced."""
 
 
 def name(pods: IPv4Network) -> str:
@@ -17,10 +17,12 @@ def name(pods: IPv4Network) -> str:
 
 
 def staging_name(pods: IPv4Network) -> str:
-    """Return the name of the copy that filters while a large table is replaced in parts."""
+    """Return the name of the staging table, which filters traffic while a large table is replaced
+    in parts.
+    """
     return f"{name(pods)}-next"
 
 
 def pod_key(address: bytes, uid: str) -> bytes:
-    """Return a pod's element of PODS. It has the UID in it because addresses are reused."""
+    """Return a pod's key in the PODS set. It includes the UID because pod IPs are reused."""
     return address + crc32(uid.encode()).to_bytes(4)

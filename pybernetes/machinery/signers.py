@@ -5,7 +5,7 @@ from typing import Final
 PROXY_SIGNER: Final = "pybernetes.io/proxy"
 """Signs the certificate of a joined machine's proxy, for client and server use."""
 PROXY_USER: Final = "system:kube-proxy:"
-"""Followed by the ID of the machine's bootstrap token."""
+"""The prefix of a proxy's user name, followed by the ID of the machine's bootstrap token."""
 PROXY_HOSTS: Final = ("127.0.0.1", "localhost")
 PROXY_USAGES: Final = ("digital signature", "client auth", "server auth")
 PROXY_RENEWAL: Final = "selfproxy"

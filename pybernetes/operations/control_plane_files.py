@@ -53,7 +53,9 @@ class Shared:
     """Fields of ClusterSpec."""
     environment: dict[str, str]
     files: dict[str, bytes]
-    """By path in the data directory. A setting or variable that names one has that path."""
+    """File contents by path in the data directory; settings and variables refer to the files by
+    that path.
+    """
 
 
 def settings_of(spec: ClusterSpec, names: Iterable[str]) -> dict[str, Any]:

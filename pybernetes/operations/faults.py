@@ -19,7 +19,9 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 SUPERVISOR = "supervisor"
 PYBERNETES = (sys.executable, "-m", "pybernetes")
 DISK_BYTES_MAX = 8 * 2**30
-"""A larger file system is unlikely to belong to the cluster alone, and is not filled."""
+"""The largest file system that may be filled; a larger one is unlikely to be dedicated to the
+cluster.
+"""
 RESTART_TIMEOUT_S = 10.0
 POLL_S = 0.01
 FILL_STEP_BYTES = 64 * 2**20

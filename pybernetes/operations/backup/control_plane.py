@@ -20,7 +20,7 @@ from ..machines.core import Machine, Machines
 NODE_SERVICES = ("nodeagent", "proxy")
 SIMULATED_CONFIG = f"{COPIES}/simulated_config"
 LOCAL = ("data_dir", "ports", "environment")
-"""Fields of ClusterSpec that mean nothing on another machine."""
+"""The machine-specific fields of ClusterSpec."""
 REQUIRED = (
     *(str(Path("pki", each, name)) for each in CA_NAMES for name in ("ca.crt", "ca.key")),
     f"pki/{SIGNING_KEY}",

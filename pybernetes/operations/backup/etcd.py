@@ -21,16 +21,16 @@ ALL_KEYS = (b"\0", b"\0")
 REGISTRY = (b"/registry/", b"/registry0")
 """The API server's keys. An external etcd may have others, which are not the cluster's."""
 LOADING = b"/pybernetes/restore"
-"""Holds the ID of the restore that is loading an etcd, so that this restore can be retried."""
+"""The key that holds the ID of the restore in progress, so that the same restore can be retried."""
 
 PROBE_S = 5.0
-"""Longer than an election."""
+"""The quorum probe timeout; longer than a leader election."""
 CALL_S = 60.0
 PAGE_KEYS = 512
 SHRINK = 8
 """A page that exceeds the message size limit is read again with this many times fewer keys."""
 TXN_KEYS, TXN_BYTES = 100, 1 << 20
-"""Below etcd's default limits of 128 operations and 1.5 MiB."""
+"""Transaction size limits, below etcd's defaults of 128 operations and 1.5 MiB."""
 TTL_MIN_S = 2
 
 
@@ -53,7 +53,7 @@ class Connection:
         self._kv = pb_grpc.KVStub(channel)
         self._leases = pb_grpc.LeaseStub(channel)
         self.revision = revision
-        """Includes every write that was acknowledged before the connection was made."""
+        """The snapshot revision, which includes every write acknowledged before connecting."""
 
     async def pages(self, keys: tuple[bytes, bytes]) -> AsyncIterator[Sequence[KeyValue]]:
         """Yield a range of keys as of `revision`, in order."""

@@ -10,7 +10,10 @@ from pybernetes.component.files import replace_file
 from pybernetes.machinery.dataclass import dataclass
 
 FILE = "restore.partial"
-"""With this suffix, a directory that has nothing else still counts as empty."""
+"""The marker's file name.
+
+A directory that contains only files with this suffix still counts as empty.
+"""
 
 
 @dataclass(frozen=True, slots=True)

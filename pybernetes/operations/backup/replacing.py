@@ -89,7 +89,7 @@ def write_store(spec: ClusterSpec, backup: Backup) -> None:
 
 
 def finish(spec: ClusterSpec) -> None:
-    """Forget the former servers, make the new files durable, and allow the cluster to start."""
+    """Drop the former servers, sync the new files to disk, and allow the cluster to start."""
     for file in (spec.api_servers_file, local.servers_file(spec)):
         file.unlink(missing_ok=True)
     for directory, _, _ in os.walk(spec.pki):

@@ -47,7 +47,10 @@ REPLACED = (
     *("pki", COPIES, "kubeconfig", f"run/{launch.FILE}", history.FILE, retention.ID_FILE),
     *(local.ROSTER, local.JOINING, local.REMOVED),
 )
-"""Moved aside with the store. With a new backup ID, retention does not delete earlier archives."""
+"""Entries that are moved aside with the store.
+
+A new backup ID keeps retention from deleting earlier archives.
+"""
 NODE_VARIABLES = tuple(environment_prefix(f"pybernetes-{it}") for it in control_plane.NODE_SERVICES)
 
 
@@ -58,7 +61,7 @@ class Request:
     location: str
     name: str
     given: Mapping[str, Any]
-    """Fields of ClusterSpec."""
+    """The ClusterSpec fields that were set by flags."""
     etcd_files: Mapping[str, Path]
     replaces: bool
     is_copy: bool
@@ -217,7 +220,7 @@ def _write(
 
 
 def _set_aside(old: ClusterSpec) -> None:
-    _refuse_running(old)  # again: from now on `up` refuses to start it
+    _refuse_running(old)  # recheck: from here on, `up` refuses to start the cluster
     replaced_dir = replacing.new_directory(old.data_dir)
     shutil.copy(old.data_dir / "cluster.json", replaced_dir)
     replacing.set_aside(old.data_dir, replaced_dir, REPLACED)

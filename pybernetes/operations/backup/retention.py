@@ -11,8 +11,10 @@ from . import history, saving, settings
 from .destinations import PARTIAL, SUFFIX, destination
 
 ID_FILE = "backup-id"
-"""Part of the name of this data directory's scheduled archives. No backup has it, so a restored
-copy of a cluster never deletes the original's archives."""
+"""The file with the ID used in scheduled archive names.
+
+It is not backed up, so a restored copy of a cluster never deletes the original's archives.
+"""
 ID_BYTES = 6
 
 

@@ -14,7 +14,7 @@ from pybernetes.component.files import replace_file
 from .locations import MISSING_EXTRA, S3
 
 CREDENTIALS = "backup-credentials.json"
-"""The AWS_* variables of the `up` that set --backup-to. No backup has this file."""
+"""The file that stores the AWS_* variables from `up --backup-to`. It is excluded from backups."""
 AWS_PREFIX = "AWS_"
 AWS_FILES = {
     "AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials",
@@ -22,7 +22,9 @@ AWS_FILES = {
     "AWS_CA_BUNDLE": "",
     "AWS_WEB_IDENTITY_TOKEN_FILE": "",
 }
-"""Saved as absolute paths: after a reboot, $HOME and the working directory may differ."""
+"""Variables that are saved as absolute paths, since $HOME and the working directory may differ
+after a reboot.
+"""
 
 
 def check(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:

@@ -19,7 +19,7 @@ from .schedule import DISK, FREEZE, KILL, Fault
 
 RECOVERY_TIMEOUT_S = 120.0
 RETRY_S = 0.1
-"""Between attempts to reach a supervisor, to start one, and to fill space that became free."""
+"""The retry interval for reaching or starting a supervisor, and for refilling freed disk space."""
 
 
 class Injector:

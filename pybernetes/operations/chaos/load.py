@@ -17,7 +17,7 @@ TIMEOUT_S = 3.0
 async def repeat(
     call: Callable[[], Awaitable[object]], requests: list[Request], interval_s: float = INTERVAL_S
 ) -> None:
-    """Make one request after the other until cancelled, and append each to `requests`."""
+    """Send requests sequentially until cancelled, appending each result to `requests`."""
     while True:
         started_s, problem = time.monotonic(), ""
         try:

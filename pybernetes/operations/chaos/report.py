@@ -17,7 +17,7 @@ class Outcome:
     started_s: float
     ended_s: float
     recovered_s: float
-    """When its target was ready again; infinite if it never was."""
+    """The time at which the target was ready again; infinite if it never recovered."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class Request:
     started_s: float
     ended_s: float
     error: str = ""
-    """Empty if it succeeded."""
+    """The error message; empty if the request succeeded."""
 
 
 def format_table(outcomes: Sequence[Outcome], requests: Mapping[str, Sequence[Request]]) -> str:

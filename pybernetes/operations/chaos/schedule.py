@@ -12,13 +12,15 @@ KINDS = (KILL, FREEZE, DISK)
 WEIGHTS = {KILL: 12, FREEZE: 6, DISK: 1}
 
 GAP_S = (1.0, 4.0)
-"""Between two bursts of faults."""
+"""The range of the pause between two bursts of faults."""
 BURST_SIZES = (1, 1, 2, 2, 3, 4)
 FREEZE_S = (0.5, 1.0, 2.0, 3.0, 5.0, 10.0)
-"""The longest outlasts the supervisor's liveness check and the grace period of a node."""
+"""Freeze durations; the longest exceeds the supervisor's liveness timeout and the node monitor
+grace period.
+"""
 DISK_S = (1.0, 5.0)
 SUPERVISOR_DOWN_S = (0.5, 2.0)
-"""Until `pybernetes up` replaces a killed supervisor."""
+"""The delay before `pybernetes up` replaces a killed supervisor."""
 REST_S = 1.0
 """The minimum pause after a target's fault, before its next one."""
 
@@ -35,7 +37,7 @@ class Fault:
 
     @property
     def label(self) -> str:
-        """For example `kill store-2`."""
+        """A display label, such as `kill store-2`."""
         return "fill disk" if self.kind == DISK else f"{self.kind} {self.target}"
 
 

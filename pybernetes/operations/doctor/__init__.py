@@ -1,1 +1,1 @@
-"""`pybernetes doctor`: checks what the host allows, and whether a cluster works on it."""
+"""`pybernetes doctor`: checks the host's capabilities and whether a cluster works on it."""

@@ -14,7 +14,7 @@ from pybernetes.machinery.host_restrictions import Restriction
 from .checks import ERROR, OK, WARNING, Check, check
 
 FILES_MIN: Final = 4096
-"""The proxy needs two to six descriptors for each connection through a Service."""
+"""The minimum open file limit; the proxy needs two to six descriptors per Service connection."""
 INOTIFY_FREE_MIN: Final = 16
 """Free inotify instances. A node needs up to three, as do many pods; the limit is per user."""
 IN_DELETE_SELF: Final = 0x400

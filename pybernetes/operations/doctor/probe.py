@@ -14,13 +14,15 @@ import time
 PORT = 8080
 DEADLINE_S = 10.0
 RETRY_S = 0.05
-"""The server may still be starting, and the proxy may not have its endpoint yet."""
+"""The retry interval; the server may still be starting, or the proxy may not have its
+endpoint yet.
+"""
 GREETING = b"pybernetes doctor"
 CA = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt"
 
 
 def serve(address: str) -> None:
-    """Greet each client."""
+    """Accept connections and send each client a greeting."""
     with socket.create_server((address, PORT)) as server:
         while True:
             with server.accept()[0] as client:
