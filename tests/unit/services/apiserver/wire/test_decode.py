@@ -231,10 +231,10 @@ def test_protobuf_decodes_to_the_same_tree_as_json() -> None:
         "creationTimestamp": "2026-01-01T00:00:00Z",
     }
     assert tree["spec"]["replicas"] == 3
-    (found,) = tree["spec"]["template"]["spec"]["containers"]
-    assert found["resources"] == {"limits": {"cpu": "1500m"}}
-    assert found["command"] == ["a", "b"]
-    assert found["livenessProbe"]["httpGet"]["port"] == "http"
+    (decoded_container,) = tree["spec"]["template"]["spec"]["containers"]
+    assert decoded_container["resources"] == {"limits": {"cpu": "1500m"}}
+    assert decoded_container["command"] == ["a", "b"]
+    assert decoded_container["livenessProbe"]["httpGet"]["port"] == "http"
 
 
 def test_malformed_protobuf_is_refused() -> None:

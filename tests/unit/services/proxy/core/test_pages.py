@@ -31,10 +31,10 @@ def test_pages_are_bounded_and_hold_each_route_once(
     services: int, backends: int, limit: int, sizes: list[int]
 ) -> None:
     table = routes(services, backends)
-    found, token = page(reversed(table), "", limit)
-    pages = [found]
+    page_routes, token = page(reversed(table), "", limit)
+    pages = [page_routes]
     while token:
-        found, token = page(reversed(table), token, limit)
-        pages.append(found)
+        page_routes, token = page(reversed(table), token, limit)
+        pages.append(page_routes)
     assert [len(each) for each in pages] == sizes
     assert [route for each in pages for route in each] == table

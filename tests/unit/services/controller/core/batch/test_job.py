@@ -31,7 +31,7 @@ def timestamp(seconds: int) -> str:
 
 
 def job(*, status: dict[str, Any] | None = None, template: Any = None, **spec: Any) -> Job:
-    found = {"metadata": {"labels": {"job": "sum"}}, "spec": {"containers": [{"name": "c"}]}}
+    pod_template = {"metadata": {"labels": {"job": "sum"}}, "spec": {"containers": [{"name": "c"}]}}
     job_spec = {"completions": 1, "parallelism": 1, "backoffLimit": 6} | spec
     before = {
         "startTime": timestamp(-60),
@@ -41,7 +41,7 @@ def job(*, status: dict[str, Any] | None = None, template: Any = None, **spec: A
     }
     tree = {
         "metadata": {"name": "sum", "namespace": "ns", "uid": "j"},
-        "spec": {"selector": {"matchLabels": {"job": "sum"}}, "template": template or found}
+        "spec": {"selector": {"matchLabels": {"job": "sum"}}, "template": template or pod_template}
         | job_spec,
         "status": before | (status or {}),
     }

@@ -311,9 +311,9 @@ def test_label_values_are_escaped(text: str) -> None:
     metadata = {"name": text, "namespace": text, "uid": text}
     tree = {"metadata": metadata | {"ownerReferences": [owner(text, text)]}}
     families = text_string_to_metric_families(text_of("Pod", **tree))
-    _, found = (sample for family in families for sample in family.samples)
+    _, escaped_sample = (sample for family in families for sample in family.samples)
     keys = ("namespace", "pod", "uid", "owner_kind", "owner_name")
-    assert found.labels == dict.fromkeys(keys, text) | {"owner_is_controller": "false"}
+    assert escaped_sample.labels == dict.fromkeys(keys, text) | {"owner_is_controller": "false"}
 
 
 def test_many_objects_come_in_bounded_chunks_also_for_families_without_series() -> None:

@@ -195,7 +195,9 @@ def test_a_namespace_over_its_limit_keeps_the_same_policies_in_any_order_and_rec
 
 def test_the_chains_are_bounded_and_shrink(monkeypatch):
     monkeypatch.setattr(quota, "NAMESPACE_GROUPS_MAX", 4)
-    selectors = [{"matchExpressions": [{"key": it, "operator": "DoesNotExist"}]} for it in "abcdef"]
+    selectors = [
+        {"matchExpressions": [{"key": label, "operator": "DoesNotExist"}]} for label in "abcdef"
+    ]
     policies = [policy(f"p{i}", each, ingress=[{}]) for i, each in enumerate(selectors)]
     state = cluster()
     assert [name for _, name in state.apply(Update(policies))] == ["p4", "p5"]

@@ -297,9 +297,9 @@ def test_gateway_status_is_written_once() -> None:
 
 
 def test_every_gateway_name_gives_a_distinct_valid_service_name() -> None:
-    found = {service_name(each) for each in ("a-b", "a.b", "1a", "a" * 253, "a" * 252)}
-    assert len(found) == 5
-    assert not any(map(names.dns1035_label, found))
+    service_names = {service_name(each) for each in ("a-b", "a.b", "1a", "a" * 253, "a" * 252)}
+    assert len(service_names) == 5
+    assert not any(map(names.dns1035_label, service_names))
 
 
 LARGE = {"name": "a", "type": "RegularExpression", "value": ".*a.{1000}b"}

@@ -130,8 +130,8 @@ def test_inter_pod_affinity_args_weight_the_terms_of_existing_pods() -> None:
     incoming, (node_info,) = PodInfo.of(pod("web", labels={"app": "web"})), cluster.snapshot()
 
     def score(**args: Any) -> int:
-        found: int = plugin(cluster, "InterPodAffinity", args).score(incoming, node_info)
-        return found
+        node_score: int = plugin(cluster, "InterPodAffinity", args).score(incoming, node_info)
+        return node_score
 
     assert [score(), score(hardPodAffinityWeight=9), score(hardPodAffinityWeight=0)] == [1, 9, 0]
     assert score(ignorePreferredTermsOfExistingPods=True) == 0
