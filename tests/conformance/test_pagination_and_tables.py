@@ -110,8 +110,8 @@ def test_tables_and_metadata_lists_include_all_metadata(api: ApiSession, templat
         {"kind": "PodTemplate", "apiVersion": "v1"} | item for item in items
     ]
     partial = TABLE.replace("Table", "PartialObjectMetadataList")
-    listed = api.get(templates, partial)["items"]
-    assert [item["metadata"] for item in listed] == metadata
+    partial_items = api.get(templates, partial)["items"]
+    assert [item["metadata"] for item in partial_items] == metadata
 
 
 def test_invalid_include_object_is_a_bad_request(api: ApiSession, templates: str) -> None:

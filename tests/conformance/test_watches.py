@@ -36,13 +36,13 @@ def test_watches_from_any_resource_version_see_the_same_order(
 
     def write(writer: int) -> None:
         session = ApiSession(kube)
-        for turn in range(WRITES):
-            name = f"{maps}/map-{writer}-{turn // 3}"
-            match turn % 3:
+        for write_index in range(WRITES):
+            name = f"{maps}/map-{writer}-{write_index // 3}"
+            match write_index % 3:
                 case 0:
                     make(session, maps, name.rpartition("/")[2])
                 case 1:
-                    session.patch(name, {"data": {"turn": str(turn)}})
+                    session.patch(name, {"data": {"turn": str(write_index)}})
                 case _:
                     session.delete(name)
         session.close()

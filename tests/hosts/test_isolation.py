@@ -124,12 +124,12 @@ def test_demo_runs_under_apparmor_and_why_command_reports_the_restriction(vm):
     assert f"an image or a volume wait, because {APPARMOR}" in output
     assert f"would lose its entries, because {APPARMOR}" in output
     assert str(APPARMOR) in on_ubuntu(vm, f"{LOAD} || true")
-    why = on_ubuntu(
+    why_output = on_ubuntu(
         vm,
         """kubectl delete deployment,statefulset --all; kubectl run web --image busybox
         eventually sh -c 'pybernetes why pod/web | grep -B9 sysctl'""",
     )
-    assert f"On the node's host: {APPARMOR.fix}" in why
+    assert f"On the node's host: {APPARMOR.fix}" in why_output
 
 
 def test_github_action_lifts_the_apparmor_restriction_only_for_pybernetes(vm):

@@ -70,8 +70,8 @@ def test_concurrent_patches_are_all_applied(api: ApiServerProcess) -> None:
 
     with ThreadPoolExecutor(8) as pool:
         assert set(pool.map(patch, range(24))) == {200}
-    _, found = api.request("GET", f"{MAPS}/contended")
-    assert len(found["data"]) == 24
+    _, config_map = api.request("GET", f"{MAPS}/contended")
+    assert len(config_map["data"]) == 24
 
 
 def test_cluster_ips_and_node_ports_are_allocated_uniquely(api: ApiServerProcess) -> None:

@@ -48,5 +48,5 @@ def test_quota_is_not_exceeded_by_concurrent_writes_to_two_servers(
     assert statuses == {201: LIMIT, 403: WRITERS * (LIMIT // 3) - LIMIT}
     for server in pair:
         assert len(server.request("GET", MAPS)[1]["items"]) == LIMIT
-        found = server.request("GET", f"{QUOTAS}/small")[1]
-        assert found["status"]["used"] == {"configmaps": str(LIMIT)}
+        live_quota = server.request("GET", f"{QUOTAS}/small")[1]
+        assert live_quota["status"]["used"] == {"configmaps": str(LIMIT)}

@@ -55,8 +55,8 @@ def test_one_port_serves_health_metrics_and_grpc(
     files = (Path(access[each]).read_bytes() for each in ("ca", "key", "cert"))
     options = [("grpc.enable_http_proxy", 0)]
     with grpc.secure_channel(address, grpc.ssl_channel_credentials(*files), options) as channel:
-        found = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), 60)
-    assert found.status == found.SERVING
+        health = health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest(), 60)
+    assert health.status == health.SERVING
 
 
 @on_grpcio

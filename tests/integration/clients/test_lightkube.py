@@ -24,8 +24,10 @@ WAIT_S = 10
 @pytest.fixture
 async def api(kube: ApiServerProcess) -> AsyncIterator[AsyncClient]:
     settings = KubeConfig.from_file(kube.environment()["KUBECONFIG"])
-    async with AsyncClient(config=settings, field_manager="tests") as plain:
-        created = await plain.create(Namespace(metadata=ObjectMeta(generateName="lightkube-")))
+    async with AsyncClient(config=settings, field_manager="tests") as async_client:
+        created = await async_client.create(
+            Namespace(metadata=ObjectMeta(generateName="lightkube-"))
+        )
     assert created.metadata is not None
     async with AsyncClient(
         config=settings, namespace=created.metadata.name, field_manager="tests"

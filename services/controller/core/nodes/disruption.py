@@ -45,5 +45,5 @@ def conditions(pod: Pod, reason: str, message: str, now: datetime) -> list[Json]
         reason=reason,
         message=message,
     )
-    others = (found for found in pod.status.conditions if found.type != TYPE)
-    return [tree_of(found) for found in (*others, condition)]
+    others = (entry for entry in pod.status.conditions if entry.type != TYPE)
+    return [tree_of(entry) for entry in (*others, condition)]

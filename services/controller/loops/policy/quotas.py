@@ -53,9 +53,7 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
         return resourcequota.Observed(obj, by_kind, recheck_at)
 
     async def check_caches_current(
-        key: Key,
-        obj: ResourceQuota,
-        synced: dict[quota.GroupResource, Informer[Any]],
+        key: Key, obj: ResourceQuota, synced: dict[quota.GroupResource, Informer[Any]]
     ) -> None:
         """Raise Conflict unless the caches include every object that the quota was charged for."""
         stale = [
