@@ -47,7 +47,7 @@ def choose(
 ) -> tuple[ClusterSpec, list[socket.socket]]:
     """Choose free CIDRs for a new cluster; return the spec and the reservation sockets.
 
-    Fields in `explicit_fields` were set by flags and are unchanged. `excluded` are the CIDRs of named
+    `explicit_fields` were set by flags and are unchanged. `excluded` are the CIDRs of named
     clusters, which may be down. CIDRs in `last_used` come last, the least recently used first.
     Raises ClusterError if another cluster has a given CIDR, or none is left.
     """

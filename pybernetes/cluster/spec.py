@@ -319,7 +319,7 @@ def save_fence(spec: ClusterSpec, server: str, epoch: int) -> None:
 def reconcile(
     saved: ClusterSpec | None, desired: ClusterSpec, explicit_fields: frozenset[str]
 ) -> ClusterSpec:
-    """Return the spec to start: the saved one, updated with the fields that were `explicit_fields`.
+    """Return the spec to start: the saved one, updated with the `explicit_fields`.
 
     Raises ClusterError for a change to an immutable field.
     """

@@ -66,7 +66,7 @@ class Supervisor:
         sockets: Sequence[socket.socket],
         load_backups: Callable[[], Backups],
     ) -> None:
-        """The sockets in `sockets` stay open while the cluster is up; the first is the control
+        """The `sockets` stay open while the cluster is up; the first is the control
         socket.
         """
         self._spec = spec

@@ -118,7 +118,7 @@ def _fit(requests: dict[str, str], limits: dict[str, str], resource: str, bounds
 
 
 def _in_proportion(limit: str, request: str | None, new_request: str, resource: str) -> str:
-    """Return the limit that preserves the limit-to-request ratio for the `new_request` request."""
+    """Return the limit that preserves the limit-to-request ratio for `new_request`."""
     before = quantity.parse(request) if request else Decimal(0)
     if not before or before == quantity.parse(limit):
         return new_request

@@ -114,7 +114,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     transactor = _transactor(config, etcd, caches, clock, ids, rng)
     hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
-    registry, raw_registry = (
+    registry, bare = (
         Registry(transactor, clock, ids, admission),
         Registry(transactor, clock, ids),
     )
@@ -126,12 +126,12 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     operations = _operations(
         served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
     )
-    roles = DefaultRoles(served, raw_registry, transactor, caches, clock, ids)
-    bootstrap = _bootstrap(config, served, raw_registry, caches, clock)
+    roles = DefaultRoles(served, bare, transactor, caches, clock, ids)
+    bootstrap = _bootstrap(config, served, bare, caches, clock)
     addresses = partial(
         ensure_addresses,
         served,
-        raw_registry,
+        bare,
         caches,
         clock,
         config.service_cidr,
@@ -143,9 +143,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     streams = Streams(operations, nodes, rng, tls)
     auditor = optional.auditor(config, clock, tasks, resources)
     recorder = Recorder(served, clock.monotonic_s)
-    flow_control = optional.flow_control(
-        config, served, raw_registry, caches, watches, clock, tasks
-    )
+    flow_control = optional.flow_control(config, served, bare, caches, watches, clock, tasks)
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids, recorder)
     rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
     metrics = ApiServerMetrics(
@@ -165,7 +163,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
-        trust = ClusterTrust(served, raw_registry, reader, watches, clock, tls, config)
+        trust = ClusterTrust(served, bare, reader, watches, clock, tls, config)
         _supervise(tasks, "cluster-trust", trust.run)
     local = LocalServices(served, registry, transactor, caches, clock, ids)
     parts = (

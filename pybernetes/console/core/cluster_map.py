@@ -119,7 +119,7 @@ def _search(
 def _choose(
     states: Mapping[Key, State], links: Links, card_indexes: Mapping[Key, int]
 ) -> dict[Key, int]:
-    """Return the index of each card to show: first unhealthy ones, then those linked to `card_indexes`."""
+    """Return each shown card's index: unhealthy ones first, then those linked to `card_indexes`."""
 
     def priority(key: Key) -> tuple[bool, bool, int, Key]:
         rank = RANK[states[key]]

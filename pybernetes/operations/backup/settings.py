@@ -30,8 +30,8 @@ after a reboot.
 def check(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
     """Raise ClusterError if scheduled backups cannot work.
 
-    The destination is probed only if --backup-to is `explicit_fields`: a cluster must be able to start while
-    it is unreachable.
+    The destination is probed only if --backup-to is in `explicit_fields`: a cluster must be able
+    to start while it is unreachable.
     """
     if not spec.backup_to and "backup_to" not in explicit_fields:
         raise ClusterError("--backup-interval and --backup-keep need --backup-to")

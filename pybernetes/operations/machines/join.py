@@ -54,7 +54,7 @@ class JoinOptions:
 
 
 def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str]) -> None:
-    """Register, and save the files that `up` needs. The fields in `explicit_fields` override the cluster's.
+    """Register, and save the files that `up` needs. `explicit_fields` override the cluster's.
 
     Raises ClusterError, OSError.
     """

@@ -185,7 +185,7 @@ class Compiler:
         has_authorizer: bool = True,
         patches: bool = False,
     ) -> Expression:
-        """Compile an expression, which must evaluate to one of the `expected_types` types.
+        """Compile an expression, which must evaluate to one of `expected_types`.
 
         `has_authorizer`: it may use the authorizer. `patches`: it may construct objects and
         patches.
