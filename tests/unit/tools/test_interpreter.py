@@ -1,4 +1,4 @@
-"""How `make setup` selects a Python interpreter."""
+"""Python interpreter selection in `make setup`."""
 
 import json
 import os

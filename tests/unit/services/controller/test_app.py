@@ -257,12 +257,13 @@ async def test_slow_start_stops_after_one_rejected_pod_create(fake: FakeObjects)
     fake.fail("Create", *[errors.Forbidden("exceeded quota")] * 300)
     async with running(fake, leader_elect=False, controllers=("replicaset",)):
         await eventually(lambda: bool(fake.get(ReplicaSet, "web", "default").status.conditions))
-        # One for each reconcile, and those back off. Without slow start the first makes 300.
+        # One create per reconcile, and reconciles back off. Without slow start, the first reconcile
+        # would make 300.
         assert fake.calls.count(("Create", "pods", "")) < 30
 
 
 async def test_jobs_run_although_the_first_requested_bookmark_is_lost(fake: FakeObjects) -> None:
-    """As when the API server is killed just after the controller has started."""
+    """Simulates an API server that is killed just after the controller has started."""
     fake.bookmarks_after = 2
     fake.put(Deployment, web(replicas=1), "default")
     async with running(fake):

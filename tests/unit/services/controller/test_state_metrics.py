@@ -1,4 +1,6 @@
-"""Who reports objects at /metrics/state, and what slow clients can hold: over real sockets."""
+"""/metrics/state over real sockets: which controller serves it, and resource limits for slow
+clients.
+"""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -123,7 +125,7 @@ async def test_clients_that_do_not_read_are_limited_and_block_no_health_check(
             assert health.status == 200
 
         fake.remove(Node, "n")
-        assert NODE in await stalled[0].text()  # a scrape shows the moment at which it began
+        assert NODE in await stalled[0].text()  # a scrape is a snapshot of the state at its start
         for each in stalled:
             each.close()
         assert await scrape_until(session, "kube_node_info") == 200

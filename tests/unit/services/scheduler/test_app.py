@@ -1,4 +1,4 @@
-"""The whole service: starts, schedules, stops."""
+"""The scheduler service end to end: startup, scheduling and shutdown."""
 
 import asyncio
 from contextlib import AsyncExitStack

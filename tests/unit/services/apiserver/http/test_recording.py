@@ -117,7 +117,7 @@ async def test_the_sli_excludes_the_time_in_an_apf_queue() -> None:
         recording.end()
 
     await control.begin(flow, user, access, 1)
-    flow.level.used += 1_000  # more than it can borrow
+    flow.level.used += 1_000  # more seats than the priority level can borrow
     queued = asyncio.create_task(request())
     await asyncio.sleep(0)
     assert flow.level.waiting == 1
@@ -151,7 +151,7 @@ def test_counting_a_request_is_cheap() -> None:
     request: Any = FakeRequest("GET", POD)
     rounds = 2_000
     fastest_s = min(_measure_s(recorder, request, rounds) for _ in range(5)) / rounds
-    assert fastest_s < 15e-6  # about 2 us on an idle machine; this one may be busy
+    assert fastest_s < 15e-6  # about 2 us on an idle machine; the limit allows for a busy one
 
 
 def _measure_s(recorder: Recorder, request: Any, rounds: int) -> float:

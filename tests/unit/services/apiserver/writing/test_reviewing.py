@@ -29,7 +29,7 @@ class Counter:
         self.calls.append((attributes.verb, attributes.old, attributes.new))
 
     def basis(self, attributes: Attributes) -> None:
-        """Never cacheable."""
+        """Mark this plugin's result as not cacheable."""
 
 
 def review(plugin: Counter, verb: str = "update") -> Review:

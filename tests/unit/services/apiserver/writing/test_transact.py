@@ -202,7 +202,7 @@ async def test_decision_on_a_stale_object_is_retried(world: World) -> None:
 
 
 async def test_error_from_a_cached_read_is_confirmed_against_the_store(world: World) -> None:
-    await world.seed(MAPS, tree(MAPS, "a", data={}))  # the cache has not seen it
+    await world.seed(MAPS, tree(MAPS, "a", data={}))  # the watch cache has not observed this write
 
     def decide(old: Json | None) -> Decision:
         if old is None:
@@ -241,7 +241,7 @@ async def test_a_namespace_unknown_to_the_cache_is_looked_up(world: World) -> No
 
 async def test_create_in_a_just_terminating_namespace_is_forbidden(world: World) -> None:
     terminating = tree(NAMESPACES, "default", status={"phase": "Terminating"})
-    await world.seed(NAMESPACES, terminating)  # the cache still shows it as active
+    await world.seed(NAMESPACES, terminating)  # the watch cache still shows the namespace as Active
     new = tree(MAPS, "a", data={})
     with pytest.raises(Forbidden, match="because it is being terminated"):
         await world.transactor.write(MAPS, "default", "a", lambda old: Store(new))
@@ -249,7 +249,7 @@ async def test_create_in_a_just_terminating_namespace_is_forbidden(world: World)
 
 
 def write_after_losing(rounds: int) -> Json:
-    """Write a ConfigMap that a rival changes just before each of the first commits."""
+    """Write a ConfigMap that a concurrent writer modifies just before each of the first commits."""
 
     async def main(_: object) -> Json:
         world = World()

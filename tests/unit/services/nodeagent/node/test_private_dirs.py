@@ -1,4 +1,6 @@
-"""Data directories are closed to other users, and known to the user's other nodes."""
+"""Data directories are inaccessible to other users, and discoverable by the same user's other
+nodes.
+"""
 
 import shutil
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""What `--runtime=auto` picks, and that a cluster keeps it."""
+"""Runtime selection with `--runtime=auto`, and persistence of the choice."""
 
 import asyncio
 import socket

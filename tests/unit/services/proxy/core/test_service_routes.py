@@ -1,4 +1,4 @@
-"""Which backends each client of a Service gets, and which addresses a Service may have."""
+"""Backend selection for each client of a Service, and the permitted Service addresses."""
 
 from ipaddress import IPv4Network
 from typing import Any

@@ -1,4 +1,4 @@
-"""The kube-dns ConfigMap → the servers of each external name."""
+"""Upstream DNS servers for external names, as configured in the kube-dns ConfigMap."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Decisions on small clusters and on large ones."""
+"""Scheduling decisions on small and large clusters."""
 
 import subprocess
 import sys

@@ -122,12 +122,12 @@ def test_second_learner_is_rejected() -> None:
 @pytest.mark.parametrize(
     ("voters", "unstarted", "is_allowed"),
     [
-        (1, 0, True),  # the only way to two
-        (1, 1, False),  # one of three would have started
+        (1, 0, True),  # allowed, or a single member could never grow to two
+        (1, 1, False),  # only one of three voters would be started: no quorum
         (2, 0, True),
         (2, 1, False),
         (3, 0, True),
-        (3, 1, True),  # three of five
+        (3, 1, True),  # three of five started voters form a quorum
         (3, 2, False),
         (4, 0, True),
     ],
@@ -155,8 +155,8 @@ def test_adding_a_learner_needs_no_started_quorum() -> None:
         (3, 0, 1, True),
         (2, 0, 1, True),
         (1, 0, 1, False),  # no member would be left
-        (2, 1, 1, False),  # one of two would have started
-        (2, 1, 3, True),  # the one that never started
+        (2, 1, 1, False),  # only one of two voters would be started: no quorum
+        (2, 1, 3, True),  # removes the unstarted member
         (3, 1, 1, True),
         (1, 1, 1, False),
         (1, 1, 2, True),
@@ -184,7 +184,7 @@ def test_removing_a_learner_needs_no_started_quorum() -> None:
     ("voters", "unstarted", "is_started", "is_allowed"),
     [
         (1, 0, True, True),
-        (1, 0, False, True),  # the only way to two
+        (1, 0, False, True),  # allowed, or a single member could never grow to two
         (1, 1, True, True),
         (1, 1, False, False),
         (2, 0, False, True),

@@ -86,11 +86,11 @@ def test_covers_follows_etcd_range_semantics(
 
 def test_compaction_keeps_keys_that_are_live_at_its_revision() -> None:
     mvcc = Mvcc()
-    put(mvcc, b"a", b"1")  # 2
-    put(mvcc, b"b", b"1")  # 3
-    put(mvcc, b"a", b"2")  # 4
-    delete(mvcc, b"b")  # 5
-    put(mvcc, b"c", b"1")  # 6
+    put(mvcc, b"a", b"1")  # revision 2
+    put(mvcc, b"b", b"1")  # revision 3
+    put(mvcc, b"a", b"2")  # revision 4
+    delete(mvcc, b"b")  # revision 5
+    put(mvcc, b"c", b"1")  # revision 6
     compact_and_sweep(mvcc, 6)
     assert names(mvcc, b"\0", ALL_FROM, 6) == [b"a", b"c"]
     assert mvcc.at(b"a", 6) == key_value(b"a", b"2", 2, 4, 2)

@@ -141,7 +141,7 @@ def test_entry_commits_only_when_a_quorum_has_synced_it() -> None:
     assert leader.engine.commit_index < index  # not synced on any member
     world.sync(leader)
     world.deliver_all()
-    assert leader.engine.commit_index < index  # only the leader's
+    assert leader.engine.commit_index < index  # synced only on the leader
     follower = next(member for member in world.members.values() if member is not leader)
     world.sync(follower)
     world.deliver_all()
@@ -162,7 +162,7 @@ def test_partitioned_leader_steps_down_without_raising_its_term() -> None:
         leader.engine.tick()
     assert world.now_s - alone_since_s < 0.7
     term = leader.engine.term
-    for _ in range(100):  # its PreVotes fail, so its term does not change
+    for _ in range(100):  # the member's PreVotes fail, so its term does not change
         world.now_s += 0.05
         leader.engine.tick()
     assert leader.engine.term == term

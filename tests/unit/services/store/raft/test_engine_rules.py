@@ -17,7 +17,7 @@ from tests.support.simulated_store.one_engine import EngineHarness, follower
 def test_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> None:
     member = EngineHarness("b", "c", term=1)
     member.fill_log(1, 1)
-    member.become_leader("b")  # its own entry is 4
+    member.become_leader("b")  # the new leader's no-op entry has index 4
     member.receive_ack("b", 3)
     assert member.engine.commit_index == 1
     member.receive_ack("b", 4)
@@ -59,7 +59,7 @@ def test_follower_commits_only_entries_known_to_match() -> None:
     member = follower(1, 1, 1, term=2)
     member.receive(
         "b", Append(2, 2, 1, [], 4, 0)
-    )  # the leader has committed 4, but our 3 may differ
+    )  # the leader has committed index 4, but the follower's entry 3 may differ
     assert member.engine.commit_index == 2
     member.receive("b", Append(2, 2, 1, [(b"\0x", 3, 1)], 4, 0))
     assert member.engine.commit_index == 3

@@ -102,7 +102,9 @@ def test_change_takes_effect_when_applied_not_when_stored(world: Harness) -> Non
 
 
 def test_storing_a_later_change_adopts_its_recorded_members(world: Harness) -> None:
-    """However far applying lags, no member is two changes behind one that has applied it."""
+    """Regardless of apply lag, no member is two membership changes behind a member that has applied
+    the change.
+    """
     world.membership.stored([change(2, 1, 2, 3), regular_entry(3), change(4, 1, 2, 3, 4)])
     assert world.ids == [1, 2, 3, 4]
     world.apply(2, 1, 2, 3, 4)

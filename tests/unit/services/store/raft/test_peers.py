@@ -100,7 +100,7 @@ async def test_member_is_reached_at_its_discovered_address() -> None:
 
 
 async def test_member_discovers_peers_from_an_unknown_inbound_peer() -> None:
-    """The peers that it knows are down and never replicated the change."""
+    """The member's known peers are down and never replicated the membership change."""
     one, down, three = member(1), member(2), member(3)
     async with running_peers(one, down) as stale, running_peers(three, one) as caller:
         await stale.watch_until(lambda: stale.connected == {"3"})

@@ -1,4 +1,4 @@
-"""What pysyncobj does for us, and why each guard around it exists.
+"""The pysyncobj behaviour that the store relies on, and the reason for each guard around it.
 
 Every row of the table in docs/store.md has a test here. Each gives the same input to the stock
 library and to our engine, and states the stock library's fault.
@@ -165,7 +165,7 @@ def test_an_acknowledgement_waits_for_fsync() -> None:
 def test_a_leader_commits_only_what_it_has_synced() -> None:
     stock = Stock()
     stock.become_leader()
-    assert stock.raft.raftCommitIndex == 2  # in the tick that wrote it
+    assert stock.raft.raftCommitIndex == 2  # committed in the same tick that wrote the entry
     one = EngineHarness()
     one.expire_election_timeout()
     assert (one.journal.last_index, one.engine.commit_index) == (2, 1)
@@ -193,7 +193,7 @@ def test_a_conflict_skips_a_whole_term() -> None:
     assert follower(*(1,) * 8, term=3).receive("b", append) == [Ack(3, 2, False, 0)]
 
 
-# Answers.
+# Responses.
 
 
 def test_an_acknowledgement_of_an_earlier_term_commits_nothing() -> None:
@@ -237,7 +237,7 @@ def test_an_election_ends_when_the_voters_change() -> None:
     stock.receive("b", "response_vote", term=1)
     stock.raft._SyncObj__doChangeCluster(["rem", "b", Node("b")])
     stock.receive("c", "response_vote", term=1)
-    assert stock.raft._isLeader()  # with two votes of four
+    assert stock.raft._isLeader()  # elected with only two of four votes
     one = EngineHarness("b", "c", "d", "e")
     one.become_candidate("b", "c")
     one.receive("b", Vote(1, is_pre_vote=False))
@@ -271,7 +271,7 @@ def test_a_member_that_may_have_lost_its_log_does_not_vote() -> None:
     assert one.receive("b", RequestVote(5, 9, 4, False)) == []
 
 
-# The leader's sending.
+# Log replication by the leader.
 
 
 def test_a_silent_follower_is_sent_only_a_window_of_entries() -> None:
@@ -317,7 +317,7 @@ def test_a_follower_that_lost_its_log_no_longer_counts() -> None:
     stock.receive("b", "next_node_idx", next_node_idx=2, success=False, reset=True)
     stock.receive_ack("c", 2)
     stock.tick()
-    assert stock.raft.raftCommitIndex == 2  # on two members of five
+    assert stock.raft.raftCommitIndex == 2  # committed on only two of five members
     one = EngineHarness("b", "c", "d", "e")
     one.become_leader("b", "c")
     one.receive_ack("b", 2)

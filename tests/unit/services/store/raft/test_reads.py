@@ -160,7 +160,7 @@ async def test_read_index_request_is_retried_when_the_response_is_lost() -> None
     assert world.sent[1:] == [("b", ReadIndexRequest(101))]
     world.reads.on_index(
         ReadIndexResponse(100, 5)
-    )  # too late: it may not cover the new round's reads
+    )  # a stale confirmation, which may not cover the new round's reads
     assert not await is_done(read)
     world.reads.on_index(ReadIndexResponse(101, 5))
     await read

@@ -1,4 +1,4 @@
-"""What a leader sends a follower next: probes, pipelining, flow control, commit notices."""
+"""Log replication to followers: probes, pipelining, flow control and commit notifications."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from tests.support.simulated_store.one_engine import EngineHarness, follower
 
 @pytest.fixture
 def leader() -> EngineHarness:
-    """Its log ends at entry 4. b has all of it; c has not answered."""
+    """Return a leader whose log ends at index 4; b is caught up, and c has not responded."""
     one = EngineHarness("b", "c")
     one.fill_log(0, 0)
     one.become_leader("b")

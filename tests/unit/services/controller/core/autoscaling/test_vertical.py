@@ -61,7 +61,7 @@ def pod(name: str, cpu: str = "1", *, age_h: float = 1, **status: Any) -> Pod:
 
 
 def usage(days: int = 8, cores: float = 0.0) -> dict[str, Usage]:
-    """A long history: the bounds are narrow."""
+    """Return a long usage history, which gives narrow recommendation bounds."""
     pod_usage = Usage()
     for hour in range(24 * days):
         pod_usage = pod_usage.with_cpu(cores, NOW - timedelta(hours=24 * days - hour))

@@ -1,4 +1,4 @@
-"""Pods and the NoExecute taints of their devices."""
+"""Eviction of pods whose devices have NoExecute taints."""
 
 from datetime import UTC, datetime, timedelta
 from typing import Any

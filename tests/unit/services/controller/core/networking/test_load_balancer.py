@@ -42,7 +42,7 @@ class World:
         return list(reconcile(observed))
 
     def run(self, count: int | None = None) -> tuple[list[str], list[str]]:
-        """Perform the first actions; return what the status shows and what is reserved."""
+        """Perform the first actions; return the load balancer status and the reserved addresses."""
         for action in self.actions()[:count]:
             match action:
                 case Create(tree=tree):

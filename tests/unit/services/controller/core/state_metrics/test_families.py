@@ -24,7 +24,7 @@ def text_of(kind: str, **tree: Any) -> str:
 
 
 def series(kind: str, identity: dict[str, str], **tree: Any) -> list[str]:
-    """Return `name label=value ... number` for each series, less the identifying labels."""
+    """Return `name label=value ... number` for each series, without the identifying labels."""
     samples = []
     for family in text_string_to_metric_families(text_of(kind, **tree)):
         for sample in family.samples:
@@ -35,7 +35,7 @@ def series(kind: str, identity: dict[str, str], **tree: Any) -> list[str]:
 
 
 def namespaced(kind: str, label: str = "", **tree: Any) -> list[str]:
-    """Return the series of the object shop/a, less the prefix of their names."""
+    """Return the series of the object shop/a, without the metric name prefix."""
     tree["metadata"] = NAMED | tree.get("metadata", {})
     samples = series(kind, {"namespace": "shop", label or kind.lower(): "a"}, **tree)
     return [line.removeprefix(f"kube_{kind.lower()}_") for line in samples]

@@ -1,4 +1,4 @@
-"""A stalled control plane does not count as silence of the nodes."""
+"""A control plane stall does not count as missed node heartbeats."""
 
 import asyncio
 from datetime import timedelta

@@ -150,7 +150,8 @@ def test_summary_reports_node_pod_and_container_usage() -> None:
     cpu = {"time": "2026-01-02T00:00:00Z", "usageNanoCores": 3, "usageCoreNanoSeconds": 2 * 10**9}
     assert web["cpu"] == cpu
     assert web["memory"]["workingSetBytes"] == 30
-    assert "availableBytes" not in web["containers"][0]["memory"]  # it has no limit
+    # the container has no memory limit
+    assert "availableBytes" not in web["containers"][0]["memory"]
     assert web["containers"][1]["memory"]["availableBytes"] == 30
     assert web["ephemeral-storage"]["usedBytes"] == 112
     assert (web["volume"][0]["name"], web["volume"][0]["usedBytes"]) == ("v", 100)
@@ -217,7 +218,8 @@ def test_cgroup_metrics_match_cadvisor() -> None:
     ]
     assert result["container_memory_working_set_bytes"][0][1] == 7
     assert result["container_spec_memory_limit_bytes"] == [(groups[0].labels, 0, None)]
-    assert result["container_spec_cpu_quota"] == []  # it has no limit, so it is never throttled
+    # the container has no CPU limit, so it is never throttled
+    assert result["container_spec_cpu_quota"] == []
     assert [value for _, value, _ in result["container_cpu_cfs_throttled_periods_total"]] == [4]
     assert result["container_network_receive_bytes_total"] == [
         ((*groups[1].labels, "eth0"), 5, None)

@@ -51,7 +51,7 @@ def test_maximum_backoff_is_configurable() -> None:
 
 def test_backoff_resets_after_a_long_run() -> None:
     assert Backoff(160).after(exited_run(601)) == Backoff(10)
-    assert Backoff(160).until(exited_run(601)) == NOW  # and is restarted at once
+    assert Backoff(160).until(exited_run(601)) == NOW  # the container is restarted immediately
 
 
 def test_restart_policies() -> None:

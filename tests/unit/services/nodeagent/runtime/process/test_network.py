@@ -18,7 +18,7 @@ BRIDGE, NODE = "br0", IPv4Interface("10.0.1.1/16")
 PODS = 20
 """Enough pods that the lowest of their MAC addresses is sure to change."""
 CONNECT_TIMEOUT_S = 5
-"""Longer than a retransmission, shorter than the lifetime of an ARP entry."""
+"""The connect timeout: longer than a retransmission, shorter than the lifetime of an ARP entry."""
 
 
 @pytest.fixture
@@ -99,7 +99,9 @@ def test_namespace_can_be_removed_twice_and_recreated(pods: list[Path]) -> None:
 def test_no_crash_during_removal_leaves_a_mounted_namespace_without_its_link(
     pods: list[Path],
 ) -> None:
-    """The next agent would mistake it for a working sandbox and start containers in it."""
+    """The next agent would mistake such a network namespace for a working sandbox and start
+    containers in it.
+    """
     path, states = pods[0], set()
     network.ensure_bridge(BRIDGE, NODE)
     make(path, "10.0.1.2")

@@ -1,4 +1,4 @@
-"""What the gateway parses itself, on malformed and on mutated input.
+"""Tests the gateway's own parsers with malformed and mutated input.
 
 For a longer run, set GATEWAY_FUZZ_CASES=1000000 and pass `--timeout 0`.
 """
@@ -39,7 +39,7 @@ INSERTS = (*b"\r|\n|\r\n| |\t|\0|:|,|0|-|\xff|Content-Length: 1\r\n".split(b"|")
 
 
 def mutations(samples: Sequence[bytes], joined_max: int = 3) -> Iterator[tuple[bytes, list[bytes]]]:
-    """Yield damaged input, whole and in pieces."""
+    """Yield mutated input, both whole and in chunks."""
     rng = random.Random(1)
     for _ in range(CASES):
         data = b"".join(rng.choices(samples, k=rng.randint(1, joined_max)))
@@ -120,7 +120,8 @@ def test_messages_do_not_depend_on_how_the_bytes_arrive(is_request: bool) -> Non
 def test_another_parser_reads_each_forwarded_request_as_exactly_that_request() -> None:
     for data, _ in mutations(REQUESTS):
         for request, body, trailers in read([data])[0]:
-            if not request.target.isascii():  # h11 refuses it; nginx and Go do not
+            # h11 rejects non-ASCII targets; nginx and Go accept them
+            if not request.target.isascii():
                 continue
             sent = http1.format_request(request, body, is_end=not trailers)
             other = h11.Connection(h11.SERVER)

@@ -1,4 +1,4 @@
-"""The plugin ImageLocality."""
+"""The ImageLocality scheduler plugin."""
 
 import msgspec
 

@@ -1,4 +1,4 @@
-"""The plugin NodeAffinity."""
+"""The NodeAffinity scheduler plugin."""
 
 from typing import Any
 

@@ -1,4 +1,4 @@
-"""The plugin NodeName."""
+"""The NodeName scheduler plugin."""
 
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.node_name import NodeName

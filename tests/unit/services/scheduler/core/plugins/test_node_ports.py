@@ -1,4 +1,4 @@
-"""The plugin NodePorts."""
+"""The NodePorts scheduler plugin."""
 
 import pytest
 

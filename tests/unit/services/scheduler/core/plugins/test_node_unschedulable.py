@@ -1,4 +1,4 @@
-"""The plugin NodeUnschedulable."""
+"""The NodeUnschedulable scheduler plugin."""
 
 from pybernetes.services.scheduler.core.framework import NodeInfo, PodInfo
 from pybernetes.services.scheduler.core.plugins.node_unschedulable import NodeUnschedulable

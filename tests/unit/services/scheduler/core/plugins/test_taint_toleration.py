@@ -1,4 +1,4 @@
-"""The plugin TaintToleration."""
+"""The TaintToleration scheduler plugin."""
 
 import pytest
 
