@@ -53,7 +53,7 @@ class HostFirewall:
                 restrictions += self._apply_iptables(backend, _iptables(backend), desired)
             except OSError as error:
                 if INCOMPATIBLE.search(str(error)):
-                    continue  # only nft may edit this chain; other rules in it would break iptables
+                    continue  # iptables cannot parse this table, so only nft can edit it
                 if desired and (
                     backend == "legacy" or any(x.is_iptables and x.denies for x in chains)
                 ):

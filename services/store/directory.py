@@ -11,7 +11,7 @@ import msgspec
 from .disk import Disk
 
 FORMAT = 2
-"""Increment when an older version of the store could not read the data."""
+"""The data directory's format version. Increment when an older store could not read the data."""
 
 FILE = "member.json"
 

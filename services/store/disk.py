@@ -35,7 +35,7 @@ DAMAGE_ADVICE = (
     "Remove the member, delete its data directory and add it again: it then replicates from the"
     " other members. If there are none, restore a backup"
 )
-"""Appended to errors about corrupt files."""
+"""Recovery advice that is appended to errors about corrupt files."""
 
 
 class DiskFailed(Fatal):

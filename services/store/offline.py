@@ -30,7 +30,10 @@ class Replayed:
     state: State
     term: int
     index: int
-    """Of the last entry. The member with the highest (term, index) has the most recent log."""
+    """The index of the last log entry.
+
+    The member with the highest (term, index) has the most recent log.
+    """
     written_s: float
     """Unix time of the last write to the log or the snapshot."""
 

@@ -180,7 +180,7 @@ class Replica:
                 await self.store.write(command)
                 return
             except TimedOut:
-                continue  # as when a new member installs its first snapshot
+                continue  # happens when a new member installs its first snapshot, for example
             except StoreError as error:
                 log.warning("cannot publish our URLs", reason=error.text)
                 await asyncio.sleep(PUBLISH_RETRY_S)

@@ -22,7 +22,9 @@ IDLE_SHARE = 4
 """After each chunk of a snapshot, pause for this multiple of the time that the chunk took."""
 
 PAUSE_MAX_S = 0.25
-"""A stalled disk or a frozen process must not be followed by a still longer pause."""
+"""Maximum throttling pause, so that a disk stall or a frozen process does not cause an even longer
+one.
+"""
 
 log = get_logger("snapshots")
 

@@ -18,7 +18,9 @@ FILE = "reserve"
 RESERVE_BYTES = 8 << 20
 
 STEP_BYTES = 16 << 10
-"""Released per step: other programs may take any space that the log does not use at once."""
+"""Reserve bytes released per step; small, since other programs may take space that the log does not
+use at once.
+"""
 
 MARGIN_BYTES = 1 << 20
 """The reserve covers writes up to this size. Larger ones need free space, and this much more."""
@@ -30,7 +32,7 @@ log = get_logger("space")
 
 
 class Space:
-    """A disk that is never full."""
+    """The base disk space guard, which never reports a full disk."""
 
     @property
     def is_full(self) -> bool:

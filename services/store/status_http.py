@@ -15,7 +15,7 @@ from .servicers.maintenance import ETCD_VERSION
 from .store import Store
 
 CHECK_S = 5.0
-"""A check that takes longer has failed."""
+"""The health check timeout."""
 
 Check = Callable[[], Awaitable[str]]
 """Returns an error message, or an empty string if the check passes."""

@@ -57,7 +57,7 @@ class CorruptLog(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """One record."""
+    """A WAL record."""
 
     kind: Kind
     index: int

@@ -302,7 +302,7 @@ class UnhealthyCluster(StoreError):
 
 
 class TooManyLearners(StoreError):
-    """Another learner would load the leader too much."""
+    """The cluster already has the maximum number of learners."""
 
     text = "etcdserver: too many learner members in cluster"
 

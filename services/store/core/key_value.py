@@ -11,7 +11,7 @@ import msgspec
 from pybernetes.schema import wire_parts
 
 varint = lru_cache(maxsize=4_096)(wire_parts.varint)
-"""Cached, because the records and headers of one write repeat its revision."""
+"""A cached varint encoder: the records and headers of one write repeat the same revision."""
 
 
 class KeyValue(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -12,10 +12,10 @@ from pybernetes.machinery.dataclass import dataclass
 from .errors import LeaseExists, LeaseNotFound, LeaseTtlTooLarge
 
 TTL_MIN_S = 2
-"""As etcd: a lease must outlive an election."""
+"""Minimum lease TTL, as in etcd: a lease must outlive an election."""
 
 TTL_MAX_S = 9_000_000_000
-"""As etcd."""
+"""Maximum lease TTL, as in etcd."""
 
 SLACK = 1_000
 """Number of stale heap entries tolerated before the heap is rebuilt."""
@@ -29,7 +29,7 @@ class Lease:
     ttl_s: int
     deadline_ms: int
     keys: dict[bytes, None] = field(default_factory=dict)
-    """In attachment order, which must be the same on every member."""
+    """The attached keys, in attachment order, which must be the same on every member."""
 
 
 class Leases:
@@ -127,5 +127,5 @@ class Leases:
             self._lease_by_key[key] = id
 
     def all(self) -> tuple[Lease, ...]:
-        """Return every lease, by ID."""
+        """Return all leases, sorted by ID."""
         return tuple(self._leases[id] for id in sorted(self._leases))

@@ -20,7 +20,7 @@ from .errors import (
 )
 
 LEARNERS_MAX = 1
-"""As etcd: learners load the leader."""
+"""Maximum number of learners, as in etcd: each learner adds load on the leader."""
 
 
 class Member(msgspec.Struct, frozen=True, array_like=True):
@@ -42,7 +42,7 @@ class Members:
         self._all = self._sorted()
 
     def all(self) -> tuple[Member, ...]:
-        """Return every member, by ID; the same tuple until something changes."""
+        """Return all members, sorted by ID; the tuple is cached until the membership changes."""
         return self._all
 
     def _sorted(self) -> tuple[Member, ...]:
@@ -53,7 +53,7 @@ class Members:
         self._all = self._sorted()
 
     def removed(self) -> tuple[int, ...]:
-        """Return the IDs that will never be members again."""
+        """Return the IDs of removed members, which can never be reused."""
         return tuple(self._removed)
 
     def get(self, id: int) -> Member | None:
@@ -131,7 +131,7 @@ class Members:
         """Reject a change after which the started members would not form a quorum."""
         voters = len(self.voters()) + voter_delta
         if voter_delta == 1 and (started, voters) == (1, 2):
-            return  # the only way from one member to two
+            return  # allowed, or a single-member cluster could never grow to two
         if started < voters // 2 + 1:
             raise NotEnoughStarted
 

@@ -20,7 +20,7 @@ FIRST_REVISION = 1
 """An empty store is at revision 1, as a new etcd is."""
 
 ALL_FROM = b"\0"
-"""As the end of a range: every key from its start on."""
+"""The range end that selects all keys from the start key on."""
 
 _HISTORY_SLACK = 4_096
 """Swept entries tolerated at the front of the history log, to amortize their removal."""
@@ -35,7 +35,7 @@ class Mvcc:
         self.revision = FIRST_REVISION
         self.compact_revision = 0
         self.size_bytes = 0
-        self.puts = self.deletes = 0  # since this instance was created
+        self.puts = self.deletes = 0  # counted since this instance was created
         self._versions: dict[bytes, list[KeyValue]] = {}
         self._keys: SortedList = SortedList()
         self._dead: SortedList = SortedList()  # keys whose newest version is a tombstone
@@ -178,7 +178,7 @@ class Mvcc:
 
     @property
     def keys(self) -> int:
-        """How many keys have a version, tombstones included."""
+        """The number of keys, including tombstones."""
         return len(self._versions)
 
     # Compaction.

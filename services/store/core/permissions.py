@@ -14,7 +14,9 @@ class Permission(msgspec.Struct, frozen=True, array_like=True, order=True):
 
     key: bytes
     end: bytes
-    """As in a Range: empty for the one key, a zero byte for all from `key` on."""
+    """The range end, as in a Range: empty for a single key, a zero byte for all keys from
+    `key` on.
+    """
     allowed: PermissionType
 
 

@@ -42,7 +42,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True, tag="head"):
     revision: int
     compact_revision: int
     leases: tuple[tuple[int, int, int], ...]
-    """ID, time to live in seconds, deadline in milliseconds."""
+    """The leases as (ID, TTL in seconds, deadline in milliseconds)."""
     alarms: tuple[tuple[int, int], ...] = ()
     """Pairs of member ID and etcd alarm type."""
     auth: AuthData = AuthData()

@@ -134,7 +134,7 @@ class State:
         self.alarms = alarms or Alarms()
         self.auth = auth or Auth()
         self.members = members or Members()
-        self.ranges = self.txns = 0  # since this instance was created
+        self.ranges = self.txns = 0  # counted since this instance was created
         self._rebuild_handlers()
 
     def apply(self, command: Command, now_ms: int) -> Applied:

@@ -44,16 +44,18 @@ class Engine(Library):
         self._send = send
         self._voters: tuple[str, ...] = ()
         self._peers: tuple[str, ...] = ()
-        self._announced: tuple[str, int] | None = None  # the leader and its term
+        self._announced: tuple[str, int] | None = None  # the last announced leader and its term
         self._votes: set[str] = set()
-        self._has_yielded = False  # to another member's PreVote, until our next one
+        # whether we deferred to another member's PreVote; reset by our next PreVote
+        self._has_yielded = False
         # the reason for the election being started: "PreVote" or "transfer"
         self._campaign: str | None = None
         self._leader_contact_s = -math.inf
         self._leader_round = self._echoed_round = (0, 0)  # a term, and a ReadIndex round in it
         self._pending_ack: tuple[str, Ack] | None = None  # an acknowledgement waiting for fsync
         self._last_ack: Ack | None = None
-        self._pipelined: set[str] = set()  # the other followers are probed, one message at a time
+        # followers in pipeline mode; the others are probed one message at a time
+        self._pipelined: set[str] = set()
         self._sent_commit: dict[str, int] = {}
         self._round = self._confirmed_round = 0  # the leader's ReadIndex rounds; monotonic
         self._round_by_peer: dict[str, int] = {}

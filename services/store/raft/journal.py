@@ -18,13 +18,15 @@ from ..limits import LOG_LIMITS, LogLimits
 from ..wal import CorruptLog, Kind, Record, Wal
 
 Entry = tuple[bytes, int, int]
-"""(command, index, term), in pysyncobj's order."""
+"""A log entry: (command, index, term), in pysyncobj's order."""
 
 FSYNC_BUCKETS_S = tuple(0.001 * 2**power for power in range(14))
-"""The same buckets as etcd's."""
+"""The fsync latency histogram buckets, as in etcd."""
 
 INLINE_BYTES_MAX = 128 << 10
-"""Larger batches take longer to write than to hand to a thread, on any disk."""
+"""Maximum batch written on the event loop; larger ones take longer than a thread handoff on any
+disk.
+"""
 
 FIRST_INDEX = 1
 """The first log index of a new cluster.

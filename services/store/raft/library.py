@@ -46,7 +46,7 @@ class _NoPoller(Poller):  # type: ignore[misc]
 
 
 class _Log(list[Entry]):
-    """The journal seam: the slice of our journal that pysyncobj sees in one call."""
+    """The journal adapter: the slice of our journal that pysyncobj sees in one call."""
 
     def __init__(self, journal: Journal, host: Host, on_commit: Callable[[int], None]) -> None:
         self._journal, self._host = journal, host
@@ -67,7 +67,10 @@ class _Log(list[Entry]):
 
 
 class _SyncObj(SyncObj):  # type: ignore[misc]
-    """One member. With this class name, `self.__x` is pysyncobj's private attribute `__x`."""
+    """The SyncObj subclass for one member.
+
+    Its name makes `self.__x` resolve to pysyncobj's private `__x`.
+    """
 
     # The subclass supplies these.
     _may_campaign: Callable[[], bool]  # the election timeout has passed: start an election?
@@ -272,7 +275,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         self.__onMessageReceived(_node(peer), fields)
 
     def _translate(self, node: Any, fields: dict[str, Any]) -> None:
-        """The transport seam: pysyncobj sends a message."""
+        """The transport adapter: handle a message that pysyncobj sends."""
         message: Message
         match fields["type"]:
             case "append_entries":

@@ -8,7 +8,10 @@ import msgspec
 from ..core.members import Member
 
 PROTOCOL = 2
-"""Increment on every change below; peers with another protocol version are rejected."""
+"""The peer protocol version.
+
+Increment on every message change; peers with another version are rejected.
+"""
 
 FRAME_BYTES_MAX = 64 << 20
 LENGTH = Struct("<I")

@@ -72,7 +72,7 @@ EXPIRE_S = 0.25
 """Interval of deadline checks."""
 
 LEADERLESS_S = 3.0
-"""Long enough for two elections without a winner."""
+"""The time without a leader that counts as leader loss; long enough for two failed elections."""
 
 Outcome = TypeVar("Outcome")
 

@@ -1,4 +1,7 @@
-"""Log replication, as far as pysyncobj lacks it: duplicates, conflict hints, flow control. Pure."""
+"""The parts of log replication that pysyncobj lacks: deduplication, conflict hints, flow control.
+
+Pure.
+"""
 
 from .journal import Journal
 from .messages import Append

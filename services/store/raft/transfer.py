@@ -68,8 +68,9 @@ class Transfers:
         self._space = space or Space()
         self._postponed_until_s = float("-inf")
         self._sent_s: dict[str, float] = {}
-        self._applied_bytes = 0  # since the last snapshot
-        self._replayed_index = journal.last_index  # a snapshot of less would be outdated at once
+        self._applied_bytes = 0  # bytes applied since the last snapshot
+        # a snapshot below this index would be outdated at once
+        self._replayed_index = journal.last_index
         self._incoming: _Incoming | None = None
         self._to_install: tuple[str, Path] | None = None
         self._waiters: list[asyncio.Future[SnapshotFile]] = []
@@ -113,7 +114,7 @@ class Transfers:
             return
         engine.follow_leader(peer, chunk.term)
         if self._to_install is not None:
-            return  # being installed
+            return  # a snapshot is already being installed
         if chunk.index <= engine.commit_index:
             engine.acknowledge_committed(peer)
             return

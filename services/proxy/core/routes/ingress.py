@@ -300,7 +300,8 @@ def _certificates(
         else:
             yield from ((host, secret.certificate) for host in tls.hosts or unnamed)
             if not tls.hosts:
-                unnamed = []  # the first TLS entry without hosts applies to all hosts
+                # only the first TLS entry without hosts applies to the Ingress's hosts
+                unnamed = []
 
 
 def merge(
