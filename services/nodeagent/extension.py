@@ -12,7 +12,9 @@ from .runtime.protocol import LogLine
 
 
 class Extension(Protocol):
-    """More host ports, and mirror pods for processes that the agent does not run."""
+    """An extension that adds host ports, and mirror pods for processes that the agent does
+    not run.
+    """
 
     @property
     def host_ports(self) -> Sequence[Claim]:
@@ -20,7 +22,7 @@ class Extension(Protocol):
         ...
 
     def find(self, namespace: str, name: str) -> Pod | None:
-        """Return the static pod that stands for such a process."""
+        """Return the static pod that represents a process that the agent does not run."""
         ...
 
     def logs(self, pod: Pod, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:

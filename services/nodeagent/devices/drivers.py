@@ -20,7 +20,7 @@ TYPE: Final = "DRAPlugin"
 SERVICES: Final = {"v1.DRAPlugin": "k8s.io.kubelet.pkg.apis.dra.v1", "v1beta1.DRAPlugin": "v1beta1"}
 """Supported service names and their protobuf packages; the APIs are otherwise identical."""
 CALL_TIMEOUT_S: Final = 45.0
-"""The same as the kubelet's."""
+"""The timeout of a DRA driver call, as in the kubelet."""
 Response = TypeVar("Response", bound=Message)
 
 

@@ -42,9 +42,9 @@ class _Resource:
     """One extended resource."""
 
     plugin: Plugin | None = None
-    """Set from its first list of devices until it disconnects."""
+    """The connected plugin; set from its first device list until it disconnects."""
     devices: dict[str, bool] = field(default_factory=dict)
-    """Whether each was healthy in the last list; empty before the first."""
+    """Device health by ID, from the plugin's last device list; empty before the first list."""
     task: asyncio.Task[None] | None = None
 
     def healthy(self) -> set[str]:
@@ -91,7 +91,9 @@ class PluginDevices:
         return set(self._pods)
 
     def health(self, uid: str) -> Iterator[tuple[str, ResourceStatus]]:
-        """Yield the health of a pod's devices by container; as last listed, else healthy."""
+        """Yield the last reported health of a pod's devices by container; the default is
+        healthy.
+        """
         for each in self._pods.get(uid, ()):
             state = self._resources[each.resource]
             is_listed = state.plugin is not None or bool(state.devices)
@@ -185,7 +187,7 @@ class PluginDevices:
         return free
 
     async def _registered(self, plugin: Plugin) -> None:
-        """Follow a resource's new plugin in place of the previous one."""
+        """Watch the newly registered plugin of a resource, replacing the previous plugin."""
         state = self._resources.setdefault(plugin.resource, _Resource())
         await self._save()
         if state.task is not None:

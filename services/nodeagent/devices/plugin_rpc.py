@@ -21,7 +21,7 @@ from ..pods.connections import relay
 
 CONNECT_TIMEOUT_S: Final = 10.0
 CALL_TIMEOUT_S: Final = 30.0
-"""Source: kubelet, for PreStartContainer."""
+"""The timeout of a device plugin call. Source: the kubelet's timeout for PreStartContainer."""
 INNER_SOCKET: Final = ".registration.sock"
 Response = TypeVar("Response")
 

@@ -32,7 +32,7 @@ class PluginSocket:
         self.is_leaving: Callable[[str], bool] = lambda _uid: False
         """Whether a pod is about to release its devices."""
         self.devices = self._load() if (self._data_dir / CHECKPOINT).exists() else None
-        """None while no plugin is known."""
+        """The device manager; None until a device plugin is known."""
 
     def counts(self) -> dict[str, tuple[int, int]]:
         """Return capacity and allocatable of each resource of a plugin."""
@@ -46,7 +46,7 @@ class PluginSocket:
             closing(socket.socket(socket.AF_UNIX)) as listener,
         ):
             for each in directory.iterdir():
-                if each.is_socket():  # a plugin notices this, and registers again
+                if each.is_socket():  # a device plugin re-registers when its socket is removed
                     each.unlink(missing_ok=True)
             try:
                 listener.bind(f"{short_directory}/{SOCKET}")

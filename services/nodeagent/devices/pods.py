@@ -61,7 +61,9 @@ class PodDevices:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def run(self) -> None:
-        """Follow device plugins and device health, and delete the slices of departed drivers."""
+        """Watch device plugins and device health, and delete ResourceSlices of deregistered
+        drivers.
+        """
         async with asyncio.TaskGroup() as self._tasks:
             if self._is_needed:
                 self._tasks.create_task(self.plugins.run(), name="device-plugins")

@@ -1,4 +1,4 @@
-"""Deletes this node's ResourceSlices of departed DRA drivers, so that they are not allocated.
+"""Deletes this node's ResourceSlices of deregistered DRA drivers, to prevent their allocation.
 
 Source: kubelet, pkg/kubelet/cm/dra/plugin/dra_plugin_manager.go.
 """
@@ -15,7 +15,9 @@ from ..config import Config
 from .drivers import Drivers
 
 WIPE_DELAY_S: Final = 30.0
-"""A restarting driver re-registers within this time."""
+"""The delay before a deregistered driver's ResourceSlices are deleted, which allows for a
+restart.
+"""
 
 log = get_logger("devices")
 

@@ -25,7 +25,7 @@ class CloudNode:
 
     node_ip: str
     machine_ip: str
-    """Empty if the cluster has one machine."""
+    """The machine's IP address; empty in a single-machine cluster."""
     port: int
 
     def annotations(self) -> dict[str, str]:
@@ -48,12 +48,12 @@ class Registration:
     pod_cidr: str
     provider_id: str = ""
     labels: Mapping[str, str]
-    """From --node-labels; applied only at registration."""
+    """The labels from --node-labels, applied only at registration."""
     taints: tuple[Json, ...] = ()
-    """From --register-with-taints; applied only at registration."""
+    """The taints from --register-with-taints, applied only at registration."""
     annotations: Mapping[str, str]
     cloud: CloudNode | None = None
-    """Set with --cloud-provider=external."""
+    """The cloud node addresses; set only with --cloud-provider=external."""
 
     def tree(self) -> Json:
         """Return the Node to create."""
@@ -77,7 +77,8 @@ class Registration:
                 {"type": "InternalIP", "address": self.cloud.machine_ip or self.cloud.node_ip},
                 {"type": "Hostname", "address": self.name},
             ]
-            tree["status"] = {"addresses": addresses}  # never written again
+            # the agent writes these addresses only at registration
+            tree["status"] = {"addresses": addresses}
         return tree
 
     def repair_patch(self, node: Node, extra: Mapping[str, str | None]) -> Json:

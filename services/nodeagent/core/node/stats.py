@@ -166,7 +166,7 @@ class PodStats(Stats, frozen=True, kw_only=True):
     network: NetworkStats | None = None
     volumes: tuple[VolumeStats, ...] = msgspec.field(name="volume", default=())
     ephemeral_storage: FsStats | None = msgspec.field(name="ephemeral-storage", default=None)
-    """Logs, writable layers and emptyDirs together."""
+    """The combined usage of logs, writable layers and emptyDir volumes."""
     process_stats: ProcessStats | None = msgspec.field(name="process_stats", default=None)
     swap: SwapStats | None = None
 

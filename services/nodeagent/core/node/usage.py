@@ -16,10 +16,10 @@ INTERVAL_S: Final = 10.0
 """Minimum interval between retained readings."""
 
 AGE_MAX_S: Final = 60.0
-"""Older readings are discarded."""
+"""Maximum age of a retained reading."""
 
 WINDOW_MIN_S: Final = 1.0
-"""A shorter window would be too noisy."""
+"""Minimum window for a CPU rate; a shorter one would be too noisy."""
 
 NANOS: Final = 1_000_000_000
 

@@ -38,7 +38,7 @@ class Host:
     """The node state that admission depends on."""
 
     allocatable: Mapping[str, int] | None = None
-    """None skips the resource check."""
+    """The node's allocatable resources; None skips the resource check."""
     pressures: frozenset[str] = frozenset()
     """The pressure conditions that are true, such as `MemoryPressure`."""
     sysctls: Sequence[str] = ()

@@ -19,7 +19,7 @@ AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD NET_BIND_SERVICE NET_RAW
 SETPCAP SETUID SYS_CHROOT
 """
 NAMES = _ALL.split()
-"""In kernel order: a capability's index is its number."""
+"""Capability names in kernel order: a capability's index is its number."""
 DEFAULT = frozenset(_DEFAULT.split())
 """The default capabilities of Docker and containerd."""
 

@@ -34,7 +34,7 @@ RESOURCE = re.compile(r"^(limits|requests)\.(cpu|memory|ephemeral-storage|hugepa
 DEFAULTED_LIMITS = ("cpu", "memory", "ephemeral-storage")
 """Resources whose limit defaults to the node's allocatable."""
 EXPANDED_MAX = 128 << 10
-"""Characters of one value or argument after expansion. Source: Linux, MAX_ARG_STRLEN."""
+"""Maximum length of one value or argument after expansion. Source: Linux, MAX_ARG_STRLEN."""
 EXPANDED_TOTAL_MAX = 6 << 20
 """Limit on all variables, and on all arguments: the maximum that Linux passes to a program."""
 
@@ -52,7 +52,7 @@ class TokenKey:
     """The audience and lifetime of a requested service account token."""
 
     audience: str
-    """Empty means the API server."""
+    """The token audience; empty means the API server."""
     lifetime_s: int
 
 

@@ -14,9 +14,9 @@ class Piece:
     """A log line, or a partial line that continues in the next piece."""
 
     time: str
-    """RFC 3339 with nanoseconds."""
+    """The timestamp, in RFC 3339 with nanoseconds."""
     text: bytes
-    """Includes the newline if this piece ends a line."""
+    """The log text, including the newline if this piece ends a line."""
 
 
 @dataclass(slots=True)

@@ -24,7 +24,7 @@ class Limits:
     cpu_milli: int = 0
     memory_bytes: int = 0
     cpu_request_milli: int = 0
-    """Determines its CPU shares under contention."""
+    """The CPU request in millicores, which determines CPU shares under contention."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class Image:
     used_at: datetime | None = None
     """When a container last started from the image, if known."""
     pinned: bool = False
-    """The runtime needs it, so it is never garbage collected."""
+    """Whether the runtime pins the image, which exempts it from garbage collection."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class Handler:
     """A runtime handler and the features that it supports."""
 
     name: str = ""
-    """As referenced by a RuntimeClass; empty for the default handler."""
+    """The handler name that a RuntimeClass references; empty for the default handler."""
     recursive_read_only_mounts: bool = False
     user_namespaces: bool = False
 
@@ -59,7 +59,7 @@ class ContainerRun:
 
     name: str
     attempt: int
-    """0 for the first run; the pod's restart count is the newest run's."""
+    """The attempt number, 0 for the first run; the newest run's attempt is the restart count."""
     id: str
     """The container ID with its runtime prefix, such as `process://...`."""
     image: str
@@ -72,7 +72,7 @@ class ContainerRun:
     """Completed, Error, OOMKilled, or why it could not run."""
     message: str = ""
     limits: Limits | None = None
-    """None if the runtime enforces no limits."""
+    """The enforced resource limits; None if the runtime enforces none."""
     pid: int = 0
     """Host PID of the container's first process; 0 if there is none on this host."""
     spec_image: str = ""

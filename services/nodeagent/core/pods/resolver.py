@@ -13,7 +13,7 @@ SERVERS_MAX: Final = 3
 SEARCHES_MAX: Final = 32
 SEARCH_CHARS_MAX: Final = 2048
 DOMAIN_CHARS_MAX: Final = 253
-"""Longer domains crash some C libraries."""
+"""Maximum length of a search domain; longer ones crash some C libraries."""
 CLUSTER_OPTIONS: Final = ("ndots:5",)
 
 

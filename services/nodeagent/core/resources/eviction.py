@@ -21,7 +21,7 @@ from .thresholds import Threshold
 
 REASON: Final = "Evicted"
 IMMEDIATE_GRACE_S: Final = 1
-"""Source: immediateEvictionGracePeriodSeconds."""
+"""The grace period of an immediate eviction. Source: immediateEvictionGracePeriodSeconds."""
 MEMORY, STORAGE, INODES, PIDS = "memory", "ephemeral-storage", "inodes", "pids"
 RESOURCES: Final[Mapping[str, str]] = {
     signals.MEMORY: MEMORY,

@@ -32,7 +32,7 @@ class DiskIo(NamedTuple):
     """The I/O counters of a cgroup for one block device."""
 
     device: str
-    """MAJOR:MINOR."""
+    """The block device number, as MAJOR:MINOR."""
     read_bytes: int
     written_bytes: int
     reads: int
@@ -52,7 +52,7 @@ class Usage:
     memory_bytes: int = 0
     memory_peak_bytes: int = 0
     memory_limit_bytes: int = 0
-    """0 means unlimited."""
+    """The memory limit; 0 means unlimited."""
     working_set_bytes: int = 0
     """Memory usage minus inactive file pages."""
     rss_bytes: int = 0

@@ -24,7 +24,7 @@ BURSTABLE, BEST_EFFORT = "burstable", "besteffort"
 SHARES_MIN, SHARES_MAX = 2, 1 << 18
 SHARES_PER_CPU: Final = 1024
 QUOTA_MIN_US: Final = 1000
-"""The kernel's minimum."""
+"""The minimum CFS quota that the kernel accepts."""
 PERIOD_US: Final = 100_000
 MILLI: Final = 1000
 _HUGE: Final = "hugepages-"
@@ -40,11 +40,11 @@ class Values:
     """CPU time per period; 0 means unlimited."""
     period_us: int = PERIOD_US
     memory_bytes: int | None = None
-    """0: no limit."""
+    """The memory limit; 0 means unlimited."""
     oom_group: bool = False
     """memory.oom.group: an OOM kill takes all of the cgroup's processes. Cgroup v2 only."""
     pids: int | None = None
-    """0: no limit."""
+    """The PID limit; 0 means unlimited."""
     huge_bytes: Mapping[str, int] = field(default_factory=dict)
     """Huge page limits by page size, such as `2MB`."""
 

@@ -13,7 +13,7 @@ _NANOS_OF_MICRO: Final = 1000
 _NONE: Final = PsiData(total=0, avg10=0.0, avg60=0.0, avg300=0.0)
 
 Stalls = Mapping[str, PsiStats]
-"""Keyed by resource; resources that the kernel does not report are absent."""
+"""PSI statistics by resource, omitting resources that the kernel does not report."""
 
 
 def stalls_of(contents: Mapping[str, str]) -> Stalls:

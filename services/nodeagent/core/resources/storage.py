@@ -26,6 +26,6 @@ class Disk(NamedTuple):
 
     size_bytes: int
     free_bytes: int
-    """Available to non-root users."""
+    """The free space available to non-root users."""
     inodes: int
     inodes_free: int

@@ -55,7 +55,7 @@ class PodMeasurements:
 
     containers: tuple[Container, ...]
     usage: Usage | None = None
-    """From the pod's cgroup; if None, the containers' usage is summed."""
+    """The usage of the pod's cgroup; if None, the containers' usage is summed."""
     network: NetworkStats | None = None
     stalls: Stalls = field(default_factory=dict)
     volumes: Mapping[str, DiskUsage] = field(default_factory=dict)
@@ -75,7 +75,7 @@ class Node:
     pids_max: int
     disk: Disk
     image_disk: Disk | None = None
-    """None if images are on `disk`."""
+    """The image file system; None if images are on `disk`."""
     pods: Usage | None = None
     """The total usage of all pods."""
     pods_memory_bytes: int = 0

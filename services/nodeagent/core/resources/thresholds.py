@@ -40,7 +40,7 @@ class Amount:
     """An absolute quantity, or a fraction of the capacity."""
 
     units: int = 0
-    """Bytes, inodes or processes."""
+    """The absolute quantity, in bytes, inodes or processes."""
     share: float = 0.0
 
     def of(self, capacity: int) -> int:

@@ -10,7 +10,7 @@ from typing import Final
 NETWORK: Final = IPv4Network("127.32.0.0/11")
 BLOCK_BITS: Final = 8
 PODS_MAX: Final = (1 << BLOCK_BITS) - 3
-"""Excludes the network, broadcast and node addresses."""
+"""Maximum pods per node: the block size minus the network, broadcast and node addresses."""
 NODES_MAX: Final = NETWORK.num_addresses >> BLOCK_BITS
 _FREE: Final = ((1 << PODS_MAX) - 1) << 2
 

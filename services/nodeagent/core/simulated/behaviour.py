@@ -20,7 +20,7 @@ PREFIX: Final = "simulated.pybernetes.io/"
 _NANOS: Final = 1e9
 _CRC_END: Final = 1 << 32
 _CACHED_MAX: Final = 4_096
-"""Pods of one template have the same annotations."""
+"""The cache size; pods of one template share an entry, since their annotations are equal."""
 
 
 class Span(tuple[float, float]):
@@ -101,7 +101,7 @@ class Behaviour:
 
     starts_after_s: float = 0.0
     ready_after_s: float = 0.0
-    """From the start of a container."""
+    """The delay from container start until it is ready."""
     lasts_s: float | None = None
     stops_after_s: float = 0.0
     exit_code: int = 0

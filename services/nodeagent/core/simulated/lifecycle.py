@@ -57,7 +57,7 @@ class PodState:
     is_removed: bool = False
     """The pod is deleted and fully cleaned up."""
     changes_at: datetime | None = None
-    """None if no change is scheduled."""
+    """The time of the next status change; None if no change is scheduled."""
 
 
 def is_terminal(status: PodStatus) -> bool:

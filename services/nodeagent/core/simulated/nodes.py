@@ -23,7 +23,7 @@ LABEL: Final = SIMULATED
 FAILS: Final = f"{PREFIX}fails"
 """Annotation that makes a node fail: the NotReady message, or UNREACHABLE."""
 UNREACHABLE: Final = "Unreachable"
-"""Such a node sends no heartbeats and no pod status."""
+"""The FAILS value for a node that sends no heartbeats and no pod status."""
 ZONE: Final = "topology.kubernetes.io/zone"
 PORT: Final = 10250
 """The advertised kubelet port; the API server connects to the agent's address instead."""

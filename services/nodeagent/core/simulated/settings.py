@@ -26,13 +26,13 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     name: str = "simulated"
     """The prefix of the node names."""
     count: int | None = None
-    """None takes the count from the command line."""
+    """The number of nodes; None takes the count from the command line."""
     capacity: Mapping[str, str | int | float] = {}
     zones: tuple[str, ...] = ("zone-a", "zone-b", "zone-c")
     """The zones to spread the nodes over."""
     labels: Mapping[str, str] = {}
     taints: tuple[str, ...] = ()
-    """In the form `key=value:effect`."""
+    """The nodes' taints, in the form `key=value:effect`."""
 
     def __post_init__(self) -> None:
         if faults := names.dns1123_subdomain(self.name):

@@ -13,7 +13,7 @@ from pybernetes.machinery.resource import Json
 from .kinds import Csi
 
 _RESOURCE_EXHAUSTED = 8
-"""A gRPC status code."""
+"""The gRPC status code RESOURCE_EXHAUSTED."""
 _PREFIX = "csi.storage.k8s.io/"
 TOKENS = f"{_PREFIX}serviceAccount.tokens"
 """The key under which a driver receives the pod's service account tokens."""

@@ -11,7 +11,7 @@ class File:
     """One file of a volume that the agent writes."""
 
     path: str
-    """Relative to the volume."""
+    """The file path, relative to the volume root."""
     content: bytes
     mode: int
     user: int | None = None

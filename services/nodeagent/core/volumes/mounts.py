@@ -28,7 +28,7 @@ class Mount:
     if_possible: bool = False
     """`IfPossible`: fall back to a plain read-only mount if the kernel lacks support."""
     propagation: str = ""
-    """HostToContainer or Bidirectional; else empty."""
+    """The mount propagation mode: HostToContainer, Bidirectional or empty."""
 
 
 def mounts(

@@ -31,7 +31,7 @@ from .kinds import File, Written
 
 DEFAULT_MODE = 0o644
 PRIVATE_MODE = 0o600
-"""For files that only the pod's user may read."""
+"""The file mode for files that only the pod's user may read."""
 TOKEN_LIFETIME_S = 3600
 """The default `expirationSeconds` of a service account token."""
 
