@@ -114,10 +114,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     transactor = _transactor(config, etcd, caches, clock, ids, rng)
     hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
-    registry, bare = (
-        Registry(transactor, clock, ids, admission),
-        Registry(transactor, clock, ids),
-    )
+    registry, bare = (Registry(transactor, clock, ids, admission), Registry(transactor, clock, ids))
     _supervise(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
@@ -128,14 +125,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     roles = DefaultRoles(served, bare, transactor, caches, clock, ids)
     bootstrap = _bootstrap(config, served, bare, caches, clock)
-    addresses = partial(
-        ensure_addresses,
-        served,
-        bare,
-        caches,
-        clock,
-        config.service_cidr,
-    )
+    addresses = partial(ensure_addresses, served, bare, caches, clock, config.service_cidr)
     seed = partial(_create_system_objects, addresses, roles, bootstrap, served, caches, tasks)
     may_compact = bool(config.compaction_interval_s)
     await (compacting_if_full(etcd, reader.forget, seed) if may_compact else seed())
@@ -166,18 +156,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         trust = ClusterTrust(served, bare, reader, watches, clock, tls, config)
         _supervise(tasks, "cluster-trust", trust.run)
     local = LocalServices(served, registry, transactor, caches, clock, ids)
-    parts = (
-        local,
-        served,
-        registry,
-        caches,
-        webhooks,
-        clock,
-        rng,
-        tls,
-        documents,
-        metrics.outages,
-    )
+    parts = (local, served, registry, caches, webhooks, clock, rng, tls, documents, metrics.outages)
     _supervise(tasks, "aggregator", partial(aggregator.run, Parts(*parts)))
     _compact(config, etcd, reader, tasks)
     withdraw = _advertise(config, etcd, caches, bootstrap, tasks)
