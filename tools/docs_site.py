@@ -32,7 +32,7 @@ def site_path(path: Path) -> str:
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
     pages = list(files.documentation_pages())
-    for page in pages:  # grows with each linked page
+    for page in pages:  # the list grows as linked pages are discovered
         for link in LINK.findall(page.content_string):
             path = target(page, link)
             if path.is_file() and site_path(path) not in files.src_uris:

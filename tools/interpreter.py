@@ -44,7 +44,9 @@ def oldest_version() -> list[int]:
 
 
 def best(interpreters: Iterator[dict[str, Any]]) -> dict[str, Any] | None:
-    """Return the best interpreter: optimised if possible, then with the first one's version."""
+    """Return the best interpreter, preferring an optimised build, then the first candidate's
+    version.
+    """
     best_interpreter, chosen_rank, default_version = None, (0, 0), None
     for each in interpreters:
         default_version = default_version or each["version"]

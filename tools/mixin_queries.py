@@ -23,7 +23,9 @@ from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import LocalCluster
 
 LOAD_S = 60
-"""Several evaluations of each recording rule, some of which read other rules."""
+"""The load duration, which allows several evaluations of each recording rule, since some depend on
+others.
+"""
 THIRD_PARTY = re.compile(r"^(alertmanager|grafana|node|prometheus)|windows")
 VARIABLES = {
     **{"cluster": "", "instance": ".*", "__rate_interval": "5m", "node": "node-1"},
@@ -132,7 +134,7 @@ def measure(manifests: Path, cluster: LocalCluster, directory: Path) -> None:
         try:
             until_s = time.monotonic() + LOAD_S
             while time.monotonic() < until_s:
-                for replicas in (3, 1):  # the oldest pod stays
+                for replicas in (3, 1):  # the oldest pod survives the scale-down
                     cluster.kubectl("scale", "deployment/web", f"--replicas={replicas}")
                     time.sleep(3)
             report(manifests, address, {**VARIABLES, "pod": pod})

@@ -38,7 +38,9 @@ MODULES = {
     "pybernetes.component.rpc_channel": r"dial",
     "pybernetes.machinery.errors": r"[A-Z][a-z]\w+",
 }
-"""The public names of each module: its `__all__`, or those of its own that match."""
+"""The public names of each module: its `__all__`, or the names defined in it that match the
+pattern.
+"""
 NAMES_ONLY = ("pybernetes.transport", "pybernetes.transport.engine", "pybernetes.schema.wire")
 """Modules that have an `__all__`, but no documented signatures."""
 PROGRAMS = ("api_fuzz", "dra_driver", "robustness", "simulated_store")
@@ -173,7 +175,7 @@ def current() -> Api:
 
 
 def breaks(released: Api, current_api: Api) -> Iterator[str]:
-    """Yield each released member that is gone, each new requirement and each new default."""
+    """Yield each breaking change: a removed member, a new required parameter or a new default."""
     for name, members in released.items():
         if name not in current_api:
             yield f"{name} was removed"

@@ -21,7 +21,9 @@ COLUMNS = 24
 STAT_HEIGHT = 4
 HEIGHT = 8
 SERIES_MAX = 15
-"""Lines in a graph of pods, nodes or resources, of which there may be thousands."""
+"""The maximum number of series in a graph of pods, nodes or resources, which may number
+thousands.
+"""
 
 NEUTRAL: Steps = ((None, "text"),)
 NONE_IS_GOOD: Steps = ((None, "green"), (1, "red"))
@@ -30,7 +32,7 @@ ONE_IS_GOOD: Steps = ((None, "red"), (1, "green"))
 
 
 def limits(warning: float, critical: float) -> Steps:
-    """Return thresholds for a figure that is better when it is lower."""
+    """Return thresholds for a metric where lower is better."""
     return ((None, "green"), (warning, "orange"), (critical, "red"))
 
 
@@ -90,7 +92,7 @@ def graph(
     stacked: bool = False,
     steps: Steps = (),
 ) -> graphs.Panel:
-    """Return a graph over time; `queries` are by their legend."""
+    """Return a time series panel; `queries` are keyed by legend."""
     legend = common.VizLegendOptions().show_legend(True).display_mode(look.LegendDisplayMode.LIST)
     tooltip = common.VizTooltipOptions().mode(look.TooltipDisplayMode.MULTI)
     panel = (
