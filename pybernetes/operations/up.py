@@ -256,7 +256,7 @@ def prepare(
     preflight.check(spec, listening)
     for name in launch.overridden(spec, os.environ):
         print(f"Warning: {name} is ignored: `pybernetes up` sets this flag", file=sys.stderr)
-    spec.data_dir.chmod(0o700)  # it may have been made by hand
+    spec.data_dir.chmod(0o700)  # the user may have created the directory
     if spec != saved:
         save(spec)
     if is_new:
@@ -422,7 +422,7 @@ def stop(spec: ClusterSpec, supervisor: int | None) -> None:
     if systemd.stop(spec.data_dir):
         supervisor = run_dir.locked_by(spec.run)
     was_killed = supervisor is None or run_dir.end([supervisor], STOP_TIMEOUT_S)
-    if was_killed or any(spec.run.glob("*.pid")):  # otherwise it has cleaned up itself
+    if was_killed or any(spec.run.glob("*.pid")):  # otherwise the supervisor has already cleaned up
         run_dir.terminate_all(spec.run, STOP_TIMEOUT_S)
         rootless.stop(spec)
         cleanup.clean(spec)

@@ -14,7 +14,7 @@ from threading import Thread
 
 CHUNK_BYTES = 64 << 10
 POLL_S = 0.05
-"""How soon a listener notices that it is closed."""
+"""The interval at which a listener checks whether it has been closed."""
 
 
 def _command(container: str, *arguments: str) -> list[str]:

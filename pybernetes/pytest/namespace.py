@@ -26,7 +26,7 @@ from .manifests import Manifest, objects
 
 WAIT_S = 30.0
 SETTLE_S = 60.0
-"""Longer than a pod may take to terminate."""
+"""The settle timeout; longer than a pod's termination may take."""
 KUBECTL_S = 120.0
 FIRST_UNPRIVILEGED_PORT = 1024
 CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")

@@ -62,9 +62,9 @@ class Owned:
 
     fields: Fields
     time: str
-    """When they last changed."""
+    """The time at which the fields last changed."""
     is_ordered: bool = field(default=False, compare=False)
-    """The fields come from a stored object, so they are already in serialization order."""
+    """Whether the fields come from a stored object, and so are already in serialization order."""
 
 
 Managers = dict[Manager, Owned]

@@ -21,10 +21,10 @@ from . import tunnel
 POLL_S = 0.25
 """The polling interval: the kernel has no event for a new listener."""
 RESCAN_S = 3
-"""One socket may replace another between two polls."""
+"""The full rescan interval, since one socket may replace another between two polls."""
 GREETING_TIMEOUT_S = 10
 STOP_TIMEOUT_S = 50
-"""Shorter than Docker's, which kills the container."""
+"""The stop timeout; shorter than Docker's, after which the container is killed."""
 LISTEN = "0A"
 REACHED_FROM_LOOPBACK = ("0100007F", "0" * 8, "0" * 32)
 """127.0.0.1, 0.0.0.0 and :: in /proc/net."""

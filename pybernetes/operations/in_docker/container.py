@@ -44,12 +44,12 @@ class Container:
     """The name of the container and of its volume."""
     base_image: str = ""
     ingress: str = "auto"
-    """The flag as it was given. The cluster itself gets the ports that were chosen for `auto`."""
+    """The --ingress flag as given; the cluster receives the ports chosen for `auto`."""
 
     def save(self) -> None:
         """Write the file. Raises OSError."""
         self.directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-        self.directory.chmod(0o700)  # it may have been made by hand
+        self.directory.chmod(0o700)  # the user may have created the directory
         content = asdict(self)
         del content["directory"]
         replace_file(self.directory / data_dirs.IN_DOCKER, json.dumps(content, indent=2).encode())

@@ -10,7 +10,7 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery.host_restrictions import Restriction
 
 TIMEOUT_S = 600
-"""A call may transfer an image, or wait for pods to stop."""
+"""The timeout of a `docker` call, which may transfer an image or wait for pods to stop."""
 LOCAL_SCHEMES = ("unix", "npipe", "fd")
 LOCAL_HOSTS = ("localhost", "127.0.0.1", "::1")
 USE_LOCAL = "unset DOCKER_HOST DOCKER_CONTEXT; docker context use default"

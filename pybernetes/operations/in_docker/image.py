@@ -18,7 +18,7 @@ from . import engine
 REPOSITORY = "pybernetes-in-docker"
 PACKAGE = Path(__file__).parents[2]
 BUILD_FILES = ("deploy/Dockerfile", "deploy/entrypoint.sh", "constraints.txt")
-"""A wheel has them in the package, and a checkout beside it."""
+"""The image build files: inside the package in a wheel, next to it in a checkout."""
 PROXY_VARIABLES = tuple(
     spell(f"{kind}_proxy")
     for kind in ("http", "https", "all", "no")
@@ -94,7 +94,7 @@ def _build(image: str, directory: str, values: list[str]) -> None:
         *(f"--build-arg={each}" for each in values),
         *(f"--file={directory}/{BUILD_FILES[0]}", directory),
     )
-    # Without a deadline: it downloads a few hundred megabytes.
+    # No timeout: the build downloads a few hundred megabytes.
     result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
     if result.returncode != 0:
         last = result.stdout.decode(errors="replace").strip().splitlines()[-ERROR_LINES:]

@@ -18,7 +18,7 @@ ALTERNATIVES = 100
 
 
 def fixed(spec: ClusterSpec | None) -> list[int]:
-    """Return the ports that a cluster holds even while nothing listens on them inside."""
+    """Return the ports that stay reserved on the host even without a listener in the container."""
     return [spec.api_port, *ingress_ports.parse(spec.ingress).values()] if spec else []
 
 

@@ -10,7 +10,7 @@ import asyncio
 from contextlib import closing, suppress
 
 PORT = 9_443
-"""Below the ports that a cluster allocates."""
+"""The tunnel port; below the range that clusters allocate from."""
 REPORTS = 0
 TOKEN_VARIABLE = "PYBERNETES_TUNNEL_TOKEN"
 TOKEN_BYTES = 24
@@ -19,7 +19,10 @@ FILES = ("cluster.json", "pki/ca.crt", "pki/admin.crt", "pki/admin.key", "pki/ro
 CHUNK_BYTES = 256 << 10
 BACKLOG = 1024
 DESCRIPTORS = 10_240
-"""The most that every version of macOS allows. Its default is 256, and a connection takes two."""
+"""The highest file descriptor limit that all macOS versions allow.
+
+The default is 256, and a connection needs two.
+"""
 
 Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 

@@ -74,7 +74,8 @@ def start(
     directory: Path, overrides: dict[str, Any], cluster: config.Cluster, timeout_s: float
 ) -> ClusterSpec:
     """Start a cluster; return when its nodes and mirror pods are ready. Raises ClusterError."""
-    with redirect_stdout(io.StringIO()):  # its progress names processes, not kind's nodes
+    # its progress output uses process names, not kind's node names
+    with redirect_stdout(io.StringIO()):
         spec = bring_up(directory, directory.name, overrides, timeout_s)
     try:
         asyncio.run(asyncio.wait_for(_finish(spec, cluster), timeout_s))

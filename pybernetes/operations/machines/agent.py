@@ -69,7 +69,7 @@ async def _start(_: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack)
 
 
 async def _sync(spec: ClusterSpec, client: calls.Client, polls: set[asyncio.Timeout]) -> None:
-    """Long-poll the control plane. Expiring a timeout in `polls` sends a new report at once."""
+    """Long-poll the control plane; expiring a timeout in `polls` triggers an immediate report."""
     servers: list[pb.Server] = []  # unknown, so the first call returns at once
     wait_s = min(WAIT_S, spec.certificate_lifetime_s / 10)
     while True:

@@ -15,7 +15,7 @@ from pybernetes.machinery.names import PORT_MAX
 
 JOINING, MEMBER, LEAVING, REMOVED = "Joining", "Member", "Leaving", "Removed"
 MUST_REJOIN = "MustRejoin"
-"""A control-plane machine of an earlier epoch."""
+"""The rejection reason for a control-plane machine from an earlier epoch."""
 REMOVED_MAX: Final = 500
 """How many removed machines are remembered, so that they stop if they come back."""
 TEXT_MAX: Final = 64
@@ -43,17 +43,17 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     subnet: int = 0
     """The /24 of the pod network that its first node has."""
     nodes: int = 1
-    """More than one only on a machine that had them before others joined."""
+    """The node count; above one only if the machine had several nodes before others joined."""
     report: Report = Report()
     removed_at: str = ""
     epoch: int = 0
     """The epoch in which the machine last joined."""
     unfenced: str = ""
-    """The address of its Machines service, until that has acknowledged a higher epoch."""
+    """The address of the machine's Machines service, until it acknowledges a higher epoch."""
 
     @property
     def role(self) -> str:
-        """Its role as users see it."""
+        """The role shown to users."""
         return "control-plane" if self.is_control_plane else "worker"
 
     @property
@@ -70,9 +70,9 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 Machines = Mapping[str, Machine]
-"""By ID."""
+"""Machine records by ID."""
 Changes = Mapping[str, Machine | None]
-"""By ID; None deletes a record."""
+"""Record updates by machine ID; None deletes a record."""
 
 
 def id_of(secret: str) -> str:

@@ -32,7 +32,7 @@ log = get_logger("fencing")
 
 
 def credentials(spec: ClusterSpec) -> TlsFiles:
-    """Return the certificate that only control-plane machines have."""
+    """Return the TLS credentials that identify a control-plane machine."""
     return TlsFiles(spec.pki / calls.CA, spec.pki / "machine.crt", spec.pki / "machine.key")
 
 
@@ -42,7 +42,7 @@ def holds_keys(context: Context) -> bool:
 
 
 class Fence:
-    """One control-plane machine's side of the exchange."""
+    """One control-plane machine's side of the epoch exchange."""
 
     def __init__(self, spec: ClusterSpec) -> None:
         self._spec = spec

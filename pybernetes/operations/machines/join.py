@@ -44,7 +44,7 @@ class JoinOptions:
     host: str
     port: int
     token: Token | None
-    """None for a machine that rejoins."""
+    """The join token; None when rejoining."""
     timeout_s: float
 
     @property
@@ -176,7 +176,8 @@ def _leave_epoch(spec: ClusterSpec, epoch: int, target: str) -> ClusterSpec:
     replacing.stop_control_plane(spec)
     save(replace(load(spec.data_dir) or spec, fenced_by=target, fenced_epoch=epoch))
     replaced_dir = replacing.new_directory(spec.data_dir)
-    shutil.copytree(spec.pki, replaced_dir / spec.pki.name)  # a copy: a repeated join needs them
+    # copy rather than move: a retried join needs the keys
+    shutil.copytree(spec.pki, replaced_dir / spec.pki.name)
     replacing.set_aside(spec.data_dir, replaced_dir)
     print(f"The store data and keys from before the restore are kept in {replaced_dir}")
     return replace(spec, fenced_by="", fenced_epoch=0, store_peers="")

@@ -15,7 +15,10 @@ from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
 from pybernetes.component.files import replace_file
 
 JOINING: Final = "join.partial"
-"""Marks an incomplete join. With this suffix, a directory that has only it counts as empty."""
+"""The marker of an incomplete join.
+
+A directory that contains only files with this suffix counts as empty.
+"""
 REMOVED: Final = "removed"
 """Marks a machine that has left or was removed."""
 ROSTER: Final = "machines.json"

@@ -8,7 +8,9 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from . import local, peers
 
 MEMBERS_MIN: Final = 3
-"""With fewer, every restart pauses the API."""
+"""The minimum number of store members that tolerates a restart; with fewer, every restart pauses
+the API.
+"""
 
 
 def would_lose_quorum(local_server: str, is_healthy: Mapping[str, bool]) -> bool:

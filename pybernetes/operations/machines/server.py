@@ -31,7 +31,7 @@ from .service import Service
 
 REQUEST_BYTES_MAX: Final = 64 << 10
 API_TIMEOUT_S: Final = 5.0
-"""Shorter than the clients' timeout, so that they receive the cause."""
+"""The API call timeout; shorter than the clients' timeout, so that they receive the real error."""
 DRAIN_S: Final = 1.0
 ROLE_LABEL: Final = "node-role.kubernetes.io/control-plane"
 
@@ -127,7 +127,7 @@ async def _register(service: Service, rpc: RpcServer) -> None:
     while True:
         try:
             await service.register()
-        except ApiError as error:  # as while the store member is a learner
+        except ApiError as error:  # e.g. while the store member is a learner
             log.info("not serving yet", error=error.message)
             await asyncio.sleep(delay_s)
             delay_s = min(delay_s * 2, RETRY_MAX_S)

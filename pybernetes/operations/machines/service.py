@@ -34,7 +34,7 @@ log = get_logger("machines")
 
 
 class Service(MachinesServicer):
-    """Handlers raise ApiError."""
+    """The Machines service implementation. Handlers raise ApiError."""
 
     def __init__(
         self,

@@ -9,7 +9,7 @@ from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery.dataclass import dataclass
 
 FINGERPRINT_CHARACTERS: Final = 26
-"""Of base32: 130 bits."""
+"""The fingerprint length in base32 characters: 130 bits."""
 _TOKEN: Final = re.compile(r"([a-z0-9]{6})\.([a-z0-9]{16})\.([a-z2-7]{26})")
 _CERTIFICATE: Final = re.compile(
     rb"-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----"
@@ -18,7 +18,7 @@ _CERTIFICATE: Final = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """Admits a machine, and lets that machine verify the cluster first."""
+    """A join token: authenticates a machine, and lets it verify the cluster's CA first."""
 
     id: str
     secret: str

@@ -18,7 +18,7 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
     """
     state = rotation_state.load(
         worker
-    )  # first: the files that are read next may be newer, but never older
+    )  # read first: the files read afterwards may be newer, but never older
     is_ahead = _serial(files.get(plan.ROTATION, b"")) == state.serial + 1
     if files.get(CA) and (state.files or is_ahead):  # a joining worker has no CA, and cannot wait
         return {}  # this machine is about to install the phase
@@ -46,5 +46,5 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
 def _serial(rotation: bytes) -> int:
     try:
         return rotation_state.decode(rotation).serial
-    except ValueError:  # it has none, or a damaged one
+    except ValueError:  # the certificate is missing or corrupt
         return 0

@@ -13,7 +13,7 @@ NAMESPACE: Final = "kube-system"
 NAME: Final = "pybernetes-monitoring"
 ROLE: Final = "pybernetes:monitoring"
 TOKEN_LIFETIME_S: Final = 10 * 365 * 86_400
-"""The lifetime of a CA. Deleting the ServiceAccount revokes every token."""
+"""The token lifetime, equal to that of a CA. Deleting the ServiceAccount revokes all tokens."""
 RULES: Final[list[Json]] = [
     {"nonResourceURLs": ["/metrics", "/metrics/state", "/metrics/targets"], "verbs": ["get"]},
     {"apiGroups": [""], "resources": ["nodes/metrics"], "verbs": ["get"]},

@@ -52,7 +52,7 @@ def files(directory: Path, apiserver: Target, port: int, cluster_flag: str) -> d
 def _prometheus(apiserver: Target) -> Json:
     """Targets bring their own `job` label, so the two scrape pools differ only in credentials."""
 
-    def credentials() -> Json:  # new each time, or the YAML would have anchors
+    def credentials() -> Json:  # a fresh object each time, to avoid YAML anchors
         # Prometheus 2.42 does not default the type in service discovery.
         authorization = {"type": "Bearer", "credentials_file": TOKEN}
         return {"tls_config": {"ca_file": CA}, "authorization": authorization}

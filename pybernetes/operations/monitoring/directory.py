@@ -63,12 +63,14 @@ class Directory:
         edited = [name for name in files if self._is_edited(name)]
         new = {name: [_digest(content)] for name, content in files.items() if name not in edited}
         self._path.mkdir(parents=True, exist_ok=True)
-        # Both versions first: after an interruption, neither looks like the user's.
+        # Record both digests first, so that neither version looks user-edited after an
+        # interruption.
         self._record({name: [*self._digests.get(name, ()), *new[name]] for name in new})
         for name in new:
             path = self._path / name
             path.parent.mkdir(parents=True, exist_ok=True)
-            path.with_name(f"{path.name}.partial").unlink(missing_ok=True)  # and with it its mode
+            # a leftover file would keep its old mode
+            path.with_name(f"{path.name}.partial").unlink(missing_ok=True)
             replace_file(path, files[name], 0o600 if name == private else 0o666)
         self._record(new)
         return [self._path / name for name in edited]

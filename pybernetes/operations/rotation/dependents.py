@@ -17,7 +17,9 @@ from pybernetes.machinery import local_volumes, node_agents, node_labels, timest
 
 ROOT_CA: Final = "kube-root-ca.crt"
 TOKEN_RELOAD: Final = timedelta(minutes=2)
-"""Client libraries read a pod's token file again within a minute; the rest is for writing it."""
+"""The time for a new token to take effect: clients reload it within a minute, plus time to write
+the file.
+"""
 NAMES_MAX: Final = 10
 
 

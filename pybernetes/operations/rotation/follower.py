@@ -18,7 +18,7 @@ from ..joining import NAMESPACE
 NAME: Final = "pybernetes-rotation"
 """The Secret with the latest phase."""
 SERIAL, SEALED = "serial", "sealed"
-"""Its keys. The serial is only a hint that saves decrypting."""
+"""The Secret's data keys. The serial is only a hint that avoids decryption."""
 RETRY_S: Final = 2.0
 
 log = get_logger("rotation")

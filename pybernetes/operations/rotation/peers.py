@@ -19,7 +19,7 @@ TYPE: Final = "pybernetes.io/rotation"
 
 
 class Peers:
-    """Its methods raise ApiError, ClusterError and OSError."""
+    """The other machines in a rotation. Methods raise ApiError, ClusterError and OSError."""
 
     def __init__(self, spec: ClusterSpec, client: ObjectsClient) -> None:
         self._spec = spec

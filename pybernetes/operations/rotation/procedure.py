@@ -106,7 +106,7 @@ class Procedure:
         await self._enter(phases.advance(self._state, timestamps.format(SystemClock().now())))
 
     async def _enter(self, state: State) -> None:
-        """Take every machine to the next phase."""
+        """Advance all machines to the next phase."""
         await self._until(lambda: self._synchronize(state))
 
     async def _synchronize(self, proposed: State | None = None) -> str:
@@ -116,7 +116,7 @@ class Procedure:
         return f"machines to install the keys: {names(behind)} ({advice})" if behind else ""
 
     async def _ca_is_published(self) -> str:
-        """Containers that start in the next phase must find the new CA."""
+        """Check that the new CA is published; containers that start in the next phase need it."""
         selector = f"metadata.name={dependents.ROOT_CA}"
         published = await self._client.list(ConfigMap, field_selector=selector)
         namespaces = (await self._client.list(Namespace)).items
@@ -183,7 +183,9 @@ class Procedure:
         )
 
     async def _remove_extension_trust(self) -> str:
-        """API servers only add CAs to this ConfigMap: each may have its own."""
+        """Remove old CAs from the extension API servers' ConfigMap; API servers only add
+        CAs to it.
+        """
         name, namespace = EXTENSION_TRUST
         dropped = set(map(ssl.PEM_cert_to_DER_cert, phases.blocks(self._state.dropped)))
         with suppress(errors.NotFound):

@@ -25,7 +25,7 @@ BOOTED: Final = Path("/run/systemd/system")
 """Exists while systemd is the init system. Source: sd_booted(3)."""
 UNITS: Final = Path("/etc/systemd/system")
 ENVIRONMENT: Final = "systemd-environment.json"
-"""In the data directory and not in the unit, which every user can read."""
+"""The service's environment file, kept in the data directory because the unit is world-readable."""
 HOST_VARIABLES: Final = (
     *("PATH", "HOME", "SUDO_USER", "SUDO_UID", "XDG_STATE_HOME", "XDG_CACHE_HOME", "TMPDIR"),
     *("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG", "DOCKER_CERT_PATH", "DOCKER_TLS_VERIFY"),
