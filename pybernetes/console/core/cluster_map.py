@@ -154,7 +154,7 @@ def _workload(cards: Cards, workload: Workload, limit: int) -> Json:
 
 
 def _mark_stuck(cards: Cards, namespace: str, pods: list[Json]) -> None:
-    """Apply a finding's severity to its pod and to starting pods with the same status."""
+    """Apply a finding's severity to its pod and to starting pods with equal status."""
     stuck: dict[str, State] = {}
     for pod in pods:
         state = cards.state(Key(pod["name"], namespace, "Pod", ""), pod["state"])
