@@ -41,7 +41,8 @@ def add(link: Path, container_id: str) -> None:
     """
     try:
         _add(link, container_id)
-    except OSError as error:  # pods can write here; that must not keep other pods from starting
+    # pods can write to this directory; a failure must not block other pods from starting
+    except OSError as error:
         log.warning("cannot link a container's log", path=str(link), why=str(error))
 
 
@@ -57,7 +58,7 @@ def _add(link: Path, container_id: str) -> None:
             old.unlink()
     suffix = f"_{namespace}_{directory.name}-{container_id}{SUFFIX}"
     symlink = root / CONTAINERS / f"{pod[: NAME_BYTES_MAX - len(suffix)]}{suffix}"
-    with suppress(FileExistsError):  # from an attempt to start that failed
+    with suppress(FileExistsError):  # left by a failed start attempt
         symlink.symlink_to(".." / link.relative_to(root))
 
 
@@ -103,7 +104,8 @@ def _unlist(root: Path, path: Path) -> None:
     pod = path.relative_to(root / PODS).parts[0].split("_")[1]
     for name in _names(root / CONTAINERS):
         if pod.startswith(name.partition("_")[0]):  # a long name is truncated
-            with suppress(OSError):  # another pod's, just removed; or a pod's own file
+            # another pod's link that was just removed, or a file that a pod wrote
+            with suppress(OSError):
                 if f"{os.readlink(f'{root}/{CONTAINERS}/{name}')}/".startswith(target):
                     (root / CONTAINERS / name).unlink()
 

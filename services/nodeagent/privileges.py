@@ -1,4 +1,4 @@
-"""What the agent's capabilities allow: uid 0 in an unprivileged container is still rootless."""
+"""Checks the agent's capabilities: UID 0 in an unprivileged container is still rootless."""
 
 import os
 from functools import lru_cache
@@ -7,7 +7,7 @@ from typing import Final
 
 CAP_KILL, CAP_SETGID, CAP_SETUID = 1 << 5, 1 << 6, 1 << 7
 CAP_SYS_ADMIN: Final = 1 << 21
-"""Required for mounting."""
+"""The capability bit that is required for mounting."""
 
 
 def is_root() -> bool:

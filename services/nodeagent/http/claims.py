@@ -18,7 +18,7 @@ PvcKey = tuple[str, str]
 
 
 class PvcMetrics:
-    """Collects the volume metrics of PVCs that running pods mount."""
+    """A PVC's namespace and name."""
 
     def __init__(self, runtime: ContainerRuntime, pods: Callable[[], Iterable[Pod]]) -> None:
         self._runtime = runtime

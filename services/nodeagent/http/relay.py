@@ -16,7 +16,9 @@ from pybernetes.transport.http.request import HttpError, Request
 from .responses import RequestError
 
 TIMEOUT_S: Final = 120.0
-"""The longest scrape of state metrics. A caller that disconnects ends it earlier."""
+"""The relay timeout, long enough for a state metrics scrape; a client disconnect ends it
+earlier.
+"""
 FORWARDED_HEADERS: Final = ("Content-Type", "Content-Encoding")
 
 

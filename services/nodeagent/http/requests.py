@@ -18,7 +18,10 @@ SERVER: Final = "readwrite"
 BUCKETS_S: Final = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 METHODS: Final = frozenset({"CONNECT", "DELETE", "GET", "HEAD", "OPTIONS", "POST", "PUT", "TRACE"})
 LONG_RUNNING: Final = frozenset({"attach", "debug", "exec", "portforward"})
-"""Source: kubelet, server.go. There too, `portforward` never matches the path `portForward`."""
+"""The long-running paths.
+
+Source: kubelet, server.go, where `portforward` also never matches the path `portForward`.
+"""
 PATHS: Final = frozenset(
     (
         *("attach", "checkpoint", "configz", "containerLogs", "debug", "exec", "healthz", "logs"),

@@ -25,7 +25,7 @@ from .unpack import CHUNK, decompress
 DOCKER, OCI = "manifest.json", "index.json"
 FULL_NAME = "io.containerd.image.name"
 SHORT_NAME = "org.opencontainers.image.ref.name"
-"""Holds either a full reference or only a tag."""
+"""The OCI annotation that holds either a full image reference or only a tag."""
 DOCUMENT_BYTES_MAX = 4 << 20
 
 Open = Callable[[str], IO[bytes]]
@@ -37,7 +37,7 @@ class ArchivedImage:
     """An image in an archive."""
 
     names: tuple[str, ...]
-    """Fully qualified; may be empty."""
+    """The image's fully qualified names; may be empty."""
     manifest: Manifest
     """A blob's `digest` holds either its digest or its file name in the archive."""
     config: Any

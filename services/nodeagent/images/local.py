@@ -32,7 +32,7 @@ class ImageRoot:
     image: StoredImage
     name: Reference
     layers: tuple[Path, ...]
-    """Topmost first."""
+    """The layer directories, topmost first."""
 
     @property
     def user(self) -> str:

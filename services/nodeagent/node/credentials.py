@@ -29,9 +29,9 @@ class Credentials:
 
     apiserver: str
     client: TlsFiles | None
-    """For the API server; None disables TLS."""
+    """The client certificate for the API server; None disables TLS."""
     serving: TlsFiles | None
-    """For the kubelet API."""
+    """The serving certificate for the kubelet API."""
     directory: Path | None = None
     """The directory of bootstrapped certificates; None if flags provided them."""
     renew_errors: Counter[str] = field(default_factory=Counter, compare=False)

@@ -32,7 +32,7 @@ from .statistics import Statistics
 CHECK_INTERVAL_S: Final = 2.0
 """Interval between node checks, which take 0.5 ms each.
 
-The kubelet's cost more and run every 10 s, but programs can fill memory faster than that.
+The kubelet's checks cost more and run every 10 s, but programs can fill memory faster than that.
 """
 RECLAIM_RETRY_S: Final = 10.0
 """Interval between reclaim attempts when no pod is left to evict."""

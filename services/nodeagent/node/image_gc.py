@@ -20,7 +20,7 @@ from ..uninterrupted import in_thread
 from .disks import disk_of
 
 GC_PERIOD_S: Final = 300.0
-"""Source: ImageGCPeriod."""
+"""The interval between image garbage collections. Source: ImageGCPeriod."""
 
 log = get_logger("images")
 

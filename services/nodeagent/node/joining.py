@@ -98,7 +98,7 @@ async def renew(
     reloaders = {
         CLIENT: lambda: rpc_channel.renew(channel),
         SERVING: lambda: None,
-    }  # servers reload
+    }  # servers reload the certificate themselves
     async with asyncio.TaskGroup() as tasks:
         for purpose, on_rotated in reloaders.items():
             files = KeyFiles(directory, purpose)

@@ -25,7 +25,7 @@ from ..inotify import DirectoryWatcher, short_path
 
 TIMEOUT_S: Final = 10.0
 RETRY_S, RETRY_MAX_S = 0.5, 60.0
-"""A socket may exist before its plugin listens, and after the plugin has exited."""
+"""Registration retry backoff: a socket may exist before its plugin listens, or after it exits."""
 Socket = tuple[int, Path, int]
 """Modification time, path and inode; the inode alone may be reused by a new socket."""
 

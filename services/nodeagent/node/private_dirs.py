@@ -29,7 +29,7 @@ def protect(config: "Config") -> None:
 
 
 def own(config: "Config") -> list[Path]:
-    """Return the directories of this node's cluster if that is on this machine, else its own."""
+    """Return the cluster's directories if the cluster is on this machine, otherwise the node's."""
     data_dir = config.data_dir.resolve()
     cluster = data_dir.parent.parent
     if data_dir.parent.name != "nodes" or not _has_ca_key(cluster):
@@ -47,7 +47,8 @@ def register(directory: Path) -> None:
         prune()
         link = registry / hashlib.sha256(os.fsencode(directory)).hexdigest()[:16]
         link.symlink_to(directory)
-    except FileExistsError:  # by another node of the cluster, or an earlier start
+    # already registered by another node of the cluster, or by an earlier start
+    except FileExistsError:
         return
     except OSError as error:
         from pybernetes.component.logs import get_logger
@@ -74,7 +75,7 @@ def prune() -> None:
 def _links() -> list[Path]:
     try:
         return list(_registry().iterdir())
-    except OSError:  # there are none, or `register` has reported why
+    except OSError:  # nothing is registered, or `register` has already reported the error
         return []
 
 

@@ -21,10 +21,11 @@ LOCAL: Final = Settings(
     eviction_pressure_transition_period=Seconds(5),
     image_gc_high=100,
 )
-"""Differs: the kubelet keeps 15 % of a disk free, which developer machines often lack.
+"""The default eviction settings. Differs: the kubelet keeps 15 % of a disk free, which developer
+machines often lack.
 
-It also rejects pods for five minutes after pressure ends, which is an outage when all nodes share a
-disk.
+The kubelet also rejects pods for five minutes after pressure ends, which is an outage when all
+nodes share a disk.
 """
 
 log = get_logger("settings")

@@ -66,7 +66,7 @@ class Statistics:
     async def node(self) -> NodeStats:
         """Return the node's statistics; cheap enough to poll."""
         used = None
-        # Without a reserve, the machine runs out of memory before the pods reach their allowance.
+        # Without reserved memory, the machine runs out of memory before the pods reach their limit.
         has_reserve = self._groups.memory_bytes < self._groups.machine_bytes
         if has_reserve and not self._runtime.uses_pod_cgroups:
             observed = filter(None, (self._cached(each.metadata.uid) for each in self._pods()))

@@ -24,7 +24,7 @@ WARNING: Final = range(300, 400)
 REDIRECTS: Final = (301, 302, 303, 307, 308)
 REDIRECTS_MAX: Final = 10
 FINAL: Final = 200
-"""Lower statuses are informational and precede the final response."""
+"""The lowest final HTTP status; lower ones are informational and precede the final response."""
 BODILESS: Final = (204, 304)
 END_OF_HEAD: Final = b"\r\n\r\n"
 LAST_CHUNK: Final = b"0\r\n\r\n"
@@ -135,7 +135,8 @@ async def _close(writer: asyncio.StreamWriter) -> None:
         try:
             async with asyncio.timeout(CLOSE_TIMEOUT_S):
                 await writer.wait_closed()
-        except TimeoutError:  # only then: Python 3.11 fails to abort a closed transport
+        # abort only on a timeout: Python 3.11 fails to abort a closed transport
+        except TimeoutError:
             writer.transport.abort()
 
 

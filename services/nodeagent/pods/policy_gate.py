@@ -1,4 +1,4 @@
-"""Holds a new pod back until the proxy has put its NetworkPolicies into the kernel.
+"""Delays a new pod until the proxy has programmed its NetworkPolicies in the kernel.
 
 The agent reports the pod's IP before it creates the sandbox, and waits for the pod to appear in the
 proxy's nftables table. Like a CNI plugin that is down, a proxy that is down delays new pods.
@@ -34,7 +34,7 @@ NETLINK_NETFILTER, GET_TABLE, GET_ELEMENT, NESTED = 12, 10 << 8 | 1, 10 << 8 | 1
 NO_NFTABLES: Final = (errno.EPROTONOSUPPORT, errno.EOPNOTSUPP, errno.EINVAL, errno.EPERM)
 BRIDGE_FILTER: Final = Path("/proc/sys/net/bridge")
 WAIT_S: Final = 10.0
-"""After that the pod gets an event, and the agent tries again with back-off."""
+"""How long to wait for the proxy before emitting a pod event and retrying with backoff."""
 POLL_INITIAL_S, POLL_MAX_S = 0.002, 0.05
 WAITING: Final = "the proxy has not applied the pod's NetworkPolicies yet; is it running?"
 
@@ -84,7 +84,9 @@ class PolicyGate:
                 return
 
     async def _is_needed(self, pod: Pod) -> bool:
-        """The first policy of a cluster may be newer than anything that the proxy has seen."""
+        """Return whether the pod must wait; the proxy may not have seen the cluster's first policy
+        yet.
+        """
         if self._exists(GET_TABLE, self._table):
             return True
         pages = self._client.pages(NetworkPolicy, pod.metadata.namespace, limit=1)

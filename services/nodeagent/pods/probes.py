@@ -51,7 +51,7 @@ class PodProbes:
         return any(each.is_starting for each in self._states.values())
 
     def take_new_starts(self) -> bool:
-        """Return whether such a container has appeared since the last call."""
+        """Return whether a container without probes has started since the last call."""
         has_new, self._has_new_starts = self._has_new_starts, False
         return has_new and self.is_starting()
 

@@ -14,7 +14,10 @@ from typing import Final
 from pybernetes.component.pids import read_proc_file
 
 BUSY_MAX_S: Final = 1.0
-"""Source: the kubelet's relist period, after which it first sees a new container."""
+"""How long a busy container counts as starting.
+
+Source: the kubelet's relist period, after which it first sees a new container.
+"""
 EXITED_MAX_S: Final = 5.0
 """How long a runtime may take to report an exit; after that, the pid was not the container's."""
 POLL_MIN_S, POLL_MAX_S = 0.002, 0.02
@@ -29,7 +32,8 @@ async def wait_until_started(pid: int) -> None:
     while True:
         state = _state(pid, pid)
         is_idle = state == SLEEPING and all(each == SLEEPING for each in _thread_states(pid))
-        if is_idle and was_idle:  # twice: one scan can miss a child that starts or exits
+        # require two idle scans: one scan can miss a child that starts or exits
+        if is_idle and was_idle:
             return
         if loop.time() - started_s > (EXITED_MAX_S if state in EXITED else BUSY_MAX_S):
             return
@@ -43,7 +47,7 @@ def _thread_states(root: int) -> Iterator[str]:
     pids = [root]
     while pids:
         pid = pids.pop()
-        with suppress(FileNotFoundError, ProcessLookupError):  # it has just exited
+        with suppress(FileNotFoundError, ProcessLookupError):  # the process has just exited
             for thread in map(int, os.listdir(f"/proc/{pid}/task")):
                 if (state := _state(pid, thread)) not in EXITED:
                     yield state

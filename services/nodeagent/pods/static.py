@@ -14,7 +14,7 @@ from ..inotify import DirectoryWatcher
 from ..uninterrupted import in_thread
 
 FILE_BYTES_MAX = 10 << 20
-"""Source: kubelet's maxConfigLength."""
+"""Maximum size of a manifest file. Source: kubelet's maxConfigLength."""
 
 log = get_logger("static-pods")
 

@@ -58,7 +58,7 @@ class Tokens:
         return set(self._outdated)
 
     def annotations(self) -> dict[str, str]:
-        """Return the Node annotation that reports such a request as done."""
+        """Return the Node annotation that reports a token refresh request as completed."""
         is_done = self._generation and not self._outdated
         return {TOKENS_REFRESHED: self._generation} if is_done else {}
 

@@ -1,7 +1,7 @@
-"""The record of the runtime that `--runtime auto` picked. Quick to import, for `up`.
+"""Records the runtime that `--runtime auto` selected. Fast to import, for `pybernetes up`.
 
-The record is in the image store. The nodes of a cluster share that, so they agree with each other
-and with `pybernetes load`; and it outlives `down` and reboots, as the loaded images do.
+The record is in the image store, which the nodes of a cluster share, so they agree with each other
+and with `pybernetes load`. Like the loaded images, it survives `down` and reboots.
 """
 
 import fcntl
@@ -27,7 +27,7 @@ class RuntimeChoice(NamedTuple):
     runtime: str
     """`docker` or `process`."""
     reason: str
-    """A clause without a final period."""
+    """The reason for the choice, as a clause without a final period."""
     engine_answered: bool = False
     fix: str = ""
     """How a user who wants Docker can fix `reason`; empty if Docker is used."""
@@ -46,7 +46,7 @@ def recorded_runtime(image_store: Path) -> RuntimeChoice | None:
 
 
 def record_runtime(image_store: Path, choice: RuntimeChoice) -> RuntimeChoice:
-    """Record a choice unless another node was faster; return the record. Raises OSError."""
+    """Record a choice unless another node already has; return the recorded one. Raises OSError."""
     image_store.mkdir(parents=True, exist_ok=True, mode=0o700)
     directory = os.open(image_store, os.O_RDONLY | os.O_DIRECTORY)
     try:

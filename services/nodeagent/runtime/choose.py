@@ -22,7 +22,7 @@ from .process.runtime import ProcessRuntime
 from .protocol import ContainerRuntime
 
 CHOICE: Final = "auto-runtime"
-"""Left in a node's data directory by an older release: a boot ID and the runtime of its pods."""
+"""A legacy file in the node's data directory, with a boot ID and the runtime of its pods."""
 
 log = get_logger("runtime")
 

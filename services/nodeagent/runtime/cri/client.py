@@ -17,7 +17,7 @@ from ..protocol import StartError
 from .messages import labels_of, limits_of, run_of
 
 CALL_TIMEOUT_S = 120.0
-"""As the kubelet."""
+"""The timeout of a CRI call, as in the kubelet."""
 T = TypeVar("T")
 RpcError = grpc.aio.AioRpcError
 

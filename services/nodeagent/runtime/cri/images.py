@@ -16,7 +16,7 @@ from .client import CALL_TIMEOUT_S
 from .messages import image_of
 
 PULL_TIMEOUT_S = 3600.0
-"""A pull reports no progress; the runtime aborts a stalled one itself."""
+"""The image pull timeout. A pull reports no progress; the runtime aborts a stalled one itself."""
 
 
 class CriImages:
@@ -25,7 +25,9 @@ class CriImages:
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self._stub = pb_grpc.ImageServiceStub(channel)
         self.sandbox_image = ""
-        """Older versions of containerd name it in their status, but do not pin it."""
+        """The sandbox image, which older containerd versions report in their status but do
+        not pin.
+        """
 
     async def folder(self) -> Path | None:
         """Return the runtime's image directory; None if it is not on this host."""

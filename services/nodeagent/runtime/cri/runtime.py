@@ -224,7 +224,8 @@ class CriRuntime(ContainerRuntime):
             raise ConnectionError(error.details()) from error
 
     async def remove_image(self, id: str) -> None:
-        request = pb.ListContainersRequest()  # all: other nodes may share the runtime
+        # list all containers: other nodes may share the runtime
+        request = pb.ListContainersRequest()
         response = await self._client.stub.ListContainers(request, timeout=CALL_TIMEOUT_S)
         if not any(id in (each.image_id, each.image_ref) for each in response.containers):
             await self._images.remove(id)
