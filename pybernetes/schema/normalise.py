@@ -56,7 +56,7 @@ class _PendingProblem:
         self.detail = detail
         self.struct = ""
         self.fields: list[str] = []
-        """The path as Go gives it: without positions and keys, innermost first."""
+        """The path as Go reports it: without indexes and keys, innermost first."""
         self.ends = False
         """Whether Go's decoder aborts here, and reports this instead of earlier errors."""
 
@@ -78,7 +78,7 @@ SCHEMA_OR: Final = "schema_or_"
 """The prefix of the JSON forms that are either a schema or something else."""
 
 _Handler = Callable[[Any, list[_PendingProblem]], Any]
-"""(value, problems so far) → the value to store, or _DROP."""
+"""Maps a value and the problems found so far to the value to store, or _DROP."""
 _DROP: Final = object()
 
 _PYTHON: Final = {Scalar.STRING: str, Scalar.BOOL: bool}
@@ -118,16 +118,16 @@ def _wrong_type(value: Any, expected: str) -> _PendingProblem:
 
 @cache
 def _normaliser(type_: Type) -> _Handler:
-    """The closure for a type; its tables are filled at the first call, so types may recurse."""
+    """Return a type's normaliser; its tables are filled on the first call, so types may recurse."""
     if type_.json.startswith(SCHEMA_OR):
         return _schema_or_else(type_)
     if type_.json:
         return _special(
             scalars.CANONICAL[type_.json], ends=type_.json in scalars.CUSTOM_UNMARSHALED
         )
-    # Strings are most of every object: they are checked here, without a call.
-    droppable: set[str] = set()  # strings that vanish when empty
-    keep_empty: set[str] = set()  # strings that stay
+    # Fast path: most fields are strings, so they are checked inline.
+    droppable: set[str] = set()  # string fields that are dropped when empty
+    keep_empty: set[str] = set()  # string fields that are kept when empty
     handlers: dict[str, _Handler] = {}
     fill: list[tuple[str, Any]] = []
     make: list[tuple[str, Callable[[], Any]]] = []
@@ -186,7 +186,7 @@ def _normaliser(type_: Type) -> _Handler:
 
 
 def _schema_or_else(type_: Type) -> _Handler:
-    """The closure for a JSON schema, or what may stand in its place: a boolean, or a list."""
+    """Return the normaliser for a JSON schema, or its boolean or list alternative."""
     schema = next(field.type for field in type_.own_fields if field.type is not None)
     normalise_schema = _normaliser(schema)
 
@@ -309,7 +309,7 @@ def _go_name(field: Field) -> str:
 
 
 def _item_handler(field: Field) -> _Handler:
-    """The handler for one value of a field, item of a list or of a map included."""
+    """Return the handler for one field value, list item or map value."""
     if field.type is not None:
         return _normaliser(field.type)
     if field.scalar is Scalar.BYTES:

@@ -16,7 +16,7 @@ from .scheme import ResourceType, Scheme
 from .types import Subresource, Type
 
 STREAMS: Final = frozenset(("attach", "exec", "portforward", "proxy"))
-"""Subresources that connect to something behind the API server."""
+"""Subresources that stream or proxy to a backend behind the API server."""
 
 _PROXY_METHODS: Final = ("delete", "get", "head", "options", "patch", "post", "put")
 _STREAM_METHODS: Final = ("get", "post")
@@ -63,13 +63,13 @@ class Path:
 
 
 def root(group: str, version: str = "") -> str:
-    """Return where a group or version is served, without the leading slash: `apis/apps/v1`."""
+    """Return the root path of a group or version, without the leading slash: `apis/apps/v1`."""
     prefix = f"apis/{group}" if group else "api"
     return f"{prefix}/{version}" if version else prefix
 
 
 def identifier(text: str, *, is_upper: bool) -> str:
-    """Return a text as a part of a name: `rbac.authorization` becomes `RbacAuthorization`."""
+    """Convert text to an identifier: `rbac.authorization` becomes `RbacAuthorization`."""
     words = "".join(char if char.isalnum() or char == "_" else " " for char in text).split()
     joined = "".join(word[:1].upper() + word[1:] for word in words)
     return joined if is_upper else joined[:1].lower() + joined[1:]

@@ -219,7 +219,7 @@ def reference(type_: Type) -> Json:
 
 
 def reachable(roots: Iterable[Type]) -> set[Type]:
-    """The types that these refer to, themselves included."""
+    """Return the given types and all types that they reference transitively."""
     visited: set[Type] = set()
     stack = list(roots)
     while stack:

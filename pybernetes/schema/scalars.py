@@ -11,7 +11,7 @@ from typing import Any, Final
 from pybernetes.machinery import durations, quantity, timestamps
 
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/]*")
-_CACHE_ENTRIES: Final = 16_384  # one heartbeat of every node of a big cluster
+_CACHE_ENTRIES: Final = 16_384  # enough for one heartbeat from every node of a large cluster
 
 
 class NotOfType(TypeError):
@@ -24,7 +24,8 @@ def canonical_quantity(value: Any) -> str:
         return quantity.canonical(value.strip())
     if value.__class__ is int or value.__class__ is float:
         return quantity.canonical(value)
-    return quantity.canonical(json.dumps(value))  # raises: Go parses any JSON as the text
+    # raises: Go parses any other JSON value as quantity text
+    return quantity.canonical(json.dumps(value))
 
 
 def canonical_time(value: Any) -> str | None:
@@ -64,19 +65,19 @@ def canonical_int_or_string(value: Any) -> int | str:
 
 
 def canonical_strings(value: Any) -> list[str]:
-    """A list of strings, as given."""
+    """Return a list of strings unchanged."""
     if value.__class__ is list and all(item.__class__ is str for item in value):
         return value
     raise NotOfType("[]string")
 
 
 def canonical_raw(value: Any) -> Any:
-    """Anything, as given."""
+    """Return any JSON value unchanged."""
     return value
 
 
 def canonical_bytes(value: Any) -> str:
-    """Standard base64 with padding; line breaks are taken out."""
+    """Return standard padded base64, with line breaks removed."""
     if value.__class__ is not str:
         raise NotOfType("[]uint8")
     text = value if "\n" not in value and "\r" not in value else "".join(value.split())
@@ -119,7 +120,10 @@ CANONICAL: Final[Mapping[str, Callable[[Any], Any]]] = {
     "strings": canonical_strings,
     "raw": canonical_raw,
 }
-"""Per special JSON form: the canonical value, None for no value; raises NotOfType or ValueError."""
+"""The canonicalizer of each special JSON form.
+
+It returns None for no value, and raises NotOfType or ValueError.
+"""
 
 CUSTOM_UNMARSHALED: Final = frozenset({"quantity", "time", "microtime", "duration", "intorstring"})
 """Forms with a custom unmarshaler in Go, whose errors abort decoding."""

@@ -29,7 +29,7 @@ class Shape:
     """For an associative list: the shape of its items, which `step` identifies."""
     step: Step | None = None
     is_open: bool = False
-    """Schemaless: granular if the value is an object, otherwise atomic."""
+    """Whether the value is schemaless: granular if it is an object, otherwise atomic."""
 
     def at(self, name: str) -> "Shape":
         """Return the shape of a member."""

@@ -37,7 +37,7 @@ class TypedMethod:
     """One method of a typed service."""
 
     name: str
-    """`UpdateStatus`"""
+    """The method name, such as `UpdateStatus`."""
     action: str
     """The name without the subresource: one of VERBS' or STREAMS' values, or `Apply`."""
     subresource: str

@@ -72,10 +72,10 @@ class Field:
     repeated: bool
     map: bool
     presence: bool
-    """An empty value differs from an absent one (a pointer in Go)."""
+    """Whether an empty value differs from an absent one (a pointer in Go)."""
     required: bool
     keep: bool
-    """Serialized even when empty (no omitempty)."""
+    """Whether the field is serialized even when empty (no omitempty)."""
     value: bool
     inline: bool
     default: Any
@@ -122,7 +122,7 @@ class Problem:
     """One schema violation in a tree."""
 
     path: str
-    """In JSON names, with list positions: `spec.containers[0].image`."""
+    """The JSON field path, with list indexes: `spec.containers[0].image`."""
     code: Literal["unknown", "type", "format"]
     """An unknown field (pruned), a value of the wrong type, or one that cannot be parsed."""
     message: str

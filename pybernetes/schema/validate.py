@@ -17,7 +17,7 @@ from pybernetes.machinery.resource import Json
 from .types import Field, Scalar, Type
 
 _Checker = Callable[[Json, str, list[Cause]], None]
-"""(tree, path up to and with the dot, causes so far)"""
+"""A validator; it takes the tree, the path prefix with its trailing dot, and the causes so far."""
 _STATUS: Final = "status"
 _MISSING: Final = "Required value"
 
@@ -84,7 +84,7 @@ def _any_rules(type_: Type, seen: set[Type]) -> bool:
 
 @cache
 def _checker(type_: Type) -> _Checker | None:
-    """The closure for a type; its tables are filled at the first call, so types may recurse."""
+    """Return a type's validator; its tables are filled on the first call, so types may recurse."""
     if not _has_rules(type_):
         return None
     needed = [field.json for field in _checked_fields(type_) if _needs_value(field)]
@@ -185,7 +185,7 @@ def _check_unique(items: list[Json], keys: tuple[str, ...], path: str, causes: l
         if identity not in seen:
             seen.add(identity)
         elif len(keys) == 1:
-            if identity[0]:  # an empty one is reported as missing
+            if identity[0]:  # an empty key is reported as missing
                 causes.append(duplicate(f"{path}[{index}].{keys[0]}", identity[0]))
         else:
             key_fields = {key: item[key] for key in keys if key in item}
@@ -194,7 +194,7 @@ def _check_unique(items: list[Json], keys: tuple[str, ...], path: str, causes: l
 
 @cache
 def _immutable_paths(type_: Type) -> tuple[tuple[str, ...], ...]:
-    """Paths of the immutable fields that are reached without passing a list or a map."""
+    """Return the paths of immutable fields that are not inside a list or a map."""
     return tuple(_immutable_below(type_, ()))
 
 

@@ -25,9 +25,11 @@ LEVELS_MAX: Final = 64
 """Maximum recursion depth of a type."""
 
 _Decoder = Callable[[bytes, int, int, Json], Json]
-"""(data, start, end, tree to add to) → that tree."""
+"""A message decoder: takes (data, start, end, target tree) and returns that tree."""
 _Handler = Callable[[Json, bytes, int], int]
-"""(tree, data, position after the tag) → position after the value."""
+"""A field handler: takes (tree, data, offset after the tag) and returns the offset after
+the value.
+"""
 
 _VARINTS: Final = (Scalar.BOOL, Scalar.INT32, Scalar.INT64)
 
@@ -71,7 +73,7 @@ def _decoder(type_: Type, level: int) -> _Decoder:
                 else:
                     tag += (high - 1) << 7
                     at += 1
-            # Strings are most of every object: they are read here, without a call.
+            # Fast path: most fields are strings, so they are decoded inline.
             name = strings.get(tag)
             if name is not None:
                 size = data[at]

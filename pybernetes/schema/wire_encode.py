@@ -57,7 +57,7 @@ def encoder(type_: Type) -> _Encoder:
             if heads is None:
                 chunks[index] = encode(value)
                 continue
-            # Strings are most of every object: they are written here, without a call.
+            # Fast path: most fields are strings, so they are encoded inline.
             raw = value.encode()
             size = len(raw)
             chunks[index] = (heads[size] if size < HEADS else heads[0][:-1] + varint(size)) + raw

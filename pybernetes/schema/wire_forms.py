@@ -17,7 +17,7 @@ from pybernetes.machinery.resource import Json
 from .types import Type
 from .wire_parts import BYTES, WireError, delimited, parts, read_varint, signed, skip, varint
 
-_CACHE_ENTRIES: Final = 16_384  # one heartbeat of every node of a big cluster
+_CACHE_ENTRIES: Final = 16_384  # enough for one heartbeat from every node of a large cluster
 _CACHE_KEY_BYTES_MAX: Final = 64
 """Longer values are not cached: they are not worth the memory, or are hostile."""
 

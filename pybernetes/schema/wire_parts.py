@@ -14,7 +14,7 @@ _WORD: Final = 1 << 64
 
 
 class WireError(ValueError):
-    """Bytes that are not a message of the type expected."""
+    """The bytes are not a valid message of the expected type."""
 
 
 def _encode_varint(value: int) -> bytes:

@@ -10,7 +10,7 @@ from .types import Field, Scalar
 from .wire_parts import BYTES, FIXED64, VARINT, WireError, read_varint, signed
 
 Reader = Callable[[bytes, int], tuple[Any, int]]
-"""(data, position after the tag) → value, position after it."""
+"""A scalar reader: takes (data, offset after the tag) and returns the value and the next offset."""
 
 _INT32: Final = 1 << 32
 

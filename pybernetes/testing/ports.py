@@ -15,7 +15,7 @@ def free_network() -> str:
         holder = socket.socket(socket.AF_UNIX)
         with suppress(OSError):
             holder.bind(f"\0pybernetes-test-10.{number}")
-            holder.detach()  # it stays open until the process ends
+            holder.detach()  # the socket stays open until the process exits
             return f"10.{number}"
         holder.close()
     raise OSError("tests use all networks that there are for them")
@@ -28,5 +28,5 @@ def free_port() -> int:
     # Servers also set SO_REUSEADDR, so they can bind while this socket is not listening.
     holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     holder.bind(("", port))
-    holder.detach()  # it stays open until the process ends
+    holder.detach()  # the socket stays open until the process exits
     return port

@@ -9,9 +9,11 @@ from .log import get_logger
 
 ANONYMOUS_MAX: Final = 4_096
 DESCRIPTOR_SHARE: Final = 4
-"""Per listener, they may also hold at most a quarter of the process's file descriptors."""
+"""Each listener's unauthenticated connections may hold at most a quarter of the process's file
+descriptors.
+"""
 ANONYMOUS_IDLE_S: Final = 30.0
-"""How long such a connection may stay without a request."""
+"""The idle timeout of an unauthenticated connection."""
 LOG_PAUSE_S: Final = 10.0
 
 log = get_logger("connections")

@@ -22,7 +22,7 @@ log = get_logger("tls")
 
 
 class CaBundle:
-    """The newest usable content that a file of CA certificates has had."""
+    """A CA bundle file that is reloaded on change, keeping its last valid content."""
 
     def __init__(self, file: Path) -> None:
         """Read the file. Raises OSError."""

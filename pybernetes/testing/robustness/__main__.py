@@ -20,8 +20,8 @@ GUARANTEES = {
     Kind.OURS: Guarantees(),
     Kind.ETCD: Guarantees(bookmarks=False, leases=False),
 }
-"""etcd 3.4 sends a lagging watcher progress notifications ahead of their events (issue 15220), and
-a paused leader expires leases that its successor renewed (issue 15247).
+"""Known etcd bugs: 3.4 sends a lagging watcher progress notifications ahead of their events (issue
+15220), and a paused leader expires leases that its successor renewed (issue 15247).
 """
 
 

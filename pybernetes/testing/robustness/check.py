@@ -28,7 +28,10 @@ REGISTERS = b"register/"
 """The prefix of keys used as single registers, whose histories are checked by search."""
 
 SEARCH_STEPS_MAX = 30_000
-"""The limit per register. If unknown outcomes exhaust it, the revision checks still apply."""
+"""The search step limit per register.
+
+If unknown outcomes exhaust it, the revision checks still apply.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -18,7 +18,7 @@ from .traffic import Endpoint
 CALL_S = 3.0
 RETRY_S = 0.2
 REPLACED_S = 60.0
-"""Longer than any other fault, which may delay a replacement."""
+"""The timeout for replacing a member; longer than any other fault, which may delay it."""
 
 
 class NotReplaced(Exception):

@@ -16,7 +16,7 @@ HOST = 254
 """The last octet of the test process's address."""
 
 SUBNETS = tuple(f"198.{second}.{third}" for second in (18, 19) for third in range(256))
-"""Reserved for network benchmarks (RFC 2544), and therefore unused."""
+"""Subnets reserved for network benchmarks (RFC 2544), and therefore unused."""
 
 
 class NetworkUnavailable(Exception):

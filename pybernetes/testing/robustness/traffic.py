@@ -39,7 +39,7 @@ CHANNEL_OPTIONS = (
     ("grpc.enable_retries", 0),
     ("grpc.use_local_subchannel_pool", 1),
 )
-"""Reconnect quickly, but never retry a request, which may have taken effect."""
+"""Channel options: reconnect quickly, but never retry a request, which may have taken effect."""
 
 DEADLINES_S = (0.4, 1.5, 6.0)
 """Some deadlines expire while the store is still working; others outlast an election."""
