@@ -15,7 +15,7 @@ from pybernetes.machinery.names import PORT_MAX
 
 JOINING, MEMBER, LEAVING, REMOVED = "Joining", "Member", "Leaving", "Removed"
 MUST_REJOIN = "MustRejoin"
-"""The rejection reason for a control-plane machine from an earlier epoch."""
+"""The state of a control-plane machine from an earlier epoch."""
 REMOVED_MAX: Final = 500
 """How many removed machines are remembered, so that they stop if they come back."""
 TEXT_MAX: Final = 64
