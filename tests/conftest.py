@@ -25,11 +25,14 @@ os.environ["PATH"] = f"{FETCHED}{os.pathsep}{os.environ['PATH']}"
 # kubectl is short-lived, and would spend a quarter of its time on garbage collection.
 os.environ.setdefault("GOGC", "400")
 
-# The same examples in every run; `--hypothesis-profile=default` looks for others.
+# Use the same examples in every run; `--hypothesis-profile=default` generates new ones.
 hypothesis.settings.load_profile("ci")
 
 DURATIONS = TESTS / "durations.json"
-"""Seconds per group. The slowest groups start first, so that no worker runs alone at the end."""
+"""Recorded seconds per xdist group.
+
+The slowest groups start first, so that no worker runs alone at the end.
+"""
 RECORDED_MIN_S = 1.0
 DEFAULT_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
 """The assumed duration of an unrecorded file, by directory."""
@@ -54,7 +57,8 @@ def pytest_configure(config: pytest.Config) -> None:
     """Collect the crash reports of all processes that this worker starts."""
     text = "crashes(pattern): services may exit with a traceback that matches"
     config.addinivalue_line("markers", text)
-    # After gc.freeze(), Hypothesis does not see on Python 3.14 what refers to its own generator.
+    # After gc.freeze() on Python 3.14, Hypothesis cannot find the references to its own random
+    # generator.
     config.addinivalue_line("filterwarnings", "ignore:It looks like `register_random` was passed")
     stack = ExitStack()
     config.add_cleanup(stack.close)
@@ -111,7 +115,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def _group(item: pytest.Item) -> str:
-    """Return the tests that run on one worker with this one: those of its cluster, or its file."""
+    """Return a test's xdist group: that of its shared cluster, or else its file."""
     params = getattr(getattr(item, "callspec", None), "params", {})
     suffix = " quick" if item.get_closest_marker("quick") else ""
     if "cluster" in params:

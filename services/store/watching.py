@@ -348,7 +348,8 @@ class Hub:
             for watcher in islice(watchers, remaining):
                 remaining -= 1
                 stream = streams.get(watcher)
-                if stream is not None:  # else it was cancelled, or reads this from the history
+                # otherwise the watcher was cancelled, or reads these writes from the history
+                if stream is not None:
                     stream.push(watcher, matched, shared)
             if not remaining:
                 return True

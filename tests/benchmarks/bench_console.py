@@ -29,7 +29,7 @@ REPLICAS = 100
 ROUNDS = 5
 IDLE_S = 30.0
 QUIET_S = 20.0
-"""Chromium collects garbage for a while after a page has loaded."""
+"""The wait for Chromium's garbage collection after a page has loaded."""
 OBSERVERS = """
 window.longest = 0;
 new PerformanceObserver(list => {

@@ -37,7 +37,7 @@ from tests.support.objects import FakeObjects
 NODES, DEPLOYMENTS, REPLICAS = 5_000, 500, 100
 REPEATS = 5
 IDLE_TURN_S = 0.001
-"""Shorter loop iterations only wait for the server."""
+"""Loop iterations shorter than this count as idle: they only wait for the server."""
 SPAWN = multiprocessing.get_context("spawn")
 
 

@@ -34,7 +34,7 @@ ROUNDS = 5
 
 
 def contents() -> Iterator[Entry]:
-    """Yield files of this machine."""
+    """Yield files from this machine as layer content."""
     for source in SOURCES:
         for path in sorted(Path(source).rglob("*")):
             if path.is_file() and not path.is_symlink() and path.stat().st_size < FILE_BYTES_MAX:
@@ -42,7 +42,7 @@ def contents() -> Iterator[Entry]:
 
 
 def layers() -> Iterator[bytes]:
-    """Yield layers of about the wanted sizes."""
+    """Yield layers of approximately the requested sizes."""
     files = contents()
     for size in LAYERS_MB:
         entries, missing = [], size * 10**6

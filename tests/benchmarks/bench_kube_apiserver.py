@@ -1,8 +1,9 @@
-"""Our API server on our store, beside kube-apiserver on etcd: creates, watches and reads.
+"""Compare our API server and store with kube-apiserver and etcd: creates, watches and reads.
 
 Run: make bench-api KUBE_APISERVER=FILE    (about 3 minutes)
-Both pairs run at once and take turns under the same load generator, over TLS with an admin's
-client certificate. Each figure is the median of the rounds, and each ratio is ours / theirs.
+
+Both pairs run at once and alternate under the same load generator, over TLS with an admin's client
+certificate. Each figure is the median of the rounds, and each ratio is Pybernetes / Kubernetes.
 """
 
 import argparse
@@ -68,7 +69,7 @@ class Case:
     title: str
     run: Callable[[Bench], Awaitable[Result]]
     targets: dict[str, float]
-    """By field of Result: the least ratio for a rate, the greatest for a cost."""
+    """Target ratios by Result field: a minimum for rates, a maximum for costs."""
 
 
 CLIENTS = (16, 64)
@@ -118,7 +119,7 @@ async def measure(cases: list[Case], local: Bench, upstream: Bench, rounds: int)
     for bench in (local, upstream):
         bench.server.add_namespace("default")
         bench.server.request("POST", PODS_PATH, unique_pod(0))
-        await creates(bench, 4)  # warms up both
+        await creates(bench, 4)  # warm up both control planes
     rows = [row for case in cases for row in await compare(case, local, upstream, rounds)]
     print("\nours / kube-apiserver", *rows, sep="\n")
 

@@ -166,7 +166,9 @@ def pod_on(machine: Machine, through: Machine) -> End:
 
 
 def by_hand(machine: Machine, peer: Machine, own_index: int, other: int) -> tuple[End, End]:
-    """Return a machine's end of a VXLAN link, and a namespace behind a bridge that uses it."""
+    """Set up a manual VXLAN link; return a machine's end, and a namespace behind a bridge that uses
+    it.
+    """
     script = f"""
         echo 1 > /proc/sys/net/ipv4/ip_forward
         ip link add vx up type vxlan id 1 dstport 4789 remote {peer.address} dev lan
@@ -274,12 +276,14 @@ class Failover(NamedTuple):
 
 
 class Writer:
-    """Starts a create at a fixed interval, whether or not the earlier ones have ended."""
+    """An open-loop writer: starts a create at a fixed interval, even if earlier ones are still
+    pending.
+    """
 
     def __init__(self, api: Api, server: Machine) -> None:
         self._api, self._server = api, server
         self.acknowledged: list[tuple[float, float]] = []
-        """Start and end times, ordered by end time."""
+        """The (start, end) times of acknowledged writes, ordered by end time."""
         self.durations_s: list[float] = []
 
     async def run(self, stop: asyncio.Event) -> None:
@@ -295,7 +299,7 @@ class Writer:
                 await self._api.request(self._server, "POST", CONFIGMAPS, body)
             self.acknowledged.append((started_s, time.monotonic()))
         except FAILURES:
-            pass  # it counts as failed: it has a duration, and was not acknowledged
+            pass  # the write counts as failed: it has a duration but no acknowledgement
         self.durations_s.append(time.monotonic() - started_s)
 
     async def until_acknowledged(self, since_s: float) -> None:

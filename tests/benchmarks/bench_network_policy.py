@@ -19,7 +19,7 @@ from network_lab import Lab, Sample, compare, cpu_s, is_listening, lab, until, w
 from tests.support.network_policies import app
 
 PODS_PER_NAMESPACE = 500
-"""Their policies are within the limits of a namespace."""
+"""Few enough pods that their policies stay within the per-namespace quota."""
 POLICIES = "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies"
 PODS = "/api/v1/namespaces/default/pods"
 POLICY_COUNT, FEW, MANY, CHANGES = 1_000, 50, 5_000, 40
@@ -55,7 +55,9 @@ def add_policy(
 
 
 def connections(running: Lab, rounds: int, seconds: int) -> None:
-    """Every policy isolates the client or the server, and only one allows the connection."""
+    """Benchmark new connections; every policy isolates the client or the server, and only one
+    allows them.
+    """
     client, server = running.pod("client"), running.pod("server")
     config = running.file("nginx.conf", NGINX.format(directory=running.directory))
     nginx = running.start("nginx", "-e", "stderr", "-c", config, pod=server)
@@ -80,7 +82,9 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
         return Sample(count / seconds, (used_s() - before_s) / count)
 
     def used_s() -> float:
-        """The kernel filters a packet on its sender's CPU time, so wrk counts too."""
+        """Return the CPU time used, including wrk's: the kernel charges packet filtering to the
+        sender.
+        """
         children = resource.getrusage(resource.RUSAGE_CHILDREN)
         return cpu_s(running.proxy_pid) + cpu_s(nginx) + children.ru_utime + children.ru_stime
 
@@ -93,7 +97,9 @@ def connections(running: Lab, rounds: int, seconds: int) -> None:
 
 
 def changes(running: Lab, rounds: int, seconds: int) -> None:
-    """Each pod has its own policy, and one more policy lets all of a namespace reach each other."""
+    """Benchmark policy changes, with one policy per pod and one that allows traffic within a
+    namespace.
+    """
 
     def cost_ms(change: Callable[[int], object]) -> float:
         costs = []

@@ -40,7 +40,7 @@ http {{
   }}
 }}
 """
-"""A request fails unless it comes from the address in its query."""
+"""The backend's configuration: a request fails unless its source IP matches its query."""
 HAPROXY = """global
   nbthread 1
   maxconn 1000
@@ -66,7 +66,7 @@ COREFILE = """.:53 {{
   cache 30
 }}
 """
-"""kubeadm's settings, without the plugins that only cost time."""
+"""The CoreDNS configuration from kubeadm, without the plugins that only add overhead."""
 
 
 class Bench:
@@ -96,7 +96,10 @@ class Bench:
         compare(title, servers, self.rounds)
 
     def http(self, title: str, *flags: str) -> None:
-        """Through a Service, the backend must see the client; through HAProxy it sees the node."""
+        """Benchmark HTTP.
+
+        The backend must see the client's IP through a Service, and the node's through HAProxy.
+        """
         _, haproxy = self.nginx, self.haproxy
         addresses = (self.backend.address, self.cluster_ip, self.peer_ip)
         until(lambda: all(is_listening(each, HTTP_PORT) for each in addresses))
@@ -120,7 +123,7 @@ class Bench:
         self.lab.start("iperf3", "-s", "-4", "-i0", pod=self.backend)
         haproxy = self.haproxy
         listening = self.backend.command("ss", "-Hltn", f"sport = {BULK_PORT}")
-        until(lambda: run(*listening))  # a connection would start a test
+        until(lambda: run(*listening))  # a probe connection would start a test run
         until(lambda: is_listening(self.cluster_ip, HTTP_PORT))
         until(lambda: is_listening(self.peer_ip, HTTP_PORT))
         loads = [partial(megabytes, each) for each in (self.cluster_ip, self.peer_ip)]
@@ -193,7 +196,7 @@ ROWS: dict[str, tuple[Callable[[Bench], None], tuple[str, ...]]] = {
     "dns": (Bench.dns, ("coredns", "dnsperf")),
     "change-many": (partial(Bench.change, total=MANY), ()),
 }
-"""In the order of the number of Services that they need."""
+"""The benchmark rows, ordered by the number of Services that they need."""
 
 
 def main() -> None:

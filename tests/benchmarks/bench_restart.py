@@ -73,7 +73,8 @@ async def copy(port: int, copies: dict[str, int]) -> int:
             response = await kv.Range(pb.RangeRequest(key=f"{prefix}{TEMPLATE}".encode()))
             value = response.kvs[0].value
             size += count * len(value)
-            names = (b"object-%08d" % number for number in range(count - 1))  # of equal length
+            # names of equal length
+            names = (b"object-%08d" % number for number in range(count - 1))
 
             async def write(prefix: str = prefix, value: bytes = value, names: Any = names) -> None:
                 for name in names:

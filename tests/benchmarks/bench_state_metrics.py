@@ -1,6 +1,7 @@
-"""What a scrape of /metrics/state costs the controller, on generated objects.
+"""Benchmark the controller's cost of a /metrics/state scrape, on generated objects.
 
 Run: .venv/bin/python tests/benchmarks/bench_state_metrics.py    (about 30 seconds)
+
 The controller runs in this process, without TLS or control loops. An in-memory API server and the
 scraping client are other processes. Pods have one container, with two requests and two limits.
 """
@@ -24,7 +25,7 @@ from tests.support import builders, interpreter
 from tests.support.objects import FakeObjects
 
 SIZES = ((10, 100), (5_000, 50_000))
-"""Nodes and pods."""
+"""The cluster sizes to measure, as (nodes, pods)."""
 PODS_PER_OWNER = 100
 SPAWN = multiprocessing.get_context("spawn")
 

@@ -17,7 +17,7 @@ BIN = Path(sys.executable).parent
 
 
 class ControlPlane(ApiServerProcess):
-    """Either pair, as ordinary processes that load their own code."""
+    """An API server and its store (Pybernetes or Kubernetes), as standalone processes."""
 
     kube_apiserver = ""
 
@@ -30,7 +30,7 @@ class ControlPlane(ApiServerProcess):
             self._running[name] = subprocess.Popen(command, stdout=log, stderr=log)
 
     def _wait_for_port(self, name: str, port: int) -> None:
-        """Start both at once, as a supervisor does."""
+        """Skip the wait, so that store and API server start concurrently, as under a supervisor."""
 
     def _kube_apiserver(self) -> list[str]:
         tls = self.certificates["kube-apiserver"]
@@ -76,7 +76,9 @@ class ControlPlane(ApiServerProcess):
 
 @contextmanager
 def running(kube_apiserver: str = "") -> Iterator[ControlPlane]:
-    """Run that kube-apiserver and etcd, or our pair, with default admission and flow control."""
+    """Run the given kube-apiserver with etcd, or else Pybernetes, with default admission and flow
+    control.
+    """
     with tempfile.TemporaryDirectory() as directory:
         plane = ControlPlane(Path(directory), "etcd" if kube_apiserver else "pybernetes")
         plane.kube_apiserver = kube_apiserver

@@ -71,7 +71,7 @@ class Client:
         self._stream.consumed(len(data))
 
     def writable(self) -> None:
-        """Requests are small."""
+        """Do nothing: requests are too small to need backpressure."""
 
     def closed(self, error_code: int | None) -> None:
         status = (error_code, self._fields.get(b":status"), self._fields.get(b"grpc-status", b"0"))

@@ -38,7 +38,7 @@ class Pod(NamedTuple):
 
 
 class Sample(NamedTuple):
-    """One round of one server."""
+    """The measurement of one server in one round."""
 
     per_s: float
     cpu_s: float

@@ -354,7 +354,8 @@ async def snapshot(servers: Servers) -> dict[str, Measurement]:
         channels = _channels(stack, servers, CHANNELS)
         stubs = [pb_grpc.KVStub(channel) for channel in channels]
         maintenance = pb_grpc.MaintenanceStub(channels[0])
-        await maintenance.Defragment(pb.DefragmentRequest(), timeout=SNAPSHOT_S)  # after the fill
+        # defragment after preloading the store
+        await maintenance.Defragment(pb.DefragmentRequest(), timeout=SNAPSHOT_S)
         figures = {}
         phases: dict[str, Callable[[], Awaitable[object]]] = {
             "no snapshot": lambda: asyncio.sleep(10),

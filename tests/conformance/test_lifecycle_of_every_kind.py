@@ -64,7 +64,7 @@ def test_object_supports_every_verb_and_emits_watch_events(
     assert patched["metadata"]["creationTimestamp"] == metadata["creationTimestamp"]
     assert patched["metadata"]["labels"]["patched"] == "true"
     assert patched["metadata"]["uid"] == metadata["uid"]
-    if kind.plural != "endpointslices":  # label changes bump their generation
+    if kind.plural != "endpointslices":  # label changes bump an EndpointSlice's generation
         assert patched["metadata"].get("generation") == metadata.get("generation")
     assert patched["metadata"]["resourceVersion"] != metadata["resourceVersion"]
     patched["metadata"]["annotations"] = {"updated": "true"}

@@ -82,7 +82,8 @@ def test_future_resource_version_times_out(
         watched = pool.submit(refused, f"{maps}?{follow}&{future}")
         responses = list(pool.map(refused, paths))
     status, event = watched.result()
-    assert (status, event["type"]) == (200, "ERROR")  # a started stream reports it as an event
+    # a watch that has started reports the error as an event
+    assert (status, event["type"]) == (200, "ERROR")
     for status, response in [*responses, (504, event["object"])]:
         assert (status, response["code"], response["reason"]) == (504, 504, "Timeout")
         expected = f"Timeout: Too large resource version: {now + 1_000}, current: "

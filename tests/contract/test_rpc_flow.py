@@ -10,7 +10,7 @@ from tests.support.grpc_pairs import SERVICE, Pairing
 
 CHUNK = bytes(64 << 10)
 CHUNKS = 1_500
-"""About 100 MB: more than all buffers on the path may hold."""
+"""The number of chunks sent: about 100 MB, more than all buffers on the path can hold."""
 
 BUFFERED_MAX = 700
 """Chunks that sockets, flow control windows and queues may hold in total."""

@@ -43,7 +43,7 @@ with open("/dev/virtio-ports/commands", "r+b", 0) as port, open(port.fileno(), "
             reply = [code, output.read().decode(errors="replace")]
         print(json.dumps(reply), file=replies, flush=True)
 """
-"""Runs in the VM. It reads a command from each line, and responds with exit code and output."""
+"""The guest agent: reads one command per line, and responds with its exit code and output."""
 AGENT_UNIT = """
 [Unit]
 After=ssh.service systemd-logind.service systemd-user-sessions.service opt-checkout.mount
@@ -115,7 +115,8 @@ def _build_system(directory: Path, requirements: list[str]) -> None:
 
 def _download(wheels: Path, requirements: list[str]) -> None:
     pip, common = (sys.executable, "-m", "pip", "--quiet"), ("-c", ROOT / "constraints.txt")
-    run(*pip, "wheel", *common, "--wheel-dir", wheels, "pysyncobj")  # it has only an sdist
+    # pysyncobj is published only as an sdist
+    run(*pip, "wheel", *common, "--wheel-dir", wheels, "pysyncobj")
     (wheels / "requirements.txt").write_text("\n".join(requirements))
     target = ("--python-version", PYTHON, "--only-binary", ":all:", "--find-links", wheels)
     run(*pip, "download", *common, *target, "--dest", wheels, "hatchling", *requirements)

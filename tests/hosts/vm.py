@@ -27,7 +27,7 @@ eventually() {
     echo "$output"
 }
 """
-"""Precedes each script. `eventually COMMAND...` repeats a command until it succeeds."""
+"""The prelude of each script. `eventually COMMAND...` retries a command until it succeeds."""
 
 
 class Vm:
@@ -65,7 +65,10 @@ class Vm:
 
 @contextmanager
 def booted(system: Path, checkout: Path, console: Path) -> Iterator[Vm]:
-    """Boot a VM whose writes are discarded. One runs at a time: it needs two cores."""
+    """Boot a VM whose writes are discarded.
+
+    Only one VM runs at a time, since each needs two cores.
+    """
     host_end, guest_end = socket.socketpair()
     host_end.settimeout(TIMEOUT_S)
     command = [

@@ -33,7 +33,7 @@ def python_image() -> None:
 def cluster(
     request: pytest.FixtureRequest, pyb_factory: Clusters, kubectl: None
 ) -> Iterator[LocalCluster]:
-    """Two nodes, once with each runtime; the one with processes has three store members."""
+    """A two-node cluster per runtime; the process runtime's cluster has three store members."""
     stores = 3 if request.param == "process" else 1
     with pyb_factory.in_processes(stores=stores, nodes=2, runtime=request.param) as up:
         yield LocalCluster.of(up.spec)
@@ -41,7 +41,7 @@ def cluster(
 
 @pytest.fixture(scope="session")
 def small_cluster(pyb_cluster: Cluster, kubectl: None) -> LocalCluster:
-    """One store, one node whose pods are processes."""
+    """A cluster with one store member and one node that uses the process runtime."""
     return LocalCluster.of(pyb_cluster.spec)
 
 
@@ -74,7 +74,7 @@ def transport_clusters(
 def transport_cluster(
     request: pytest.FixtureRequest, transport_clusters: Callable[[str], LocalCluster]
 ) -> LocalCluster:
-    """One store and one node, once on each gRPC transport; on grpcio without ngh2. Shared."""
+    """A shared single-node cluster per gRPC transport; the grpcio one runs without ngh2."""
     return transport_clusters(request.param)
 
 
@@ -113,7 +113,7 @@ async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator
 
 @pytest.fixture
 def lab(tmp_path: Path) -> Iterator[Lab]:
-    """Two subnets and a router, without machines yet."""
+    """A network lab with two subnets and a router, and no machines yet."""
     require("root", "ip", "nft", "kubectl")
     with Lab(tmp_path / "lab") as instance:
         yield instance

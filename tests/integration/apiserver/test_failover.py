@@ -135,7 +135,7 @@ async def test_clients_fail_over_when_a_server_loses_quorum_freezes_or_stops(tmp
             assert one.request("GET", "/readyz")[0] == 500
             assert one.request("GET", f"{MAPS}?watch=1&resourceVersion=0")[0] == 503
             assert one.request("GET", f"{MAPS}?resourceVersion=0")[0] == 200
-            # may have been granted a role since quorum was lost
+            # this user may have been granted a role since quorum was lost
             impersonation = {"Impersonate-User": "stranger"}
             assert one.request("GET", f"{MAPS}?resourceVersion=0", headers=impersonation)[0] == 503
             await create(client, "b")

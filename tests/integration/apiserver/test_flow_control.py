@@ -78,7 +78,7 @@ def test_default_flow_schemas_are_created_and_restored(server: ApiServerProcess)
         lines = server.kubectl("get", "flowschemas", "--no-headers").splitlines()
         return {fields[0]: fields[1:] for fields in map(str.split, lines)}
 
-    # They are created after the server starts serving.
+    # The FlowSchemas are created after the server starts serving.
     until(lambda: len(schemas()) >= 11 and all(each[-1] == "False" for each in schemas().values()))
     assert schemas()["system-node-high"][:3] == ["node-high", "400", "ByUser"]
     server.kubectl("delete", "flowschema", "catch-all")

@@ -122,7 +122,7 @@ class Harness:
         admitted = [
             json.dumps([each["userInfo"]["username"], *map(each.get, keys)])
             for each in admission_requests
-            # it updates statuses in the background
+            # the API server updates statuses in the background
             if each["userInfo"]["username"] != "system:apiserver"
         ]
         return audit_id, 200 if code < 300 else code, sorted(admitted)

@@ -1,4 +1,6 @@
-"""What raw HTTP clients see: resource versions, lists, watches, errors, media types, identities."""
+"""The REST API over raw HTTP: resourceVersions, lists, watches, errors, media types,
+authentication.
+"""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

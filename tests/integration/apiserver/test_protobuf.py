@@ -429,7 +429,7 @@ def test_protobuf_decoded_by_kubectl_equals_the_json_response(api: ApiServerProc
             group = "api/v1" if obj["apiVersion"] == "v1" else f"apis/{obj['apiVersion']}"
             scope = f"namespaces/{item['metadata']['namespace']}/" if plural != "nodes" else ""
             _, as_json = api.request("GET", f"/{group}/{scope}{plural}/{item['metadata']['name']}")
-            as_json["metadata"].pop("managedFields", None)  # kubectl hides them
+            as_json["metadata"].pop("managedFields", None)  # kubectl hides managedFields
             typed = {**item, "kind": as_json["kind"], "apiVersion": as_json["apiVersion"]}
             assert _without_nulls(typed) == as_json
             compared += 1

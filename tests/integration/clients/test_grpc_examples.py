@@ -64,7 +64,9 @@ def test_an_example_deploys_watches_and_reads_logs(
 
 @pytest.mark.needs("grpc-go")
 def test_go_stubs_are_generated(tmp_path: Path) -> None:
-    """Compiling them, and gRPC itself, takes half a minute: `make test-long` does that."""
+    """Only generate the stubs: compiling them and gRPC takes half a minute, so `make test-long`
+    does that.
+    """
     path = f"{Path(PYBERNETES).parent}{os.pathsep}{os.environ['PATH']}"
     env = {**os.environ, "PATH": path, "PROTOC": PROTOC}
     run("bash", "-ec", f"cd {tmp_path}; {EXAMPLES}/go/generate.sh", env=env)

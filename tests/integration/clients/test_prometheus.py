@@ -400,6 +400,6 @@ def test_pod_lifecycle_updates_the_kubelet_metrics(own_cluster: LocalCluster) ->
     assert deltas() == [1, 1, 1, 1, 0, 1, 1]  # its one volume holds the service account's token
     own_cluster.kill("node-1")
     before = [0.0] * len(before)
-    assert deltas() == [0, 0, 0, 0, 0, 1, 1]  # a new agent has only adopted the pod
+    assert deltas() == [0, 0, 0, 0, 0, 1, 1]  # the restarted agent only adopted the running pod
     own_cluster.kubectl("delete", "pod/counted", "--now")
     assert deltas() == [0, 0, 0, 0, 1, 0, 0]

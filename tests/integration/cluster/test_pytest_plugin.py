@@ -244,7 +244,9 @@ def test_a_dedicated_cluster(pyb: Pyb): ...
 
 
 def test_a_cluster_in_docker_can_be_used_without_linux(pytester, pyb_cluster, monkeypatch) -> None:
-    """The shared cluster stands in for it; a fake `docker exec` runs commands on the host."""
+    """The shared cluster replaces the one in Docker; a fake `docker exec` runs commands on the
+    host.
+    """
     docker = pytester.path / "docker"
     docker.write_text(f'#!/bin/sh\nshift 4\nexec {sys.executable} "$@"\n')
     docker.chmod(0o755)

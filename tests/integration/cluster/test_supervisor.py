@@ -128,12 +128,13 @@ def test_status_works_without_a_supervisor_and_up_restores_its_settings(tmp_path
             "scheduler": ("stopped", 0),
         }
         cluster.up()
-        assert run_dir.wait_gone(before["proxy"]["pid"], 60)  # once it has drained
+        # the old proxy exits once it has drained
+        assert run_dir.wait_gone(before["proxy"]["pid"], 60)
         assert all(run_dir.wait_gone(each["pid"], 0) for each in before.values())
         assert container_of(cluster) == container
         dry_run = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
         assert "volumes" not in dry_run["spec"]  # no token: the plugin is still disabled
-        run_dir.end([run_dir.locked_by(cluster.spec.run)], 60)  # as a reboot does
+        run_dir.end([run_dir.locked_by(cluster.spec.run)], 60)  # simulate a reboot
         cluster.up()
         dry_run = cluster.kubectl_json("run", "other", "--image=none", "--dry-run=server")
         assert "volumes" not in dry_run["spec"]
@@ -185,7 +186,7 @@ def test_a_cluster_survives_a_full_disk_and_recovers_by_itself(tmp_path):
                 killed = faults.kill(cluster.spec, name)
                 assert cluster.processes()[name]["pid"] != killed
             assert "No space left on device" in failing("up", f"--data-dir={disk / 'other'}")
-            launch.forget(cluster.spec)  # as if an earlier release had started it
+            launch.forget(cluster.spec)  # simulate a cluster started by an earlier release
             filler.fill()
             assert "No space left on device" in failing("up", f"--data-dir={cluster.data_dir}")
         assert run_dir.locked_by(cluster.spec.run) == supervisor
@@ -235,7 +236,7 @@ def test_stopped_cluster_keeps_its_cidrs_and_rejects_an_empty_store(tmp_path):
         with running(LocalCluster(tmp_path / "other")) as other:
             assert other.spec.pod_cidr != cluster.spec.pod_cidr
         shutil.rmtree(cluster.data_dir / "store-1")
-        (cluster.data_dir / "store-1").mkdir()  # as a mount point whose disk is not mounted
+        (cluster.data_dir / "store-1").mkdir()  # simulate a mount point whose disk is not mounted
         assert "restore a backup" in failing("up", f"--data-dir={cluster.data_dir}")
         assert list((cluster.data_dir / "store-1").iterdir()) == []
 

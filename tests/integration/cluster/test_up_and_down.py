@@ -96,7 +96,7 @@ def test_a_running_cluster_accepts_only_node_count_changes(
         before = pids_of(cluster)
         assert "node node-2 is Ready" in replace(cluster, nodes=2).up()
         assert pids_of(cluster).items() > before.items()
-        save(replace(cluster.spec, nodes=1))  # as an `up` that was interrupted
+        save(replace(cluster.spec, nodes=1))  # simulate an interrupted `up`
         sleep_arguments = ("--image=none", "--replicas=2", "--", "sleep", "900")
         cluster.kubectl("create", "deployment", "web", *sleep_arguments)
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
@@ -169,7 +169,7 @@ def test_several_named_clusters_run_concurrently(tmp_path: Path) -> None:
         assert {user: key.splitlines()[0] for user, key in keys.items()} == dict.fromkeys(
             ("pybernetes", "pybernetes-ci-7"), b"-----BEGIN RSA PRIVATE KEY-----"
         )
-        run(PYBERNETES, "down", "--purge", env=home)  # leaves the named one alone
+        run(PYBERNETES, "down", "--purge", env=home)  # must not affect the named cluster
         assert run(PYBERNETES, "status", "--name=ci-7", env=home).count("ready") == 6
     finally:
         for name in names:
