@@ -69,6 +69,6 @@ def test_an_invalid_value_is_rejected_with_its_flag(flags: str, message: str) ->
         read(flags)
 
 
-def test_a_variable_and_its_alias_must_agree() -> None:
+def test_env_var_and_its_alias_must_not_conflict() -> None:
     with pytest.raises(ConfigError, match="TOKEN_FILE and .*TOKEN_AUTH_FILE are the same setting"):
         read(TOKEN_FILE="a", TOKEN_AUTH_FILE="b")

@@ -65,7 +65,7 @@ async def scrape_until(session: aiohttp.ClientSession, expected: str) -> int:
     return response[0]
 
 
-async def test_only_the_leader_reports_objects_also_after_a_failover(fake: FakeObjects) -> None:
+async def test_only_the_leader_exports_state_metrics_even_after_failover(fake: FakeObjects) -> None:
     async with controller(fake) as first:
         assert await scrape_until(first, NODE) == 200
         async with controller(fake, identity="second") as second:
@@ -80,7 +80,7 @@ async def test_only_the_leader_reports_objects_also_after_a_failover(fake: FakeO
             assert await scrape(first) == (200, state_metrics.STANDBY.decode())
 
 
-async def test_a_controller_that_knows_no_leader_fails_the_scrape(fake: FakeObjects) -> None:
+async def test_scrape_fails_while_the_leader_is_unknown(fake: FakeObjects) -> None:
     await fake.stop()
     async with controller(fake) as session:
         assert await scrape(session) == (503, NO_LEADER)
@@ -94,7 +94,7 @@ async def test_unsynced_caches_fail_the_scrape(fake: FakeObjects) -> None:
         assert await scrape_until(session, NODE) == 200
 
 
-async def test_a_kind_without_a_cache_is_named_in_a_comment(fake: FakeObjects) -> None:
+async def test_kind_with_a_disabled_controller_is_noted_in_a_comment(fake: FakeObjects) -> None:
     async with controller(fake, leader_elect=False) as session:
         await scrape_until(session, NODE)
         _, text = await scrape(session)
@@ -112,7 +112,7 @@ def add_large_nodes(fake: FakeObjects) -> None:
         fake.put(Node, {"metadata": metadata, "spec": {"taints": taints}})
 
 
-async def test_clients_that_do_not_read_are_limited_and_block_no_health_check(
+async def test_stalled_clients_are_limited_and_do_not_block_health_checks(
     fake: FakeObjects,
 ) -> None:
     add_large_nodes(fake)
@@ -131,7 +131,7 @@ async def test_clients_that_do_not_read_are_limited_and_block_no_health_check(
         assert await scrape_until(session, "kube_node_info") == 200
 
 
-async def test_a_scrape_past_its_deadline_is_broken_off_and_not_ended(
+async def test_scrape_past_its_deadline_is_aborted(
     fake: FakeObjects, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with controller(fake, leader_elect=False) as session:

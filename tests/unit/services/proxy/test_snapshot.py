@@ -43,7 +43,7 @@ def test_updates_are_replayed_up_to_a_truncated_one(tmp_path: Path) -> None:
     assert snapshot.load(tmp_path) == Update((entry("web", "10.96.0.21"), deleted), NODES)
 
 
-def test_the_file_is_rewritten_once_updates_have_doubled_it(tmp_path: Path) -> None:
+def test_snapshot_is_compacted_when_updates_double_its_size(tmp_path: Path) -> None:
     writer, file = Writer(tmp_path), tmp_path / snapshot.FILE_NAME
     assert not writer.can_append
     entries = tuple(entry(f"web-{number}") for number in range(2_000))

@@ -49,7 +49,7 @@ def test_aggregated_and_legacy_discovery_list_the_same_resources() -> None:
     assert ("apps", "v1", "deployments") in resource_names
 
 
-def test_autoscaling_prefers_v2_and_scale_is_of_another_group() -> None:
+def test_autoscaling_prefers_v2_and_scale_has_its_own_api_group() -> None:
     discovery = Discovery(scheme.load().resources())
     group = discovery.group("autoscaling")
     assert group is not None
@@ -128,7 +128,7 @@ def test_scale_subresource_reads_and_updates_replicas() -> None:
     assert list(scale.validate({"spec": {"replicas": -1}}))
 
 
-def test_the_static_band_is_a_sixteenth_within_limits() -> None:
+def test_static_band_is_one_sixteenth_of_the_range_with_min_and_max() -> None:
     assert static_band(16, 16, 256, 16) == 0
     assert static_band(254, 16, 256, 16) == 16
     assert static_band(65534, 16, 256, 16) == 256

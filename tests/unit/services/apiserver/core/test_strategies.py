@@ -67,7 +67,7 @@ def test_max_surge_and_max_unavailable_cannot_both_be_zero() -> None:
         deployment(strategy=stuck)
 
 
-def test_status_update_of_a_newer_kind_ignores_labels() -> None:
+def test_service_cidr_status_update_ignores_label_changes() -> None:
     def label(obj: Tree) -> None:
         obj["metadata"]["labels"] = {"a": "b"}
 

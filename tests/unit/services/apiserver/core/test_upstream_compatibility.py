@@ -79,7 +79,9 @@ def pod(**spec: Any) -> Json:
         ({"clusterIP": "None"}, []),
     ],
 )
-def test_a_new_service_needs_its_ip_families_configured(spec: Json, causes: list[str]) -> None:
+def test_new_service_ip_families_must_be_configured_in_the_cluster(
+    spec: Json, causes: list[str]
+) -> None:
     service = create("Service", spec={"ports": [{"port": 80}], **spec})
     assert format_causes(service_rules.validate_families(service, None, "IPv4")) == causes
     assert format_causes(service_rules.validate_families(service, service, "IPv4")) == []
@@ -200,7 +202,7 @@ def test_non_numeric_resource_version_is_ignored_on_create() -> None:
         meta.check_version_of_new("10")
 
 
-def test_endpoints_are_listed_port_by_port() -> None:
+def test_endpoints_column_is_ordered_by_port() -> None:
     subset = {"addresses": [{"ip": "a"}, {"ip": "b"}], "ports": [{"port": 80}, {"port": 81}]}
     cell = endpointslices.Endpoints.columns[1].value({"subsets": [subset]}, NOW)
     assert cell == "a:80,b:80,a:81 + 1 more..."

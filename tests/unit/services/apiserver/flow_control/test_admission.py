@@ -40,7 +40,7 @@ class FakeServer:
             await asyncio.sleep(0)
 
 
-async def test_a_flood_of_one_user_does_not_stop_others() -> None:
+async def test_request_flood_from_one_user_does_not_starve_others() -> None:
     server = FakeServer(10)
     async with asyncio.TaskGroup() as tasks:
         flood = [tasks.create_task(server.request(EVE)) for _ in range(1000)]
@@ -65,7 +65,7 @@ async def test_a_flood_of_one_user_does_not_stop_others() -> None:
     assert flow.level.waiting == 0
 
 
-async def test_cancelled_request_gives_up_its_place() -> None:
+async def test_cancelled_request_releases_its_slot() -> None:
     server = FakeServer(1)
     flow = await server.request(EVE)
     await server.request(EVE)  # uses a seat borrowed from another level
@@ -103,5 +103,5 @@ async def test_without_apf_reads_and_writes_have_separate_limits() -> None:
 
 
 @pytest.mark.parametrize(("verb", "width"), [("get", 1), ("list", 10)])
-async def test_a_long_list_takes_more_seats(verb: str, width: int) -> None:
+async def test_large_list_request_takes_more_seats(verb: str, width: int) -> None:
     assert FakeServer(10).control.width(Access(verb=verb, resource="pods")) == width

@@ -78,7 +78,7 @@ async def test_livez_passes_with_the_etcd_check_excluded() -> None:
     assert (await get(health, "/livez", ("exclude", "etcd"))).status == 200
 
 
-async def test_checks_are_also_metrics() -> None:
+async def test_health_checks_are_exported_as_metrics() -> None:
     lines = (await Health(unreachable).slis()).decode().splitlines()
     assert 'kubernetes_healthcheck{name="ping",type="livez"} 1.0' in lines
     assert 'kubernetes_healthcheck{name="etcd",type="readyz"} 0.0' in lines

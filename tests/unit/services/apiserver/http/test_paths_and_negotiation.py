@@ -58,7 +58,7 @@ BOB = User("bob", ("dev", AUTHENTICATED))
         ("/healthz", None),
     ],
 )
-def test_a_path_names_a_resource(path: str, expected: ResourcePath | None) -> None:
+def test_path_is_parsed_into_a_resource_reference(path: str, expected: ResourcePath | None) -> None:
     assert parse(path) == expected
 
 

@@ -128,7 +128,7 @@ async def test_the_sli_excludes_the_time_in_an_apf_queue() -> None:
     assert 0 < series.sli_seconds.sum <= series.seconds.sum - held_s
 
 
-def test_streams_are_counted_apart_from_requests_in_flight() -> None:
+def test_streams_are_counted_separately_from_in_flight_requests() -> None:
     recorder = Recorder(SERVED, time.monotonic)
     recording = recorder.begin(FakeRequest("GET", "/api/v1/pods"))  # type: ignore[arg-type]
     assert recorder.inflight["readOnly"] == 1
@@ -163,7 +163,7 @@ def _measure_s(recorder: Recorder, request: Any, rounds: int) -> float:
     return time.perf_counter() - started
 
 
-def test_calls_of_the_store_are_counted_by_resource() -> None:
+def test_store_requests_are_counted_by_resource() -> None:
     timings = Timings(lambda key: ("", "pods") if key.startswith("/registry/pods/") else None)
     timings.observe("get", "/registry/pods/a/b", 0.01)
     timings.observe("revision", "", 0.5)

@@ -242,7 +242,7 @@ async def test_a_table_of_flow_schemas_is_sorted_by_precedence() -> None:
     assert [row["cells"][2] for row in orjson.loads(response.body)["rows"]] == [1, 900, 1000]
 
 
-def test_an_error_has_the_bytes_that_kubernetes_sends() -> None:
+def test_error_response_matches_kubernetes_byte_for_byte() -> None:
     assert error_response(not_found(served().resource, "a"), JSON).body == (
         b'{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure",'
         b'"message":"configmaps \\"a\\" not found","reason":"NotFound",'

@@ -107,7 +107,7 @@ async def test_a_revision_that_spans_fragments_is_delivered_whole() -> None:
         ((4, 0), True),
     ],
 )
-def test_progress_is_trusted_only_on_etcd_versions_that_order_it(
+def test_progress_notifications_are_trusted_only_on_supported_etcd_versions(
     version: tuple[int, ...], is_ordered: bool
 ) -> None:
     assert has_ordered_progress(version) is is_ordered

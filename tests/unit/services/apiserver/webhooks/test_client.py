@@ -67,7 +67,7 @@ async def test_connection_is_reused_across_calls(server: WebhookServer, bundle: 
     await client.close()
 
 
-async def test_a_service_is_called_by_its_name_in_the_cluster(
+async def test_webhook_service_is_called_by_its_cluster_dns_name(
     server: WebhookServer, bundle: str
 ) -> None:
     external_name = {"type": "ExternalName", "externalName": "127.0.0.1"}

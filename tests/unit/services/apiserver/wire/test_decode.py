@@ -28,7 +28,7 @@ def kind(group: str, name: str) -> Type:
     return schema_type
 
 
-def test_yaml_is_read_as_kubernetes_reads_it() -> None:
+def test_yaml_decoding_matches_kubernetes() -> None:
     tree = parse(b"day: 2026-01-01\nyes: true\nn: 3\n", "application/yaml")
     assert tree["day"] == "2026-01-01"
     assert (tree["true"], tree["false"]) == (True, 3)
@@ -45,7 +45,7 @@ def test_non_object_bodies_are_rejected() -> None:
         decode(b"x", "text/csv", config_map, WARN)
 
 
-def test_another_kind_and_another_version_are_refused() -> None:
+def test_mismatched_kind_or_api_version_is_rejected() -> None:
     config_map = kind("", "ConfigMap")
     with pytest.raises(BadRequest, match="cannot be handled as a ConfigMap"):
         decode(b'{"kind":"Pod","apiVersion":"v1"}', "application/json", config_map, WARN)
@@ -108,7 +108,7 @@ def test_gzip_body_is_not_decompressed() -> None:
         decode(gzip.compress(b"{}"), "application/json", kind("", "ConfigMap"), WARN)
 
 
-def test_unknown_and_repeated_fields_are_named_in_their_order() -> None:
+def test_unknown_and_duplicate_fields_are_reported_in_order() -> None:
     body = b'{"x":1,"data":{"a":"b"},"metadata":{"name":"a","name":"b"},"y":1}'
     assert decode(body, "application/json", kind("", "ConfigMap"), WARN).warnings == [
         'unknown field "x"',
@@ -132,7 +132,7 @@ def test_unknown_and_repeated_fields_are_named_in_their_order() -> None:
         ),
     ],
 )
-def test_repeated_fields_are_refused_warned_of_or_ignored(
+def test_duplicate_fields_follow_the_field_validation_mode(
     body: bytes, media_type: str, message: str
 ) -> None:
     config_map = kind("", "ConfigMap")
@@ -160,7 +160,7 @@ def test_delete_options_accept_any_group_version(media_type: str) -> None:
             options_of(wrong, media_type, type_)
 
 
-def test_unknown_fields_are_pruned_warned_of_or_refused() -> None:
+def test_unknown_fields_follow_the_field_validation_mode() -> None:
     config_map = kind("", "ConfigMap")
     body = b'{"metadata":{"name":"a"},"colour":"red"}'
     decoded = decode(body, "application/json", config_map, WARN)

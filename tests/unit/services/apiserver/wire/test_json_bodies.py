@@ -99,7 +99,7 @@ def test_duplicate_fields_are_reported_by_path() -> None:
     assert duplicates(text) == ["spec.b[0].c", "spec.b", "a"]
 
 
-def test_strict_errors_come_in_the_order_of_the_text() -> None:
+def test_strict_errors_are_reported_in_document_order() -> None:
     text = b'{"b":{"c":1},"a":1,"a":2,"d":1}'
     assert strict_errors(text, check(load(text), len(text))) == [
         'unknown field "b"',
@@ -115,7 +115,7 @@ def test_escaped_colon_does_not_hide_a_duplicate() -> None:
     assert duplicates(text) == ["b"]
 
 
-def test_nesting_and_numbers_of_values_are_bounded() -> None:
+def test_nesting_depth_and_value_count_are_limited() -> None:
     deep = b"[" * 254 + b"]" * 254
     with pytest.raises(JsonError, match="exceeded max depth"):
         check(load(deep), len(deep))
@@ -135,7 +135,7 @@ def test_late_syntax_error_is_reported_without_a_full_scan() -> None:
         load(text)
 
 
-def test_an_unterminated_string_takes_no_memory_per_character() -> None:
+def test_unterminated_string_is_scanned_in_constant_memory() -> None:
     text = b'"' + b"a\\n" * 100_000
     tracemalloc.start()
     try:
@@ -153,7 +153,7 @@ def test_an_unterminated_string_takes_no_memory_per_character() -> None:
     ],
     ids=["many", "deep"],
 )
-def test_limits_hold_for_values_that_a_duplicate_field_replaces(
+def test_limits_apply_to_values_overridden_by_a_duplicate_field(
     hidden: bytes, message: str
 ) -> None:
     with pytest.raises(JsonError, match=message):

@@ -19,7 +19,7 @@ def patched(type_: PatchType, changes: Any, tree: Json | None = None) -> Json:
     return tree_of(Patch(request, schema).applied_to(tree or {"data": {"a": "1"}}), schema)
 
 
-def test_a_patch_cannot_nest_deeper_than_a_body() -> None:
+def test_patch_result_is_subject_to_the_nesting_depth_limit() -> None:
     deep: Any = 1
     for _ in range(200):
         deep = {"a": deep}
@@ -33,7 +33,7 @@ def test_a_patch_cannot_nest_deeper_than_a_body() -> None:
 
 
 @pytest.mark.parametrize("type_", [PatchType.MERGE, PatchType.STRATEGIC])
-def test_a_patched_object_shares_nothing_with_the_old_one_or_the_patch(type_: PatchType) -> None:
+def test_patched_object_does_not_alias_the_original_or_the_patch(type_: PatchType) -> None:
     schema = scheme.load().kind("", "v1", "ConfigMap")
     assert schema is not None
     patch = Patch(PatchRequest(type_, b'{"metadata":{"labels":{"a":"1"}}}'), schema)

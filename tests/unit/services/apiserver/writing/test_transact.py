@@ -229,7 +229,7 @@ async def test_no_op_from_a_cached_read_is_confirmed_against_the_store(world: Wo
     assert world.store.commits == commits
 
 
-async def test_a_namespace_unknown_to_the_cache_is_looked_up(world: World) -> None:
+async def test_namespace_cache_miss_falls_back_to_the_store(world: World) -> None:
     empty = World()
     new = tree(MAPS, "a", data={})
     with pytest.raises(NotFound, match='namespaces "default" not found'):
@@ -272,16 +272,16 @@ def write_after_losing(rounds: int) -> Json:
     return simulate(main, seed=1)
 
 
-def test_write_that_loses_many_rounds_succeeds() -> None:
+def test_write_succeeds_after_many_conflict_retries() -> None:
     assert write_after_losing(200) == {"rival": "0", "ours": "x"}
 
 
-def test_write_that_loses_until_the_deadline_gets_a_conflict() -> None:
+def test_write_that_conflicts_until_the_deadline_returns_conflict() -> None:
     with pytest.raises(Conflict, match="too many concurrent writes"):
         write_after_losing(1000)
 
 
-async def test_events_share_a_lease_and_get_another_when_it_is_lost(world: World) -> None:
+async def test_events_share_a_lease_that_is_replaced_when_lost(world: World) -> None:
     for name in ("a", "b"):
         new = tree(EVENTS, name)
         await world.transactor.write(EVENTS, "default", name, lambda old, new=new: Store(new))

@@ -53,7 +53,7 @@ def true_conditions(patch: Patch) -> dict[str, str]:
     return {each["type"]: each["message"] for each in conditions if each["status"] == "True"}
 
 
-def test_pods_are_deleted_first_and_then_the_rest() -> None:
+def test_namespace_deletion_deletes_pods_before_other_resources() -> None:
     existing, terminating = (
         namespace.RemainingObjects(1),
         namespace.RemainingObjects(1, is_terminating=True, grace_s=30),

@@ -37,7 +37,7 @@ async def relayed(component: Handler, tmp_path: Path) -> AsyncIterator[aiohttp.C
             await behind.drain(1.0)
 
 
-async def test_only_a_get_of_the_metrics_arrives_and_stays_compressed(tmp_path: Path) -> None:
+async def test_relay_forwards_only_get_metrics_and_preserves_gzip(tmp_path: Path) -> None:
     async def component(request: Request, reply: Reply) -> None:
         received = (request.method, request.path, bool(request.header("authorization")))
         await reply.respond(
@@ -49,7 +49,7 @@ async def test_only_a_get_of_the_metrics_arrives_and_stays_compressed(tmp_path: 
         assert await response.text() == "('GET', '/metrics', False)"
 
 
-async def test_a_response_is_streamed_and_a_cut_one_fails(tmp_path: Path) -> None:
+async def test_response_is_streamed_and_truncation_is_an_error(tmp_path: Path) -> None:
     received = asyncio.Event()
 
     async def component(request: Request, reply: Reply) -> None:

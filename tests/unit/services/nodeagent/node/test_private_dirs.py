@@ -18,7 +18,7 @@ def registry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "state" / "pybernetes" / "data-dirs"
 
 
-def test_the_data_directory_of_a_joined_node_is_closed_and_registered(tmp_path: Path) -> None:
+def test_joined_node_data_directory_is_made_private_and_registered(tmp_path: Path) -> None:
     data_dir = tmp_path / "joined"
     data_dir.mkdir(mode=0o755)
     for _ in range(2):
@@ -26,9 +26,7 @@ def test_the_data_directory_of_a_joined_node_is_closed_and_registered(tmp_path: 
     assert (data_dir.stat().st_mode & 0o777, private_dirs.registered()) == (0o700, [data_dir])
 
 
-def test_a_directory_that_is_reused_for_something_else_is_forgotten(
-    tmp_path: Path, registry: Path
-) -> None:
+def test_recreated_directory_is_unregistered(tmp_path: Path, registry: Path) -> None:
     private_dirs.protect(Config(data_dir=tmp_path / "old"))
     shutil.rmtree(tmp_path / "old")
     (tmp_path / "old").mkdir()

@@ -51,13 +51,13 @@ async def engine(path, response):
         ({"Name": "docker-desktop"}, 'runs on another host, "docker-desktop"'),
     ],
 )
-async def test_an_unusable_engine_is_passed_over(response, reason, engine_socket):
+async def test_unusable_engine_is_skipped(response, reason, engine_socket):
     async with engine(engine_socket, {"Name": socket.gethostname(), **response}):
         detected = await detect_runtime(PATIENT_S)
     assert detected[:3] == ("process", f"the engine at unix://{engine_socket} {reason}", True)
 
 
-async def test_a_server_that_hangs_or_is_no_engine_is_passed_over(engine_socket):
+async def test_unresponsive_or_non_docker_server_is_skipped(engine_socket):
     with socket.socket(socket.AF_UNIX) as silent:
         silent.bind(str(engine_socket))
         silent.listen()
@@ -68,17 +68,17 @@ async def test_a_server_that_hangs_or_is_no_engine_is_passed_over(engine_socket)
         assert "does not respond like a Docker engine" in (await detect_runtime(PATIENT_S)).reason
 
 
-async def test_a_malformed_docker_host_is_named(monkeypatch):
+async def test_malformed_docker_host_is_reported(monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "nonsense")
     assert (await detect_runtime()).reason.startswith("DOCKER_HOST or the Docker context cannot")
 
 
-async def test_all_nodes_keep_docker_while_the_engine_is_away(tmp_path):
+async def test_all_nodes_keep_the_docker_runtime_while_the_engine_is_down(tmp_path):
     record_runtime(tmp_path / "images", DOCKER)
     assert await auto_choice(tmp_path / "new-node", tmp_path / "images") == DOCKER
 
 
-async def test_nodes_that_start_together_agree(tmp_path):
+async def test_concurrently_starting_nodes_choose_the_same_runtime(tmp_path):
     choices = [RuntimeChoice("process", str(number)) for number in range(8)]
     recorded = await asyncio.gather(
         *(asyncio.to_thread(record_runtime, tmp_path, c) for c in choices)
@@ -87,7 +87,7 @@ async def test_nodes_that_start_together_agree(tmp_path):
 
 
 @pytest.mark.needs("root")
-async def test_the_choice_of_an_older_release_becomes_the_clusters(tmp_path):
+async def test_runtime_chosen_by_an_older_release_is_adopted_cluster_wide(tmp_path):
     (tmp_path / CHOICE).write_text("earlier-boot docker")
     assert (await auto_choice(tmp_path, tmp_path / "images")).runtime == "docker"
     assert (await auto_choice(tmp_path / "new-node", tmp_path / "images")).runtime == "docker"
@@ -99,7 +99,7 @@ async def test_files_emptied_by_a_power_failure_are_ignored(tmp_path):
     assert await auto_choice(tmp_path, tmp_path) == recorded_runtime(tmp_path)
 
 
-async def test_a_node_starts_if_the_choice_cannot_be_saved(tmp_path):
+async def test_node_starts_even_if_the_runtime_choice_cannot_be_saved(tmp_path):
     (tmp_path / f"{RECORD}.partial").symlink_to("/dev/full")
     assert (await auto_choice(tmp_path, tmp_path)).runtime == "process"
     assert recorded_runtime(tmp_path) is None

@@ -29,7 +29,7 @@ def process():
             os.killpg(process.pid, signal.SIGKILL)
 
 
-def test_a_process_of_something_else_is_left_alone(process):
+def test_process_of_another_container_is_not_signalled(process):
     assert verified_pid(process.pid, OTHER_ID) == verified_pid(0, OWN_ID) == 0
     with (
         pytest.raises(ProcessLookupError, match="another PID namespace"),
@@ -42,7 +42,7 @@ def test_a_process_of_something_else_is_left_alone(process):
     assert (process.wait(), process.stdout.read()) == (-signal.SIGTERM, b"")
 
 
-def test_the_namespace_path_ends_with_the_process(process):
+def test_network_namespace_path_is_invalid_after_the_process_exits(process):
     with network_namespace(process.pid, OWN_ID) as namespace:
         assert namespace.samefile("/proc/self/ns/net")
         os.killpg(process.pid, signal.SIGKILL)

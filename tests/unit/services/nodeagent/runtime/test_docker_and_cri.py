@@ -188,6 +188,6 @@ def test_docker_api_version_is_the_closest_to_the_tested_one(
     assert api_version({"MinAPIVersion": oldest, "ApiVersion": newest}) == expected
 
 
-def test_a_pull_error_is_found_in_the_old_and_the_new_field() -> None:
+def test_pull_error_is_parsed_from_both_the_legacy_and_current_field() -> None:
     lines = [{"error": "denied"}, {"errorDetail": {"message": "denied"}}, {"status": "Pulling"}]
     assert [pull_error(each) for each in lines] == ["denied", "denied", ""]

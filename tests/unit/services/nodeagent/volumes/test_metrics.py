@@ -65,7 +65,7 @@ async def bind(volumes: PodVolumes, pod: Pod, references: References = PRESENT) 
     await volumes.bind(pod, pod.spec.containers[0], {}, references, "")
 
 
-async def test_a_volume_is_mounted_once_for_all_runs_of_its_pod(new_agent: NewAgent) -> None:
+async def test_volume_mount_is_counted_once_across_container_restarts(new_agent: NewAgent) -> None:
     volumes, pod = new_agent(), pod_with(EMPTY, EMPTY, SETTINGS)
     assert totals(volumes, pod) == (3, 0)
     await bind(volumes, pod)
@@ -111,7 +111,7 @@ def test_only_registered_csi_drivers_get_a_series() -> None:
     assert plugins == {"kubernetes.io/csi:real", "kubernetes.io/csi"}
 
 
-def test_a_pvc_has_the_plugin_of_its_pv() -> None:
+def test_pvc_volume_plugin_is_derived_from_its_pv() -> None:
     pvc_volume = msgspec.convert({"name": "v", "persistentVolumeClaim": {"claimName": "c"}}, Volume)
     assert plugin_of(pvc_volume) == ""
     assert plugin_of(pvc_volume, Local("v", "/data")) == "kubernetes.io/local-volume"

@@ -59,7 +59,7 @@ def config(name: str, text: str, **fields: Any) -> dict[str, Any]:
 LATE, FIXED = [(ConfigMap, "default", name) for name in ("late", "fixed")]
 
 
-async def test_a_change_wakes_the_pods_that_refer_to_it(bench: Bench) -> None:
+async def test_source_change_triggers_a_sync_of_the_pods_that_reference_it(bench: Bench) -> None:
     bench.sources.follow("first", [LATE])
     bench.sources.follow("second", [LATE])
     assert bench.sources.get(ConfigMap, "default", "other") == (False, None)

@@ -27,7 +27,7 @@ def routes(services: int, backends: int) -> list[Route]:
         (1, 6_000, 0, [1, 1]),
     ],
 )
-def test_pages_are_bounded_and_hold_each_route_once(
+def test_route_pages_are_bounded_and_list_each_route_once(
     services: int, backends: int, limit: int, sizes: list[int]
 ) -> None:
     table = routes(services, backends)

@@ -59,7 +59,7 @@ def reached(table: Changes, front: Front, *clients: str) -> list[list[str]]:
     return [[backend.address for backend in each] for each in backend_lists]
 
 
-def test_internal_traffic_policy_local_goes_by_the_node_of_the_client() -> None:
+def test_internal_traffic_policy_local_uses_the_clients_node() -> None:
     table = compiled(balanced(internalTrafficPolicy="Local"))
     assert reached(table, WEB, POD_1, POD_2, POD_3, WEB.address) == [[A], [B], [], [A, B]]
     assert reached(table, BALANCER, POD_3) == [[A, B, FAR]]
@@ -122,7 +122,7 @@ def test_source_ranges_restrict_only_the_load_balancer_address(
         assert all(reached(table, WEB, *clients))
 
 
-def test_addresses_of_other_controllers_are_served_unless_they_proxy() -> None:
+def test_external_load_balancer_ips_are_served_unless_ip_mode_is_proxy() -> None:
     points = ({"ip": "203.0.113.1"}, {"ip": "203.0.113.2", "ipMode": "Proxy"}, {"hostname": "a.b"})
     routes = compiled(balanced(*points)).routes
     assert {front.address: route.origin for front, route in routes.items()} == {
@@ -142,7 +142,7 @@ def test_addresses_of_other_controllers_are_served_unless_they_proxy() -> None:
         ("10.244.1.1", 10_250, "10.244.1.1:10250 is the port of a node agent"),
     ],
 )
-def test_an_external_ip_cannot_take_what_the_cluster_needs(
+def test_external_ip_cannot_claim_a_reserved_cluster_address(
     address: str, port: int, reason: str
 ) -> None:
     table = compiled(service(externalIPs=[address], ports=[{"port": port}]))
@@ -151,7 +151,7 @@ def test_an_external_ip_cannot_take_what_the_cluster_needs(
 
 
 @pytest.mark.parametrize("address", ["127.0.0.1", "0.0.0.0", "169.254.0.1", "224.0.0.1"])
-def test_a_status_cannot_name_a_special_address(address: str) -> None:
+def test_load_balancer_status_with_a_special_purpose_ip_is_rejected(address: str) -> None:
     table = compiled(balanced({"ip": address}))
     assert (list(table.routes), len(table.refusals)) == ([WEB], 1)
 

@@ -13,7 +13,7 @@ def parsed(**data: str) -> Forwarding:
     return parse(data, "cluster.local", ("10.96.0.10", 53))
 
 
-def test_the_longest_stub_domain_wins_and_the_rest_goes_upstream() -> None:
+def test_longest_stub_domain_wins_and_other_names_go_upstream() -> None:
     forwarding = parsed(
         stubDomains='{"corp": ["192.0.2.1"], "Lab.corp.": ["192.0.2.2:8600", "[2001:db8::1]:54"]}',
         upstreamNameservers='["2001:db8::2"]',
@@ -28,7 +28,7 @@ def test_the_longest_stub_domain_wins_and_the_rest_goes_upstream() -> None:
     ]
 
 
-def test_empty_values_leave_everything_to_the_host() -> None:
+def test_empty_config_falls_back_to_the_host_resolver() -> None:
     assert parsed() == parsed(stubDomains="\n", upstreamNameservers="[]") == {}
     assert servers_for({}, wire.encode_name("example.com")) == ()
 
@@ -50,6 +50,6 @@ def test_empty_values_leave_everything_to_the_host() -> None:
         ("upstreamNameservers", '["10.96.0.10:53"]', "10.96.0.10 is cluster DNS itself"),
     ],
 )
-def test_bad_content_is_refused_with_its_cause(key: str, text: str, message: str) -> None:
+def test_invalid_config_is_rejected_with_the_cause(key: str, text: str, message: str) -> None:
     with pytest.raises(ValueError, match=re.escape(message)):
         parsed(**{key: text})

@@ -184,7 +184,7 @@ def test_node_ports_follow_the_nodes() -> None:
     assert compiler.table.commit().routes == {Front("10.244.1.1", 30080): None}
 
 
-def test_a_route_to_itself_is_refused() -> None:
+def test_self_referencing_route_is_rejected() -> None:
     with pytest.raises(Inconsistent, match="its own backend"):
         Route("default/web", "", WEB, (Backend(WEB.address, WEB.port),))
 

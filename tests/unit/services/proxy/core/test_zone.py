@@ -148,7 +148,7 @@ def test_pods_that_are_not_ready_have_no_name_unless_published() -> None:
     assert answers(published, "db-0.db.shop.svc.cluster.local") == ["10.244.1.5"]
 
 
-def test_addresses_rotate() -> None:
+def test_a_records_are_returned_round_robin() -> None:
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
     firsts = set()
     for rotation in range(4):
@@ -370,7 +370,7 @@ def test_an_update_rebuilds_only_its_own_service() -> None:
     assert dns_zone.lookup(other) is before
 
 
-def test_the_cache_is_bounded_and_has_no_rotating_responses(
+def test_cache_is_bounded_and_excludes_round_robin_responses(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(answers_module, "RESPONSES_MAX", 3)
@@ -393,7 +393,7 @@ def test_overlong_name_drops_only_its_own_record() -> None:
     assert negative_rcode(dns_zone, "far.shop.svc.cluster.local") == "NXDOMAIN"
 
 
-def test_a_response_never_exceeds_the_limit_of_tcp() -> None:
+def test_response_never_exceeds_the_tcp_message_size_limit() -> None:
     endpoints = [(f"10.244.{number >> 8}.{number & 255}", None, True) for number in range(4200)]
     question = bytes(dnslib.DNSRecord.question("db.shop.svc.cluster.local").pack())
     verdict = decide(
@@ -419,7 +419,7 @@ def test_zone_transfers_are_refused() -> None:
     assert query(DATABASE, "cluster.local", "AXFR").header.rcode == wire.REFUSED
 
 
-def test_compressed_names_in_the_records_behind_an_external_name_are_expanded() -> None:
+def test_compressed_names_in_external_name_upstream_records_are_expanded() -> None:
     dns_zone = zone(service("mail", type="ExternalName", externalName="example.com"))
     question = dnslib.DNSRecord.question("mail.shop.svc.cluster.local", "MX")
     verdict = decide(dns_zone, bytes(question.pack()), by_tcp=False, rotation=0)
@@ -431,7 +431,7 @@ def test_compressed_names_in_the_records_behind_an_external_name_are_expanded() 
 
 
 @given(strategies.dictionaries(strategies.integers(0, 60), strategies.integers(0, 255), max_size=4))
-def test_a_damaged_query_never_raises(damage: dict[int, int]) -> None:
+def test_corrupt_query_never_raises(damage: dict[int, int]) -> None:
     for name in ("10-1-2-3.shop.pod.cluster.local", "20.0.96.10.in-addr.arpa"):
         question = dnslib.DNSRecord.question(name)
         question.add_ar(dnslib.EDNS0(udp_len=4096))

@@ -37,7 +37,7 @@ def errors(limits: Json, requests: Json | None = None) -> list[Cause]:
         ("a b", [*names.qualified_name("a b"), "must be a standard resource for containers"]),
     ],
 )
-def test_a_resource_is_standard_or_qualified(name: str, expected: list[str]) -> None:
+def test_resource_name_must_be_standard_or_qualified(name: str, expected: list[str]) -> None:
     actual = errors({name: "1"})
     assert actual == [checks.invalid(f"r.limits[{name}]", name, text) for text in expected]
 
@@ -100,7 +100,9 @@ def test_a_resource_is_standard_or_qualified(name: str, expected: list[str]) -> 
         ({}, {"cpu": "1", "hugepages-2Mi": "2Mi"}, [NO_LIMIT]),
     ],
 )
-def test_requests_stay_within_limits(limits: Json, requests: Json, expected: list[Cause]) -> None:
+def test_requests_must_not_exceed_limits(
+    limits: Json, requests: Json, expected: list[Cause]
+) -> None:
     assert errors(limits, requests) == expected
 
 

@@ -39,7 +39,7 @@ def rewritten(*chunks: bytes) -> bytes:
         ('<a href><a href=><a href="/x"', '<a href><a href=><a href="/x"'),
     ],
 )
-def test_only_urls_change(page: str, expected: str) -> None:
+def test_only_urls_are_rewritten(page: str, expected: str) -> None:
     assert rewritten(page.encode()).decode() == expected
 
 

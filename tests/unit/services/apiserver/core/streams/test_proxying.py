@@ -20,7 +20,7 @@ PROXY_PATH = "/api/v1/namespaces/d/pods/web/proxy"
         (":web:80", ProxyName("web", "", "80")),
     ],
 )
-def test_a_name_may_have_scheme_and_port(text: str, expected: ProxyName) -> None:
+def test_proxy_name_may_include_a_scheme_and_port(text: str, expected: ProxyName) -> None:
     assert proxying.parse_name(text, "pod") == expected
 
 

@@ -42,7 +42,7 @@ def cells(group: str, plural: str, obj: dict[str, Any]) -> dict[str, Any]:
     return dict(zip(names, result["rows"][0]["cells"], strict=True))
 
 
-def test_every_resource_has_a_table_even_of_an_empty_object() -> None:
+def test_every_resource_renders_a_table_for_an_empty_object() -> None:
     for resource_type in scheme.load().resources():
         row = cells(
             resource_type.resource.group, resource_type.resource.plural, {"metadata": {"name": "x"}}

@@ -142,7 +142,7 @@ def test_overlapping_volume_paths_get_warnings() -> None:
     ]
 
 
-def test_annotations_that_became_fields_are_deprecated() -> None:
+def test_annotations_replaced_by_fields_get_deprecation_warnings() -> None:
     annotations = {
         "security.alpha.kubernetes.io/sysctls": "a=b",
         "seccomp.security.alpha.kubernetes.io/pod": "runtime/default",

@@ -74,7 +74,7 @@ def test_only_the_segment_that_changed_is_deflated_again() -> None:
     assert [one is other for one, other in zip(before, after, strict=True)] == [True, True, False]
 
 
-def test_the_size_is_known_before_anything_is_joined() -> None:
+def test_total_size_is_known_without_joining_segments() -> None:
     (segment,) = Segments([entry("/registry/pods/a/1"), entry("/registry/pods/a/2")]).below("/")
     announced = segment.size(STORED_JSON)
     assert announced == len(segment.joined(STORED_JSON))

@@ -70,7 +70,7 @@ def test_a_deleted_object_carries_the_revision_of_its_deletion() -> None:
     assert orjson.loads(delivery.frame)["object"]["metadata"]["resourceVersion"] == "9"
 
 
-def test_a_watch_resumes_after_the_revision_that_it_names() -> None:
+def test_watch_resumes_after_the_given_resource_version() -> None:
     cache = WatchCache()
     for revision in range(1, 6):
         put(cache, entry("a", revision))
@@ -142,14 +142,14 @@ def test_selection_by_name_works_under_any_prefix() -> None:
     assert found(one, Selection(name="b")) == [2]  # as if the objects were cluster-scoped
 
 
-def test_watchers_of_one_event_share_its_bytes() -> None:
+def test_encoded_event_is_shared_between_watchers() -> None:
     cache = WatchCache()
     first, second = watch(cache), watch(cache)
     put(cache, entry("a", 1))
     assert first.take()[0].frame is second.take()[0].frame
 
 
-def test_a_watcher_too_far_behind_is_cut_off(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_watcher_is_terminated(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watch_cache, "PENDING_EVENTS_MAX", 2)
     cache = WatchCache()
     watcher, other = watch(cache), watch(cache)
@@ -161,7 +161,7 @@ def test_a_watcher_too_far_behind_is_cut_off(monkeypatch: pytest.MonkeyPatch) ->
     assert not other.is_cut
 
 
-def test_refill_ends_every_watch_and_clears_the_history() -> None:
+def test_relist_terminates_every_watch_and_clears_the_history() -> None:
     cache = WatchCache()
     put(cache, entry("a", 1))
     watcher = watch(cache, after=1)
@@ -173,7 +173,7 @@ def test_refill_ends_every_watch_and_clears_the_history() -> None:
     assert take_events(watch(cache, after=8)) == []
 
 
-def test_a_list_is_sorted_and_stays_in_its_namespace() -> None:
+def test_list_is_sorted_and_filtered_by_namespace() -> None:
     cache = WatchCache()
     for name, namespace in (("b", "one"), ("a", "one"), ("c", "one-more")):
         put(cache, entry(name, 1, namespace=namespace))

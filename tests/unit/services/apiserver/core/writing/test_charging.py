@@ -70,7 +70,7 @@ def test_rejection_names_the_quota(quota: dict[str, Any], new: dict[str, Any], t
     assert str(raised.value) == text
 
 
-def test_an_update_is_charged_for_what_it_adds() -> None:
+def test_update_is_charged_only_for_the_usage_increase() -> None:
     def service(type_: str) -> dict[str, Any]:
         return {"metadata": {}, "spec": {"type": type_, "ports": [{"port": 80}]}}
 

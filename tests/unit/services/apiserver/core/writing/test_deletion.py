@@ -28,7 +28,7 @@ def decide(obj: dict[str, Any], **options: Any) -> deletion.Outcome:
     return deletion.decide(obj, options, POD_RULES, PODS, NOW)
 
 
-def test_a_running_pod_is_marked_and_gets_its_grace_period() -> None:
+def test_running_pod_is_marked_for_deletion_with_its_grace_period() -> None:
     outcome = decide(pod())
     assert isinstance(outcome, Mark)
     assert outcome.obj["metadata"]["deletionTimestamp"] == "2026-01-02T03:04:35Z"
@@ -52,7 +52,7 @@ def test_second_delete_can_only_shorten_the_grace_period() -> None:
     assert isinstance(decide(first.obj, gracePeriodSeconds=0), Remove)
 
 
-def test_finalizers_hold_an_object_until_the_last_is_gone() -> None:
+def test_deletion_is_blocked_until_the_last_finalizer_is_removed() -> None:
     outcome = decide(pod(finalizers=["a.io/x"]), gracePeriodSeconds=0)
     assert isinstance(outcome, Mark)
     assert not deletion.is_removable(outcome.obj, POD_RULES)
@@ -73,7 +73,7 @@ def test_object_is_removed_at_once_unless_foreground_or_orphan() -> None:
     assert obj == {"metadata": {"name": "a", "uid": "u1"}}
 
 
-def test_a_namespace_terminates_until_its_contents_are_gone() -> None:
+def test_namespace_stays_terminating_until_its_contents_are_deleted() -> None:
     rules = strategies.for_resource("", "namespaces")
     namespace = {
         "metadata": {"name": "a", "uid": "u1"},
@@ -94,7 +94,7 @@ def test_uid_precondition_protects_a_recreated_object() -> None:
         decide(pod(), preconditions={"uid": "u0"})
 
 
-def test_contradicting_options_are_invalid() -> None:
+def test_conflicting_delete_options_are_invalid() -> None:
     with pytest.raises(Invalid, match="cannot be both set"):
         decide(pod(), propagationPolicy="Orphan", orphanDependents=True)
     with pytest.raises(Invalid, match="Unsupported value"):

@@ -66,7 +66,7 @@ def test_explicit_limit_becomes_the_request() -> None:
         (limit_range("Pod", max={"cpu": "3"}), "maximum cpu usage per Pod is 3, but limit is 4"),
     ],
 )
-def test_pods_out_of_range_are_refused(found: dict[str, Any], text: str) -> None:
+def test_pods_outside_the_limit_range_are_rejected(found: dict[str, Any], text: str) -> None:
     new = pod({"cpu": "500m"}, {"cpu": "2"})
     assert limits.problems(PODS, new, [found, found]) == [text]
 

@@ -27,7 +27,7 @@ def stored(**metadata: Any) -> dict[str, Any]:
     return {"metadata": {**base, **metadata}}
 
 
-def test_a_new_object_gets_uid_time_and_the_requests_namespace() -> None:
+def test_create_sets_uid_creation_timestamp_and_namespace() -> None:
     obj: dict[str, Any] = {
         "metadata": {"generateName": "web-", "managedFields": [{}], "uid": "mine"}
     }
@@ -47,7 +47,7 @@ def test_a_cluster_scoped_object_has_no_namespace() -> None:
     assert "namespace" not in obj["metadata"]
 
 
-def test_the_objects_namespace_must_be_the_requests() -> None:
+def test_object_namespace_must_match_the_request_namespace() -> None:
     obj = {"metadata": {"name": "web", "namespace": "other"}}
     with pytest.raises(BadRequest, match="does not match the namespace sent on the request"):
         meta.prepare_metadata_for_create(obj, PODS, "default", NOW, SequentialIds())
@@ -93,7 +93,7 @@ def test_update_name_must_match_the_url() -> None:
         )
 
 
-def test_a_replaced_object_is_a_conflict_by_uid() -> None:
+def test_update_with_a_different_uid_is_a_conflict() -> None:
     with pytest.raises(Conflict, match="UID in precondition: u2, UID in object meta: u1"):
         meta.check_preconditions({"uid": "u2"}, stored(), PODS)
 

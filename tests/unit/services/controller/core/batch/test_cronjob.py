@@ -216,7 +216,7 @@ def test_finished_jobs_beyond_the_history_limits_are_deleted() -> None:
     assert deleted == ["of 12:05:00", "of 12:10:00"]
 
 
-def test_suspfinished_cronjob_creates_no_jobs() -> None:
+def test_suspended_cronjob_creates_no_jobs() -> None:
     assert actions(cronjob(suspend=True), "12:05:00") == []
 
 

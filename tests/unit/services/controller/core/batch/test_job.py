@@ -132,7 +132,7 @@ def test_finished_pod_is_recorded_then_released_then_counted() -> None:
     assert (released(after_crash), status(after_crash)["succeeded"]) == ([], 1)
 
 
-def test_the_final_condition_waits_for_the_last_pod() -> None:
+def test_terminal_condition_is_set_only_after_the_last_pod_finishes() -> None:
     condition = {"type": "FailureTarget", "status": "True", "reason": "DeadlineExceeded"}
     terminating = pod("a", metadata={"finalizers": [], "deletionTimestamp": timestamp(0)})
     target = job(status={"conditions": [condition], "terminating": 1})

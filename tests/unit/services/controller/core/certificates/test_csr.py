@@ -115,7 +115,7 @@ def sign(csr: CertificateSigningRequest, signing_ca: signing.SigningCa) -> list[
     return list(signing.reconcile(signing.Observed(csr, signing_ca, 42, NOW)))
 
 
-def test_the_first_ca_of_a_bundle_signs_whatever_the_order_of_the_keys(
+def test_first_ca_in_a_bundle_signs_regardless_of_key_order(
     signing_ca: signing.SigningCa, tmp_path: Path
 ) -> None:
     new = make_ca(tmp_path, FakeClock(NOW), name="new")

@@ -84,7 +84,7 @@ def test_pods_with_other_ports_get_another_slice() -> None:
     assert [act.tree["ports"][0]["port"] for act in result] == [9, 8080]
 
 
-def test_a_change_touches_one_slice() -> None:
+def test_endpoint_change_updates_only_one_slice() -> None:
     all_pods = [pod(i) for i in range(250)]
     existing = stored(slices_of(service(), all_pods, []))
     assert [len(each.endpoints) for each in existing] == [100, 100, 50]

@@ -51,7 +51,7 @@ def test_traffic_distribution_gives_ready_endpoints_hints(
         ("aab ", 0.5, {}),
     ],
 )
-def test_automatic_hints_follow_the_cpus_of_zones_unless_that_overloads_an_endpoint(
+def test_auto_hints_are_proportional_to_zone_cpu_unless_overloaded(
     zones: str, share_of_a: float, served: dict[str, int]
 ) -> None:
     shares = {"a": share_of_a, "b": 1 - share_of_a}
@@ -59,7 +59,7 @@ def test_automatic_hints_follow_the_cpus_of_zones_unless_that_overloads_an_endpo
     assert Counter(each.hints.for_zones[0].name for each in actual.values()) == served
 
 
-def test_zones_are_weighed_by_ready_workers() -> None:
+def test_zone_weights_count_only_ready_worker_nodes() -> None:
     def node(zone: str, cpu: str, ready: str = "True", **labels: str) -> Node:
         status = {"allocatable": {"cpu": cpu}, "conditions": [{"type": "Ready", "status": ready}]}
         tree = {"metadata": {"labels": {ZONE: zone, **labels}}, "status": status}

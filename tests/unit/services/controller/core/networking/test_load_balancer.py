@@ -66,7 +66,7 @@ def test_a_service_gets_a_free_address_and_keeps_it() -> None:
 
 
 @pytest.mark.parametrize("count", range(4))
-def test_a_crash_at_any_point_of_a_move_ends_with_one_address(count: int) -> None:
+def test_load_balancer_ip_change_converges_after_a_crash_at_any_step(count: int) -> None:
     world = World(loadBalancerIP=FIRST)
     world.run()
     world.spec["loadBalancerIP"] = SECOND
@@ -90,12 +90,12 @@ def test_a_service_without_an_address_gets_a_warning(requested: str, warning: st
     assert (world.run(), world.warnings) == (([], []), [warning])
 
 
-def test_a_service_of_another_class_is_left_alone() -> None:
+def test_service_with_another_load_balancer_class_is_ignored() -> None:
     assert World(loadBalancerClass="example.com/vip").actions() == []
 
 
 @pytest.mark.parametrize("point", [{"ip": "203.0.113.7"}, {"hostname": "lb.example.com"}])
-def test_the_address_of_another_controller_stays_and_ours_is_released(
+def test_only_the_ip_allocated_by_this_controller_is_released(
     point: dict[str, str],
 ) -> None:
     world = World()
@@ -108,7 +108,7 @@ def test_the_address_of_another_controller_stays_and_ours_is_released(
     assert world.actions() == []
 
 
-def test_a_deleted_service_loses_its_address_and_our_finalizer() -> None:
+def test_service_deletion_releases_its_ip_and_removes_the_finalizer() -> None:
     world = World()
     world.metadata["finalizers"] = ["example.com/other"]
     world.run()
@@ -118,14 +118,14 @@ def test_a_deleted_service_loses_its_address_and_our_finalizer() -> None:
     assert world.actions() == []
 
 
-def test_a_deleted_reservation_is_created_again() -> None:
+def test_deleted_ip_reservation_is_recreated() -> None:
     world = World()
     before = world.run()
     world.reserved.clear()
     assert world.run() == before
 
 
-def test_addresses_follow_the_range() -> None:
+def test_load_balancer_ip_is_reallocated_when_the_pool_changes() -> None:
     world = World()
     world.run()
     world.pool = "198.51.100.9/32"

@@ -47,7 +47,7 @@ def actions(subject: Node, *pods: Pod, observed_s: float = 0, pending: str = "")
     return list(reconcile(Observed(subject, pods, since, frozenset(pending.split()), NOW)))
 
 
-def test_intolerant_pod_is_evicted_with_a_disruption_target_condition() -> None:
+def test_pod_without_a_toleration_is_evicted_with_disruption_target() -> None:
     tolerant, evicted = pod("stays", ill=None), pod("goes", other=None)
     event, patch, deleted = actions(node("ill"), tolerant, evicted)
     assert event == RecordEvent(
@@ -114,7 +114,7 @@ def test_removing_the_taint_cancels_the_pending_eviction() -> None:
 UNREACHABLE = "node.kubernetes.io/unreachable"
 
 
-def test_a_taint_left_on_a_node_that_is_ready_again_evicts_nothing() -> None:
+def test_stale_taint_on_a_recovered_node_evicts_no_pods() -> None:
     status = msgspec.convert({"conditions": [{"type": "Ready", "status": "True"}]}, NodeStatus)
     recovered = msgspec.structs.replace(node(UNREACHABLE, added_s=999), status=status)
     assert actions(recovered, pod("stays", **{UNREACHABLE: 5})) == []

@@ -87,7 +87,7 @@ def test_unready_and_terminating_pods_are_not_healthy() -> None:
     assert (status["currentHealthy"], status["disruptionsAllowed"]) == (1, 0)
 
 
-def test_the_scales_of_all_controllers_are_added() -> None:
+def test_expected_pods_sums_the_replicas_of_all_controllers() -> None:
     selected_pods = (pod("a"), pod("b"), pod("c", owner="other"))
     assert (
         written_status(reconcile(make_pdb({"maxUnavailable": 1}), *selected_pods, web=2, other=4))[

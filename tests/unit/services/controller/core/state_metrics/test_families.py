@@ -53,7 +53,7 @@ def owner(kind: str, name: str, **more: Any) -> dict[str, Any]:
     return {"kind": kind, "name": name, "uid": name, **more}
 
 
-def test_a_running_pod() -> None:
+def test_running_pod_exports_the_expected_series() -> None:
     resources = {"requests": {"cpu": "250m", "memory": "64Mi"}, "limits": {"cpu": "2"}}
     assert pod_series(
         "kube_pod_",
@@ -124,7 +124,7 @@ def test_a_pod_without_owner_or_status_has_empty_labels_and_no_phase() -> None:
         ),
     ],
 )
-def test_a_pods_reason(status: Any, expected: list[str]) -> None:
+def test_pod_status_reason_is_exported(status: Any, expected: list[str]) -> None:
     assert pod_series("kube_pod_status_reason", status=status) == expected
 
 
@@ -145,7 +145,7 @@ def test_resources_have_units(name: str, amount: str, expected: list[str]) -> No
     )
 
 
-def test_a_node() -> None:
+def test_node_exports_the_expected_series() -> None:
     system = {"kernelVersion": "k", "osImage": "o", "containerRuntimeVersion": "r"}
     assert series(
         "Node",
@@ -185,7 +185,7 @@ def test_a_node() -> None:
 @pytest.mark.parametrize(
     ("reason", "label"), [("ProgressDeadlineExceeded",) * 2, ("Custom", "unknown")]
 )
-def test_a_deployment(reason: str, label: str) -> None:
+def test_deployment_exports_the_expected_series(reason: str, label: str) -> None:
     status = {"observedGeneration": 4, "availableReplicas": 2, "updatedReplicas": 1}
     conditions = [{"type": "Progressing", "status": "False", "reason": reason}]
     assert namespaced(
@@ -205,7 +205,7 @@ def test_a_deployment(reason: str, label: str) -> None:
     ]
 
 
-def test_a_statefulset() -> None:
+def test_statefulset_exports_the_expected_series() -> None:
     status = {"observedGeneration": 4, "readyReplicas": 2, "updatedReplicas": 1}
     assert namespaced(
         "StatefulSet",
@@ -223,7 +223,7 @@ def test_a_statefulset() -> None:
     ]
 
 
-def test_a_daemonset() -> None:
+def test_daemonset_exports_the_expected_series() -> None:
     status = {
         "desiredNumberScheduled": 5,
         "currentNumberScheduled": 4,
@@ -240,7 +240,7 @@ def test_a_daemonset() -> None:
     ]
 
 
-def test_a_job_has_a_start_time_and_a_failure_only_once_they_happened() -> None:
+def test_job_start_time_and_failure_are_exported_only_when_set() -> None:
     no_owner = "owner owner_kind= owner_name= owner_is_controller= 1"
     assert namespaced("Job", "job_name") == [no_owner, "status_active 0"]
     conditions = [{"type": "Failed", "status": "True"}]
@@ -255,7 +255,7 @@ def test_a_job_has_a_start_time_and_a_failure_only_once_they_happened() -> None:
     ]
 
 
-def test_an_hpa_a_pdb_and_a_quota() -> None:
+def test_hpa_pdb_and_resource_quota_export_the_expected_series() -> None:
     assert namespaced(
         "HorizontalPodAutoscaler",
         spec={"minReplicas": 1, "maxReplicas": 4},
@@ -284,14 +284,14 @@ def test_an_hpa_a_pdb_and_a_quota() -> None:
         ("PersistentVolume", ("Pending", "Available", "Bound", "Released", "Failed")),
     ],
 )
-def test_the_phase_of_a_cluster_scoped_object(kind: str, phases: tuple[str, ...]) -> None:
+def test_phase_of_a_cluster_scoped_object_is_exported(kind: str, phases: tuple[str, ...]) -> None:
     label, current = kind.lower(), phases[-1]
     assert series(kind, {label: "a"}, metadata={"name": "a"}, status={"phase": current}) == [
         f"kube_{label}_status_phase phase={each} {int(each == current)}" for each in phases
     ]
 
 
-def test_a_pvc_shows_only_the_label_that_alerts_read() -> None:
+def test_pvc_exports_only_the_label_used_by_alerts() -> None:
     assert namespaced(
         "PersistentVolumeClaim",
         metadata={"labels": {"excluded-from-alerts": "true", "team": "x"}},
@@ -299,7 +299,7 @@ def test_a_pvc_shows_only_the_label_that_alerts_read() -> None:
     ) == ["access_mode access_mode=ReadOnlyMany 1", "labels label_excluded_from_alerts=true 1"]
 
 
-def test_repeated_entries_give_one_series() -> None:
+def test_duplicate_entries_yield_one_series() -> None:
     owners = [owner("Deployment", "d"), owner("Deployment", "d") | {"uid": "older"}]
     assert namespaced("ReplicaSet", metadata={"ownerReferences": owners}) == [
         "owner owner_kind=Deployment owner_name=d owner_is_controller=false 1"
@@ -316,7 +316,7 @@ def test_label_values_are_escaped(text: str) -> None:
     assert escaped_sample.labels == dict.fromkeys(keys, text) | {"owner_is_controller": "false"}
 
 
-def test_many_objects_come_in_bounded_chunks_also_for_families_without_series() -> None:
+def test_output_is_chunked_even_for_metric_families_without_series() -> None:
     pods = [builders.pod(f"web-{number}") for number in range(3 * CHUNK_STEPS)]
     chunks = list(render(PODS, pods))
     assert max(chunk.count(b"\n") for chunk in chunks) <= CHUNK_STEPS
@@ -325,7 +325,7 @@ def test_many_objects_come_in_bounded_chunks_also_for_families_without_series() 
     assert len(set(lines)) == len(lines) == 7 * len(pods)  # info, owner and five phases
 
 
-def test_the_document_lists_every_family() -> None:
+def test_documentation_lists_every_metric_family() -> None:
     rows = re.findall(r"^\| `(kube_\w*)` \| (.*) \|$", DOCUMENT.read_text(), re.MULTILINE)
     documented = [prefix + name for prefix, names in rows for name in re.findall(r"`(\w+)`", names)]
     assert sorted(documented) == sorted(

@@ -90,7 +90,7 @@ def conditions(result: list[Any]) -> dict[str, str]:
     return {each["type"]: each["reason"] for each in patch.tree["status"]["conditions"]}
 
 
-def test_a_new_deployment_gets_a_replicaset_of_full_size() -> None:
+def test_new_deployment_creates_a_replicaset_with_all_replicas() -> None:
     owner = deployment()
     result = actions(owner)
     create = result[0]

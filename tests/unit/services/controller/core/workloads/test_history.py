@@ -59,7 +59,7 @@ def test_collision_count_changes_the_revision_name() -> None:
     assert len(names) == 3
 
 
-def test_oldest_unused_revisions_are_surplus() -> None:
+def test_oldest_unused_revisions_are_selected_for_pruning() -> None:
     revisions = [revision(StatefulSet, number, f"v{number}") for number in (3, 1, 2, 4)]
     names = [each.metadata.name for each in history.in_order(revisions)]
 

@@ -303,7 +303,7 @@ def reported(owner: StatefulSet, *pods: Pod, **more: Any) -> dict[str, Any]:
     return {}
 
 
-def test_the_status_counts_pods_and_names_revisions() -> None:
+def test_status_reports_replica_counts_and_revisions() -> None:
     owner = db(status={"currentRevision": OLD.metadata.name}, minReadySeconds=10)
     pods = [pod(0, "v1"), pod(1, "v1", is_terminating=True), pod(2, "v2", ready_for_s=4)]
     assert reported(owner, *pods) == {

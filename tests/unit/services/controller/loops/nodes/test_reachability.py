@@ -12,7 +12,7 @@ from pybernetes.services.controller.loops.nodes.reachability import Reachability
 from tests.support.objects import FakeObjects
 
 
-async def test_a_pause_counts_as_a_gap_even_before_the_next_probe_returns() -> None:
+async def test_process_pause_counts_as_an_outage_before_the_next_probe_returns() -> None:
     clock = FakeClock()
 
     async def until_reachable() -> None:

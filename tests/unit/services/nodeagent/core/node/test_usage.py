@@ -54,7 +54,7 @@ def test_decreased_cpu_counter_gives_no_negative_rate() -> None:
         ([5.0], 66.0, None),
     ],
 )
-def test_a_reading_is_compared_with_the_newest_that_is_old_enough(
+def test_cpu_rate_uses_the_newest_sample_older_than_the_minimum_window(
     kept_s: list[float], now_s: float, compared_s: float | None
 ) -> None:
     readings = Readings()

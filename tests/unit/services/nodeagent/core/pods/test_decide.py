@@ -154,7 +154,7 @@ def test_image_change_resets_the_crash_loop_backoff() -> None:
     assert Backoff(160).after(crashed, "new") == Backoff(10)
 
 
-def test_a_deleted_pod_is_stopped_then_removed_then_finished() -> None:
+def test_deleted_pod_is_stopped_then_cleaned_up_then_finalized() -> None:
     subject = pod(deleted=True)
     stop = StopContainer("main", 7, "Stopping container main")
     assert decide(inputs_of(subject, run())).steps == (stop,)

@@ -54,7 +54,7 @@ def test_backoff_resets_after_a_long_run() -> None:
     assert Backoff(160).until(exited_run(601)) == NOW  # the container is restarted immediately
 
 
-def test_restart_policies() -> None:
+def test_restart_policy_decides_whether_a_container_restarts() -> None:
     each, policies = Container(name="c"), ("Always", "OnFailure", "Never")
     assert [restarts(each, policy, 0) for policy in policies] == [True, False, False]
     assert [restarts(each, policy, 1) for policy in policies] == [True, True, False]
@@ -85,7 +85,7 @@ def test_a_container_is_unready_until_its_probe_has_passed() -> None:
     assert health(container, {Kind.READINESS: good}).ready
 
 
-def test_liveness_does_not_count_before_startup_has_passed() -> None:
+def test_liveness_probe_is_ignored_until_the_startup_probe_passes() -> None:
     container = Container(name="main", startup_probe=Probe(), liveness_probe=Probe())
     dead = Verdict(passing=False)
     starting = health(container, {Kind.LIVENESS: dead})

@@ -141,7 +141,7 @@ def test_host_path_is_created_or_checked_according_to_its_type(tmp_path: Path) -
         (["ReadWriteMany"], False),
     ],
 )
-def test_fs_group_applies_if_any_access_mode_has_one_writer(
+def test_fs_group_applies_only_with_a_single_writer_access_mode(
     modes: list[str], applies: bool
 ) -> None:
     disk = {"driver": "disk.example.com", "volumeHandle": "1", "fsType": "ext4"}
@@ -149,7 +149,7 @@ def test_fs_group_applies_if_any_access_mode_has_one_writer(
     assert applies_fs_group(content, None) is applies
 
 
-def test_a_pvc_directory_is_open_to_containers_but_not_to_the_hosts_users(tmp_path: Path) -> None:
+def test_pvc_directory_is_accessible_to_containers_but_not_host_users(tmp_path: Path) -> None:
     path = tmp_path / "local-volumes" / "pv"
     volumes.prepare(tmp_path / "pod", contents(pod(), references(path), "", ""))
     assert [each.stat().st_mode & 0o777 for each in (path.parent, path)] == [0o700, 0o777]

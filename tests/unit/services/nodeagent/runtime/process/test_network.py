@@ -54,7 +54,7 @@ def refuses(address: str) -> bool:
     return False
 
 
-def test_bridge_mac_address_is_stable_as_pods_come_and_go(pods: list[Path]) -> None:
+def test_bridge_mac_address_is_stable_across_pod_churn(pods: list[Path]) -> None:
     network.ensure_bridge(BRIDGE, NODE)
     before = mac()
     for number, path in enumerate(pods):
@@ -96,7 +96,7 @@ def test_namespace_can_be_removed_twice_and_recreated(pods: list[Path]) -> None:
     assert refuses("10.0.1.2")
 
 
-def test_no_crash_during_removal_leaves_a_mounted_namespace_without_its_link(
+def test_crash_during_removal_never_leaves_a_mounted_netns_without_its_link(
     pods: list[Path],
 ) -> None:
     """The next agent would mistake such a network namespace for a working sandbox and start

@@ -25,7 +25,7 @@ async def test_a_grpc_probe_uses_the_socket_that_it_is_given() -> None:
         await server.drain(0)
 
 
-def test_only_a_port_conflict_is_explained_where_sharing_was_chosen(tmp_path: Path) -> None:
+def test_explicit_host_network_sharing_warns_only_on_a_port_conflict(tmp_path: Path) -> None:
     files = PodFiles(tmp_path)
     assert warning("", files, "web") == ""
     run = files.new_run("web", 0, {})

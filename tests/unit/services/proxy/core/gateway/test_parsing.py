@@ -100,7 +100,7 @@ def test_ambiguous_framing_is_400(rest: bytes) -> None:
     assert read([POST + rest]) == ([], 400)
 
 
-def test_the_limits_of_a_head_are_exact() -> None:
+def test_request_head_limits_are_enforced_at_the_boundary() -> None:
     room = http1.HEAD_BYTES_MAX - len(POST + b"A: \r\n\r\n")
     assert [read([POST + b"A: %b\r\n\r\n" % (b"x" * n)])[1] for n in (room, room + 1)] == [0, 431]
     counts = (http1.HEADERS_MAX, http1.HEADERS_MAX + 1)
@@ -108,7 +108,7 @@ def test_the_limits_of_a_head_are_exact() -> None:
 
 
 @pytest.mark.parametrize("is_request", [True, False])
-def test_messages_do_not_depend_on_how_the_bytes_arrive(is_request: bool) -> None:
+def test_parsing_is_independent_of_chunk_boundaries(is_request: bool) -> None:
     accepted = 0
     for data, chunks in mutations(REQUESTS if is_request else RESPONSES):
         unsplit, split = (read(each, is_request=is_request) for each in ([data], chunks))
@@ -117,7 +117,7 @@ def test_messages_do_not_depend_on_how_the_bytes_arrive(is_request: bool) -> Non
     assert accepted > CASES / 2
 
 
-def test_another_parser_reads_each_forwarded_request_as_exactly_that_request() -> None:
+def test_forwarded_requests_parse_identically_in_a_reference_parser() -> None:
     for data, _ in mutations(REQUESTS):
         for request, body, trailers in read([data])[0]:
             # h11 rejects non-ASCII targets; nginx and Go accept them
@@ -136,7 +136,7 @@ def test_another_parser_reads_each_forwarded_request_as_exactly_that_request() -
             )
 
 
-def test_normalized_paths_are_stable_and_cannot_leave_their_directory() -> None:
+def test_path_normalization_is_idempotent_and_prevents_path_traversal() -> None:
     rng = random.Random(1)
     parts = [*"///.ab\\;%é", "..", "%2e", "%2E", "%2f", "%5c", "%3b", "%25", "%41"]
     for _ in range(CASES):
@@ -161,7 +161,7 @@ def hello(name: str | None) -> bytes:
     return outgoing.read()
 
 
-def test_the_server_name_is_found_in_one_record_or_many() -> None:
+def test_sni_is_parsed_from_single_or_fragmented_tls_records() -> None:
     unsplit = hello("Shop.example")
     records = b"".join(b"\x16\x03\x01\x00\x01%c" % byte for byte in unsplit[5:])
     assert client_hello.server_name(unsplit) == client_hello.server_name(records) == "shop.example"
@@ -169,7 +169,7 @@ def test_the_server_name_is_found_in_one_record_or_many() -> None:
     assert client_hello.server_name(unsplit[:-1]) == len(unsplit)
 
 
-def test_a_damaged_client_hello_gives_a_name_a_larger_size_or_an_error() -> None:
+def test_corrupt_client_hello_parses_needs_more_data_or_is_rejected() -> None:
     for data, _ in mutations([hello("shop.example")], joined_max=1):
         with suppress(client_hello.MalformedHello):
             result = client_hello.server_name(data)

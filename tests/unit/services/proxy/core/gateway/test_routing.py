@@ -68,7 +68,7 @@ def test_the_most_specific_host_with_a_matching_rule_wins() -> None:
     assert owner(table, "shop:443", method="CONNECT") == 405
 
 
-def test_paths_methods_headers_and_query_parameters() -> None:
+def test_rules_match_on_path_method_headers_and_query_parameters() -> None:
     table = rules(
         exact=Match(path="/café", path_type="exact"),
         prefix=Match(path="/api/"),
@@ -97,7 +97,9 @@ def test_paths_methods_headers_and_query_parameters() -> None:
         ("open", "/administrator /admin/.. /a%2Fb /.well-known/a..b /a;v=1"),
     ],
 )
-def test_no_spelling_of_a_path_gets_around_a_closed_rule(expected: str | int, targets: str) -> None:
+def test_alternate_path_encodings_cannot_bypass_a_deny_rule(
+    expected: str | int, targets: str
+) -> None:
     table = rules(closed=Match(path="/admin"), open=Match())
     assert {owner(table, target) for target in targets.split()} == {expected}
 
@@ -114,12 +116,14 @@ def test_no_spelling_of_a_path_gets_around_a_closed_rule(expected: str | int, ta
         ("template", "/find?id=$1", "/(.*)", "/7", "/find?id=7&q"),
     ],
 )
-def test_rewrites(kind: Any, value: str, matched: str, path: str, expected: str) -> None:
+def test_rewrite_filter_changes_the_forwarded_request(
+    kind: Any, value: str, matched: str, path: str, expected: str
+) -> None:
     match = Match(path=matched, path_type="regex" if kind == "template" else "prefix")
     assert filters.changed_target(PathChange(kind=kind, value=value), match, path, "?q") == expected
 
 
-def test_a_rewrite_cannot_be_made_to_leave_its_directory() -> None:
+def test_rewrite_prevents_path_traversal() -> None:
     change = PathChange(kind="template", value="/public/$1")
     with pytest.raises(HttpError, match="dot segment"):
         filters.changed_target(change, Match(path="/s(.*)", path_type="regex"), "/s../admin", "")
@@ -135,12 +139,14 @@ def test_a_rewrite_cannot_be_made_to_leave_its_directory() -> None:
         ({"location": "https://new/\r\nA: b"}, PLAIN, 80, "https://new/%0D%0AA:%20b"),
     ],
 )
-def test_redirects(fields: dict[str, Any], origin: Origin, port: int, expected: str) -> None:
+def test_redirect_filter_builds_the_location(
+    fields: dict[str, Any], origin: Origin, port: int, expected: str
+) -> None:
     response = filters.redirect_response(Redirect(**fields), request(), origin, port, "/a")
     assert response.headers == [(b"Location", expected.encode())]
 
 
-def test_header_changes_cannot_alter_framing_or_add_lines() -> None:
+def test_header_modifiers_cannot_alter_framing_or_inject_headers() -> None:
     def sent(**changes: Any) -> Request:
         rule = Rule(owner="", rewrite_host="rule", request_headers=HeaderChanges(**changes))
         return filters.backend_request(request(a="1"), PLAIN, 80, rule, Target(service=None), "/")
@@ -163,13 +169,13 @@ def test_targets_are_picked_by_weight() -> None:
 
 
 @pytest.mark.parametrize("kind", ["exact", "prefix", "regex"])
-def test_a_closed_path_with_an_escape_is_closed_without_it(kind: Any) -> None:
+def test_percent_encoded_deny_rule_also_matches_the_decoded_path(kind: Any) -> None:
     table = rules(closed=Match(path="/a%3Ab", path_type=kind), open=Match())
     assert {owner(table, each) for each in ("/a:b", "/a%3ab", "/a:b;x")} == {"closed"}
     assert owner(table, "/a:c") == "open"
 
 
-def test_paths_and_the_values_for_regular_expressions_are_limited() -> None:
+def test_path_and_regex_input_lengths_are_limited() -> None:
     regex, full = (ValueMatch(name="a", value="x*", is_regex=True),), "x" * 8_192
     table = rules(header=Match(headers=regex), query=Match(query=regex), open=Match())
     assert owner(table, f"/{full[1:]}?b={full}x") == "open"
@@ -184,7 +190,7 @@ def test_paths_and_the_values_for_regular_expressions_are_limited() -> None:
         filters.changed_target(change, match, "/" + full[:5_000], "")
 
 
-def test_routers_keep_their_compiled_regular_expressions() -> None:
+def test_router_caches_compiled_regexes() -> None:
     match = Match(path="/kept", path_type="regex")
     old = rules(kept=match)
     assert owner(old, "/kept") == "kept"
@@ -193,6 +199,6 @@ def test_routers_keep_their_compiled_regular_expressions() -> None:
     assert regexps._compile.cache_info() == before
 
 
-def test_forwarding_headers_are_dropped_with_any_separators() -> None:
+def test_forwarding_headers_are_dropped_with_dashes_or_underscores() -> None:
     names = (b"X-Forwarded_For", b"X_Real-IP", b"x_forwarded_host", b"X-Real-IP", b"X_Other")
     assert trailers_of((name, b"1") for name in names) == [(b"X_Other", b"1")]

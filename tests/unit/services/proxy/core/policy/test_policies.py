@@ -84,7 +84,7 @@ def test_cluster_dns_counts_as_a_kube_dns_pod_that_is_never_isolated():
         ({"ipBlock": {"cidr": "0.0.0.0/0", "except": ["10.0.0.0/8"]}}, [OUTSIDE]),
     ],
 )
-def test_through_a_gateway_the_backend_admits_it_or_the_client_and_egress_applies(peer, expected):
+def test_gateway_traffic_is_checked_against_ingress_and_egress_policies(peer, expected):
     state = cluster(
         policy("db", app("db"), ingress=[{"from": [peer]}]),
         policy("only-gateway", {}, "blue", egress=[{"to": [GATEWAY]}]),
@@ -92,7 +92,7 @@ def test_through_a_gateway_the_backend_admits_it_or_the_client_and_egress_applie
     assert clients(state, via_gateway=True) == expected
 
 
-def test_a_backend_that_is_a_port_of_the_proxy_is_no_way_around_policies():
+def test_backend_pointing_at_a_proxy_port_cannot_bypass_policies():
     state = cluster(
         policy("db", app("db"), ingress=[{"from": [{"podSelector": app("web")}]}]),
         policy(
@@ -106,7 +106,7 @@ def test_a_backend_that_is_a_port_of_the_proxy_is_no_way_around_policies():
     assert clients(state, 80, server="10.96.0.30") == [WEB, OUTSIDE, NODE]
 
 
-def test_an_address_is_closed_until_its_pod_is_known_and_follows_the_newest_pod():
+def test_unknown_pod_ip_is_denied_and_a_reused_ip_maps_to_the_newest_pod():
     state = cluster(policy("db", app("db"), ingress=[]))
     address, (key, first) = "10.244.1.9", pod("open", "10.244.1.9")
     assert clients(state, server=address) == [NODE]
@@ -119,7 +119,7 @@ def test_an_address_is_closed_until_its_pod_is_known_and_follows_the_newest_pod(
     assert state.compiler.pod(address).uid == "2"
 
 
-def test_a_policy_over_the_size_limit_isolates_and_allows_nothing():
+def test_oversized_policy_denies_all_traffic():
     def sized(ports):
         peers = [{"podSelector": app(name)} for name in ("web", *map(str, range(49)))]
         port_specs = [{"port": 5432 + each} for each in range(ports)]
@@ -133,7 +133,7 @@ def test_a_policy_over_the_size_limit_isolates_and_allows_nothing():
 
 
 @pytest.mark.parametrize("front", [Front("10.96.0.21", 80), Front(NODE, 30080), Front(OUTSIDE, 80)])
-def test_a_route_counts_before_it_is_compiled(front):
+def test_route_is_enforced_before_it_is_compiled(front):
     state = cluster(policy("db", app("db"), ingress=[]))
     for backend, is_allowed in ((DB, False), (OTHER, True), (DB, False)):
         state.put_route(front, (Backend(backend, 5432),))
@@ -141,7 +141,7 @@ def test_a_route_counts_before_it_is_compiled(front):
     assert state.compiler.backends == {}
 
 
-def test_a_udp_flow_may_not_lead_to_another_service():
+def test_udp_service_chaining_is_denied():
     state = cluster(policy("db", app("db"), ingress=[]))
     state.put_route(Front("10.96.0.21", 53, "UDP"), (Backend(OTHER, 53),))
     assert clients(state, 53, "UDP", "10.96.0.21") == [NODE]
@@ -154,7 +154,7 @@ def test_a_cycle_of_services_is_denied():
     assert clients(state, 80, server="10.96.0.21") == [NODE]
 
 
-def test_the_numbers_of_a_named_port_do_not_multiply_a_policy():
+def test_named_port_with_many_numbers_does_not_multiply_rule_elements():
     blocks = [{"ipBlock": {"cidr": f"192.0.2.{each}/32"}} for each in range(10)]
     ports = [{"port": each} for each in ("web", 1, 2)]
     pods = [
@@ -176,7 +176,7 @@ def test_a_policy_is_expanded_only_up_to_the_limit():
     assert "the limit is 250000" in model.parse(*policy("large", {}, ingress=[rule])).error
 
 
-def test_a_namespace_over_its_limit_keeps_the_same_policies_in_any_order_and_recovers():
+def test_namespace_policy_limit_is_order_independent_and_recovers():
     def large(name, port):
         rule = {"from": [{"podSelector": app("web")}] * 50, "ports": [{"port": port}] * 50}
         return policy(name, app("db"), ingress=[rule])
@@ -193,7 +193,7 @@ def test_a_namespace_over_its_limit_keeps_the_same_policies_in_any_order_and_rec
     assert ["limit of 500000" in each.error for each in explained] == [False, False, True]
 
 
-def test_the_chains_are_bounded_and_shrink(monkeypatch):
+def test_nftables_chains_are_bounded_and_shrink(monkeypatch):
     monkeypatch.setattr(quota, "NAMESPACE_GROUPS_MAX", 4)
     selectors = [
         {"matchExpressions": [{"key": label, "operator": "DoesNotExist"}]} for label in "abcdef"
@@ -208,7 +208,7 @@ def test_the_chains_are_bounded_and_shrink(monkeypatch):
     assert state.compiler.layout[1:] == (1, 1)
 
 
-def test_neither_a_change_nor_a_packet_costs_more_among_many_policies():
+def test_update_and_packet_costs_are_independent_of_the_policy_count():
     def costs(count):
         state, everyone = given.state(), [{"from": [{"podSelector": {}}]}]
         pods = [pod(f"p{i}", f"10.244.{1 + i // 200}.{2 + i % 200}") for i in range(count)]
@@ -228,7 +228,7 @@ def test_neither_a_change_nor_a_packet_costs_more_among_many_policies():
     assert costs(10) == costs(300)
 
 
-def test_saved_policies_decide_alike_and_a_cut_off_line_is_ignored(tmp_path):
+def test_restored_policies_give_the_same_verdicts_and_skip_a_truncated_line(tmp_path):
     path, state = tmp_path / "policies.json", cluster(policy("db", app("db"), ingress=[]))
     saved = SavedPolicies(path)
     saved.save(state, Update())

@@ -89,7 +89,7 @@ def test_matches_are_ordered_by_precedence_then_by_age() -> None:
     assert [each.owner for each in route_rules[6:]] == ["HTTPRoute shop/z", "HTTPRoute shop/a"]
 
 
-def test_grpc_methods_become_paths_and_backends_speak_http2() -> None:
+def test_grpc_route_methods_map_to_paths_and_backends_use_http2() -> None:
     methods = ({"method": "Get"}, {"service": "a.B"}, {"service": "a.B", "method": "Get"})
     rule = {"matches": [{"method": each} for each in methods], **TO_WEB}
     route_rules = rules(compiled(route("a", rule, kind="GRPCRoute")))
@@ -101,7 +101,7 @@ def test_grpc_methods_become_paths_and_backends_speak_http2() -> None:
     assert route_rules[0].targets[0].protocol == "h2c"
 
 
-def test_filters_timeouts_and_backend_protocols() -> None:
+def test_filters_timeouts_and_backend_protocols_are_translated() -> None:
     prefix = {"type": "ReplacePrefixMatch", "replacePrefixMatch": "/v2"}
     mirror = {"backendRef": {"name": "web", "port": 80}, "fraction": {"numerator": 25}}
     changes = {"set": [{"name": "X-A", "value": "1"}], "remove": ["X-B"]}
@@ -168,7 +168,7 @@ def test_an_unsupported_rule_is_reported_and_its_requests_fail(bad: Json, named:
         ({"namespace": "other"}, [grant("HTTPRoute", "Service", "web")], "ResolvedRefs"),
     ],
 )
-def test_backend_references(ref: Json, grants: list[Json], reason: str) -> None:
+def test_backend_refs_are_resolved(ref: Json, grants: list[Json], reason: str) -> None:
     rule = {"backendRefs": [{"name": "web", "port": 80} | ref]}
     result = compiled(route("a", rule), cluster=FakeCluster(reference_grants=grants))
     assert reasons(of_route(result))["ResolvedRefs"][1] == reason
@@ -193,7 +193,7 @@ SELECTED = {"namespaces": {"from": "Selector", "selector": {"matchLabels": {"tea
         ({}, {"useDefaultGateways": "All"}, "UnsupportedValue"),
     ],
 )
-def test_attachment(listener: Json, more: Json, reason: str) -> None:
+def test_routes_attach_to_matching_listeners(listener: Json, more: Json, reason: str) -> None:
     cluster = FakeCluster(labels={"a": {"team": "a"}})
     result = compiled(route("a", **more), cluster=cluster, listeners=[HTTP | listener])
     assert reasons(of_route(result))["Accepted"][1] == reason
@@ -216,7 +216,9 @@ def terminating(**ref: str) -> Json:
         (terminating(namespace="other"), "ResolvedRefs", "RefNotPermitted"),
     ],
 )
-def test_a_bad_listener_spares_the_others(listener: Json, condition: str, reason: str) -> None:
+def test_invalid_listener_does_not_affect_other_listeners(
+    listener: Json, condition: str, reason: str
+) -> None:
     result = compiled(listeners=[HTTP, listener])
     good, bad = map(reasons, of_gateway(result)["listeners"])
     assert (bad[condition], bad["Programmed"][0]) == (("False", reason), "False")
@@ -316,13 +318,13 @@ LARGE = {"name": "a", "type": "RegularExpression", "value": ".*a.{1000}b"}
         "text",
     ],
 )
-def test_the_valid_matches_of_a_rule_with_an_invalid_one_get_500(bad: object) -> None:
+def test_rule_with_an_invalid_match_returns_500_for_its_valid_matches(bad: object) -> None:
     admin = {"matches": [bad, {"path": {"value": "/admin"}}], **TO_WEB}
     route_rules = rules(compiled(route("a", TO_WEB, admin)))
     assert [(each.match.path, each.status) for each in route_rules] == [("/admin", 500), ("/", 0)]
 
 
-def test_an_unexpected_error_closes_only_its_rule_or_gateway() -> None:
+def test_unexpected_error_disables_only_the_affected_rule_or_gateway() -> None:
     result = compiled(route("a", {"backendRefs": [{"name": "crash", "port": 80}]}, TO_WEB))
     assert [each.status for each in rules(result)] == [500, 0]
     assert "RuntimeError" in of_route(result)["conditions"][-1]["message"]
@@ -332,6 +334,6 @@ def test_an_unexpected_error_closes_only_its_rule_or_gateway() -> None:
     assert "RuntimeError" in accepted["message"]
 
 
-def test_a_gateway_cannot_have_the_proxy_set_the_publish_annotation() -> None:
+def test_gateway_cannot_propagate_the_publish_annotation() -> None:
     result = compiled(infrastructure={"annotations": {"pybernetes.io/publish": "9000:80"}})
     assert (reasons(of_gateway(result))["Accepted"], result.ports) == (("False", "Invalid"), ())

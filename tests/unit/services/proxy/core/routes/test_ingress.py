@@ -48,7 +48,7 @@ def only_rule(tree: Json) -> Rule:
     return entry.over_http
 
 
-def test_exact_paths_go_first_then_longer_prefixes_then_the_default_backend() -> None:
+def test_precedence_is_exact_path_then_longest_prefix_then_default_backend() -> None:
     paths = (ingress_path("/"), ingress_path("/cart/"), ingress_path("/cart", type_="Exact"))
     tree = ingress("shop", "a", *paths, defaultBackend=ingress_path(service="web-2")["backend"])
     (http, _), conflicts = merge([compiled(tree)], DEFAULT)
@@ -62,7 +62,7 @@ def test_exact_paths_go_first_then_longer_prefixes_then_the_default_backend() ->
     assert conflicts == {}
 
 
-def test_the_older_ingress_wins_a_path_and_a_certificate_in_any_order() -> None:
+def test_oldest_ingress_wins_path_and_certificate_conflicts() -> None:
     old = compiled(ingress("z", "a", tls=[{"hosts": ["a"], "secretName": "old"}]), day=1)
     paths = (ingress_path("/", "web-2"), ingress_path("/new", "web-2"))
     new = compiled(ingress("b", "a", *paths, tls=[{"secretName": "new"}]), day=2)
@@ -96,7 +96,7 @@ def test_hosts_with_tls_redirect_to_https(
     assert (entry.over_https.redirect, entry.over_https.targets) == (None, (WEB,))
 
 
-def test_a_redirect_to_https_names_the_port_at_which_the_client_reaches_it() -> None:
+def test_https_redirect_uses_the_client_facing_port() -> None:
     ports, _ = merge([compiled(ingress("shop", "a", tls=[{"hosts": ["a"]}]))], DEFAULT)
     on_host = {80: 64080, 443: 64443}
     moved, _ = addresses.with_addresses(ports, ["127.0.0.1"], on_host, {})
@@ -122,14 +122,16 @@ def test_a_redirect_to_https_names_the_port_at_which_the_client_reaches_it() -> 
         ("/", "/", Match(), None),
     ],
 )
-def test_rewrite_target(path: str, target: str, match: Match, change: str | None) -> None:
+def test_rewrite_target_annotation_rewrites_the_path(
+    path: str, target: str, match: Match, change: str | None
+) -> None:
     specific = ingress_path(path, type_="ImplementationSpecific")
     rule = only_rule(ingress("shop", "a", specific, nginx={"rewrite-target": target}))
     assert rule.match == match
     assert rule.rewrite_path == (change and PathChange(kind=change, value=target))
 
 
-def test_limits_timeouts_and_backend_settings() -> None:
+def test_limit_timeout_and_backend_annotations_are_applied() -> None:
     nginx = {"proxy-body-size": "8m", "backend-protocol": "GRPC", "upstream-vhost": "inner:8080"}
     nginx |= {f"proxy-{x}-timeout": y for x, y in (("connect", "1"), ("read", "2"), ("send", "3"))}
     rule = only_rule(ingress("shop", "a", nginx=nginx))
@@ -138,7 +140,7 @@ def test_limits_timeouts_and_backend_settings() -> None:
     assert rule.targets[0].protocol == "h2c"
 
 
-def test_redirect_annotations() -> None:
+def test_redirect_annotations_are_applied() -> None:
     nginx = {"permanent-redirect": "https://b.example/", "permanent-redirect-code": "308"}
     moved = only_rule(ingress("shop", "a", nginx=nginx))
     assert moved.redirect == Redirect(status=308, location="https://b.example/")
@@ -162,7 +164,7 @@ def test_redirect_annotations() -> None:
         {"ssl-redirect": "perhaps"},
     ],
 )
-def test_an_invalid_annotation_is_named_and_nothing_is_forwarded(nginx: Json) -> None:
+def test_invalid_annotation_is_reported_and_the_ingress_fails_closed(nginx: Json) -> None:
     result = compiled(ingress("shop", "a", nginx=nginx))
     assert [each.over_https.status for each in result.entries] == [503]
     assert [each.reason for each in result.problems] == ["InvalidAnnotation"]
@@ -190,7 +192,9 @@ def test_an_invalid_annotation_is_named_and_nothing_is_forwarded(nginx: Json) ->
         ("nginx.ingress.kubernetes.io/proxy-buffer-size", 0),
     ],
 )
-def test_an_unsupported_annotation_warns_and_closes_if_it_restricts(key: str, status: int) -> None:
+def test_unsupported_annotation_warns_and_fails_closed_if_it_restricts_access(
+    key: str, status: int
+) -> None:
     tree = ingress("shop", "a", defaultBackend=ingress_path()["backend"], nginx={"app-root": "/b"})
     tree["metadata"]["annotations"] |= {key: "x", "example.com/author": "me"}
     result = compiled(tree)
@@ -202,7 +206,7 @@ def test_an_unsupported_annotation_warns_and_closes_if_it_restricts(key: str, st
     ]
 
 
-def test_bad_backends_paths_and_secrets_are_reported_and_spare_the_rest() -> None:
+def test_invalid_backends_paths_and_secrets_are_reported_and_isolated() -> None:
     resource = ingress_path("/d") | {"backend": {"resource": {"kind": "Bucket", "name": "b"}}}
     paths = (
         ingress_path("/a"),
@@ -239,7 +243,7 @@ def classified(name: str | None, status_by: str = "") -> Ingress:
     return msgspec.convert(tree, Ingress)
 
 
-def test_which_ingresses_are_ours() -> None:
+def test_ingress_class_determines_which_ingresses_are_served() -> None:
     traefik, alias = (
         ingress_class("traefik", "t"),
         ingress_class("nginx", ingress_annotations.CONTROLLER),
@@ -254,7 +258,7 @@ def test_which_ingresses_are_ours() -> None:
     assert not is_managed(classified(None), [ingress_class("traefik", "t", is_default=True)])
 
 
-def test_a_missing_class_gets_advice_unless_another_controller_serves_it() -> None:
+def test_missing_class_gets_a_hint_unless_another_controller_serves_it() -> None:
     (advice,) = missing_class(classified("nginx"), [])
     assert 'set ingressClassName to "pybernetes"' in advice.message
     assert not [*missing_class(classified("nginx", "nginx-controller"), [])]
@@ -285,12 +289,14 @@ def statuses(result: Compiled, *targets: str) -> list[int]:
         ("/admin/.*", {"rewrite-target": "x"}, [403, 403, 0]),
     ],
 )
-def test_a_closed_regex_path_stays_closed(path: str, nginx: Json, expected: list[int]) -> None:
+def test_regex_path_with_unsupported_auth_fails_closed(
+    path: str, nginx: Json, expected: list[int]
+) -> None:
     tree = ingress("z", "a", ingress_path(path), nginx=nginx | {"auth-type": "basic"})
     assert statuses(compiled(tree, day=2), "/admin/a", "/ADMIN/a", "/shop") == expected
 
 
-def test_an_unexpected_error_closes_only_its_ingress() -> None:
+def test_unexpected_error_disables_only_the_affected_ingress() -> None:
     result = compiled(ingress("z", "a", ingress_path("/admin", "crash")), day=2)
     assert statuses(result, "/admin/a", "/shop") == [503, 0]
     assert [(x.reason, "RuntimeError" in x.message) for x in result.problems] == [
@@ -307,7 +313,9 @@ def test_the_size_and_number_of_regex_paths_are_limited() -> None:
 
 
 @pytest.mark.parametrize(("value", "expected"), [("false", (403, 0)), ("true", (0, 0))])
-def test_allow_http(value: str, expected: tuple[int, int]) -> None:
+def test_allow_http_annotation_controls_plain_http_access(
+    value: str, expected: tuple[int, int]
+) -> None:
     tree = ingress("shop", "a")
     tree["metadata"]["annotations"]["kubernetes.io/ingress.allow-http"] = value
     (entry,) = compiled(tree).entries

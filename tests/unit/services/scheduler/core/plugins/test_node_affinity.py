@@ -25,7 +25,7 @@ def fits(info: PodInfo) -> bool:
     return NodeAffinity().filter(info, NODE) is None
 
 
-def test_a_node_selector_needs_every_label() -> None:
+def test_node_selector_requires_every_label_to_match() -> None:
     assert fits(PodInfo.of(pod(nodeSelector={"zone": "a"})))
     assert not fits(PodInfo.of(pod(nodeSelector={"zone": "a", "disk": "ssd"})))
     rejection = NodeAffinity().filter(PodInfo.of(pod(nodeSelector={"zone": "b"})), NODE)
@@ -54,15 +54,15 @@ def test_a_node_selector_needs_every_label() -> None:
         ({}, False),
     ],
 )
-def test_every_operator_of_a_required_term(term: dict[str, Any], matches: bool) -> None:
+def test_required_term_supports_every_operator(term: dict[str, Any], matches: bool) -> None:
     assert fits(required(term)) is matches
 
 
-def test_one_of_several_required_terms_is_enough() -> None:
+def test_required_terms_are_ored() -> None:
     assert fits(required(expression("zone", "In", "b"), expression("zone", "In", "a")))
 
 
-def test_preferences_add_up_their_weights() -> None:
+def test_preferred_term_weights_are_summed() -> None:
     preferred = [
         {"weight": 30, "preference": expression("zone", "In", "a")},
         {"weight": 10, "preference": expression("cores", "Exists")},

@@ -5,7 +5,7 @@ from pybernetes.services.scheduler.core.plugins.node_name import NodeName
 from tests.support.builders import node, pod
 
 
-def test_a_pod_that_names_its_node_fits_no_other() -> None:
+def test_pod_with_node_name_fits_only_that_node() -> None:
     node_info = NodeInfo("node-1", node("node-1"))
     assert NodeName().filter(PodInfo.of(pod()), node_info) is None
     assert NodeName().filter(PodInfo.of(pod(node="node-1")), node_info) is None
