@@ -17,7 +17,7 @@ from .tcp import end_when_unacknowledged
 
 BACKOFF_MIN_S: Final = 0.1
 BACKOFF_MAX_S: Final = 1.0
-"""A restarted service must be found again within a second."""
+"""The maximum reconnect backoff, so that a restarted service is found within a second."""
 
 CLOSE_TIMEOUT_S: Final = 1.0
 """Time to flush the last bytes to a peer that may not be reading."""
@@ -201,7 +201,8 @@ class Connector:
                 waiter.unavailable(self._error)
             if self._waiting:
                 await asyncio.sleep(delay_s)
-        self._task = None  # now: a waiter arriving before the done callback needs a new task
+        # clear immediately: a waiter arriving before the done callback needs a new task
+        self._task = None
 
     def _on_task_done(self, task: "asyncio.Task[None]") -> None:
         if self._task is task:

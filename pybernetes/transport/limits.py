@@ -34,7 +34,7 @@ class Limits:
     control_per_s: int = 50
     """Rate limit on PING and SETTINGS frames; reset whenever we send a message."""
     handshake_timeout_s: float = 10.0
-    """From the connection to the peer's first SETTINGS."""
+    """The handshake timeout, from connecting to the peer's first SETTINGS."""
     keepalive_s: float | None = 10.0
     """Idle time before a keepalive ping is sent; None disables pings."""
     keepalive_timeout_s: float = 5.0
@@ -57,7 +57,9 @@ class Limits:
 
 
 CONNECT_TIMEOUT_S: Final = 2.0
-"""Per target, including TLS and the first SETTINGS: a frozen process still accepts connections."""
+"""The connect timeout per target, including TLS and the first SETTINGS: a frozen process still
+accepts connections.
+"""
 
 CLIENT_LIMITS: Final = Limits(
     handshake_timeout_s=CONNECT_TIMEOUT_S, keepalive_s=5.0, keepalive_timeout_s=3.0
@@ -70,7 +72,7 @@ FAILOVER_LIMITS: Final = Limits(
     keepalive_timeout_s=6.0,
     unacknowledged_s=5.0,
 )
-"""For a client that can fail over.
+"""The limits for a client that can fail over.
 
 An unresponsive server is dropped after 1.5 s if another responds. `unacknowledged_s` covers a full
 send buffer, behind which no ping is sent; it also closes the connection to a live server that reads

@@ -11,7 +11,7 @@ HIGH_WATER_BYTES: Final = 256 << 10
 """A stream with more than this queued is not writable."""
 
 LOW_WATER_BYTES: Final = 64 << 10
-"""It is writable again once no more than this is queued."""
+"""A blocked stream becomes writable again once its queue is at or below this size."""
 
 
 class Stream:

@@ -1,4 +1,4 @@
-"""Lets the kernel end a TCP connection whose peer's machine is dead or cut off."""
+"""TCP timeouts that make the kernel close a connection to a dead or unreachable peer."""
 
 import asyncio
 import socket

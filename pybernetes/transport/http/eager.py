@@ -101,7 +101,8 @@ def _drive(coroutine: Coroutine[Any, Any, None], awaited: Any) -> Generator[Any,
 def _until_first_step(awaited: Any) -> Generator[None, None, None]:
     """Pause until the task starts. Treat an earlier cancellation as a waiting task would."""
     if awaited is not None:
-        awaited._asyncio_future_blocking = False  # as a task does; else it cannot be awaited again
+        # as asyncio.Task does; otherwise the future cannot be awaited again
+        awaited._asyncio_future_blocking = False
     try:
         yield
     except asyncio.CancelledError as error:

@@ -48,7 +48,7 @@ class Clock(Protocol):
     """A source of wall-clock time."""
 
     def now(self) -> datetime:
-        """Wall time: aware, UTC."""
+        """Return the wall-clock time as a timezone-aware UTC datetime."""
         ...
 
 

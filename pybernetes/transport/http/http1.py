@@ -58,7 +58,7 @@ class Http1Connection(asyncio.Protocol):
         self.is_lost = False
         self.is_draining = False
         self.is_writable = True
-        """The write buffer is below its limit."""
+        """Whether the write buffer is below its limit."""
         self.duplex: Http1Duplex | None = None
         self._loop = asyncio.get_running_loop()
         self._limits = owner.limits
@@ -76,7 +76,7 @@ class Http1Connection(asyncio.Protocol):
     # --- asyncio's protocol ---
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Start to serve."""
+        """Start serving the connection."""
         self.transport = cast("asyncio.Transport", transport)
         self.transport.set_write_buffer_limits(WRITE_BUFFER_BYTES)
         if self.peer.certificate is None:

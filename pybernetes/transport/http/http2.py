@@ -17,7 +17,9 @@ COLON: Final = ord(":")
 """The first byte of a pseudo-header's name."""
 
 RESET_DELAY_S: Final = 0.5
-"""Older curl (7.88) drops a response that arrives together with a reset."""
+"""The delay before a stream reset: older curl (7.88) drops a response that arrives together with
+one.
+"""
 
 _NAMES: dict[str, bytes] = {}
 """Cache of lower-cased response header names; handlers use only a few."""

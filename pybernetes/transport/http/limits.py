@@ -10,12 +10,12 @@ class HttpLimits:
     """Per-connection limits; the defaults suit an API server exposed to untrusted clients."""
 
     target_bytes_max: int = 64 << 10
-    """`kubectl exec` puts the whole command into the query."""
+    """The maximum request target size; `kubectl exec` puts the whole command into the query."""
     head_bytes_max: int = 128 << 10
-    """Request line and headers together."""
+    """The maximum combined size of the request line and headers."""
     headers_max: int = 128
     body_bytes_max: int = 3 << 20
-    """Kubernetes' limit; a handler may pass its own."""
+    """The maximum body size, as in Kubernetes; a handler may pass its own limit."""
     unread_bytes_max: int = 64 << 10
     """Body bytes buffered before the handler reads them; beyond this, reading pauses."""
     pipelined: int = 16
@@ -29,11 +29,11 @@ class HttpLimits:
     handshake_s: float = 10.0
     """The TLS handshake timeout, counted from accept."""
     head_s: float = 10.0
-    """From the first byte of a request to the end of its headers."""
+    """The header timeout, from a request's first byte to the end of its headers."""
     body_s: float = 60.0
-    """From when the handler starts reading the body to its end."""
+    """The body timeout, counted from when the handler starts reading the body."""
     idle_s: float = 120.0
-    """Between requests."""
+    """The idle timeout between requests."""
     stall_s: float = 120.0
     """How long a peer may go without reading a pending response."""
     linger_s: float = 5.0

@@ -107,7 +107,7 @@ class RequestParser:
         if len(self.requests) > queued_before:
             last = self.requests[-1]
             if not last.keep_alive or last.upgrade:
-                self._last_head = b""  # llhttp expects nothing more
+                self._last_head = b""  # llhttp expects no further requests
             elif is_idle and len(self.requests) == queued_before + 1:
                 self._cache_request(data, last)
 

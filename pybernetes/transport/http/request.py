@@ -161,7 +161,7 @@ class Body:
         Raises HttpError if the body is truncated or times out. Do not mix with `read`.
         """
         while not self._chunks and not self.is_complete and self._error is None:
-            self._limit = self.size  # the next byte wakes us
+            self._limit = self.size  # wake the reader on the next byte
             self._waiter = asyncio.get_running_loop().create_future()
             try:
                 self._flow.on_read_started(self)
@@ -275,7 +275,7 @@ class Request:
             target = split_target(target)
         raw_path, _, self._query = target.partition(b"?")
         self.path = raw_path.decode("ascii", "replace")
-        """Percent-decoded."""
+        """The percent-decoded request path."""
         if "%" in self.path:
             self.path = unquote(self.path, errors="replace")
 

@@ -25,7 +25,7 @@ class StreamOpened:
     stream: int
     headers: Mapping[str, str]
     ends: bool
-    """The peer will send nothing on it."""
+    """Whether the peer has already half-closed the stream."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,7 @@ PROTOCOL_ERROR, INVALID_STREAM, REFUSED_STREAM, CANCEL, INTERNAL_ERROR = 1, 2, 3
 """RST_STREAM status codes."""
 
 CONTROL_BYTES_MAX: Final = 64 << 10
-"""No legitimate control frame is larger."""
+"""The control frame size limit; no legitimate control frame is larger."""
 HEADER_BYTES_MAX: Final = 64 << 10
 """Maximum decompressed size of a header block, against decompression bombs."""
 HEADERS_MAX: Final = 200

@@ -28,7 +28,7 @@ class Attributes:
     subresource: str = ""
     namespace: str = ""
     name: str = ""
-    """Empty if the name has not been generated yet."""
+    """The object's name; empty if it has not been generated yet."""
     new: Json | None = None
     """The incoming object; mutating plugins change it in place."""
     old: Json | None = None
@@ -37,7 +37,7 @@ class Attributes:
     """CreateOptions, UpdateOptions or DeleteOptions, if given."""
     dry_run: bool = False
     is_patch: bool = False
-    """The update was requested with the verb patch."""
+    """Whether the update was requested as a patch."""
     charge: Charge = field(default_factory=Charge)
     """Quota updates that validating plugins want committed atomically with the object."""
     rounds: Rounds = field(default_factory=Rounds)

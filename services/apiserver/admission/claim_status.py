@@ -1,6 +1,6 @@
-"""Authorizes changes of a DRA ResourceClaim's status by the part that changes.
+"""Authorizes DRA ResourceClaim status updates, depending on which fields change.
 
-Allocating needs `resourceclaims/binding`, and reporting on devices `resourceclaims/driver`.
+Allocation requires `resourceclaims/binding`, and device status requires `resourceclaims/driver`.
 Source: Kubernetes pkg/registry/resource/utils.go.
 """
 
@@ -18,7 +18,7 @@ from .chain import Attributes
 
 
 class ResourceClaimStatus:
-    """The admission plugin."""
+    """The admission plugin that authorizes ResourceClaim status updates."""
 
     name = "ResourceClaimStatus"
 
@@ -26,7 +26,7 @@ class ResourceClaimStatus:
         self._authorizers = authorizers
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Updates of a ResourceClaim's status."""
+        """Return whether the write updates a ResourceClaim's status."""
         is_claim = (resource.group, resource.plural) == ("resource.k8s.io", "resourceclaims")
         return is_claim and (verb, subresource) == ("update", "status")
 
@@ -57,7 +57,7 @@ class ResourceClaimStatus:
             raise errors.invalid(attributes.resource, attributes.shown_name, causes)
 
     def basis(self, attributes: Attributes) -> None:
-        """Permissions may change at any time."""
+        """Not cacheable: RBAC permissions can change at any time."""
 
     async def _refusal(self, user: Requester, *accesses: Access) -> str:
         """Return why the first access is denied; empty if any of them is allowed."""
