@@ -58,7 +58,7 @@ PATCH_TYPES: Final = (
     "application/merge-patch+json",
     "application/strategic-merge-patch+json",
 )
-"""The last one is for built-in kinds only."""
+"""The patch media types; strategic merge patch is for built-in kinds only."""
 VERSION_INFO: Final = "io.k8s.apimachinery.pkg.version.Info"
 _VERSION_KEYS: Final = {
     "buildDate": "When the server was built.",
