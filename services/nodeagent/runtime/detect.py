@@ -7,10 +7,10 @@ from .choice import NO_ENGINE, RuntimeChoice
 
 DETECT_TIMEOUT_S: Final = 1.0
 START_TIMEOUT_S: Final = 15.0
-"""For a node that depends on the response: systemd may start Docker only at the first call."""
+"""The engine timeout at node startup: systemd may start Docker only at the first call."""
 ENGINE_PATHS: Final = ("/run/docker.sock", "/var/run/docker.sock", "~/.docker")
 ENGINE_VARIABLES: Final = ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG")
-"""Without any of these paths and variables, there is no engine to query."""
+"""Environment variables that select an engine. Without them or an engine path, none is queried."""
 
 
 async def detect_runtime(timeout_s: float = DETECT_TIMEOUT_S) -> RuntimeChoice:

@@ -46,7 +46,7 @@ class Program:
     """The behaviour of a fake container."""
 
     lasts_s: float | None = None
-    """None runs until stopped."""
+    """The run time in seconds; None runs until stopped."""
     exit_code: int = 0
     output: bytes = b""
     exits_on_sigterm: bool = True

@@ -92,7 +92,7 @@ class BoundMount:
     propagation: str = ""
     """HostToContainer or Bidirectional; empty means that later mounts do not propagate."""
     optional: bool = False
-    """A runtime that cannot mount may skip it."""
+    """Whether a runtime that cannot mount may skip this mount."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -126,7 +126,7 @@ class ContainerConfig:
     """The oom_score_adj, from -1000 to 1000."""
     security: Security = Security()
     stop_signal: str = ""
-    """For example `SIGINT`; empty uses the image's, or SIGTERM."""
+    """The stop signal, such as `SIGINT`; empty uses the image's, or SIGTERM."""
     logins: Mapping[str, Sequence[Login]] = field(default_factory=dict)
     """Pull credentials by registry and path, as in a pull secret; tried in order."""
     devices: Mapping[str, str] = field(default_factory=dict)
@@ -134,7 +134,7 @@ class ContainerConfig:
     cdi_devices: Sequence[str] = ()
     """CDI device names (`vendor.com/class=name`), for runtimes that support CDI."""
     annotations: Mapping[str, str] = field(default_factory=dict)
-    """From device plugins, for a CRI runtime."""
+    """Annotations from device plugins, passed to a CRI runtime."""
     log_link: Path | None = None
     """Where the runtime links the log for log collectors; see `log_links`."""
 
@@ -144,10 +144,10 @@ class LogLine:
     """A full or partial line of a container's output."""
 
     time: str
-    """RFC 3339 with nanoseconds."""
+    """The timestamp, in RFC 3339 with nanoseconds."""
     stream: str
     text: bytes
-    """Includes the newline, unless the line is partial."""
+    """The line's text, including the newline unless the line is partial."""
 
 
 class ExecSession(Protocol):
@@ -182,7 +182,7 @@ class ContainerRuntime(Protocol):
     """Manages sandboxes and containers. The attribute values here are the defaults."""
 
     name: str
-    """As in a node's containerRuntimeVersion, before `://`."""
+    """The runtime name, as in a node's containerRuntimeVersion before `://`."""
     version: str = ""
     handlers: Sequence[Handler] = (Handler(),)
     """The supported runtime handlers, the default first."""
@@ -191,9 +191,9 @@ class ContainerRuntime(Protocol):
     shares_network: bool = False
     """Whether all pods use the host's network namespace."""
     uses_bridge: bool = True
-    """False if another CNI plugin connects its pods."""
+    """Whether pods attach to our bridge; False if another CNI plugin connects them."""
     uses_pod_cgroups: bool = True
-    """False with the systemd cgroup driver: its containers are outside the cgroups that we make."""
+    """Whether containers run in the agent's pod cgroups; False with the systemd cgroup driver."""
     folder: Path | None = None
     """The directory of images and writable layers; None if they are in the data directory."""
     fault: str = ""

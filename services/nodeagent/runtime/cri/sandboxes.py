@@ -53,7 +53,7 @@ class CriSandboxes:
         self.uses_bridge = await in_thread(network.is_active, dirs)
         if self.uses_bridge:
             await in_thread(network.install, dirs)
-        # With another CNI plugin too, such as Podman's: the agent listens on the node's IP.
+        # Also needed with another CNI plugin, such as Podman's: the agent listens on the node's IP.
         if self.uses_bridge or not await in_thread(_is_local, self._config.node_ip):
             node = bridges.within(self._config.node_ip, self._config.cluster_cidr)
             await in_thread(bridges.ensure_bridge, self._config.bridge, node)

@@ -1,6 +1,6 @@
 """The Docker client: the connection, our resources in the engine, and the pod network.
 
-The only importer of aiodocker.
+This is the only module that imports aiodocker.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ NETWORK_POLLS, NETWORK_POLL_S = 50, 0.1
 """Polling while another node creates the network."""
 UNPROTECTED = {"com.docker.network.bridge.gateway_mode_ipv4": "nat-unprotected"}
 UNPROTECTED_SINCE = 28
-"""From this version on, Docker otherwise drops the connections that other machines make to pods."""
+"""The first Docker version that by default drops connections from other machines to pods."""
 
 
 class UnusableEngine(ConnectionError):
@@ -51,7 +51,8 @@ def api_version(engine: Mapping[str, Any]) -> str:
 def connect() -> Docker:
     """Return a client of the engine. Raises UnusableEngine if there is nothing to connect to."""
     try:
-        docker = Docker(os.environ.get("DOCKER_HOST"))  # it overrides a context, as in the CLI
+        # DOCKER_HOST overrides a Docker context, as in the CLI
+        docker = Docker(os.environ.get("DOCKER_HOST"))
     except (AssertionError, PermissionError) as error:  # aiodocker found no socket
         raise UnusableEngine(NO_ENGINE) from error
     except (DockerError, ImportError, OSError, ValueError) as error:  # ssh:// needs a package
@@ -97,7 +98,8 @@ async def ensure_network(docker: Docker, config: Config, major_version: int) -> 
         "IPAM": {"Config": [{"Subnet": config.cluster_cidr}]},
         "Options": {
             "com.docker.network.bridge.name": config.bridge,
-            "com.docker.network.bridge.enable_ip_masquerade": "false",  # the proxy decides that
+            # the proxy handles masquerading
+            "com.docker.network.bridge.enable_ip_masquerade": "false",
             **mode,
         },
     }

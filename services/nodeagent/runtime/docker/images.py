@@ -88,7 +88,7 @@ class DockerImages:
 
     async def unpack(self, id: str, directory: Path) -> Sequence[Path]:
         """Export an image and unpack it, once; return its layers. Raises StartError."""
-        from ...images.archives import load  # few nodes need it
+        from ...images.archives import load  # imported lazily: few nodes need it
         from ...images.store import Store
 
         store, name = Store(directory), f"localhost/volume:{id.partition(':')[2]}"

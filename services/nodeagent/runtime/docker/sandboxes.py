@@ -27,7 +27,7 @@ class DockerSandboxes:
         self._containers = containers
         self._files = files
         self.accepts_cgroup_parent = False
-        """False with the systemd cgroup driver, which does not accept our cgroup paths."""
+        """Whether the engine accepts our cgroup paths; False with the systemd cgroup driver."""
         self.has_userns = False
         """Whether the engine has user namespace remapping."""
 

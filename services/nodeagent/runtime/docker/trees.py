@@ -24,9 +24,15 @@ Nodes of two clusters may share a name, so everything also has a cluster label, 
 name of the cluster's network.
 """
 PROPAGATION = {"": "", "HostToContainer": "rslave", "Bidirectional": "rshared"}
-"""The engine defaults to rprivate, but rejects an explicit rprivate for its own directories."""
+"""Mount propagation modes in Docker's terms.
+
+The engine defaults to rprivate, but rejects an explicit rprivate for its own directories.
+"""
 PAUSE_OOM_SCORE = -998
-"""A pod dies with its sandbox, so it is killed last. Source: kubelet, pkg/kubelet/qos/policy.go."""
+"""The pause container's OOM score: it is killed last, since a pod dies with its sandbox.
+
+Source: kubelet, pkg/kubelet/qos/policy.go.
+"""
 NANOS_PER_MILLI = 1_000_000
 
 

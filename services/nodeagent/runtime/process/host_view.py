@@ -122,7 +122,10 @@ def _path_variants(path: str) -> set[Path]:
 
 
 def _may_be_program(path: Path) -> bool:
-    """A file such as /tmp/ready is the container's own, even if the host has one, too."""
+    """Return whether a path may be a program.
+
+    A file such as /tmp/ready belongs to the container, even if the host also has one.
+    """
     return path.suffix in SCRIPTS or os.access(path, os.X_OK)
 
 
@@ -158,7 +161,8 @@ def _may_share(barrier: Path, path: Path) -> bool:
         return not is_dotted or _toolchain(barrier, path) is not None
     if barrier in (*TEMPORARY, HOMES) or any(barrier in home.parents for home in _own_homes()):
         return True
-    owners = (str(os.geteuid()), os.environ.get("SUDO_UID"))  # `mktemp -d` makes closed ones
+    # `mktemp -d` creates directories that other users cannot enter
+    owners = (str(os.geteuid()), os.environ.get("SUDO_UID"))
     return _is_below(barrier, TEMPORARY) and str(_stat(barrier).st_uid) in owners
 
 

@@ -1,4 +1,4 @@
-"""Names the host's restriction when the namespaces of containers cannot be created."""
+"""Identifies the host restriction that prevents creating container namespaces."""
 
 import os
 from pathlib import Path

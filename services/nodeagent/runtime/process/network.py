@@ -33,7 +33,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 BRIDGE_FILTER = Path("/proc/sys/net/bridge")
-"""Exists with br_netfilter: packets between pods then pass the machine's firewall."""
+"""The sysctl directory of br_netfilter; if it exists, pod traffic passes the host's firewall."""
 
 
 def within(address: str, cidr: str) -> IPv4Interface:
@@ -46,7 +46,7 @@ def ensure_bridge(name: str, node: IPv4Interface) -> None:
     with Netlink() as links:
         index = links.index(name)
         if index is None:
-            with suppress(FileExistsError):  # another node of this cluster was faster
+            with suppress(FileExistsError):  # another node of this cluster created it first
                 links.add_bridge(name, _bridge_mac(name))
             index = _index_of(links, name)
         # Without an explicit MAC address, a bridge uses the lowest of its ports', which changes as
@@ -58,7 +58,8 @@ def ensure_bridge(name: str, node: IPv4Interface) -> None:
             links.add_address(index, node)
     with suppress(OSError):  # read-only in a container, where it hardly matters
         Path(f"/proc/sys/net/ipv4/conf/{name}/proxy_arp").write_text("1")  # for remote nodes
-        Path(f"/proc/sys/net/ipv4/neigh/{name}/proxy_delay").write_text("0")  # or up to 0.8 s
+        # otherwise proxy ARP replies take up to 0.8 s
+        Path(f"/proc/sys/net/ipv4/neigh/{name}/proxy_delay").write_text("0")
     is_on_host = not node.ip.is_loopback  # no engine filters in a rootless cluster's namespace
     if is_on_host and BRIDGE_FILTER.exists():
         _allow_forwarding(name)

@@ -28,7 +28,7 @@ from .shim import system, users
 BACKLOG = 1_024
 
 _links = threading.Lock()
-"""Lets the request of an agent that was killed finish before its successor's."""
+"""Serializes link changes, so that a killed agent's request finishes before its successor's."""
 
 
 class Forbidden(Exception):

@@ -1,4 +1,4 @@
-"""Pod networks on a rootless node: requests to their holder, and events where there is none."""
+"""Rootless pod networking: requests to the namespace holder, and warning events without one."""
 
 import os
 import socket

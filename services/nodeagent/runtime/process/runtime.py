@@ -250,8 +250,8 @@ class ProcessRuntime(ContainerRuntime):
                 response = await self._shims.run(run.path)
         except TimeoutError:
             response = ""
-        # The shim opens the log once the process runs. It must then not be started again, even if
-        # the response was lost because this agent was paused or the shim was killed.
+        # The shim opens the log once the process runs. The container must then not be started
+        # again, even if the response was lost because this agent was paused or the shim was killed.
         if not response and not run.log.exists():
             await kill_run(run.path)
             remove(run.path)

@@ -23,7 +23,9 @@ MACHINES: Final[dict[str, tuple[str, tuple[int, ...]]]] = {
     "ppc64le": ("ppc64le", ()),
     "s390x": ("s390x", ()),
 }
-"""By machine: its name in profiles, and the additional architectures that it runs."""
+"""By machine type: its architecture name in profiles, and the additional architectures that it
+runs.
+"""
 ACTIONS: Final = {
     "SCMP_ACT_KILL": 0,
     "SCMP_ACT_KILL_THREAD": 0,
@@ -42,7 +44,9 @@ PROFILES_MAX = 64
 PERMISSIVE: Final = (ACTIONS["SCMP_ACT_ALLOW"], ACTIONS["SCMP_ACT_LOG"])
 X32 = 0x4000003E
 ARM_PRIVATE_CALLS = 0xF0000
-"""Numbers from here on are not chronological: ARM's private syscalls, then those of x32."""
+"""The first syscall number that is not assigned chronologically: ARM's private syscalls, then
+x32's.
+"""
 LOAD, IF_EQUAL, IF_GREATER, IF_AT_LEAST, RETURN = 0x20, 0x15, 0x25, 0x35, 0x06
 NUMBER_OFFSET, ARCHITECTURE_OFFSET = 0, 4
 

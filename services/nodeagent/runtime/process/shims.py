@@ -88,7 +88,7 @@ class ShimServer:
         response = await self._call(PROBE, self._root, is_root=is_root())
         if (
             not response.isdigit()
-        ):  # fork failed or the probe was killed; the container start will show
+        ):  # fork failed or the probe was killed; the container start will report any error
             return None
         restriction = namespaces.explain(int(response))
         self._has_namespaces = restriction is None

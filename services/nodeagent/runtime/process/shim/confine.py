@@ -42,7 +42,8 @@ def confine(spec: Spec) -> None:
         if host.is_isolated(spec) or in_bounding_set(CAP_SETPCAP):
             retain_only(spec["capabilities"])
         may_inspect = {CAP_SYS_PTRACE, CAP_SYS_ADMIN}.intersection(spec["capabilities"])
-        if host.is_isolated(spec) and not may_inspect:  # or root could look behind the masks
+        # otherwise root could bypass the masked directories
+        if host.is_isolated(spec) and not may_inspect:
             host.forbid_inspecting_others()
 
 

@@ -1,4 +1,4 @@
-"""Keeps the host's secrets from containers that run on the host's files."""
+"""Hides the host's secrets from containers that run on the host's file system."""
 
 import ctypes
 import os
@@ -25,11 +25,11 @@ from .system import (
 from .types import Spec
 
 NOBODY = 65535
-"""No user has this id."""
+"""A UID that belongs to no user."""
 SYS_LANDLOCK_CREATE_RULESET, SYS_LANDLOCK_ADD_RULE, SYS_LANDLOCK_RESTRICT_SELF = 444, 445, 446
 LANDLOCK_VERSION, LANDLOCK_RULE_PATH_BENEATH, LANDLOCK_ACCESS_REFER = 1, 1, 1 << 13
 LANDLOCK_ABI_MIN = 2
-"""Version 1 forbids moving files between directories."""
+"""The minimum Landlock ABI version; version 1 forbids moving files between directories."""
 
 
 @contextmanager
@@ -70,7 +70,8 @@ def mount_writable(
         os.makedirs(f"{work_dir}/{name}", 0o755, exist_ok=True)
 
     def mount_overlay(lower: str, work: str) -> None:
-        os.makedirs(f"{work_dir}/{work}", exist_ok=True)  # a failed attempt leaves its own unusable
+        # a failed mount attempt leaves its work directory unusable
+        os.makedirs(f"{work_dir}/{work}", exist_ok=True)
         with opened(lower) as low, opened(work_dir) as work_fd:
             layers = f"lowerdir={low},upperdir={work_fd}/upper,workdir={work_fd}/{work}"
             mount("overlay", f"{work_dir}/root", "overlay", flags, f"{options},{layers}")

@@ -59,7 +59,7 @@ class Log:
         if (
             self.link and os.path.realpath(directory) == directory
         ):  # a pod may have put a symlink there
-            with suppress(OSError):  # a pod may have removed the directory; the log must go on
+            with suppress(OSError):  # a pod may have removed the directory; logging must continue
                 if os.path.lexists(self.link):
                     os.unlink(self.link)
                 os.link(self.path, self.link)

@@ -1,4 +1,4 @@
-"""Tries the namespaces and mounts that containers need, in a child: they cannot be undone."""
+"""Probes the namespaces and mounts that containers need, in a disposable child process."""
 
 import errno
 import os
@@ -31,13 +31,14 @@ def probe(*, is_root: bool, extra_flags: int = 0) -> int:
         if not is_root:
             uid, gid = os.geteuid(), os.getegid()
             call("unshare", CLONE_NEWUSER)
-            result = NO_CAPABILITIES  # Ubuntu allows the namespace, but nothing in it
+            # Ubuntu allows creating the namespace, but grants no capabilities in it
+            result = NO_CAPABILITIES
             users.map_single_user(0, uid, 0, gid)
         call("unshare", CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWIPC | CLONE_NEWUTS | extra_flags)
         result = NO_MOUNTS
         if (first := os.fork()) != 0:
             result = wait(first)
-        else:  # an engine that masks parts of /proc thereby forbids a new one
+        else:  # an engine that masks parts of /proc thereby forbids mounting a new /proc
             mount(None, "/", None, MS_REC | MS_PRIVATE)
             mount("proc", "/proc", "proc", MS_NOSUID | MS_NODEV | MS_NOEXEC)
             result = ALLOWED

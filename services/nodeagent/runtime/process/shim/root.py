@@ -68,7 +68,7 @@ def make_root(spec: Spec) -> None:
     extra_devices = host_devices() if is_privileged else []
     if not is_root:  # /sys shows the host's network, and only root may mount that
         trees["/sys"] = copy_mount("/sys", MS_RDONLY)
-        if spec.get("cgroups"):  # where programs look for their limits
+        if spec.get("cgroups"):  # programs read their resource limits from the cgroup mounts
             trees[CGROUPS] = copy_mount(os.path.dirname(spec["cgroups"][0]), MS_RDONLY)
     if spec.get("shm"):
         trees["/dev/shm"] = copy_mount(spec["shm"])
@@ -232,7 +232,8 @@ def host_mounts(mounted: Sequence[Mounted], spec: Spec) -> dict[str, int]:
         work_dir, source = f"{spec['scratch']}/mounts/{number}", target
         if os.path.isdir(target):
             source = mapped_if_possible(target, work_dir, spec)
-            if spec["public_only"] and kinds[target] != "squashfs":  # packages, and often many
+            # squashfs mounts are packages, and there are often many
+            if spec["public_only"] and kinds[target] != "squashfs":
                 with suppress(StartError):  # not every file system can be a layer: masks remain
                     source = host.mount_public(source, work_dir)
         elif spec["public_only"] and not os.stat(target).st_mode & stat.S_IROTH:
@@ -332,7 +333,7 @@ def make_writable(directory: str) -> None:
     original = f"{HOST_ORIGINALS}{directory}"
     os.makedirs(original, exist_ok=True)
     names = []
-    with suppress(PermissionError):  # it is private: the container gets an empty one
+    with suppress(PermissionError):  # the directory is private, so the container gets an empty one
         names = os.listdir(directory)
     mount(directory, original, None, MS_BIND | MS_REC)
     mount("tmpfs", directory, "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")

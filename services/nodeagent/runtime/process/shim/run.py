@@ -22,7 +22,7 @@ from .types import Spec
 
 LOG_BYTES_MAX, LOG_FILES_MAX = 10 << 20, 5
 SHIM_OOM_SCORE_ADJ = "-999"
-"""As for other engines' shims, since a container dies with its shim."""
+"""The shim's oom_score_adj, as in other engines, since a container dies with its shim."""
 
 
 def run(directory: str, client: socket.socket) -> int:
