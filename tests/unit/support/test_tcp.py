@@ -159,7 +159,7 @@ def test_a_killed_process_closes_its_connections_and_listeners() -> None:
     run_scenario(scenario)
 
 
-def test_a_powered_off_host_is_silent_and_resets_connections_after_boot() -> None:
+def test_powered_off_host_drops_packets_and_resets_connections_after_boot() -> None:
     async def scenario(network: Network) -> None:
         reader, writer = await network.connect()
         network.tcp.power_off("server")

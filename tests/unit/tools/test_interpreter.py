@@ -42,7 +42,7 @@ def run_tool(*directories: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
 
-def test_only_interpreter_is_selected(tmp_path: Path) -> None:
+def test_sole_available_interpreter_is_selected(tmp_path: Path) -> None:
     only = install(tmp_path / "a", "python3")
     assert run_tool(tmp_path / "a", tmp_path / "none").stdout == f"{only}\n"
 

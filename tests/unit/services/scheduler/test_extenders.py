@@ -188,7 +188,7 @@ async def test_extender_connection_uses_mutual_tls(fake: FakeObjects, tmp_path: 
     assert (node_of(fake, "web"), len(extender.requests)) == ("node-1", 1)
 
 
-async def test_an_extender_binds(fake: FakeObjects, tmp_path: Path) -> None:
+async def test_extender_can_bind_pods(fake: FakeObjects, tmp_path: Path) -> None:
     def bind(args: Any) -> Any:
         tree = pod_tree(args["PodName"], node=args["Node"], labels={"by": "extender"})
         fake.put(Pod, tree)

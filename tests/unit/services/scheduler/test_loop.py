@@ -324,7 +324,7 @@ async def test_cleared_nomination_frees_the_reserved_resources(
         await watch_until(fake, lambda: node_of(fake, "late") == "node-0")
 
 
-async def test_restarted_scheduler_preempts_no_more_while_victims_terminate(
+async def test_restarted_scheduler_does_not_preempt_again_while_victims_terminate(
     fake: FakeObjects,
 ) -> None:
     for name in ("node-0", "node-1"):

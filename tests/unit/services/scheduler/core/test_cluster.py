@@ -51,7 +51,7 @@ def test_pods_may_be_cached_before_their_node_is_added_and_after_removal() -> No
     assert cluster.remove_pod("web") == frozenset()
 
 
-def test_node_updates_yield_their_changes_and_heartbeats_none() -> None:
+def test_node_updates_yield_cluster_events_but_heartbeats_do_not() -> None:
     cluster = Cluster()
     cluster.set_node(node("a"))
     assert cluster.set_node(node("a")) == frozenset()

@@ -117,7 +117,7 @@ def test_removed_pod_is_not_popped_or_requeued() -> None:
     assert (len(queue), queue.next_due_s(), popped(queue, 100.0)) == (0, None, None)
 
 
-def test_a_failed_pod_comes_back_after_its_backoff() -> None:
+def test_failed_pod_is_requeued_after_its_backoff() -> None:
     queue = queue_of(info("a"))
     popped(queue)
     queue.failed("a", 5.0)

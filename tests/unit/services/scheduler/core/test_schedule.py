@@ -56,7 +56,7 @@ def test_ties_are_broken_randomly() -> None:
     assert {decision.node for decision in results if isinstance(decision, Assigned)} == {"a", "b"}
 
 
-def test_a_preferred_label_outweighs_an_emptier_node() -> None:
+def test_preferred_node_affinity_outweighs_a_less_allocated_node() -> None:
     preference = {"matchExpressions": [{"key": "disk", "operator": "In", "values": ["ssd"]}]}
     terms = [{"weight": 1, "preference": preference}]
     affinity = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": terms}}

@@ -95,10 +95,10 @@ def test_alarms_are_part_of_a_snapshot() -> None:
 
 
 @pytest.mark.parametrize("command", [PUT, LeaseGrant(1, 60), Txn((), (), (PUT,))])
-def test_puts_and_leases_need_space(command: Command) -> None:
+def test_puts_and_lease_grants_are_subject_to_the_space_quota(command: Command) -> None:
     assert grows(command)
 
 
 @pytest.mark.parametrize("command", [READ, DeleteRange(b"k"), Txn((), (READ,), ()), Compact(1)])
-def test_reads_deletes_and_compaction_need_no_space(command: Command) -> None:
+def test_reads_deletes_and_compaction_are_exempt_from_the_space_quota(command: Command) -> None:
     assert not grows(command)

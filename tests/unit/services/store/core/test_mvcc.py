@@ -56,7 +56,7 @@ def test_past_revisions_are_unaffected_by_later_writes() -> None:
     assert names(mvcc, b"a", b"", 4) == []
 
 
-def test_ranges_are_half_open_and_a_zero_byte_means_to_the_end() -> None:
+def test_ranges_are_half_open_and_a_zero_byte_range_end_is_unbounded() -> None:
     mvcc = Mvcc()
     for key in (b"a", b"a/1", b"a/2", b"b", b"\xff"):
         put(mvcc, key)

@@ -34,7 +34,7 @@ def test_a_snapshot_restores_keys_history_and_leases() -> None:
     assert restored.mvcc.size_bytes == state.mvcc.size_bytes
 
 
-def test_writes_during_a_snapshot_are_not_in_it() -> None:
+def test_snapshot_excludes_concurrent_writes() -> None:
     state = populated_state()
     expected = state.range(EVERYTHING)
     chunks = snapshot.encode(state, 9, 4)

@@ -67,7 +67,7 @@ def test_count_only_returns_no_keys() -> None:
     assert (result.kvs, result.count, result.more) == ([], 2, False)
 
 
-def test_keys_only_leaves_the_values_out_but_not_the_revisions() -> None:
+def test_keys_only_omits_values_but_keeps_revisions() -> None:
     (record,) = state_with(b"a").range(Range(b"a", keys_only=True)).kvs
     assert (record.value, record.mod_revision, record.version) == (b"", 2, 1)
 
@@ -173,7 +173,7 @@ def test_txn_comparisons_are_evaluated(comparison: Compare, holds: bool) -> None
     assert result.succeeded is holds
 
 
-def test_create_if_absent_happens_once() -> None:
+def test_create_if_absent_succeeds_only_once() -> None:
     state = State()
     create = Txn((equal(b"a", CompareTarget.MOD, 0),), (Put(b"a", b"v"),), (Range(b"a"),))
     first, second = apply(state, create), apply(state, create)
@@ -183,7 +183,7 @@ def test_create_if_absent_happens_once() -> None:
     assert state.mvcc.revision == 2
 
 
-def test_all_writes_of_a_transaction_share_a_revision_and_its_reads_see_them() -> None:
+def test_txn_writes_share_one_revision_and_are_visible_to_its_reads() -> None:
     state = state_with(b"old")
     result = apply(
         state,
@@ -245,7 +245,7 @@ def test_lease_expires_exactly_at_its_deadline() -> None:
     apply(state, LeaseExpire((7,)), 12_000)  # a duplicate proposal has no effect
 
 
-def test_a_lease_renewed_meanwhile_does_not_expire() -> None:
+def test_concurrently_renewed_lease_does_not_expire() -> None:
     state = State()
     apply(state, LeaseGrant(7, 10), 0)
     assert apply(state, LeaseRenew(7), 9_000) == LeaseResult(7, 10, 10)

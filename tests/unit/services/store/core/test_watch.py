@@ -62,7 +62,7 @@ def test_drain_removes_and_returns_all_watchers() -> None:
     assert watchers.drain() == []
 
 
-def test_filters_leave_puts_or_deletions_out() -> None:
+def test_watch_filters_omit_put_or_delete_events() -> None:
     mvcc = mvcc_with(b"a")
     mvcc.begin()
     mvcc.delete(b"a")

@@ -14,7 +14,7 @@ from tests.support.simulated_store.one_engine import EngineHarness, follower
 # Commitment.
 
 
-def test_an_entry_of_an_earlier_term_is_not_committed_by_counting() -> None:
+def test_entry_of_an_earlier_term_is_not_committed_by_counting_replicas() -> None:
     member = EngineHarness("b", "c", term=1)
     member.fill_log(1, 1)
     member.become_leader("b")  # the new leader's no-op entry has index 4

@@ -29,7 +29,7 @@ def reports_after(action: Callable[[Journal], object]) -> list[int]:
     return simulate(main, seed=1)
 
 
-def test_a_write_on_the_event_loop_is_not_followed_by_an_empty_one_in_the_thread() -> None:
+def test_inline_write_does_not_trigger_an_empty_background_write() -> None:
     assert reports_after(Journal.write_inline) == [2]
 
 

@@ -139,7 +139,7 @@ def test_leader_must_apply_an_entry_of_its_term_before_a_change(world: Harness) 
     assert not world.membership.may_change()
 
 
-def test_a_restart_finds_the_newest_change_in_the_log() -> None:
+def test_restart_recovers_the_latest_membership_change_from_the_log() -> None:
     world = Harness(1, 2, 3)
     world.begin(regular_entry(2), change(3, 1, 2, 3), change(4, 1, 2, 3, 4), regular_entry(5))
     assert world.ids == [1, 2, 3, 4]

@@ -119,7 +119,7 @@ def library_calls(action: Callable[[], object]) -> Counter[tuple[str, str]]:
     return calls
 
 
-def test_pysyncobj_is_the_version_whose_private_members_we_use() -> None:
+def test_pysyncobj_version_matches_the_private_api_in_use() -> None:
     source = Path(syncobj.__file__).read_bytes()
     assert hashlib.sha256(source).hexdigest() == KNOWN, (
         "services/store/raft/library.py uses private members of pysyncobj: read what"
@@ -186,7 +186,7 @@ def test_a_repeated_append_deletes_no_acknowledged_entry() -> None:
     assert one.journal.last_index == 4
 
 
-def test_a_conflict_skips_a_whole_term() -> None:
+def test_log_conflict_backtracks_a_whole_term() -> None:
     append = Append(3, 9, 2, [], 1, 0)
     (response,) = Stock("b", "c", log=(1,) * 8).appends(append)
     assert response["next_node_idx"] == 9
@@ -208,7 +208,7 @@ def test_an_acknowledgement_of_an_earlier_term_commits_nothing() -> None:
     assert one.engine.commit_index == 1
 
 
-def test_a_leader_of_an_earlier_term_is_deposed_by_the_answer() -> None:
+def test_stale_leader_steps_down_on_a_higher_term_response() -> None:
     stock = Stock("b", "c")
     stock.appends(Append(5, 1, 0, [], 1, 0))
     assert stock.appends(Append(1, 1, 0, [], 1, 0)) == []
@@ -274,7 +274,7 @@ def test_a_member_that_may_have_lost_its_log_does_not_vote() -> None:
 # Log replication by the leader.
 
 
-def test_a_silent_follower_is_sent_only_a_window_of_entries() -> None:
+def test_unresponsive_follower_is_sent_at_most_one_window_of_entries() -> None:
     count = 2 * LOG_LIMITS.window_entries
     stock = Stock("b", "c")
     stock.become_leader("b")
@@ -310,7 +310,7 @@ def test_an_acknowledgement_does_not_resend_entries_in_flight() -> None:
     assert one.sent_indexes("b") == [[]]
 
 
-def test_a_follower_that_lost_its_log_no_longer_counts() -> None:
+def test_follower_that_lost_its_log_does_not_count_toward_quorum() -> None:
     stock = Stock("b", "c", "d", "e")
     stock.become_leader("b", "c")
     stock.receive_ack("b", 2)
@@ -372,7 +372,7 @@ def test_a_large_entry_is_not_pickled() -> None:
     assert one.sent[-1] == ("b", Append(1, 2, 1, [(command, 3, 1)], 2, 0))
 
 
-def test_a_follower_behind_the_log_is_sent_our_snapshot() -> None:
+def test_follower_behind_the_compacted_log_is_sent_a_snapshot() -> None:
     stock = Stock("b", "c", log=(0, 0))
     stock.become_leader("b")
     stock.receive_ack("c", 4)

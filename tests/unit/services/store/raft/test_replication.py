@@ -34,7 +34,7 @@ def reject(one: EngineHarness, peer: str, hint: int) -> None:
     one.engine.on_message(peer, Ack(1, hint, False, 0))
 
 
-def test_a_follower_that_has_not_answered_gets_one_probe_per_heartbeat(
+def test_unresponsive_follower_gets_one_probe_per_heartbeat(
     leader: EngineHarness,
 ) -> None:
     leader.engine.append(b"\0x")
@@ -44,7 +44,7 @@ def test_a_follower_that_has_not_answered_gets_one_probe_per_heartbeat(
         assert leader.sent_indexes("c") == [[4, 5]]
 
 
-def test_new_entries_are_sent_once_and_at_once(leader: EngineHarness) -> None:
+def test_new_entries_are_sent_immediately_and_only_once(leader: EngineHarness) -> None:
     leader.engine.append(b"\0x")
     leader.engine.append(b"\0x")
     assert leader.sent_indexes("b") == [[5], [6]]
@@ -82,14 +82,16 @@ def test_the_window_limits_unacknowledged_bytes(leader: EngineHarness) -> None:
     assert leader.sent_indexes("b") == [[21], [22], [23]]
 
 
-def test_a_message_has_a_size_limit_but_at_least_one_entry(leader: EngineHarness) -> None:
+def test_append_message_is_size_limited_but_carries_at_least_one_entry(
+    leader: EngineHarness,
+) -> None:
     grow(leader, 3, bytes(LOG_LIMITS.append_bytes // 2))
     grow(leader, 1, bytes(LOG_LIMITS.append_bytes * 2))
     heartbeat(leader)
     assert leader.sent_indexes("b") == [[5, 6], [7], [8]]
 
 
-def test_a_rejection_is_followed_by_one_probe_from_its_hint(leader: EngineHarness) -> None:
+def test_rejected_append_triggers_one_probe_at_the_hinted_index(leader: EngineHarness) -> None:
     reject(leader, "c", 3)
     assert leader.sent_indexes("c") == [[3, 4]]
     leader.engine.append(b"\0x")
@@ -98,7 +100,7 @@ def test_a_rejection_is_followed_by_one_probe_from_its_hint(leader: EngineHarnes
     assert leader.sent_indexes("c") == [[5]]
 
 
-def test_a_late_rejection_does_not_disturb_a_probe(leader: EngineHarness) -> None:
+def test_stale_rejection_is_ignored_while_probing(leader: EngineHarness) -> None:
     reject(leader, "c", 2)
     leader.sent.clear()
     reject(leader, "c", 3)
@@ -115,13 +117,13 @@ def test_a_late_acknowledgement_does_not_lower_the_match_index(leader: EngineHar
     assert leader.engine.lag_of("b") == 1
 
 
-def test_a_follower_that_lost_its_log_gets_it_again(leader: EngineHarness) -> None:
+def test_follower_catches_up_after_losing_its_log(leader: EngineHarness) -> None:
     reject(leader, "b", 2)
     assert leader.engine.lag_of("b") == 4
     assert leader.sent_indexes("b") == [[2, 3, 4]]
 
 
-def test_entries_lost_with_a_connection_are_sent_again(leader: EngineHarness) -> None:
+def test_in_flight_entries_are_resent_after_a_connection_loss(leader: EngineHarness) -> None:
     leader.engine.append(b"\0x")
     leader.sent.clear()
     leader.engine.on_connected("b")
@@ -131,7 +133,7 @@ def test_entries_lost_with_a_connection_are_sent_again(leader: EngineHarness) ->
     assert leader.sent_indexes("b") == [[5]]
 
 
-def test_a_change_of_members_keeps_the_progress_of_those_who_stay(leader: EngineHarness) -> None:
+def test_membership_change_preserves_progress_of_remaining_followers(leader: EngineHarness) -> None:
     leader.engine.configure(("a", "b", "d"), ())
     leader.receive_ack("c", 4)
     assert [leader.engine.lag_of(peer) for peer in ("b", "c", "d")] == [0, 4, 4]
@@ -139,7 +141,7 @@ def test_a_change_of_members_keeps_the_progress_of_those_who_stay(leader: Engine
     assert [peer for peer, _ in leader.sent] == ["b", "d"]
 
 
-def test_a_new_term_forgets_the_progress_of_followers(leader: EngineHarness) -> None:
+def test_new_term_resets_follower_progress(leader: EngineHarness) -> None:
     leader.receive("b", Ack(2, 0, False, 0))
     leader.become_leader("c")
     assert leader.engine.lag_of("b") == leader.journal.last_index
@@ -148,7 +150,7 @@ def test_a_new_term_forgets_the_progress_of_followers(leader: EngineHarness) -> 
     assert leader.sent == []
 
 
-def test_a_follower_is_reachable_for_an_election_timeout_after_its_answer(
+def test_follower_is_reachable_for_one_election_timeout_after_a_response(
     leader: EngineHarness,
 ) -> None:
     leader.now_s += 0.25
@@ -171,7 +173,7 @@ def test_a_commit_index_is_sent_only_to_followers_that_lack_it(leader: EngineHar
     assert (leader.engine.commit_index, leader.sent) == (5, [])
 
 
-def test_a_follower_answers_a_heartbeat_but_not_a_mere_commit_index() -> None:
+def test_follower_acks_heartbeats_but_not_commit_only_updates() -> None:
     one = follower(1, term=1)
     assert one.receive("b", Append(1, 2, 1, [], 1, 0)) == [Ack(1, 3, True, 0)]
     assert one.receive("b", Append(1, 2, 1, [], 2, 0)) == []
@@ -179,13 +181,13 @@ def test_a_follower_answers_a_heartbeat_but_not_a_mere_commit_index() -> None:
     assert one.receive("b", Append(1, 2, 1, [], 2, 0)) == [Ack(1, 3, True, 0)]
 
 
-def test_a_commit_index_with_a_new_read_round_is_answered() -> None:
+def test_commit_update_with_a_new_read_index_round_is_acked() -> None:
     one = follower(1, term=1)
     one.receive("b", Append(1, 2, 1, [], 1, 0))
     assert one.receive("b", Append(1, 2, 1, [], 2, 1)) == [Ack(1, 3, True, 1)]
 
 
-def test_an_append_that_begins_before_the_snapshot_adds_what_is_new() -> None:
+def test_append_overlapping_the_snapshot_adds_only_new_entries() -> None:
     one = follower(1, 1, 1, term=1)
     one.receive("b", Append(1, 4, 1, [], 4, 0))
     one.journal._entries[:3] = [(b"", 3, 1)]

@@ -162,7 +162,7 @@ def test_transfer_in_progress_is_not_restarted() -> None:
     run(body)
 
 
-def test_a_stalled_disk_delays_a_snapshot_by_little_more_than_the_stall() -> None:
+def test_disk_stall_adds_bounded_delay_to_a_snapshot() -> None:
     async def main(rng: random.Random) -> float:
         machine, medium = Machine(State()), Medium(rng, slowness=1e9)
         machine.state.apply(Put(b"key", bytes(1_000)), 0)

@@ -259,7 +259,7 @@ def test_invalid_profile_plugins_are_rejected(plugins: Any, message: str) -> Non
     assert message in str(caught.value)
 
 
-def test_a_file_is_yaml_and_none_means_the_defaults(tmp_path: Path) -> None:
+def test_config_file_is_parsed_as_yaml_and_defaults_apply_without_one(tmp_path: Path) -> None:
     file = tmp_path / "scheduler.yaml"
     file.write_text(
         "{apiVersion: kubescheduler.config.k8s.io/v1, kind: KubeSchedulerConfiguration,"
