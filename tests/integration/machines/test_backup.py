@@ -65,7 +65,7 @@ def sleep_pids(machine):
             if machine.path(f"/proc/{pid}/cmdline").read_bytes().endswith(b"sleep\x00900\x00"):
                 pids.add(pid)
         except (FileNotFoundError, ProcessLookupError):
-            continue  # it has just exited
+            continue  # the process has just exited
     return pids
 
 

@@ -178,7 +178,7 @@ def test_cluster_is_unreachable_from_other_hosts_without_an_api_address(
     assert neighbor.run(*probe, "1", *targets).split() == []
 
     proxy = pid_of(one, "proxy")
-    one.kill(proxy, signal.SIGSTOP)  # or it would restore the table at once
+    one.kill(proxy, signal.SIGSTOP)  # otherwise the proxy would restore the table at once
     one.run("nft", "delete", "table", "ip", f"pybernetes-{spec.bridge}")
     # proves that the table blocked it
     assert neighbor.run(*probe, "30", targets[0]).split() == targets[:1]

@@ -1,4 +1,4 @@
-"""A short run of `make chaos MACHINES=3`, and the proof that its checks find bugs."""
+"""A short run of `make chaos MACHINES=3`, and a check that it detects injected bugs."""
 
 import pytest
 

@@ -39,7 +39,7 @@ from pybernetes.cli.main import main
 os.setuid(65534)
 sys.exit(main(sys.argv[1:]))
 """
-"""Imports first, because the user may be unable to read the checkout."""
+"""The script imports its modules first, because the user may be unable to read the checkout."""
 
 
 def start_docker(machine: Machine) -> None:

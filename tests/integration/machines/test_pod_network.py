@@ -108,7 +108,10 @@ def initialize_as_cloud_controller(control, machine):
 
 
 def assert_pods_reach_each_other(pods):
-    """Each datagram is sent once, so none may be lost to path MTU discovery."""
+    """Check pod-to-pod traffic.
+
+    Each datagram is sent once, so none may be lost to path MTU discovery.
+    """
     for client, server in permutations(pods, 2):
         until(lambda c=client, s=server: c.reaches(s.address))
     sizes = [(UDP, each) for each in (1472, 1420, 1350, 1300, 20_000)] + [(TCP, 1_000_000)]
@@ -119,7 +122,9 @@ def assert_pods_reach_each_other(pods):
 
 
 def assert_services_work(control, pods, hosts, outside):
-    """`web` has its pod behind the router, and `first` on the control-plane machine."""
+    """Check Service traffic: `web` has its pod behind the router, and `first` on the control-plane
+    machine.
+    """
     create(control, service("web", "far", NODE_PORT), service("first", "node-1"))
     spec, first = control.spec, balancer_address(control, "service/first")
     web = control.kubectl_json("get", "service/web")["spec"]["clusterIP"]

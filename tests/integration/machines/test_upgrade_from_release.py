@@ -24,7 +24,10 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.needs("busybox"), pytest.mark.timeout(900)]
 
 FIRST, SECOND = RELEASES = ("8e5c40a", "a2a864b")
-"""The first has no images, PVCs or CRDs. Neither has multi-machine clusters."""
+"""The commits of two earlier releases.
+
+The first has no images, PVCs or CRDs; neither has multi-machine clusters.
+"""
 LATEST = "2d5bf10"
 SERVE = "mkdir -p /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p 8000 -h /tmp/www"
 OBJECTS = """

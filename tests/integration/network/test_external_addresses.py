@@ -22,7 +22,7 @@ __all__ = ["machines"]
 pytestmark = [pytest.mark.needs("root", "ip", "iptables", "kubectl"), pytest.mark.timeout(240)]
 
 POOL, BALANCER = "192.0.2.64/32", "192.0.2.64"
-"""On the LAN, so the machine must answer ARP for it."""
+"""A load balancer pool and address on the LAN, so the machine must answer ARP for it."""
 EXTRA_CIDR, EXTRA_IP = "10.196.0.0/24", "10.196.0.9"
 
 

@@ -27,8 +27,8 @@ pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.tim
 
 WAIT_S = 60
 DROPPED_S = 0.2
-"""A connect that takes longer was dropped: the kernel completes a handshake at once, even for a
-busy server.
+"""The connect timeout after which a SYN counts as dropped: the kernel completes a handshake at
+once, even for a busy server.
 """
 NODE_PORT, HOST_PORT = 30080, 8080
 SERVER = """
@@ -86,7 +86,7 @@ class World:
 
     @contextmanager
     def connection(self, client, address, port, timeout_s):
-        """Yield None if the SYN is dropped."""
+        """Open a connection; yield None if the SYN is dropped."""
         with socket_inside(self._namespaces[client], socket.AF_INET) as sock:
             sock.settimeout(timeout_s)
             try:

@@ -207,7 +207,7 @@ def test_service_with_too_many_backends_falls_back_to_the_userspace_proxy(wire):
 
 
 class SmallBuffer(socket.socket):
-    """As in a user namespace, where the send buffer cannot exceed net.core.wmem_max."""
+    """A socket whose send buffer is capped at net.core.wmem_max, as in a user namespace."""
 
     after_send = staticmethod(lambda: None)
 

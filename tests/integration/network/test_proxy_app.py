@@ -345,7 +345,7 @@ async def test_routes_report_connections_failed_backends_and_ports_in_use(
         put_service(fake, proxy.port, node_port)
         put_endpoints(fake, pod, ("127.0.0.2", pod[1]))
         await wait_for_reply(CLUSTER_IP, proxy.port, b"pod-1")
-        for _ in range(2):  # the second goes to the idle backend first, which refuses
+        for _ in range(2):  # the second connection tries the idle backend first, which refuses it
             reader, writer = await asyncio.open_connection("127.0.0.1", node_port)
             stack.callback(writer.close)
             assert await reader.read(10) == b"pod-1"

@@ -321,7 +321,7 @@ async def test_file_key_ref_reads_variables_written_by_an_init_container(node: P
 async def test_change_first_seen_in_a_status_update_response_is_handled(
     node: PodBench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The watch event for the change is older than that response, so the agent drops it."""
+    """The change's watch event is older than the API response, so the agent drops the event."""
     store, patch = node.api.store, node.api.store.patch
 
     def delete_first(where: Any, body: Any, *rest: Any, **options: Any) -> Any:

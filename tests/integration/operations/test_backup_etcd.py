@@ -48,7 +48,10 @@ async def test_keys_are_loaded_into_an_empty_etcd_and_read_at_one_revision(tmp_p
 
 @contextmanager
 def etcd_with_tls(directory):
-    """Yield its URL. The client's files have the names that docs/backup.md uses."""
+    """Run etcd with TLS and yield its URL.
+
+    The client certificate files are named as in docs/backup.md.
+    """
     ca = issuer.make_ca(directory / "ca")
     shutil.copy(ca.file, directory / "etcd-ca.crt")
     client = issuer.issue(ca, "etcd-client", (), (), directory)

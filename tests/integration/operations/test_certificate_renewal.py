@@ -46,7 +46,8 @@ def test_certificates_are_renewed_even_after_they_have_expired(tmp_path: Path) -
         until(lambda: cluster.kubeconfig.read_text() != expired)
         assert "token: kept" in cluster.kubeconfig.read_text()
 
-        # These need new connections, in both directions, to processes that were not restarted.
+        # These services need new connections, in both directions, to processes that were not
+        # restarted.
         for name in ("store-1", "apiserver"):
             cluster.kill(name)
             del pids[name]

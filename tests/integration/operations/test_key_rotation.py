@@ -174,7 +174,7 @@ def test_an_interrupted_rotation_survives_a_backup_and_a_restore(tmp_path: Path)
         assert "no rotation is in progress" in rotate_error(cluster, "finish")
         spec, old = cluster.spec, shutil.copy(cluster.kubeconfig, tmp_path / "old")
         first = keys.begin(spec, rotation_state.with_files(spec), ("ca",))
-        rotation_state.save(spec, first)  # as after a crash: only one of its files is written
+        rotation_state.save(spec, first)  # simulate a crash after only one of the files was written
         (spec.pki / "ca.key").write_text(first.files["ca.key"])
         run(PYBERNETES, "backup", archive, f"--data-dir={cluster.data_dir}")
     try:

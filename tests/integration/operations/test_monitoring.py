@@ -246,7 +246,7 @@ def test_one_prometheus_scrapes_all_machines(lab: Lab) -> None:
             until_empty(lambda: [count for _, count in prometheus.query(nodes)] != [4])
             until_empty(prometheus.alerts)
 
-            # A reader of nodes/metrics alone is refused by every component but the store.
+            # Every component but the store rejects a client that may read only nodes/metrics.
             relay = f"https://{one.spec.node_ip(1)}:{one.spec.ports['node-1']}/metrics/relay"
             role = ("--verb=get", "--resource=nodes/metrics")
             one.kubectl("create", "clusterrole", "kubelets", *role)

@@ -67,7 +67,7 @@ RESOURCE_ALERTS = {
     "APIServerRejectingRequests": 'flow_schema="tight"',
 }
 UNIT_TESTED_ALERT = "StoreSlowDisk"
-"""A test cannot slow down fsync: see the unit tests of the alerts."""
+"""The alert that only unit tests cover, because this test cannot slow down fsync."""
 
 PLANTED = (
     *("crash-loop", "oom-kill", "unschedulable"),

@@ -54,7 +54,7 @@ CAUSES = {
 
 
 def command(*arguments: str) -> tuple[int, str]:
-    """Run the command in this process, which saves the imports."""
+    """Run the command in process, to avoid the import time of a subprocess."""
     with redirect_stdout(io.StringIO()) as output, redirect_stderr(output):
         return main.main(["why", *arguments]), output.getvalue()
 

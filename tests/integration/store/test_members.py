@@ -226,7 +226,7 @@ def test_invalid_and_quorum_breaking_changes_are_rejected(tmp_path: Path) -> Non
             )
             cluster.MemberRemove(
                 pb.MemberRemoveRequest(ID=ids[0]), timeout=TIMEOUT_S
-            )  # the dead one
+            )  # the dead member
         assert len(members_by_name(store)) == 2
         others[0].start()
         assert others[0].process is not None
@@ -240,7 +240,9 @@ def test_invalid_and_quorum_breaking_changes_are_rejected(tmp_path: Path) -> Non
 
 
 def test_member_with_lost_data_must_be_added_again(tmp_path: Path) -> None:
-    """As an empty voter it could elect a leader that lacks entries it once acknowledged."""
+    """As a voter with an empty log, the member could elect a leader that lacks acknowledged
+    entries.
+    """
     with local_store(tmp_path, members=3) as store:
         store.etcdctl("put", "a", "1")
         member = store.members[2]

@@ -211,7 +211,7 @@ async def test_only_safe_requests_are_retried_if_a_pooled_connection_closes(lab:
     wire.send(OK)
     assert (body, await client.status()) == (b"hi", 200)
     client.send(POST)
-    await wire.message()  # the backend may have acted on this one
+    await wire.message()  # the backend may have processed this request
     wire.writer.close()
     assert await client.status() == 502
     assert backend.accepted.empty()
