@@ -113,7 +113,7 @@ def test_in_an_unprivileged_container_pods_run_or_report_the_fix(pyb_factory, tm
                 pyb.wait("pod", name, "Ready", timeout_s=WAIT_S)
             assert pyb.exec("user", "sh", "-c", "id -u; id -g >/dev/stdout") == "1000\n7\n"
             assert pyb.exec("root", "grep", "CapEff", "/proc/self/status").split()[1] == "0" * 16
-            for name in ("images", "volumes"):  # these controllers never settle
+            for name in ("images", "volumes"):  # these pods never settle
                 pyb.delete("pod", name)
             pyb.settle()
             messages = {each["message"] for each in pyb.list("events")}
