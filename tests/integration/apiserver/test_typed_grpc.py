@@ -458,8 +458,7 @@ def test_rest_and_grpc_responses_match(harness: Harness) -> None:
         plural = each["kind"].lower() + "s"
         harness.rest.post(f"/apis/{each['apiVersion']}/{plural}", each)
     schema = "/apis/flowcontrol.apiserver.k8s.io/v1/flowschemas/tight"
-    # wait until the FlowSchema is in effect
-    until(lambda: harness.rest.get(schema).get("status", {}).get("conditions"))
+    until(lambda: harness.rest.get(schema).get("status", {}).get("conditions"))  # schema in effect
     for service in (MAPS, "core.v1.EndpointsService"):
         harness.admin(f"{service}/Create", {"metadata": {"namespace": "parity", "name": "a"}})
     ada, flooder = (harness.provider.token(sub=name, exp=2**32) for name in ("ada", FLOODER))
