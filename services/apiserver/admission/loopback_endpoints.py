@@ -1,4 +1,4 @@
-"""LoopbackEndpoints: a Service may not lead pods to the host's loopback interface.
+"""The LoopbackEndpoints admission plugin: rejects endpoints on the host's loopback interface.
 
 Source: Kubernetes pkg/apis/core/validation (ValidateEndpointIP). Differs: this is an admission
 plugin, because the cluster's own components and simulated pods do have loopback addresses.
@@ -19,7 +19,7 @@ from .chain import Attributes
 
 _RESOURCES: Final = {("", "endpoints"), ("discovery.k8s.io", "endpointslices")}
 _UNRESTRICTED: Final = {UNSECURED.name, user_of("kube-system", "endpointslicemirroring-controller")}
-"""The mirroring controller copies Endpoints that were admitted already."""
+"""Exempt users; the mirroring controller copies Endpoints that were already admitted."""
 _POD_CONTROLLERS: Final = {
     user_of("kube-system", name) for name in ("endpoint-controller", "endpointslice-controller")
 }
@@ -36,7 +36,7 @@ class LoopbackEndpoints:
     name = "LoopbackEndpoints"
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Endpoints and EndpointSlices that are created or updated."""
+        """Match creates and updates of Endpoints and EndpointSlices."""
         return verb in ("create", "update") and (resource.group, resource.plural) in _RESOURCES
 
     async def validate(self, attributes: Attributes) -> None:

@@ -27,7 +27,7 @@ class NetworkPolicyEnforcement:
         self._caches = caches
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """NetworkPolicies that are created."""
+        """Match NetworkPolicy creates."""
         return verb == "create" and (resource.group, resource.plural) == _POLICIES
 
     async def validate(self, attributes: Attributes) -> None:
@@ -47,4 +47,4 @@ class NetworkPolicyEnforcement:
             warn(f"NetworkPolicies are not enforced{scope}: {cause}")
 
     def basis(self, attributes: Attributes) -> None:
-        """The nodes may have changed."""
+        """Not cacheable: the nodes' enforcement status may change."""

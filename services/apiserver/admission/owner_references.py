@@ -29,7 +29,9 @@ class OwnerReferencesPermissionEnforcement:
         self._resources = resources
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """All creates and updates, except pods/status, which cannot change ownerReferences."""
+        """Match all creates and updates, except pods/status, which cannot change
+        ownerReferences.
+        """
         target = (resource.group, resource.plural, subresource)
         return verb in ("create", "update") and target != ("", "pods", "status")
 

@@ -46,7 +46,7 @@ class PodSecurity:
         )
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Pods, workloads with a pod template, and namespaces."""
+        """Match pods, workloads with a pod template, and namespaces."""
         group_resource = (resource.group, resource.plural)
         if verb not in ("create", "update"):
             return False

@@ -50,7 +50,7 @@ class ValidatingAdmissionPolicy:
         self._bindings = Summary(settings.objects, VALIDATING_BINDINGS, _listed)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Requests that match the constraints of a bound policy."""
+        """Match requests against the constraints of the bound policies."""
         if not self._policies.get() or not self._bindings.get():
             return False
         return self._evaluator.handles(RequestTarget(verb, resource, subresource))
@@ -80,7 +80,7 @@ class MutatingAdmissionPolicy:
         self._bindings = Summary(settings.objects, MUTATING_BINDINGS, _listed)
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Requests that match the constraints of a bound policy, except deletes."""
+        """Match non-delete requests against the constraints of the bound policies."""
         if verb == "delete" or not self._policies.get() or not self._bindings.get():
             return False
         return self._mutator.handles(RequestTarget(verb, resource, subresource))

@@ -1,4 +1,5 @@
-"""PublishedPorts: only users with the verb `publish` may put a Service on a port of the host.
+"""The PublishedPorts admission plugin: publishing a Service on a host port requires the `publish`
+verb.
 
 Permission to edit Services is not enough: it would let any namespace listen on the host's loopback.
 """
@@ -27,7 +28,9 @@ class PublishedPorts:
         self._authorizers = authorizers
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Services that are created or updated; a status update can change annotations too."""
+        """Match Service creates and updates, including status updates, which can change
+        annotations.
+        """
         return verb in ("create", "update") and (resource.group, resource.plural) == (
             "",
             "services",
@@ -57,6 +60,6 @@ class PublishedPorts:
             raise errors.invalid(resource, name, [cause]) from error
 
     def basis(self, attributes: Attributes) -> str | None:
-        """With one of the annotations, every write is checked."""
+        """Not cacheable if the Service has a port publishing annotation."""
         annotations = trees.annotations_of(attributes.new)
         return None if any(key in annotations for key in _ANNOTATIONS) else ""

@@ -53,7 +53,7 @@ class Rounds:
         self._states: dict[str, PluginState] = {}
         self.is_second = False
         self.needs_reinvocation = False
-        """The object changed after plugins ran that may need reinvocation."""
+        """Whether the object changed after plugins ran that may need reinvocation."""
 
     def begin(self) -> None:
         """Reset the state for a new object."""

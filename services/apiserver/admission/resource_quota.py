@@ -33,7 +33,7 @@ QUOTAS = Resource("", "v1", "ResourceQuota", "resourcequotas", namespaced=True)
 PODS = Resource("", "v1", "Pod", "pods", namespaced=True)
 DEVICE_CLASSES = Resource("resource.k8s.io", "v1", "DeviceClass", "deviceclasses", namespaced=False)
 RECENT_WRITES_MAX = 1_000
-"""At this many recently written quotas, those already visible in the cache are dropped."""
+"""Once this many quota writes are tracked, those already visible in the cache are pruned."""
 
 
 class ResourceQuota:
@@ -47,7 +47,7 @@ class ResourceQuota:
         """Recently written quotas, which the watch cache may not show yet."""
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Writes that may increase a namespace's usage."""
+        """Match writes that may increase a namespace's quota usage."""
         group_resource = (resource.group, resource.plural)
         return resource.namespaced and charging.affects_quota(verb, group_resource, subresource)
 

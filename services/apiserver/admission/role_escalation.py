@@ -1,7 +1,7 @@
-"""RBAC escalation prevention: granting a permission needs it, or `escalate` or `bind`.
+"""RBAC escalation prevention: a user must hold a permission, or `escalate` or `bind`, to grant it.
 
-Not a plugin in Kubernetes, where the storage of roles does it.
-Source: Kubernetes pkg/registry/rbac/*/policybased, pkg/registry/rbac/escalation_check.go.
+In Kubernetes this is part of the role storage, not a plugin. Source: Kubernetes
+pkg/registry/rbac/*/policybased, pkg/registry/rbac/escalation_check.go.
 """
 
 from pybernetes.machinery import errors

@@ -27,7 +27,7 @@ class Settings:
     toleration_s: int
     """Default tolerationSeconds for not-ready and unreachable nodes."""
     controlled_toleration_s: int | None = None
-    """The same for pods that have a controller; None means use `toleration_s`."""
+    """Default tolerationSeconds for pods that have a controller; None means use `toleration_s`."""
     is_rootless: bool = False
     """Whether Services and pods have addresses in 127/8."""
     configurations: Mapping[str, Json]

@@ -80,7 +80,7 @@ class StorageObjectInUseProtection:
             meta["finalizers"] = [*finalizers, finalizer]
 
     def basis(self, attributes: Attributes) -> str:
-        """The finalizer is always the same."""
+        """Always cacheable: the finalizer is constant."""
         return ""
 
 

@@ -35,7 +35,7 @@ class Summary(Generic[T]):
         self._compute = compute
         self._cached: list[T] = []
         self.changes = 0
-        """Change counter: the value stays the same while this does."""
+        """A change counter; the value is unchanged as long as the counter is."""
         self._cache.listen(self.forget)
 
     def get(self) -> T:

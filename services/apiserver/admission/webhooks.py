@@ -56,7 +56,7 @@ class _Webhooks:
         settings.resources.custom.listeners.append(lambda before, after: self._hooks.forget())
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
-        """Requests that match the rules of a webhook."""
+        """Match requests against the webhooks' rules."""
         return bool(self._invocations(RequestTarget(verb, resource, subresource)))
 
     def basis(self, _: Attributes) -> None:

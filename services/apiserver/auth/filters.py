@@ -23,10 +23,10 @@ class Filters:
     async def impersonate(
         self, user: User, headers: Headers, access: Access, *, accounts_first: bool = False
     ) -> User:
-        """Return the user that a request acts as. Raises Forbidden, BadRequest.
+        """Return the impersonated user of a request. Raises Forbidden, BadRequest.
 
-        `accounts_first` tries the unconstrained impersonation of a service account first, which
-        is what every call of a controller needs.
+        `accounts_first` tries unconstrained ServiceAccount impersonation first, which every
+        controller call uses.
         """
         pairs = impersonation.pairs_of(headers)
         if not pairs:

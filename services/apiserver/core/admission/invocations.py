@@ -14,7 +14,7 @@ class HasMatcher(Protocol):
 
     @property
     def matcher(self) -> Matcher:
-        """Its rules and selectors."""
+        """The hook's rules and selectors."""
         ...
 
 

@@ -19,7 +19,7 @@ PRIVILEGED: Final = "privileged"
 BASELINE: Final = "baseline"
 RESTRICTED: Final = "restricted"
 LEVELS: Final = (PRIVILEGED, BASELINE, RESTRICTED)
-"""From the laxest to the strictest."""
+"""The Pod Security levels, from least to most restrictive."""
 LATEST: Final = "latest"
 MODES: Final = ("enforce", "audit", "warn")
 
