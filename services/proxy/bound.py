@@ -14,7 +14,7 @@ class Key(NamedTuple):
     address: str
     port: int
     is_on_host: bool
-    """False in a rootless cluster's pod network."""
+    """Whether the socket is in the host's network; False in a rootless cluster's pod network."""
 
 
 class Bound:

@@ -17,7 +17,9 @@ ADDRESSES_MAX: Final = 16_384
 
 class _Address(NamedTuple):
     priority: bytes
-    """Empty for an address of this machine, which a backend sees as its node's."""
+    """The encoded socket priority; empty for a local address, which a backend sees as its node's
+    IP.
+    """
     is_in_pod_network: bool
     is_remote_pod: bool
 

@@ -1,1 +1,1 @@
-"""Volumes on disk."""
+"""Pod volumes on the node's disk."""

@@ -24,7 +24,7 @@ from ..runtime.protocol import BoundMount
 from . import atomic, memory, mounting, ownership, paths, sub_paths
 
 MOUNTS, MESSAGES = "..mounts", "termination_messages"
-"""No volume can have these names."""
+"""Reserved directory names, which are not valid volume names."""
 STAGED = "csi"
 """The directory of CSI staging paths."""
 NOT_SUPPORTED = (errno.ENOSYS, errno.EINVAL)

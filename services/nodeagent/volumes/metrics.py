@@ -50,7 +50,7 @@ class VolumeMetrics:
 
     @contextmanager
     def mounting(self, uid: str, volume: str) -> Iterator[None]:
-        """Count a block that sets a resolved volume up, unless it is set up already."""
+        """Measure the enclosed mount of a resolved volume, unless it is already set up."""
         plugin, started_s = self._plugins[uid][volume], perf_counter()
         try:
             yield
@@ -81,7 +81,8 @@ class VolumeMetrics:
                 if plugin := plugins.get(volume.name) or plugin_of(volume):
                     totals[plugin, DESIRED] += 1
                     totals[plugin, ACTUAL] += 0
-        for uid, names in list(self._mounted.items()):  # copies: threads set volumes up
+        # iterate over copies: other threads set up volumes concurrently
+        for uid, names in list(self._mounted.items()):
             totals.update((self._plugins[uid][name], ACTUAL) for name in list(names))
         yield labelled(
             "volume_manager_total_volumes",
@@ -99,5 +100,6 @@ class VolumeMetrics:
     def _count(self, plugin: str, status: str, duration_s: float) -> None:
         kind, _, driver = plugin.partition(":")
         if kind == CSI and not self._has_driver(driver):
-            plugin = CSI  # any user can invent driver names
+            # one label for all CSI drivers, since users can choose arbitrary driver names
+            plugin = CSI
         self._mounts.add((plugin, "volume_mount", status, "false"), duration_s)

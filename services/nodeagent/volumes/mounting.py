@@ -11,14 +11,14 @@ from pybernetes.machinery.dataclass import dataclass
 MS_RDONLY: Final = 1
 MS_NOSUID, MS_NODEV, MS_NOEXEC = 2, 4, 8
 NOSUID_NODEV_NOEXEC: Final = MS_NOSUID | MS_NODEV | MS_NOEXEC
-"""For file systems that hold no executables."""
+"""The mount flags for file systems that hold no executables."""
 MS_BIND, MS_REC, MS_PRIVATE, MS_SHARED = 4096, 16384, 1 << 18, 1 << 20
 MNT_DETACH, UMOUNT_NOFOLLOW = 2, 8
 CLONE_FS: Final = 0x200
 AT_FDCWD, AT_RECURSIVE = -100, 0x8000
 MOUNT_ATTR_RDONLY: Final = 1
 SYS_MOUNT_SETATTR: Final = 442
-"""The same on all architectures; needs Linux 5.12."""
+"""The mount_setattr syscall number, the same on all architectures; needs Linux 5.12."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
 

@@ -79,9 +79,10 @@ def local(content: Local) -> Path:
     """Return the path of a local PV, creating it if allowed. Raises OSError or ConfigError."""
     path = Path(content.path)
     if content.may_create and not path.exists():
-        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)  # closed to the host's users
+        # inaccessible to the host's other users
+        path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         path.mkdir(exist_ok=True)
-        path.chmod(0o777)  # for any user of a container
+        path.chmod(0o777)  # writable by any container user
     if not path.exists():
         raise ConfigError(f'path "{path}" does not exist')
     if content.is_device and not path.is_block_device():

@@ -10,7 +10,7 @@ ALIASES_MAX = 8
 """Maximum length of a chain of ExternalName Services; a longer one is treated as a loop."""
 
 RESPONSES_MAX = 20_000
-"""Cached responses, about 5 MiB. CoreDNS keeps as many."""
+"""Maximum number of cached responses, about 5 MiB; the same as in CoreDNS."""
 
 
 @dataclass(frozen=True, slots=True)

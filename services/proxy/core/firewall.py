@@ -7,16 +7,22 @@ from typing import Final
 from . import nft
 
 CLUSTER_INTERFACES: Final = (b"lo\0", b"pyb")
-"""Without a final NUL it is a prefix: the bridges of all clusters on this machine."""
+"""Names of cluster interfaces; one without a final NUL is a prefix, matching all clusters'
+bridges.
+"""
 LOCAL_INTERFACES: Final = (*CLUSTER_INTERFACES, b"docker0\0")
 MULTICAST_AND_BROADCAST: Final = (IPv4Network("224.0.0.0/4"), IPv4Network("255.255.255.255/32"))
 CLIENT_ADDRESS_MIN: Final = IPv4Address("1.0.0.0")
-"""Smaller priorities are real ones, or traffic control classes."""
+"""The lowest socket priority that encodes a client IP; lower ones are real priorities or tc
+classes.
+"""
 PRIORITY_NAT: Final = nft.PRIORITY_SNAT - 1
-"""Before Docker's rules: the first chain that translates a connection decides."""
+"""The NAT chain priority, ahead of Docker's rules: the first chain to translate a
+connection wins.
+"""
 UDP_PROTOCOL: Final = 17
 VNI_OFFSET_BYTES, VNI_BYTES = 12, 3
-"""Counted from the UDP header."""
+"""The offset of the VXLAN VNI from the UDP header, and its length."""
 
 
 def isolation_table(bridge: str) -> str:

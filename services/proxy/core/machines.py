@@ -45,9 +45,9 @@ class Plan(NamedTuple):
     """The routes from this machine to all others."""
 
     paths: Mapping[IPv4Network, Path]
-    """By pod CIDR, the oldest node's first."""
+    """The next hop for each pod CIDR, the oldest node's first."""
     tunnel: TunnelEnd | None
-    """None while no path needs it."""
+    """This machine's VXLAN tunnel endpoint; None while no route needs it."""
     problems: Mapping[str, str]
     """Why a node has no route, by its name."""
 
@@ -71,7 +71,7 @@ def node_ip(node: Node) -> str:
 
 
 def _address(node: Node, annotation: str, kind: str) -> str:
-    """Return the first IPv4 address, or "". The API accepts any text in both places."""
+    """Return the first IPv4 address, or "". The API does not validate these values."""
     annotations = node.metadata.annotations
     texts = [each.address for each in node.status.addresses if each.type == kind]
     for text in [annotations.get(annotation, "")] if node_agents.NODE_IP in annotations else texts:

@@ -32,7 +32,7 @@ HOST_TO_NETWORK = 1
 
 Attributes = dict[int, "int | str | bytes | Attributes"]
 Message = tuple[int, int, Attributes]
-"""Type, flags, content."""
+"""A netlink message: type, flags and attributes."""
 
 _ATTRIBUTE: Final = struct.Struct("=HH")
 

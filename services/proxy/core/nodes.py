@@ -7,7 +7,7 @@ from ipaddress import IPv4Address, IPv4Network
 import msgspec
 
 HOST = ""
-"""In place of a node's name: a client in this machine's own network namespace."""
+"""The placeholder node name for a client in the host's network namespace."""
 ADDRESS_BITS = 32
 
 
@@ -41,7 +41,7 @@ class Nodes:
             for address in (node.address, node.external_ip)
         }
         self._owners: dict[int, dict[int, str]] = {}
-        """By the number of host bits, then by prefix."""
+        """Node names by pod CIDR, keyed by the number of host bits, then by network prefix."""
         for name in self.local_names:
             with suppress(ValueError):  # no pod CIDR, or an IPv6 one
                 self._add(IPv4Network(by_name[name].pod_cidr, strict=False), name)

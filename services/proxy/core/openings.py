@@ -24,7 +24,7 @@ _UNCONDITIONAL: Final = r"-A \S+( -m (comment|limit) .*)? -j "
 _DENIES: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT)\b")
 _ENDS: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT|LOG|ufw-(after-logging|reject|track))\b")
 _DOCKER_DENIES: Final = re.compile(r"-A DOCKER ! -i pyb\w+ -o pyb\w+ -j DROP")
-"""Since Docker 28, for a network that was created in the default gateway mode."""
+"""Matches the drop rule that Docker 28+ adds for a network in the default gateway mode."""
 _DROP: Final = nft.encode({1: nft.DROP})
 
 

@@ -6,7 +6,9 @@ from .table import Backend
 
 EJECTION_INITIAL_S = 0.25
 EJECTION_MAX_S = 30.0
-"""About three probe periods: by then a dead backend is marked not ready in its EndpointSlice."""
+"""The maximum ejection time: about three probe periods, after which a dead backend is marked not
+ready in its EndpointSlice.
+"""
 
 _DOUBLINGS_MAX = 16
 

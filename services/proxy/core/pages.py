@@ -25,6 +25,6 @@ def page(routes: Iterable[Route], token: str, limit: int) -> tuple[list[Route], 
 
 
 def _key(route: Route) -> str:
-    """Unique, since a table has one route for each front."""
+    """Return a route's sort key, which is unique since a table has one route per frontend."""
     address, port, protocol = route.front
     return f"{route.service} {address} {port:5} {protocol}"

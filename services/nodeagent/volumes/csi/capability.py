@@ -19,7 +19,7 @@ _PRECISE = {
     "ReadWriteOnce": Mode.SINGLE_NODE_MULTI_WRITER,
     "ReadWriteOncePod": Mode.SINGLE_NODE_SINGLE_WRITER,
 }
-"""For drivers with the SINGLE_NODE_MULTI_WRITER capability."""
+"""The access mode mapping for drivers with the SINGLE_NODE_MULTI_WRITER capability."""
 
 
 def capability(volume: Csi, features: Collection[int], group: int | None) -> pb.VolumeCapability:

@@ -12,7 +12,7 @@ from pybernetes.rpc.csi import v1_pb2_grpc as pb_grpc
 from ...core.pods.environment import ConfigError
 
 CALL_TIMEOUT_S = 120.0
-"""As Kubernetes."""
+"""The timeout of a CSI call, as in Kubernetes."""
 T = TypeVar("T")
 
 

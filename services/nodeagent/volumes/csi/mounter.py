@@ -42,7 +42,7 @@ from .driver import Driver
 from .registry import Registry
 
 RECORDS_DIR = "..csi"
-"""No volume can have this name."""
+"""The directory of CSI volume records; its name is not a valid volume name."""
 
 
 class _VolumeRecord(msgspec.Struct, array_like=True, frozen=True):

@@ -4,7 +4,9 @@ import re
 from typing import Final
 
 HELLO_BYTES_MAX: Final = 32 << 10
-"""With record headers. A ClientHello with post-quantum key shares has about 2 KiB."""
+"""Maximum ClientHello size, including record headers; with post-quantum key shares it is about 2
+KiB.
+"""
 
 _HANDSHAKE, _CLIENT_HELLO, _SERVER_NAME = 22, 1, 0
 _RECORD_HEADER_BYTES, _MESSAGE_HEADER_BYTES, _VERSION_AND_RANDOM_BYTES = 5, 4, 34

@@ -26,7 +26,7 @@ from .messages import (
 )
 
 HEAD_BYTES_MAX: Final = 64 << 10
-"""The first line and all headers. Also the most chunk framing between two bytes of a body."""
+"""Maximum size of the start line and headers, and of the chunk framing between two body bytes."""
 HEADERS_MAX: Final = 256
 
 CHUNKED: Final = b"Transfer-Encoding: chunked\r\n"
@@ -95,12 +95,12 @@ class _Reader:
 
     def __init__(self) -> None:
         self.pending = b""
-        """Received and not read yet. The caller appends to it."""
+        """The received bytes that are not parsed yet; the caller appends to this buffer."""
         self.is_complete = True
         """The body of the last head has been read."""
         self.keeps_alive = True
         self.head_bytes = 0
-        """The size so far of a head that is not complete."""
+        """The number of bytes received so far for an incomplete message head."""
         self.trailers: Fields = []
         self._parser: Any = None
         self._names = self._consumed_names
@@ -242,7 +242,7 @@ class RequestReader(_Reader):
 
 
 def _upgrade(consumed: dict[bytes, bytes]) -> bytes:
-    """Return the protocol that a client asks for. Never HTTP/2: it would bypass the routes."""
+    """Return the client's requested Upgrade protocol; never HTTP/2, which would bypass routing."""
     protocol = consumed[b"upgrade"].rstrip()
     is_http = any(each.startswith((b"h2", b"http", b"tls")) for each in tokens(protocol))
     is_named = b"upgrade" in tokens(consumed.get(b"connection", b""))

@@ -27,7 +27,7 @@ NOT_FORWARDED: Final = HOP_BY_HOP.union(
         for separators in product((b"-", b"_"), repeat=name.count(b"-"))
     ),
 )
-"""Request headers that the gateway consumes, or does not trust a client with."""
+"""Request headers that the gateway consumes, or does not accept from untrusted clients."""
 
 BODILESS: Final = (204, 304)
 CONTINUE, SWITCHING_PROTOCOLS = 100, 101
@@ -39,7 +39,7 @@ _GRPC_INTERNAL, _GRPC_UNAVAILABLE = 13, 14
 
 
 class HttpError(Exception):
-    """A request that the gateway responds to itself, with an error."""
+    """An HTTP error response that the gateway generates itself."""
 
     def __init__(self, status: int, reason: str) -> None:
         super().__init__(reason)
@@ -52,7 +52,7 @@ class Origin(NamedTuple):
 
     client_ip: str
     server_name: str | None = None
-    """From SNI, and empty if the client sent none. None without TLS."""
+    """The SNI server name; empty if the client sent none, None without TLS."""
 
 
 class Request:

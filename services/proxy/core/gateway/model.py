@@ -32,7 +32,9 @@ class Target:
     """One weighted backend of a rule."""
 
     service: ServicePortRef | None
-    """None: the reference is invalid, and its share of requests gets `Rule.invalid_status`."""
+    """The Service port; None if the reference is invalid, so its requests get
+    `Rule.invalid_status`.
+    """
     weight: int = 1
     protocol: Literal["http", "https", "h2c", "h2"] = "http"
     """Certificates of `https` and `h2` backends are not verified, as in ingress-nginx."""
@@ -47,7 +49,7 @@ class ValueMatch:
     name: str
     value: str
     is_regex: bool = False
-    """RE2 syntax; it must match the whole value."""
+    """Whether the value is an RE2 regex, which must match the whole value."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,7 +83,7 @@ class Redirect:
     port: int = 0
     path: PathChange | None = None
     location: str = ""
-    """A complete URL, instead of the parts."""
+    """A complete redirect URL, which overrides the other fields."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,14 +91,17 @@ class Rule:
     """The action for matching requests: a fixed status, a redirect, or forwarding."""
 
     owner: str
-    """Such as `Ingress default/shop`, for logs and metrics."""
+    """The object that defines the rule, such as `Ingress default/shop`, for logs and metrics."""
     match: Match = Match()
     status: int = 0
-    """If set, respond with it: the route is closed or broken."""
+    """A fixed response status, set if the route is closed or invalid."""
     redirect: Redirect | None = None
     targets: tuple[Target, ...] = ()
     invalid_status: int = 500
-    """For an invalid target, or if no target has a weight. A Service without endpoints is 503."""
+    """The status for an invalid target, or if no target has a weight.
+
+    A Service without endpoints gets 503.
+    """
     rewrite_host: str = ""
     rewrite_path: PathChange | None = None
     request_headers: HeaderChanges | None = None
@@ -106,7 +111,7 @@ class Rule:
     body_bytes_max: int = 0
     """Larger request bodies get 413. Zero means no limit, here and in the timeouts."""
     request_timeout_s: float = 0
-    """For the whole exchange."""
+    """The timeout of the whole request and response."""
     connect_timeout_s: float = 5
     read_timeout_s: float = 0
     send_timeout_s: float = 0

@@ -12,7 +12,7 @@ PATH_BYTES_MAX: Final = 8_192
 """Also the longest header or query value that a regular expression is run on."""
 
 _UNESCAPED: Final = "/!$&'()*+,;=:@"
-"""Allowed in a path, besides letters, digits and `-._~`."""
+"""Characters allowed unescaped in a path, besides letters, digits and `-._~`."""
 
 is_plain: Final = re.compile(r"(?:/[\w~-][\w.~-]*)*/?", re.ASCII).fullmatch
 """Matches paths that are normalized, and that every backend reads in the same way."""

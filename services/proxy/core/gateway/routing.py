@@ -30,7 +30,7 @@ class _Regex:
 
 
 _IN_USE: Final = WeakValueDictionary[str, _Regex]()
-"""Routers keep their expressions alive, so none is evicted, or compiled again after a change."""
+"""The cache of regexes in use; routers keep theirs alive, so none is evicted or recompiled."""
 
 
 def _regex(pattern: str) -> _Regex:
