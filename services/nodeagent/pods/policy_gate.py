@@ -84,8 +84,9 @@ class PolicyGate:
                 return
 
     async def _is_needed(self, pod: Pod) -> bool:
-        """Return whether the pod must wait; the proxy may not have seen the cluster's first policy
-        yet.
+        """Return whether the pod must wait for the proxy.
+
+        The proxy may not have seen the cluster's first NetworkPolicy yet.
         """
         if self._exists(GET_TABLE, self._table):
             return True
