@@ -17,7 +17,7 @@ NAMESPACE: Final = "kube-system"
 LEASES: Final[Mapping[str, str]] = MappingProxyType(
     {"controller-manager": "kube-controller-manager", "scheduler": "kube-scheduler"}
 )
-"""Component → its Lease."""
+"""Maps each component to its leader election Lease."""
 
 
 def of_lease(name: str, lease: Json | None, now: datetime) -> Json:

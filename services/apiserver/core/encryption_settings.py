@@ -57,7 +57,7 @@ class Encrypted:
     """Resources and their providers: the first one encrypts, and all can decrypt."""
 
     resources: Sequence[str]
-    """`secrets`, `deployments.apps`, `*.apps`, `*.`, `*.*`."""
+    """Resource patterns, such as `secrets`, `deployments.apps`, `*.apps`, `*.` or `*.*`."""
     providers: Sequence[Provider]
 
     def cover(self, group: str, plural: str) -> bool:

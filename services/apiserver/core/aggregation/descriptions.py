@@ -33,7 +33,7 @@ class GroupVersionDiscovery:
     group_priority: int
     version_priority: int
     resources: tuple[Json, ...] = ()
-    """In the aggregated discovery format."""
+    """The resources, in the aggregated discovery format."""
     openapi: str = ""
     """The URL of its OpenAPI schema, including the hash; empty if it has none."""
     is_current: bool = False

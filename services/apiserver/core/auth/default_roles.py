@@ -27,7 +27,7 @@ _AGGREGATE_TO: Final = f"{GROUP}/aggregate-to-"
 _READ: Final = ("get", "list", "watch")
 _WRITE: Final = ("create", "delete", "deletecollection", "patch", "update")
 _AGGREGATED: Final = ("view", "edit", "admin")
-"""Each role aggregates into the next."""
+"""The aggregated user-facing roles; each aggregates into the next."""
 _SYSTEM: Final = "kube-system"
 _CONTROLLER_PREFIX: Final = "system:controller:"
 
@@ -49,7 +49,7 @@ _TO_GROUPS: Final = {
 }
 _TO_ACCOUNTS: Final = {"system:kube-dns": ("kube-dns",)}
 _NODE_ROLE: Final = "system:node"
-"""Bound without subjects: the Node authorizer grants access based on a node's pods."""
+"""This role is bound without subjects: the Node authorizer grants access based on a node's pods."""
 _READER: Final = "extension-apiserver-authentication-reader"
 _LOCKING: Final = "system::leader-locking-"
 

@@ -161,4 +161,4 @@ _RULES: Mapping[tuple[str, str], Callable[[str, Access, NodeGraph], str | None]]
     ("storage.k8s.io", "csinodes"): _csi_node,
     ("coordination.k8s.io", "leases"): _lease,
 }
-"""Each rule returns the reason for denial, or None to allow."""
+"""The authorization rules; each returns the reason for denial, or None to allow."""

@@ -17,7 +17,7 @@ from .pod_references import CLAIMS, SECRETS
 
 PODS, VOLUMES = "pods", "persistentvolumes"
 Object = tuple[str, str, str]
-"""Resource, namespace and name."""
+"""An object reference: resource, namespace and name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class _Pod:
 class _Volume:
     claim: Object
     node: str
-    """The node that hosts it, for a local volume."""
+    """For a local PV, the node that hosts it."""
     secrets: tuple[Object, ...]
 
 

@@ -205,7 +205,7 @@ RULES: Final[Mapping[tuple[str, str, str], Callable[[NodeWrite], str | None]]] =
     ("storage.k8s.io", "csinodes", ""): csi_node,
     ("resource.k8s.io", "resourceslices", ""): resource_slice,
 }
-"""By API group, resource and subresource."""
+"""The NodeRestriction rules, keyed by API group, resource and subresource."""
 
 
 def _owner(write: NodeWrite, owners: list[Json]) -> str | None:

@@ -53,12 +53,12 @@ class _SubjectRules:
 
     bindings: dict[ObjectKey, tuple[_Binding, _Subject]] = field(default_factory=dict)
     rules: dict[str, dict[str, list[_Rule]]] | None = None
-    """By API group and resource; None if the index must be rebuilt."""
+    """The rule index by API group and resource; None if it must be rebuilt."""
     paths: list[tuple[str, frozenset[str], Verdict]] = field(default_factory=list)
 
 
 _RulesBySubject = dict[str, dict[str, _SubjectRules]]
-"""By subject name, then by namespace; "" is cluster-wide."""
+"""Rules indexed by subject name, then by namespace; "" is cluster-wide."""
 
 
 class Policy:

@@ -27,9 +27,9 @@ class Catalogue:
 
     def __init__(self) -> None:
         self.definitions: dict[str, Definition] = {}
-        """By name."""
+        """The stored CRDs by name."""
         self.listeners: list[OnChange] = []
-        """Called after each change."""
+        """Callbacks invoked after each CRD change."""
         self.converter: WebhookConverter | None = None
         """The client for conversion webhooks."""
         self._served: dict[tuple[str, str], dict[str, CustomResource]] = {}

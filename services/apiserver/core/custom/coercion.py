@@ -44,7 +44,7 @@ class Violation:
 
     path: str
     fault: str = ""
-    """Empty if the field was unknown and has been pruned."""
+    """The error message; empty if the field was unknown and has been pruned."""
     value: Any = None
 
 

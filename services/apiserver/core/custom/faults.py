@@ -187,7 +187,7 @@ class _Validator:
         for key, item in value.items():
             old_value = before.get(key, ABSENT)
             if not path and not self._at and key in ("apiVersion", "kind"):
-                old_value = ABSENT  # old and new have been converted to the same
+                old_value = ABSENT  # old and new have been converted to the same version
             if key in properties:
                 child_path = f"{path}.{key}" if path else key
                 result.add(self.value(properties[key], item, child_path, old_value))

@@ -22,7 +22,7 @@ from ..writing import meta
 from .coercion import EMBEDDED
 
 Check = Callable[[Any, str, list[Cause]], None]
-"""(value, its path, causes so far)"""
+"""A check function: takes a value, its path and the causes so far."""
 CheckFactory = Callable[[Json], Check | None]
 """Builds the check for one schema node, without its subschemas."""
 

@@ -50,7 +50,7 @@ class Rule:
     reason: str | None
     uses_old: bool
     may_lack_old: bool
-    """`oldSelf` is optional."""
+    """Whether `oldSelf` is optional (optionalOldSelf)."""
 
 
 def compile_rules(schema: Json, declared: Declared) -> Iterator[Rule]:

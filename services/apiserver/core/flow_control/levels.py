@@ -24,7 +24,11 @@ class _Queue(Generic[T]):
     """A FIFO queue that a few flows share."""
 
     waiting: list[tuple[T, int]]
-    """A list, not a deque: an empty deque takes ten times the memory, and there are hundreds."""
+    """The queued requests.
+
+    This is a list because an empty deque takes ten times the memory, and there are hundreds of
+    queues.
+    """
     served: float = 0.0
     """Virtual time, in seats served; the queue with the lowest is dispatched next."""
 
