@@ -53,9 +53,8 @@ class WorkQueue(Generic[K]):
         self._attempts: dict[K, int] = {}
         self._failures: dict[K, Exception] = {}
         self._timers: dict[K, asyncio.TimerHandle] = {}
-        self._delayed_work: set[K] = (
-            set()
-        )  # keys whose timer counts as pending work, unlike a recheck
+        # keys whose timer counts as pending work, unlike a recheck
+        self._delayed_work: set[K] = set()
         self._held_back: dict[K, asyncio.TimerHandle] = {}
         self._added = asyncio.Event()
         self.adds = 0

@@ -43,9 +43,8 @@ def _build(
         }
     class_attributes = vars(new_cls)
     for name, method in methods.items():
-        if (
-            class_attributes.get(name) is None
-        ):  # a class that defines __eq__ has __hash__ set to None
+        # a class that defines __eq__ has __hash__ set to None
+        if class_attributes.get(name) is None:
             setattr(new_cls, name, method)
     return new_cls
 

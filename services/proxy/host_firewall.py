@@ -53,7 +53,8 @@ class HostFirewall:
                 restrictions += self._apply_iptables(backend, _iptables(backend), desired)
             except OSError as error:
                 if INCOMPATIBLE.search(str(error)):
-                    continue  # iptables cannot parse this table, so only nft can edit it
+                    # Only nft can edit this table. On other tables its rules would break iptables.
+                    continue
                 if desired and (
                     backend == "legacy" or any(x.is_iptables and x.denies for x in chains)
                 ):

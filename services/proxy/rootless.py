@@ -109,9 +109,8 @@ class _OriginalDestination:
     def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
         """Return the original destination on the first attempt, and None on a retry."""
         if tried:
-            self._outliers.record_success(
-                *tried
-            )  # drop the record: a pod may try any number of addresses
+            # drop the record: a pod may try any number of addresses
+            self._outliers.record_success(*tried)
             return None
         try:
             raw = self._client.getsockopt(socket.IPPROTO_IP, SO_ORIGINAL_DST, SOCKADDR_IN.size)

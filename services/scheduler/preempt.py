@@ -36,9 +36,8 @@ class Preemptor:
         self._evaluator = evaluator
         self._evictor = evictor
         self._reporter = reporter
-        self._awaiting_extenders: set[str] = (
-            set()
-        )  # uids of pods with an extender preempt call in flight
+        # uids of pods with an extender preempt call in flight
+        self._awaiting_extenders: set[str] = set()
         self.attempts = 0
         self.victims = Histogram(VICTIM_BUCKETS)
 

@@ -78,9 +78,8 @@ async def identify(
     if owner is not None:
         if files.newest is not None:
             return Origin(owner)
-        return Origin(
-            owner, (await _fetch_members(config, tls)).members
-        )  # no snapshot received yet
+        # no snapshot received yet
+        return Origin(owner, (await _fetch_members(config, tls)).members)
     is_used = files.newest is not None and files.newest.index > FIRST_INDEX
     if is_used or disk.files(directory / "wal", ""):
         raise WrongDirectory(f"{directory}: it has data, but member.json is missing")

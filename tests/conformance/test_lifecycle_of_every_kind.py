@@ -84,9 +84,8 @@ def test_object_supports_every_verb_and_emits_watch_events(
             if change == "DELETED":
                 break
     assert event_types[:3] == ["ADDED", "MODIFIED", "MODIFIED"]
-    assert set(event_types[3:-1]) <= {
-        "MODIFIED"
-    }  # deletionTimestamp updates, for kinds with finalizers
+    # deletionTimestamp updates, for kinds with finalizers
+    assert set(event_types[3:-1]) <= {"MODIFIED"}
 
 
 @every_kind

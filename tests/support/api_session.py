@@ -80,9 +80,8 @@ class ApiSession:
     def post(self, path: str, body: Any) -> Any:
         """POST and assert success; return the object once the server has written its status."""
         created = self._request_ok("POST", path, body)
-        has_server_status = (
-            path.rpartition("/")[2] in SERVER_CONDITIONS
-        )  # false for dry runs, which have a query
+        # false for dry runs, which have a query
+        has_server_status = path.rpartition("/")[2] in SERVER_CONDITIONS
         return (
             self.get_settled(f"{path}/{created['metadata']['name']}")
             if has_server_status

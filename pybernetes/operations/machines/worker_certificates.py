@@ -16,9 +16,8 @@ def renew(worker: ClusterSpec, id: str, files: Mapping[str, bytes]) -> dict[str,
 
     `worker` is this machine's spec with the worker's name and subnet.
     """
-    state = rotation_state.load(
-        worker
-    )  # read first: the files read afterwards may be newer, but never older
+    # read first: the files read afterwards may be newer, but never older
+    state = rotation_state.load(worker)
     is_ahead = _serial(files.get(plan.ROTATION, b"")) == state.serial + 1
     if files.get(CA) and (state.files or is_ahead):  # a joining worker has no CA, and cannot wait
         return {}  # this machine is about to install the phase

@@ -36,9 +36,8 @@ class PolicyMutator(Cases[MutatingPolicy]):
         state.begin(attributes.new, is_second=rounds.is_second)
         common: Json | None = None
         failures: list[str] = []
-        for case in [
-            case async for case in self.of(attributes)
-        ]:  # match against the original object
+        # match against the original object
+        for case in [case async for case in self.of(attributes)]:
             prefix = f'policy "{case.hook.name}" denied request: '
             if case.binding is not None:
                 prefix = (

@@ -305,9 +305,8 @@ def confine(directory):
     sys.meta_path.clear()  # an import would run the layer's code
     header = (ctypes.c_uint32 * 2)(CAPABILITY_VERSION, 0)
     retained = KEPT_CAPABILITIES & capabilities()
-    if (
-        not retained & CAP_SYS_ADMIN
-    ):  # containers then have a single user, which must own every file
+    # containers then have a single user, which must own every file
+    if not retained & CAP_SYS_ADMIN:
         retained &= ~CAP_CHOWN
     if libc.capset(header, (ctypes.c_uint32 * 6)(retained, retained, 0, 0, 0, 0)):
         raise LayerError(f"capset: {os.strerror(ctypes.get_errno())}")

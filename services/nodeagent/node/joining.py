@@ -95,10 +95,11 @@ async def renew(
     clock: Clock,
 ) -> None:
     """Rotate both certificates until cancelled, and count failed attempts in `errors`."""
+    # servers reload the certificate themselves
     reloaders = {
         CLIENT: lambda: rpc_channel.renew(channel),
         SERVING: lambda: None,
-    }  # servers reload the certificate themselves
+    }
     async with asyncio.TaskGroup() as tasks:
         for purpose, on_rotated in reloaders.items():
             files = KeyFiles(directory, purpose)

@@ -93,9 +93,8 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
             return _negative(zone, query, wire.NAME_ERROR, aliases), False
         if answer := record_sets.get(query.qtype):
             rotates = len(answer.records) > 1 and query.qtype in (wire.A, wire.AAAA)
-            first = (
-                rotation % len(answer.records) if rotates else 0
-            )  # clients take the first address
+            # clients take the first address
+            first = rotation % len(answer.records) if rotates else 0
             records = [owner + each for each in answer.records[first:] + answer.records[:first]]
             return wire.build_answer(
                 query, wire.NO_ERROR, wire.AUTHORITATIVE, aliases + records, (), answer.additional

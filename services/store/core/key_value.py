@@ -46,9 +46,8 @@ def key_value(
     key: bytes, value: bytes, create_revision: int, mod_revision: int, version: int, lease: int = 0
 ) -> KeyValue:
     """Build and encode a record."""
-    if (
-        value and create_revision and mod_revision and version and not lease
-    ):  # fast path for the common case of the general encoding below
+    # fast path for the common case of the general encoding below
+    if value and create_revision and mod_revision and version and not lease:
         body = b"\n%b%b\x10%b\x18%b\x20%b\x2a%b%b" % (
             varint(len(key)),
             key,

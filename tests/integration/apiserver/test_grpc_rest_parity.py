@@ -284,9 +284,8 @@ def resources(harness: Harness) -> list[tuple[str, Any, list[str]]]:
     """Return discovery, after storing an object NAME of each resource, bypassing validation."""
     all_resources = list(discovered(harness))
     with grpc.insecure_channel(f"127.0.0.1:{harness.server.store_port}") as store:
-        for version, resource, _ in reversed(
-            all_resources
-        ):  # the preferred version is written last
+        # the preferred version is written last
+        for version, resource, _ in reversed(all_resources):
             if "watch" not in resource["verbs"]:
                 continue
             namespace = NAMESPACE if resource["namespaced"] else ""

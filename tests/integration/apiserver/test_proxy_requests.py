@@ -166,9 +166,8 @@ async def test_node_proxy_without_a_port_targets_the_kubelet_api(
 ) -> None:
     response, _ = await send_request(api, "GET", f"{NODE}/proxy")
     assert (response.status, response.getheader("Location")) == (301, f"{NODE}/proxy/")
-    response, content = await send_request(
-        api, "GET", f"{NODE}/proxy/healthz"
-    )  # the fake agent serves only gRPC
+    # the fake agent serves only gRPC
+    response, content = await send_request(api, "GET", f"{NODE}/proxy/healthz")
     assert (response.status, b"error trying to reach service" in content) == (503, True)
 
 

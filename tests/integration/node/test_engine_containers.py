@@ -80,9 +80,8 @@ async def test_closing_an_exec_session_kills_its_process_tree(
         break
     await session.close()
     list_processes = "for each in /proc/[0-9]*/cmdline; do tr '\\0' ' ' <$each; echo; done"
-    async with asyncio.timeout(
-        WITHIN_S
-    ):  # killed processes take a moment to exit on a busy machine
+    # killed processes take a moment to exit on a busy machine
+    async with asyncio.timeout(WITHIN_S):
         while "sleep 777 " in await bench.command(list_processes):
             pass
 

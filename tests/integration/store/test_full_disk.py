@@ -61,9 +61,8 @@ def keys(member: Member) -> set[str]:
     request = pb.RangeRequest(key=b"k", range_end=b"l", keys_only=True)
     with member.channel() as channel:
         read = partial(KVStub(channel).Range, request, timeout=10)
-        response = until(
-            read, ignoring=(grpc.RpcError,)
-        )  # an election, or the member is catching up
+        # an election, or the member is catching up
+        response = until(read, ignoring=(grpc.RpcError,))
     return {kv.key.decode() for kv in response.kvs}
 
 

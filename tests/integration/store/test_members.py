@@ -224,9 +224,8 @@ def test_invalid_and_quorum_breaking_changes_are_rejected(tmp_path: Path) -> Non
                 error_details(cluster.MemberPromote, promote)
                 == "etcdserver: can only promote a learner member"
             )
-            cluster.MemberRemove(
-                pb.MemberRemoveRequest(ID=ids[0]), timeout=TIMEOUT_S
-            )  # the dead member
+            # the dead member
+            cluster.MemberRemove(pb.MemberRemoveRequest(ID=ids[0]), timeout=TIMEOUT_S)
         assert len(members_by_name(store)) == 2
         others[0].start()
         assert others[0].process is not None

@@ -108,9 +108,8 @@ def validate_toleration(toleration: Mapping[str, Any], field: str) -> Causes:
             text = "value must be empty when `operator` is 'Exists'"
             yield checks.invalid(f"{field}.operator", value, text)
     else:
-        comparisons = (
-            _COMPARISONS if operator in _COMPARISONS else ()
-        )  # behind an alpha feature gate
+        # behind an alpha feature gate
+        comparisons = _COMPARISONS if operator in _COMPARISONS else ()
         yield checks.not_supported(f"{field}.operator", operator, ("Equal", "Exists", *comparisons))
     yield from checks.one_of(f"{field}.effect", effect, TAINT_EFFECTS)
 

@@ -105,9 +105,8 @@ class _Monitor:
             return
         name, had_ready = node.metadata.name, bool(self._ready)
         if name in self._not_ready and new is not None and node_lifecycle.is_ready(new):
-            self._heartbeats[name] = (
-                self._context.clock.now()
-            )  # a node writes its status before its Lease
+            # a node writes its status before its Lease
+            self._heartbeats[name] = self._context.clock.now()
         self._ready.discard(name)
         self._not_ready.discard(name)
         if new is not None:

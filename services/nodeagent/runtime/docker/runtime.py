@@ -118,9 +118,8 @@ class DockerRuntime(ContainerRuntime):
         )
         self._sandboxes.has_userns = has_userns
         directory = Path(engine["DockerRootDir"])
-        self.folder = (
-            directory if await in_thread(directory.is_dir) else None
-        )  # the engine may be on another host
+        # the engine may be on another host
+        self.folder = directory if await in_thread(directory.is_dir) else None
         await ensure_network(self._docker, self._config, major)
         node = network.within(self._config.node_ip, self._config.cluster_cidr)
         await in_thread(network.ensure_bridge, self._config.bridge, node)

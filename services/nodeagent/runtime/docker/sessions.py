@@ -84,9 +84,8 @@ class DockerExec:
 
     async def close(self) -> None:
         """Kill the command's process group if it is still running, and close the stream."""
-        with suppress(
-            self._error_type, ProcessLookupError
-        ):  # the command or its container has exited
+        # the command or its container has exited
+        with suppress(self._error_type, ProcessLookupError):
             state = await self._state()
             if state["Running"]:
                 send_signal(state["Pid"], state["ContainerID"], signal.SIGKILL, to_group=True)

@@ -86,9 +86,8 @@ class ShimServer:
         if self._has_namespaces:
             return None
         response = await self._call(PROBE, self._root, is_root=is_root())
-        if (
-            not response.isdigit()
-        ):  # fork failed or the probe was killed; the container start will report any error
+        # fork failed or the probe was killed; the container start will report any error
+        if not response.isdigit():
             return None
         restriction = namespaces.explain(int(response))
         self._has_namespaces = restriction is None

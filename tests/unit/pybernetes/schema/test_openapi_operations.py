@@ -15,12 +15,13 @@ from pybernetes.schema.openapi_operations import Operation, Path, identifier, na
 
 LOADED = scheme.load()
 _WORDS = re.compile(r"(?<=[a-z0-9])([A-Z])|(?<=[A-Z])([A-Z][a-z])")
+# path2: the subpath of a proxy URL
 _CLIENT_ONLY_PARAMETERS = {
     "self",
     "async_req",
     "shard_selector",
     "path2",
-}  # path2: the subpath of a proxy URL
+}
 _METHODS = (
     *("connect_", "create_", "delete_", "list_"),
     *("patch_", "read_", "replace_"),

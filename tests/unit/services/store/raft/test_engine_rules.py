@@ -57,9 +57,8 @@ def test_quorum_of_followers_commits_before_the_leader_syncs() -> None:
 
 def test_follower_commits_only_entries_known_to_match() -> None:
     member = follower(1, 1, 1, term=2)
-    member.receive(
-        "b", Append(2, 2, 1, [], 4, 0)
-    )  # the leader has committed index 4, but the follower's entry 3 may differ
+    # the leader has committed index 4, but the follower's entry 3 may differ
+    member.receive("b", Append(2, 2, 1, [], 4, 0))
     assert member.engine.commit_index == 2
     member.receive("b", Append(2, 2, 1, [(b"\0x", 3, 1)], 4, 0))
     assert member.engine.commit_index == 3

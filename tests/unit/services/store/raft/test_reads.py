@@ -158,9 +158,8 @@ async def test_read_index_request_is_retried_when_the_response_is_lost() -> None
     assert world.sent == [("b", ReadIndexRequest(100))]
     await world.advance(ROUND_RETRY_S * 0.9)
     assert world.sent[1:] == [("b", ReadIndexRequest(101))]
-    world.reads.on_index(
-        ReadIndexResponse(100, 5)
-    )  # a stale confirmation, which may not cover the new round's reads
+    # a stale confirmation, which may not cover the new round's reads
+    world.reads.on_index(ReadIndexResponse(100, 5))
     assert not await is_done(read)
     world.reads.on_index(ReadIndexResponse(101, 5))
     await read
