@@ -209,24 +209,13 @@ def test_auth_enable_enforces_authentication_and_permissions(compare_alone: Comp
         ctl.run("auth", "enable")
         root, ann = "--user=root:root", "--user=ann:ann"
         for user in ((), (ann,), (root,), ("--user=ann:wrong",), ("--user=none:x",)):
-            # fmt: skip
             for command in (
-                ("get", "a/0"),
-                ("get", "a/", "--prefix"),
-                ("get", "", "--from-key"),
-                ("put", "a/mine", "1"),
-                ("put", "a/0", "2", "--prev-kv"),
-                ("del", "a/0"),
-                ("lease", "list"),
-                ("lease", "grant", "x"),
-                ("member", "list", "-w", "simple"),
-                ("user", "list"),
-                ("user", "get", "ann"),
-                ("role", "get", "reader"),
-                ("user", "get", "root"),
-                ("role", "list"),
-                ("compaction", "1"),
-            ):
+                ("get", "a/0"), ("get", "a/", "--prefix"), ("get", "", "--from-key"),
+                ("put", "a/mine", "1"), ("put", "a/0", "2", "--prev-kv"), ("del", "a/0"),
+                ("lease", "list"), ("lease", "grant", "x"), ("member", "list", "-w", "simple"),
+                ("user", "list"), ("user", "get", "ann"), ("role", "get", "reader"),
+                ("user", "get", "root"), ("role", "list"), ("compaction", "1"),
+            ):  # fmt: skip
                 ctl.run(*user, *command)
         ctl.run(ann, "defrag")
         ctl.run(root, "defrag")

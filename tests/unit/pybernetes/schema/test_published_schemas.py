@@ -15,45 +15,19 @@ KUBERNETES_VERSION = "v1.36.0"
 EXTERNAL_PACKAGES = {"autoscaling_k8s_io.v1", "metrics.v1beta1"}
 """Groups that Kubernetes serves as CRDs or from an aggregated server, with separate schemas."""
 
-# fmt: skip
 NOT_PUBLISHED = {
     # carried in URLs or embedded in wire formats: no schema describes them
-    "GetOptions",
-    "ListOptions",
-    "CreateOptions",
-    "UpdateOptions",
-    "PatchOptions",
-    "TableOptions",
-    "PartialObjectMetadata",
-    "PartialObjectMetadataList",
-    "TypeMeta",
-    "Unknown",
-    "List",
-    "GroupVersionKind",
-    "GroupVersionResource",
-    "NodeProxyOptions",
-    "PodAttachOptions",
-    "PodExecOptions",
-    "PodLogOptions",
-    "PodPortForwardOptions",
-    "PodProxyOptions",
-    "ServiceProxyOptions",
+    "GetOptions", "ListOptions", "CreateOptions", "UpdateOptions", "PatchOptions", "TableOptions",
+    "PartialObjectMetadata", "PartialObjectMetadataList", "TypeMeta", "Unknown", "List",
+    "GroupVersionKind", "GroupVersionResource",
+    "NodeProxyOptions", "PodAttachOptions", "PodExecOptions", "PodLogOptions",
+    "PodPortForwardOptions", "PodProxyOptions", "ServiceProxyOptions",
     # inlined wherever they are used
-    "EphemeralContainerCommon",
-    "IngressRuleValue",
-    "PersistentVolumeSource",
-    "ProbeHandler",
-    "VolumeSource",
-    "Duration",
-    "Rule",
-    "DeviceConfiguration",
-    "ConversionRequest",
-    "ConversionResponse",
-    "ConversionReview",
-    "PodStatusResult",
-    "RangeAllocation",
-    "SerializedReference",
-}
+    "EphemeralContainerCommon", "IngressRuleValue", "PersistentVolumeSource", "ProbeHandler",
+    "VolumeSource", "Duration", "Rule", "DeviceConfiguration",
+    "ConversionRequest", "ConversionResponse", "ConversionReview",
+    "PodStatusResult", "RangeAllocation", "SerializedReference",
+}  # fmt: skip
 COMPARED = (
     "type",
     "format",
