@@ -10,6 +10,7 @@ from pybernetes.transport import targets
 
 from .core.images import sources
 from .core.node import registration
+from .core.volumes.extra_mounts import parse as parse_mounts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -70,6 +71,12 @@ class Config:
     registry_mirrors: tuple[str, ...] = option(
         (), "mirrors to try before a registry, as docker.io=host:port"
     )
+    extra_mounts: tuple[str, ...] = option(
+        (), "host paths that hostPath and local volumes find elsewhere, as /host:/node[:ro]"
+    )
+    private_host_paths: bool = option(
+        False, "keep hostPath volumes that do not exist on the host inside --data-dir"
+    )
     bridge: str = option("pyb0", "bridge of the pod network; created if missing")
     rootless_network: Path | None = option(
         None, "run directory of a rootless cluster whose pods get their own network"
@@ -128,6 +135,7 @@ class Config:
                     parse(text)
         if self.pod_manifest_path and self.pod_manifest_path.is_file():
             raise ValueError(f"--pod-manifest-path: {self.pod_manifest_path} is not a directory")
+        parse_mounts(self.extra_mounts)
         sources.mirrors(self.registry_mirrors)
         if self.images not in sources.MODES:
             supported = ", ".join(f'"{each}"' for each in sources.MODES)

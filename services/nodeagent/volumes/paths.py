@@ -26,7 +26,7 @@ def host(content: Host, data_dir: Path) -> Path:
     path = Path(content.path)
     if ".." in path.parts:
         raise ConfigError(f"invalid HostPath `{path}`: must not contain '..'")
-    path = _redirect(path, data_dir)
+    path = redirect(path, data_dir)
     if content.type in ("", "DirectoryOrCreate") and not path.exists():
         path.mkdir(parents=True, exist_ok=True, mode=DIRECTORY_MODE)
     elif content.type == "FileOrCreate" and not path.exists():
@@ -49,7 +49,7 @@ def host(content: Host, data_dir: Path) -> Path:
     return path
 
 
-def _redirect(path: Path, data_dir: Path) -> Path:
+def redirect(path: Path, data_dir: Path) -> Path:
     """Map a hostPath to its location.
 
     Differs: nodes share a host, so some paths are redirected to the data directory.

@@ -25,6 +25,7 @@ from .csi.driver import Driver
 from .csi.mounter import CsiMounter
 from .csi.registry import Registry
 from .metrics import VolumeMetrics
+from .node_paths import NodePaths
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +49,7 @@ class PodVolumes:
         self._config = config
         self._runtime = runtime
         self._recorder = recorder
+        self._node_paths = NodePaths(config)
         self.drivers = Registry(client, config)
         self._csi = CsiMounter(client, config, self.drivers)
         self.metrics = VolumeMetrics(lambda name: self.driver(name) is not None)
@@ -76,7 +78,10 @@ class PodVolumes:
         ip: str,
     ) -> ContainerVolumes:
         """Set up a pod's volumes and return a container's mounts. Raises ConfigError."""
-        uid, resolved = pod.metadata.uid, self._contents(pod, references, ip)
+        uid, declared = pod.metadata.uid, self._contents(pod, references, ip)
+        resolved = declared
+        if self._node_paths.is_used:
+            resolved = await in_thread(lambda: [*map(self._node_paths.locate, declared)])
         volume_paths = await self._prepare(pod, resolved)
         for volume in resolved:
             if isinstance(volume, Csi | Remote):
@@ -92,6 +97,8 @@ class PodVolumes:
         bound = await in_thread(
             files.bind, self._root(pod), container.name, container_mounts, volume_paths
         )
+        if self._node_paths.is_used:
+            bound = await in_thread(self._node_paths.add_nested, bound, container_mounts, declared)
         return ContainerVolumes(bound, devices(container, volume_paths))
 
     async def refresh(self, pod: Pod, references: References, ip: str) -> None:

@@ -1,0 +1,38 @@
+"""Extra mounts: host paths that a node sees at another path, as in kind. Pure."""
+
+import posixpath
+from collections.abc import Iterable
+from pathlib import Path
+
+from pybernetes.machinery.dataclass import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class ExtraMount:
+    """A file or directory of the host, and its path on the node."""
+
+    host_path: Path
+    node_path: Path
+    read_only: bool = False
+
+
+def parse(values: Iterable[str]) -> list[ExtraMount]:
+    """Parse HOST_PATH:NODE_PATH[:ro] values; parents come first. Raises ValueError."""
+    mounts = []
+    for text in values:
+        host, node, *options = text.split(":") if ":" in text else (text, "")
+        if not (host.startswith("/") and node.startswith("/") and options in ([], ["ro"])):
+            raise ValueError(
+                f'--extra-mounts: Invalid value: "{text}": must have the form /host:/node[:ro]'
+            )
+        mounts.append(ExtraMount(Path(host), Path(posixpath.normpath(node)), bool(options)))
+    return sorted(mounts, key=lambda each: each.node_path)
+
+
+def resolve(mounts: Iterable[ExtraMount], path: Path) -> ExtraMount | None:
+    """Return where a node's path is on the host; None if it is in no mount."""
+    holders = (each for each in mounts if path.is_relative_to(each.node_path))
+    mount = max(holders, key=lambda each: each.node_path, default=None)
+    if mount is None:
+        return None
+    return ExtraMount(mount.host_path / path.relative_to(mount.node_path), path, mount.read_only)

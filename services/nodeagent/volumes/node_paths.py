@@ -1,0 +1,88 @@
+"""Locates hostPath and local volumes for a node that has its own view of the host's files."""
+
+import errno
+import os
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from ..config import Config
+from ..core.volumes import extra_mounts
+from ..core.volumes.kinds import Content, Host, Local, label
+from ..core.volumes.mounts import Mount
+from ..core.volumes.pvc import setup_error
+from ..runtime.protocol import BoundMount
+from . import paths
+
+PRIVATE = "host-paths"
+"""The subdirectory of the data directory with the paths that exist only on this node."""
+
+
+class NodePaths:
+    """Applies --extra-mounts and --private-host-paths."""
+
+    def __init__(self, config: Config) -> None:
+        self._mounts = extra_mounts.parse(config.extra_mounts)
+        self._data_dir = config.data_dir.absolute()
+        self._has_private = config.private_host_paths
+        self.is_used = bool(self._mounts or self._has_private)
+
+    def locate(self, content: Content) -> Content:
+        """Return a volume with the host's path in place of the node's. Raises NotMounted."""
+        if not isinstance(content, Host | Local) or ".." in Path(content.path).parts:
+            return content
+        path = Path(content.path)
+        try:
+            if mount := extra_mounts.resolve(self._mounts, path):
+                if mount.read_only and not mount.host_path.exists():
+                    raise OSError(errno.ENOENT, "not found in a read-only mount", content.path)
+                read_only = content.read_only or mount.read_only
+                return replace(content, path=str(mount.host_path), read_only=read_only)
+            is_provisioned = isinstance(content, Local) and content.may_create
+            if not is_provisioned and self._is_private(path):
+                return replace(content, path=str(self._create_private(path)))
+        except OSError as error:
+            raise setup_error(label(content), error) from error
+        return content
+
+    def add_nested(
+        self, bound: Sequence[BoundMount], mounts: Sequence[Mount], contents: Iterable[Content]
+    ) -> list[BoundMount]:
+        """Return a container's bind mounts, with the extra mounts that are below its volumes.
+
+        Differs: a directory that the node shares with the host gets none, because their mount
+        points would be created on the host.
+        """
+        volumes = {
+            each.name: Path(each.path) for each in contents if isinstance(each, Host | Local)
+        }
+        by_target = {each.target: each for each in bound}
+        own_targets = set(by_target)
+        for mount in mounts:
+            path = volumes.get(mount.volume)
+            if not (path and (extra_mounts.resolve(self._mounts, path) or self._is_private(path))):
+                continue
+            parent = path / mount.sub_path
+            for each in self._mounts:
+                if each.node_path != path and each.node_path.is_relative_to(parent):
+                    target = str(mount.target / each.node_path.relative_to(parent))
+                    if target == mount.target or target not in own_targets:
+                        read_only = mount.read_only or each.read_only
+                        by_target[target] = BoundMount(str(each.host_path), target, read_only)
+        return sorted(by_target.values(), key=lambda each: each.target)
+
+    def _is_private(self, path: Path) -> bool:
+        is_shared = os.path.lexists(path) or paths.redirect(path, self._data_dir) != path
+        return self._has_private and not is_shared and not path.is_relative_to(self._data_dir)
+
+    def _create_private(self, path: Path) -> Path:
+        """Return a private path, after creating its parent and the mount points below it."""
+        private = self._data_dir / PRIVATE / path.relative_to(path.anchor)
+        private.parent.mkdir(parents=True, exist_ok=True)
+        for each in self._mounts:
+            if each.node_path.is_relative_to(path):
+                point = private / each.node_path.relative_to(path)
+                point.parent.mkdir(parents=True, exist_ok=True)
+                if not os.path.lexists(point):
+                    point.mkdir(exist_ok=True) if each.host_path.is_dir() else point.touch()
+        return private

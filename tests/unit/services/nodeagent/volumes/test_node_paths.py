@@ -1,0 +1,66 @@
+"""Extra mounts and private host paths."""
+
+from pathlib import Path
+
+import pytest
+
+from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.core.pods.environment import NotMounted
+from pybernetes.services.nodeagent.core.volumes.kinds import Host, Local
+from pybernetes.services.nodeagent.core.volumes.mounts import Mount
+from pybernetes.services.nodeagent.runtime.protocol import BoundMount
+from pybernetes.services.nodeagent.volumes.node_paths import NodePaths
+
+
+@pytest.fixture
+def node(tmp_path: Path) -> NodePaths:
+    for name in ("src", "cache"):
+        (tmp_path / name).mkdir()
+    mounts = (f"{tmp_path}/cache:/on-node/src/cache:ro", f"{tmp_path}/src:/on-node/src/")
+    return NodePaths(Config(data_dir=tmp_path / "n", extra_mounts=mounts, private_host_paths=True))
+
+
+@pytest.mark.parametrize(
+    ("path", "located", "read_only"),
+    [
+        ("/on-node/src", "src", False),
+        ("/on-node/src/a/b", "src/a/b", False),
+        ("/on-node/src/cache", "cache", True),
+        ("/on-node/src2", "n/host-paths/on-node/src2", False),
+        ("/etc", "/etc", False),
+        ("/var/log/pods/absent", "/var/log/pods/absent", False),
+        ("/on-node/src/../a", "/on-node/src/../a", False),
+    ],
+)
+def test_a_path_is_in_the_deepest_mount_or_on_the_host_or_private(
+    node: NodePaths, tmp_path: Path, path: str, located: str, read_only: bool
+) -> None:
+    expected = str(tmp_path / located)
+    assert node.locate(Host("v", path, "")) == Host("v", expected, "", read_only)
+    assert node.locate(Local("v", path)) == Local("v", expected, read_only)
+
+
+def test_nothing_is_created_in_a_read_only_mount(node: NodePaths) -> None:
+    with pytest.raises(NotMounted, match="read-only mount"):
+        node.locate(Host("v", "/on-node/src/cache/new", "DirectoryOrCreate"))
+
+
+def test_a_volume_includes_the_mounts_below_it(node: NodePaths, tmp_path: Path) -> None:
+    def bound(path: str, sub_path: str = "") -> list[tuple[str, str, bool]]:
+        mounts = node.add_nested(
+            [BoundMount(f"{tmp_path}/volume", "/v")],
+            [Mount("v", "/v", sub_path, read_only=False)],
+            [Host("v", path, "")],
+        )
+        return [(Path(each.source).name, each.target, each.read_only) for each in mounts]
+
+    volume = ("volume", "/v", False)
+    assert bound("/on-node") == [volume, ("src", "/v/src", False), ("cache", "/v/src/cache", True)]
+    assert bound("/on-node", "src") == [("src", "/v", False), ("cache", "/v/cache", True)]
+    assert bound("/") == [volume]
+
+
+@pytest.mark.parametrize("text", ["/a", "a:/b", "/a:b", "/a:/b:rw"])
+def test_a_malformed_mount_is_rejected(text: str) -> None:
+    with pytest.raises(ValueError, match=r"--extra-mounts: .* must have the form"):
+        Config(extra_mounts=(text,))
