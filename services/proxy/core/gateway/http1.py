@@ -5,6 +5,7 @@ message, so pipelined requests stay unparsed, and an upgrade leaves the other pr
 intact. Framing that could be read in two ways is an error (RFC 9112, section 11.2).
 """
 
+import re
 from collections.abc import Callable
 from typing import Any, Final
 
@@ -28,12 +29,18 @@ from .messages import (
 HEAD_BYTES_MAX: Final = 64 << 10
 """Maximum size of the start line and headers, and of the chunk framing between two body bytes."""
 HEADERS_MAX: Final = 256
+METHOD_BYTES_MAX: Final = 256
+"""Maximum size of a method, with the empty lines before it."""
 
 CHUNKED: Final = b"Transfer-Encoding: chunked\r\n"
 _BLANK_LINE: Final = b"\r\n\r\n"
 _UNTIL_CLOSED: Final = 1 << 64
 """The length of a body that ends with its connection."""
 _METHODS_WITH_BODY: Final = (b"POST", b"PUT", b"PATCH")
+_COMMON_METHODS: Final = (b"GET ", b"POST ", b"PUT ", b"HEAD ", b"DELETE ", b"PATCH ", b"OPTIONS ")
+_SPECIAL_METHODS: Final = (b"CONNECT", b"PRI")
+"""The methods whose request line has another syntax."""
+_METHOD: Final = re.compile(rb"[\r\n]*([-!#$%&'*+.^_`|~0-9A-Za-z]*)")
 _join_field: Final = b": ".join
 
 
@@ -208,19 +215,28 @@ class RequestReader(_Reader):
         super().__init__()
         self.is_http_10 = False
         self._target = b""
+        self._method = b""
+        """The current request's method, if llhttp was given GET in its place."""
+        self._incomplete_method = b""
 
     def read_head(self) -> Request | None:
         """Return the next request, or None if its head is not complete. Raises HttpError."""
+        if (
+            self._incomplete_method
+            or not (self.head_bytes or self.pending.startswith(_COMMON_METHODS))
+        ) and not self._replace_method():
+            return None
         if not self._parse_head():
             return None
         parser, target, self._target = self._parser, self._target, b""
+        method, self._method = self._method or parser.get_method(), b""
         version = parser.get_http_version()
         headers, consumed, length = self._take_headers(version)
         self.is_http_10 = version == "1.0"
         if b"host" not in consumed and not self.is_http_10:
             raise HttpError(400, "missing Host header")
         authority = consumed.get(b"host", b"").rstrip()
-        request = Request(parser.get_method(), target, authority, headers, length)
+        request = Request(method, target, authority, headers, length)
         if b"transfer-encoding" in consumed:
             self._chunks = _Chunks()
         self._left = length or 0
@@ -235,6 +251,25 @@ class RequestReader(_Reader):
         if self.trailers:
             self.trailers = []
         return request
+
+    def _replace_method(self) -> bool:
+        """Replace the method with GET; return False if it is not complete. Raises HttpError.
+
+        Any token is a method, but llhttp accepts only those on its list. A request's framing does
+        not depend on its method.
+        """
+        data = self._incomplete_method + self.pending
+        match = _METHOD.match(data, 0, METHOD_BYTES_MAX + 1)
+        assert match is not None, "the pattern matches the empty string"
+        if match.end() > METHOD_BYTES_MAX:
+            raise HttpError(400, "the method is too long")
+        if match.end() == len(data):
+            self._incomplete_method, self.pending, self.head_bytes = data, b"", len(data)
+            return False
+        if match[1] and match[1] not in _SPECIAL_METHODS:
+            self._method, data = match[1], b"GET" + data[match.end() :]
+        self._incomplete_method, self.pending, self.head_bytes = b"", data, 0
+        return True
 
     def on_url(self, chunk: bytes) -> None:
         """Take a piece of the request target from llhttp."""
