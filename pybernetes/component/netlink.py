@@ -93,21 +93,23 @@ class Netlink:
 
     def index(self, name: str) -> int | None:
         """Return the index of a link; None if it does not exist."""
+        link = self._find_link(name)
+        return None if link is None else link[2]
+
+    def is_up(self, name: str) -> bool:
+        """Whether a link of this name exists and is up."""
+        link = self._find_link(name)
+        return link is not None and bool(link[3] & IFF_UP)
+
+    def _find_link(self, name: str) -> tuple[int, ...] | None:
+        """Return a link's IFINFOMSG fields from one request, as it may be deleted at any time."""
         try:
             (response,) = self._request(RTM_GETLINK, 0, _link() + _text(IFLA_IFNAME, name))
         except OSError as error:
             if error.errno != errno.ENODEV:
                 raise
             return None
-        return int(IFINFOMSG.unpack_from(response)[2])
-
-    def is_up(self, name: str) -> bool:
-        """Whether a link of this name exists and is up."""
-        index = self.index(name)
-        if index is None:
-            return False
-        (response,) = self._request(RTM_GETLINK, 0, _link(index))
-        return bool(IFINFOMSG.unpack_from(response)[3] & IFF_UP)
+        return IFINFOMSG.unpack_from(response)
 
     def hardware_address(self, index: int) -> bytes:
         """Return the MAC address of a link."""
