@@ -1,12 +1,12 @@
 """Which changes trigger a proxy sync, and the cost of a sync."""
 
 import asyncio
-import os
 import random
 import sys
 import tracemalloc
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
+from ipaddress import IPv4Interface
 from typing import Any
 
 import msgspec
@@ -18,6 +18,7 @@ from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.ports import free_port
 from pybernetes.component.clock import SystemClock
+from pybernetes.component.netlink import Netlink
 from pybernetes.component.progress import Progress
 from pybernetes.component.rpc_channel import dial
 from pybernetes.machinery import host_ports
@@ -30,10 +31,11 @@ from pybernetes.services.proxy.engine import Engine
 from pybernetes.services.proxy.follower import MACHINES, Follower, machine, node_addresses
 from pybernetes.services.proxy.listeners import Listeners
 from pybernetes.services.proxy.syncs import Syncs
-from tests.support.local_cluster import run
 from tests.support.objects import FakeObjects
+from tests.support.own_network import own_network
 from tests.support.waiting import eventually
 
+LOOPBACK_INDEX = 1
 NODE_PORT = {
     "type": "NodePort",
     "clusterIP": "127.96.0.2",
@@ -173,9 +175,16 @@ def test_node_addresses_that_are_not_ipv4_are_ignored() -> None:
     assert (node_addresses(nodes), machine(nodes)) == ({"real": "127.0.0.2"}, ("127.0.0.1",))
 
 
-@pytest.mark.needs("root", "ip")
-async def test_host_ports_are_served_once_their_node_has_its_address() -> None:
-    address = f"198.18.{os.getpid() >> 8 & 255}.{os.getpid() & 255}"
+@pytest.fixture
+def links() -> Iterator[Netlink]:
+    with own_network(), Netlink() as opened:
+        opened.set_up(LOOPBACK_INDEX)
+        yield opened
+
+
+@pytest.mark.needs("root")
+async def test_host_ports_are_served_once_their_node_has_its_address(links: Netlink) -> None:
+    address = "198.18.0.1"
     port_claim = host_ports.Claim("default/web", "uid", free_port(), "127.0.0.1:1", address, "UDP")
 
     def claiming(heartbeat: str) -> dict[str, Any]:
@@ -187,9 +196,6 @@ async def test_host_ports_are_served_once_their_node_has_its_address() -> None:
         fake.put(Node, claiming("2026-01-01T00:00:00Z"))
         async with running_follower(fake) as (_, listeners, _):
             assert not listeners.routes
-            run("ip", "address", "add", address, "dev", "lo")
-            try:
-                fake.put(Node, claiming("2026-01-01T00:00:01Z"))
-                await eventually(lambda: bool(listeners.routes))
-            finally:
-                run("ip", "address", "delete", f"{address}/32", "dev", "lo")
+            links.add_address(LOOPBACK_INDEX, IPv4Interface(address))
+            fake.put(Node, claiming("2026-01-01T00:00:01Z"))
+            await eventually(lambda: bool(listeners.routes))
