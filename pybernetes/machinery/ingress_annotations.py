@@ -4,7 +4,7 @@ The API server warns about the others on write, and the proxy in events.
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 CLASS: Final = "pybernetes"
@@ -27,28 +27,73 @@ _CONTROLLER_PREFIX: Final = (
     r"|haproxy-ingress\.github\.io|projectcontour\.io)/"
 )
 _RESTRICTS: Final = (
-    r"auth|allow-?list|white-?list|deny-?list|black-?list|source-range|inbound-cidrs|snippet"
+    r"auth(?!-cache|-keepalive)|(allow|white|deny|black)-?list|source-range|inbound-cidrs|snippet"
     r"|satisfy|modsecurity|owasp|jwt|middlewares|plugins|tls\.options|ssl-passthrough"
     r"|proxy-ssl-(secret|verify)|client-ca|^config-|^waf|^methods$|^headers\.|router\.entrypoints"
 )
+_OFF: Final = r"false|off|0"
+_SATISFIED: Final = {
+    r"(allow|white)-?list(-source-range)?|inbound-cidrs": r"(.*[\s,])?0\.0\.0\.0/0([\s,].*)?",
+    r"(deny|black)-?list(-source-range)?|.*snippets?|plugins|router\.middlewares": r"",
+    r"enable-(modsecurity|owasp-core-rules)|ssl-passthrough|proxy-ssl-verify": _OFF,
+    r"auth-tls-(verify-client|pass-certificate-to-upstream)": _OFF,
+    r"enable-global-auth|router\.tls|proxy-(request-)?buffering": r"true|false|on|off",
+    r"router\.entrypoints": r"(web|websecure|https?)(\s*,\s*(web|websecure|https?))*",
+    r"(proxy|client-body)-buffer-size|proxy-(buffers-number|busy-buffers-size)": r"[0-9]+[km]?",
+    r"proxy-max-temp-file-size": r"[0-9]+[kmg]?",
+    r"proxy-body-size|service-upstream": _OFF,
+    r"proxy-http-version": r"1\.1",
+}
+"""By annotation name, the values that ask for nothing beyond what the controller does."""
+_HARMLESS_DIRECTIVE: Final = (
+    r"(add_header|more_(set|clear)_headers|proxy_(hide|pass)_header|expires|charset|server_tokens"
+    r"|gzip\w*|\w{1,20}_timeout|\w{1,20}_buffer\w{0,9}|client_max_body_size|proxy_http_version|access_log"
+    r"|proxy_cache_bypass|proxy_set_header\s+(upgrade|connection|host|x-real-ip"
+    r"|x-forwarded-(for|host|port|proto)))\s[^{}]*|"
+)
+_QUOTED_OR_COMMENT: Final = r"""(?<!\S)(?:"[^"\\]*"|'[^'\\]*'|#.*)"""
 
 
-def unsupported(keys: Iterable[str]) -> list[str]:
-    """Return the annotations that configure a third-party Ingress controller."""
-    return sorted(key for key in keys if key not in SUPPORTED and re.match(_CONTROLLER_PREFIX, key))
+def unsupported(annotations: Mapping[str, str]) -> list[str]:
+    """Return the annotations that ask for something that only another Ingress controller does."""
+    return sorted(
+        key
+        for key, value in annotations.items()
+        if key not in SUPPORTED
+        and re.match(_CONTROLLER_PREFIX, key)
+        and not _is_satisfied(key.partition("/")[2], value.strip())
+        and not (
+            key.startswith(NGINX + "auth-tls-")
+            and annotations.get(NGINX + "auth-tls-verify-client") == "off"
+        )
+    )
 
 
-def restricts_access(key: str) -> bool:
+def _is_satisfied(name: str, value: str) -> bool:
+    return any(
+        re.fullmatch(names, name) and re.fullmatch(values, value, re.IGNORECASE | re.DOTALL)
+        for names, values in _SATISFIED.items()
+    )
+
+
+def restricts_access(key: str, value: str) -> bool:
     """Return whether ignoring this unsupported annotation could expose a backend."""
-    return re.search(_RESTRICTS, key.partition("/")[2]) is not None
+    name = key.partition("/")[2]
+    if re.fullmatch(r"(configuration|server|location)-snippets?", name):
+        bare = re.sub(_QUOTED_OR_COMMENT, " ", value)
+        return re.search(r"[\"'\\]", bare) is not None or not all(
+            re.fullmatch(_HARMLESS_DIRECTIVE, each.lstrip(), re.IGNORECASE)
+            for each in bare.split(";")
+        )
+    return re.search(_RESTRICTS, name) is not None
 
 
-def warnings(keys: Iterable[str]) -> Iterator[str]:
+def warnings(annotations: Mapping[str, str]) -> Iterator[str]:
     """Yield a message for each unsupported annotation."""
-    for key in unsupported(keys):
+    for key in unsupported(annotations):
         effect = (
             "it may restrict access, so all requests get 403"
-            if restricts_access(key)
+            if restricts_access(key, annotations[key])
             else "it has no effect"
         )
         yield f'annotation "{key}" is not supported by the built-in Ingress controller: {effect}'

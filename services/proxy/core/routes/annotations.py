@@ -25,6 +25,7 @@ _PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
 _SIZE_SHIFTS: Final = {"": 0, "k": 10, "m": 20, "g": 30}
 _GROUP_REFERENCES_MAX: Final = 16
 _ALLOW_HTTP: Final = "kubernetes.io/ingress.allow-http"
+_TRAEFIK: Final = "traefik.ingress.kubernetes.io/router."
 _REDIRECT_CODES: Final = ("301", "302", "303", "307", "308")
 
 
@@ -59,6 +60,8 @@ def parse(owner: str, annotations: Mapping[str, str]) -> Settings:
         if location := read(name, _location, ""):
             redirect = Redirect(status=status, location=location)
     defaults = Rule(owner=owner)
+    entry_points = set(re.findall(r"\w+", read("entrypoints", str.lower, "web,https", _TRAEFIK)))
+    serves_http = bool(entry_points & {"web", "http"}) and read("tls", str, "", _TRAEFIK) != "true"
     return Settings(
         template=Rule(
             owner=owner,
@@ -74,9 +77,9 @@ def parse(owner: str, annotations: Mapping[str, str]) -> Settings:
         rewrite_target=read("rewrite-target", _rewrite_target, ""),
         use_regex=read("use-regex", _boolean, False),
         app_root=read("app-root", _app_root, ""),
-        ssl_redirect=read("ssl-redirect", _boolean, True),
+        ssl_redirect=read("ssl-redirect", _boolean, bool(entry_points & {"websecure", "https"})),
         force_ssl_redirect=read("force-ssl-redirect", _boolean, False),
-        allow_http=read(_ALLOW_HTTP, _boolean, True, prefix=""),
+        allow_http=read(_ALLOW_HTTP, _boolean, True, prefix="") and serves_http,
     )
 
 

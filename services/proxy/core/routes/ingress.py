@@ -206,7 +206,7 @@ def _settings(ingress: Ingress, problems: list[Problem]) -> Settings:
         problems.append(Problem(error.problem.reason, f"{error}; all requests get 503"))
         settings = _closed_settings(ingress)
     unsupported = ingress_annotations.unsupported(meta.annotations)
-    if any(map(ingress_annotations.restricts_access, unsupported)):
+    if any(ingress_annotations.restricts_access(x, meta.annotations[x]) for x in unsupported):
         return replace(settings, template=Rule(owner=owner, status=403))
     return settings
 

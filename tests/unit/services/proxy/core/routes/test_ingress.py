@@ -206,6 +206,47 @@ def test_unsupported_annotation_warns_and_fails_closed_if_it_restricts_access(
     ]
 
 
+@pytest.mark.parametrize(
+    ("name", "value", "status", "warns"),
+    [
+        ("nginx/whitelist-source-range", "0.0.0.0/0,::/0", 0, False),
+        ("nginx/ssl-passthrough", "false", 0, False),
+        ("nginx/enable-global-auth", "false", 0, False),
+        ("nginx/enable-modsecurity", "false", 0, False),
+        ("nginx/enable-modsecurity", "true", 403, True),
+        ("nginx/proxy-buffer-size", "16k", 0, False),
+        ("nginx/server-snippet", "", 0, False),
+        ("nginx/server-snippet", 'gzip on; # fast\nmore_set_headers "A: b; c";', 0, True),
+        ("nginx/server-snippet", "gzip on; deny all;", 403, True),
+        ("nginx/server-snippet", "add_header A b#; deny all;", 403, True),
+        ("nginx/server-snippet", "location /admin { return 404; }", 403, True),
+        ("nginx/configuration-snippet", 'proxy_set_header X-User "";', 403, True),
+        ("alb/inbound-cidrs", "10.0.0.0/8, 0.0.0.0/0", 0, False),
+        ("alb/inbound-cidrs", "10.0.0.0/08", 403, True),
+        ("traefik/router.entrypoints", "web, websecure", 0, False),
+        ("traefik/router.entrypoints", "web,internal", 403, True),
+    ],
+)
+def test_annotation_is_judged_by_its_value(name: str, value: str, status: int, warns: bool) -> None:
+    tree = ingress("shop", "a")
+    tree["metadata"]["annotations"][name.replace("/", ".ingress.kubernetes.io/")] = value
+    result = compiled(tree)
+    assert (result.entries[0].over_https.status, bool(result.problems)) == (status, warns)
+
+
+@pytest.mark.parametrize(
+    ("value", "tls", "expected"),
+    [("web", [{}], (0, False)), ("websecure", [{}], (0, True)), ("websecure", [], (403, False))],
+)
+def test_traefik_entry_points_control_plain_http_access(
+    value: str, tls: list, expected: tuple[int, bool]
+) -> None:
+    tree = ingress("shop", "a", tls=tls)
+    tree["metadata"]["annotations"]["traefik.ingress.kubernetes.io/router.entrypoints"] = value
+    rule = only_rule(tree)
+    assert (rule.status, rule.redirect is not None) == expected
+
+
 def test_invalid_backends_paths_and_secrets_are_reported_and_isolated() -> None:
     resource = ingress_path("/d") | {"backend": {"resource": {"kind": "Bucket", "name": "b"}}}
     paths = (
