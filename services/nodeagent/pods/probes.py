@@ -158,7 +158,7 @@ def _needs_startup_check(
         return False
     has_probe = container.readiness_probe is not None or container.startup_probe is not None
     was_ready = state.verdicts.get(Kind.READINESS, initial(Kind.READINESS)).passing
-    return bool(run.pid) and not (has_probe or was_ready)
+    return bool(run.pid or run.is_exiting) and not (has_probe or was_ready)
 
 
 def _restored_verdicts(pod: Pod, container: Container, run_id: str) -> dict[Kind, Verdict]:

@@ -9,10 +9,13 @@ import errno
 import os
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from pybernetes.machinery.host_restrictions import Restriction
+
+from ..core.pods.observed import ContainerRun
 
 PIDFD_SEND_SIGNAL: Final = 424
 """Number of the system call, on every architecture."""
@@ -21,11 +24,11 @@ PIDFD_SIGNAL_PROCESS_GROUP: Final = 4
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
-def verified_pid(pid: int, container_id: str) -> int:
-    """Return `pid` if it is a process of the container, and otherwise 0."""
-    with suppress(ProcessLookupError), _opened(pid, container_id):
-        return pid
-    return 0
+def with_verified_pid(run: ContainerRun, container_id: str) -> ContainerRun:
+    """Return the run, without its PID unless that is a process of the container."""
+    with suppress(ProcessLookupError), _opened(run.pid, container_id):
+        return run
+    return replace(run, pid=0, is_exiting=bool(run.pid))
 
 
 @contextmanager

@@ -75,6 +75,8 @@ class ContainerRun:
     """The enforced resource limits; None if the runtime enforces none."""
     pid: int = 0
     """Host PID of the container's first process; 0 if there is none on this host."""
+    is_exiting: bool = False
+    """The engine still reports the container as running, but its process was not found."""
     spec_image: str = ""
     """The image as written in the pod spec; empty if unknown."""
 

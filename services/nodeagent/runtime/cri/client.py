@@ -12,7 +12,7 @@ from pybernetes.rpc.cri import v1_pb2_grpc as pb_grpc
 
 from ...config import Config
 from ...core.pods.observed import ContainerRun
-from ..container_process import verified_pid
+from ..container_process import with_verified_pid
 from ..protocol import StartError
 from .messages import labels_of, limits_of, run_of
 
@@ -89,9 +89,8 @@ class CriClient:
         if response.status.state != pb.CONTAINER_RUNNING:
             self._pids.pop(id, None)
         limits = limits_of(response.status.resources.linux)
-        return run_of(
-            response.status, self.runtime, verified_pid(self._pids.get(id, 0), id), limits
-        )
+        run = run_of(response.status, self.runtime, self._pids.get(id, 0), limits)
+        return with_verified_pid(run, id)
 
     async def has_terminal(self, id: str) -> bool:
         """Return whether a container has a TTY."""

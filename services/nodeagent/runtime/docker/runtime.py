@@ -9,7 +9,6 @@ import asyncio
 import socket
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -26,7 +25,7 @@ from ...core.pods.observed import ContainerRun, Handler, Image, Limits, Observed
 from ...core.resources.storage import DiskUsage, Storage
 from ...node.disks import files_usage
 from ...uninterrupted import finish, in_thread
-from ..container_process import verified_pid
+from ..container_process import with_verified_pid
 from ..detect import START_TIMEOUT_S, detect_runtime
 from ..process import network
 from ..protocol import (
@@ -167,8 +166,7 @@ class DockerRuntime(ContainerRuntime):
                 details = await self._containers.show(each["Id"])
                 if details["State"]["Status"] != "created" or details["State"].get("Error"):
                     run = run_of(details, await self._images.status_image_id(details["Image"]))
-                    run = replace(run, pid=verified_pid(run.pid, each["Id"]))
-                    runs.setdefault(run.name, []).append(run)
+                    runs.setdefault(run.name, []).append(with_verified_pid(run, each["Id"]))
         ordered = {
             name: tuple(sorted(container_runs, key=lambda run: run.attempt))
             for name, container_runs in runs.items()

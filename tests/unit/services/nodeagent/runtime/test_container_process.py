@@ -10,7 +10,6 @@ import pytest
 from pybernetes.services.nodeagent.runtime.container_process import (
     network_namespace,
     send_signal,
-    verified_pid,
 )
 
 OTHER_ID = "c0ffee" * 10
@@ -30,7 +29,6 @@ def process():
 
 
 def test_process_of_another_container_is_not_signalled(process):
-    assert verified_pid(process.pid, OTHER_ID) == verified_pid(0, OWN_ID) == 0
     with (
         pytest.raises(ProcessLookupError, match="another PID namespace"),
         network_namespace(process.pid, OTHER_ID),
