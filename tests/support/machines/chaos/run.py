@@ -10,6 +10,7 @@ from dataclasses import field
 from pathlib import Path
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
 from tests.support.chaos.check import is_settled
 from tests.support.chaos.workload import witnessed
 from tests.support.waiting import STALL_S, Progress
@@ -95,8 +96,11 @@ async def _drive(
         load = Load(api, cluster, result.observed, plan.seed)
         await load.prepare()
         await _deploy(api, cluster.machines[0], witness)
+        await _until_all(api, cluster, is_settled)
         watching = tasks.create_task(load.watch())
         loading = [tasks.create_task(each) for each in load.loops()]
+        # a whole rollout and the start of a second, so that a short run exercises all checkers
+        await _until_all(api, cluster, lambda each: each["metadata"]["generation"] > 2)
         started_s = time.monotonic()
         for each in plan.rounds:
             if each.faults[0].kind == REPLACE:
@@ -118,10 +122,13 @@ async def _drive(
 async def _deploy(api: Api, server: Machine, witness: Path) -> None:
     await api.request(server, "POST", f"{APPS}/deployments", workload.web())
     await api.request(server, "POST", f"{APPS}/statefulsets", workload.witnesses(witness))
+
+
+async def _until_all(api: Api, cluster: HaCluster, is_done: Callable[[Json], bool]) -> None:
     deadline_s = time.monotonic() + WAIT_S
     for path in WORKLOADS:
-        while not is_settled(await api.request(server, "GET", path)):
-            assert time.monotonic() < deadline_s, f"{path} is not ready, before any fault"
+        while not is_done(await api.request(cluster.machines[0], "GET", path)):
+            assert time.monotonic() < deadline_s, f"{path} does not roll out, before any fault"
             await asyncio.sleep(POLL_S)
 
 
