@@ -10,7 +10,7 @@ from typing import cast
 import grpc
 
 from pybernetes.transport.ca_bundles import CaBundle
-from pybernetes.transport.limits import CLIENT_LIMITS, CONNECT_TIMEOUT_S, FAILOVER_LIMITS, Limits
+from pybernetes.transport.limits import CLIENT_LIMITS, FAILOVER_LIMITS, Limits
 from pybernetes.transport.targets import Targets, is_list
 
 from .rpc_pair import Pair, chosen_pair
@@ -29,6 +29,7 @@ def dial(
     server_name: str | None = None,
     pair: Pair | None = None,
     keepalive: bool = True,
+    limits: Limits | None = None,
 ) -> grpc.aio.Channel:
     """Return a channel to `host:port`, or to the first responding server of several.
 
@@ -44,7 +45,7 @@ def dial(
     connection that is pinged more than once in five minutes. Unix sockets, where CSI, DRA, CRI and
     KMS plugins listen, are never pinged.
     """
-    limits = FAILOVER_LIMITS if is_list(target) else CLIENT_LIMITS
+    limits = limits or (FAILOVER_LIMITS if is_list(target) else CLIENT_LIMITS)
     if not keepalive or target.startswith("unix:"):
         limits = replace(limits, keepalive_s=None)
     if (pair or chosen_pair()) is Pair.GRPCIO:
@@ -105,7 +106,7 @@ def _dial_grpcio(
         ("grpc.max_send_message_length", MESSAGE_BYTES_MAX),
         ("grpc.initial_reconnect_backoff_ms", RECONNECT_MIN_MS),
         # Despite its name, this is how long a connection attempt may take.
-        ("grpc.min_reconnect_backoff_ms", round(CONNECT_TIMEOUT_S * 1_000)),
+        ("grpc.min_reconnect_backoff_ms", round(limits.connect_timeout_s * 1_000)),
         ("grpc.max_reconnect_backoff_ms", RECONNECT_MAX_MS),
         ("grpc.enable_http_proxy", 0),
         ("grpc.use_local_subchannel_pool", 1),

@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 import grpc
 
 from .http2_client import ClientConnection
-from .limits import CLIENT_LIMITS, CONNECT_TIMEOUT_S, Limits
+from .limits import CLIENT_LIMITS, Limits
 from .targets import STAGGER_S, Targets
 from .tcp import end_when_unacknowledged
 
@@ -241,7 +241,7 @@ class Connector:
         self, loop: asyncio.AbstractEventLoop, target: str
     ) -> ClientConnection | None:
         try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            async with asyncio.timeout(self._limits.connect_timeout_s):
                 return await self._open(loop, target)
         except TimeoutError:
             reason = "no response"

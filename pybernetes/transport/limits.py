@@ -6,6 +6,11 @@ from pybernetes.machinery.dataclass import dataclass
 
 from .anonymous import ANONYMOUS_IDLE_S
 
+CONNECT_TIMEOUT_S: Final = 2.0
+"""The connect timeout per target, including TLS and the first SETTINGS: a frozen process still
+accepts connections.
+"""
+
 
 @dataclass(frozen=True, slots=True)
 class Limits:
@@ -33,6 +38,7 @@ class Limits:
     control_burst: int = 1_000
     control_per_s: int = 50
     """Rate limit on PING and SETTINGS frames; reset whenever we send a message."""
+    connect_timeout_s: float = CONNECT_TIMEOUT_S
     handshake_timeout_s: float = 10.0
     """The handshake timeout, from connecting to the peer's first SETTINGS."""
     keepalive_s: float | None = 10.0
@@ -55,11 +61,6 @@ class Limits:
     anonymous_idle_s: float = ANONYMOUS_IDLE_S
     """The idle timeout of an unauthenticated connection."""
 
-
-CONNECT_TIMEOUT_S: Final = 2.0
-"""The connect timeout per target, including TLS and the first SETTINGS: a frozen process still
-accepts connections.
-"""
 
 CLIENT_LIMITS: Final = Limits(
     handshake_timeout_s=CONNECT_TIMEOUT_S, keepalive_s=5.0, keepalive_timeout_s=3.0

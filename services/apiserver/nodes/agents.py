@@ -11,6 +11,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import errors
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.streaming.agent_errors import translated
+from pybernetes.transport.limits import Limits
 
 from ..core.scrape_targets import agent_address
 from ..reading.reader import Reader
@@ -18,6 +19,11 @@ from ..served_resources import ServedResources
 
 IDLE_MAX = 100
 """Maximum idle connections, at most one per node."""
+
+LIMITS = Limits(connect_timeout_s=15.0, handshake_timeout_s=15.0)
+"""Parallel requests each open a connection, and a busy agent takes seconds for hundreds of TLS
+handshakes. There is no other server to try instead; an agent that is down still refuses at once.
+"""
 
 
 class Nodes:
@@ -50,7 +56,7 @@ class Nodes:
 
         Connections are not shared, because a slow reader would block the others.
         """
-        channel = self._idle.pop(address, None) or dial(address, self._tls)
+        channel = self._idle.pop(address, None) or dial(address, self._tls, limits=LIMITS)
         is_healthy = False
         try:
             yield channel

@@ -2,6 +2,7 @@
 
 import asyncio
 import subprocess
+import time
 from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
@@ -10,6 +11,7 @@ import pytest
 
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
+from pybernetes.transport.limits import CONNECT_TIMEOUT_S
 from tests.support.apiserver_process import (
     ApiServerProcess,
     engines,
@@ -127,6 +129,13 @@ async def test_exec_reports_a_command_that_cannot_start(api: ApiServerProcess, p
     code, _, err = await kubectl(api, "exec", pod, "-c", "one", "--", "nonsense")
     assert code != 0
     assert "no such command" in err
+
+
+async def test_parallel_requests_wait_for_a_busy_agent(api: ApiServerProcess, pod: str) -> None:
+    loop, path = asyncio.get_running_loop(), f"{PODS}/{pod}/log?container=one&tailLines=1"
+    requests = [loop.run_in_executor(None, api.request, "GET", path) for _ in range(4)]
+    time.sleep(CONNECT_TIMEOUT_S + 0.5)  # stalls the agent, which is on this loop
+    assert await asyncio.gather(*requests) == [(200, "one line 4\n")] * 4
 
 
 async def test_error_names_the_unreachable_node(api: ApiServerProcess, pod: str) -> None:
