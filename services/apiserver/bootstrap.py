@@ -98,7 +98,7 @@ class Bootstrap:
         self._registry = registry
         self._caches = caches
         self._clock = clock
-        self._service_ip = str(ipaddress.ip_network(service_cidr).network_address + 1)
+        self.services = ipaddress.ip_network(service_cidr)
         self._address = advertise_address
         self._port = advertise_port
 
@@ -142,6 +142,10 @@ class Bootstrap:
         entries = self._caches.of(classes).select(paths.prefix(classes), Selection())
         if not any(volumes.is_default(trees.annotations_of(entry.tree())) for entry in entries):
             await self.create("storage.k8s.io", "v1", "storageclasses", "", STORAGE_CLASS)
+
+    def find(self, group: str, version: str, plural: str, namespace: str, name: str) -> Json | None:
+        """Return an object from the cache."""
+        return self._cached(self._resources.find(group, version, plural), namespace, name)
 
     def _cached(self, resource_type: ResourceType, namespace: str, name: str) -> Json | None:
         """Return an object from the cache.
@@ -190,7 +194,7 @@ class Bootstrap:
             },
             "spec": {
                 "type": "ClusterIP",
-                "clusterIP": self._service_ip,
+                "clusterIP": str(self.services.network_address + 1),
                 "ports": [
                     {"name": "https", "port": 443, "protocol": "TCP", "targetPort": self._port}
                 ],

@@ -1,4 +1,4 @@
-"""Services through which kube-prometheus finds the components that are not pods.
+"""Services for the components that are not pods: cluster DNS, and kube-prometheus' targets.
 
 They have no selector: the components' addresses come from the API server's settings.
 """
@@ -11,6 +11,7 @@ from typing import Final
 from pybernetes.machinery.resource import Json
 
 from .bootstrap import Bootstrap
+from .core import dns_service
 from .core.components import PORTS, Endpoint
 from .core.service_endpoints import subsets
 from .housekeeping import reconcile_on_wake
@@ -39,3 +40,17 @@ async def put_services(components: Mapping[str, Sequence[Endpoint]], bootstrap: 
         await bootstrap.create("", "v1", "services", NAMESPACE, service)
         endpoints = {"metadata": metadata, "subsets": subsets(replicas, PORT_NAME)}
         await bootstrap.put("", "v1", "endpoints", NAMESPACE, endpoints)
+    if "kube-proxy" in components:
+        await _create_dns_service(bootstrap)
+
+
+async def _create_dns_service(bootstrap: Bootstrap) -> None:
+    """Create the Service of the proxies' DNS server, unless a user's Service has its name."""
+    address = str(bootstrap.services.network_address + dns_service.ADDRESS_OFFSET)
+    existing = bootstrap.find("", "v1", "services", NAMESPACE, dns_service.NAME)
+    if existing is None:
+        owner = bootstrap.find("networking.k8s.io", "v1", "ipaddresses", "", address)
+        service = dns_service.service(address, is_allocated=owner is not None)
+        await bootstrap.create("", "v1", "services", NAMESPACE, service)
+    if existing is None or dns_service.is_built_in(existing):
+        await bootstrap.create("", "v1", "endpoints", NAMESPACE, dns_service.endpoints(address))

@@ -8,6 +8,9 @@ Rules of this file:
   (`pending`, or bytes in a pipe) stop reading from the other.
 - Sockets are closed only at the end of a turn: a descriptor number must not be reused while events
   for its former owner are still in the batch.
+
+Differs: the kernel completes the client's handshake first, so a refusal by every backend reaches
+the client as a reset.
 """
 
 import asyncio

@@ -124,6 +124,15 @@ def test_configmap_sets_stub_domains_and_invalid_content_is_ignored(
         assert resolve_last("db.corp") == []
 
 
+@pytest.mark.quick
+def test_kube_dns_resolves_to_the_dns_server(dns_cluster: LocalCluster) -> None:
+    address, name = dns_cluster.spec.dns_address, "kube-dns.kube-system.svc.cluster.local"
+    until(
+        lambda: [str(each.rdata) for each in lookup(address, name).rr] == [address],
+        ignoring=(OSError,),
+    )
+
+
 def service_with(name: str, addresses: list[str], **spec: Any) -> list[dict[str, Any]]:
     """Return an EndpointSlice and its Service.
 

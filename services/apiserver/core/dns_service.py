@@ -1,0 +1,35 @@
+"""The Service `kube-dns`, by which charts find cluster DNS. Pure."""
+
+from typing import Final
+
+from pybernetes.machinery.resource import Json
+
+from . import trees
+
+NAME: Final = "kube-dns"
+ADDRESS_OFFSET: Final = 10
+"""Cluster DNS has the tenth address of the Service CIDR."""
+
+_LABELS: Final = {"k8s-app": NAME, "service.kubernetes.io/service-proxy-name": "pybernetes-dns"}
+"""The second label keeps the Service from being proxied: the DNS server listens on its address."""
+_PORTS: Final = (
+    {"name": "dns", "port": 53, "protocol": "UDP"},
+    {"name": "dns-tcp", "port": 53, "protocol": "TCP"},
+)
+
+
+def service(address: str, *, is_allocated: bool) -> Json:
+    """Return the Service. If another has the address, it is headless, and resolves to the same."""
+    spec = {"clusterIP": "None" if is_allocated else address, "ports": _PORTS}
+    return {"metadata": {"name": NAME, "labels": _LABELS}, "spec": spec}
+
+
+def endpoints(address: str) -> Json:
+    """Return the Service's Endpoints."""
+    subset = {"addresses": [{"ip": address}], "ports": _PORTS}
+    return {"metadata": {"name": NAME, "labels": _LABELS}, "subsets": [subset]}
+
+
+def is_built_in(tree: Json) -> bool:
+    """Return whether a Service of this name was created by an API server, not by a user."""
+    return _LABELS.items() <= trees.members(tree, "metadata.labels").items()
