@@ -36,7 +36,7 @@ FILES = ("scheduler_config", "simulated_config")
 SPEC_FIELDS = (
     *("stores", "nodes", "simulated_nodes", "api_port", "pod_cidr", "service_cidr", "ingress"),
     *("load_balancer", "load_balancer_cidr", "certificate_lifetime", "transport", "context"),
-    *("tls_sans", "cloud_provider", "provider_id", *FILES),
+    *("tls_sans", "cloud_provider", "provider_id", "controllers", *FILES),
 )
 """The fields of ClusterSpec that `up` passes to the container."""
 HANDLED = (

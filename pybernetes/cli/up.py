@@ -30,7 +30,7 @@ SPEC_FIELDS = (
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
     *("load_balancer", "load_balancer_cidr", "ingress", "vxlan", "tls_sans", "etcd_servers"),
-    *("cloud_provider", "provider_id", *BACKUP_SCHEDULE),
+    *("cloud_provider", "provider_id", "controllers", *BACKUP_SCHEDULE),
 )
 
 IS_UP = "The cluster is up"
@@ -39,7 +39,7 @@ FULL = {"rootless_network": ISOLATED, "images": "always"}
 
 CONTROL_PLANE_ONLY = (
     *("stores", "api_port", "scheduler_config", "certificate_lifetime", "context", "ingress"),
-    *("tls_sans", "etcd_servers", *BACKUP_SCHEDULE),
+    *("tls_sans", "etcd_servers", "controllers", *BACKUP_SCHEDULE),
 )
 
 
@@ -123,6 +123,8 @@ def _add_spec_flags(up: argparse.ArgumentParser) -> None:
         "network of pods without root: host (shared with this machine; default) or isolated (one"
         " for each pod, with cluster DNS, as root clusters always have)",
     )
+    help = "controllers to run: '*' enables all (default), 'foo' enables foo, '-foo' disables foo"
+    up.add_argument("--controllers", metavar="LIST", action=CommaSeparated, help=help)
     flag("--scheduler-config", "FILE", "KubeSchedulerConfiguration; '' unsets it", absolute_path)
     flag(
         "--certificate-lifetime",

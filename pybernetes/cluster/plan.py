@@ -195,7 +195,7 @@ def _control_plane(spec: ClusterSpec) -> list[Process]:
         f"--cluster-signing-cert={spec.pki / 'ca.crt'}",
         f"--cluster-signing-key={spec.pki / 'ca.key'}",
         f"--cluster-signing-duration-s={spec.certificate_lifetime_s}",
-        f"--controllers={spec.controllers}",
+        *((f"--controllers={spec.controllers}",) if spec.controllers != "*" else ()),
         f"--load-balancer-cidr={spec.load_balancer_range}",
     )
     scheduler = _component(spec, "scheduler", *_scheduler(spec))
@@ -414,9 +414,10 @@ def _apiserver(spec: ClusterSpec) -> Process:
         f"--component-endpoints={components}",
         _metrics_targets(spec),
         f"--service-account-key={spec.pki / SIGNING_KEY}",
-        f"--service-account-issuer=https://kubernetes.default.svc.{spec.cluster_domain}",
-        # kind does not serve resource metrics
-        *(("--resource-metrics-discovery=false",) if spec.kind_nodes else ()),
+        # kind does not serve resource metrics, and its config may replace the default issuer
+        "--resource-metrics-discovery=false"
+        if spec.kind_nodes
+        else f"--service-account-issuer=https://kubernetes.default.svc.{spec.cluster_domain}",
         *_tls(spec.pki, "apiserver"),
         *_tls_flags("etcd", store_tls_files(spec, STORE_CLIENT)),
     )

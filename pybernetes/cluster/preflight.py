@@ -9,7 +9,7 @@ import sys
 from collections.abc import Collection
 from pathlib import Path
 
-from pybernetes.component.config import ConfigError
+from pybernetes.component.config import ConfigError, parse
 from pybernetes.machinery.host_restrictions import Restriction
 
 from .networks import conflicts, load_balancer_problems
@@ -47,7 +47,14 @@ def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
 
 
 def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
-    """Raise ClusterError for a flag that names an unusable file or engine, before it is saved."""
+    """Raise ClusterError for an unknown controller or an unusable file or engine, before saving."""
+    if "controllers" in explicit_fields:
+        from pybernetes.services.controller.config import Config
+
+        try:
+            parse(Config, "pybernetes-controller", [f"--controllers={spec.controllers}"], {})
+        except ConfigError as error:
+            raise ClusterError(str(error)) from error
     if "scheduler_config" in explicit_fields and spec.scheduler_config:
         from pybernetes.component import yaml_text
         from pybernetes.services.scheduler.core.settings import settings_of

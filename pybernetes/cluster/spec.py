@@ -45,6 +45,7 @@ CHANGEABLE = (
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
     *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
     *("ingress", "vxlan", "machine", "tls_sans", "etcd_servers", "cloud_provider", "provider_id"),
+    "controllers",
 )
 """The fields that `up` may change later; while the cluster is up, only `nodes` and backups."""
 
@@ -96,7 +97,7 @@ class ClusterSpec:
     context: str = CONTEXT
     """Name of the context, cluster and user in its kubeconfig."""
     kind_nodes: list[dict[str, Any]] = field(default_factory=list)
-    """The nodes of a cluster that `pybernetes kind` made: names, taints, port mappings."""
+    """The nodes of a cluster that `pybernetes kind` made: names, taints, mounts and ports."""
     rootless_network: str = HOST
     """Whether the pods of a cluster that is not `privileged` get network namespaces too."""
     no_masquerade: str = ""

@@ -9,6 +9,28 @@ from pybernetes.transport import targets
 
 from .core.accounts import ACCOUNTS
 
+ALIASES = {
+    "attachdetach": "persistentvolume-attach-detach",
+    "bootstrapsigner": "bootstrap-signer",
+    "csrapproving": "certificatesigningrequest-approving",
+    "csrcleaner": "certificatesigningrequest-cleaner",
+    "csrsigning": "certificatesigningrequest-signing",
+    "endpoint": "endpoints",
+    "endpointslicemirroring": "endpointslice-mirroring",
+    "garbagecollector": "garbage-collector",
+    "horizontalpodautoscaling": "horizontal-pod-autoscaler",
+    "legacy-service-account-token-cleaner": "legacy-serviceaccount-token-cleaner",
+    "nodelifecycle": "node-lifecycle",
+    "podgc": "pod-garbage-collector",
+    "pv-protection": "persistentvolume-protection",
+    "pvc-protection": "persistentvolumeclaim-protection",
+    "resource-claim-controller": "resourceclaim",
+    "root-ca-cert-publisher": "root-ca-certificate-publisher",
+    "service": "service-lb",
+    "tokencleaner": "token-cleaner",
+}
+"""The older names that kube-controller-manager still accepts."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
@@ -82,7 +104,7 @@ class Config:
         with checking("--apiserver", self.apiserver):
             targets.check(self.apiserver)
         for entry in self.controllers:
-            if entry != "*" and _without_suffix(entry.removeprefix("-")) not in ACCOUNTS:
+            if entry != "*" and _controller_of(entry) not in ACCOUNTS:
                 names = ", ".join(f"{name}-controller" for name in ACCOUNTS)
                 raise ValueError(
                     f'--controllers: "{entry}" is not in the list of known controllers: {names}'
@@ -120,7 +142,7 @@ class Config:
         Source: kube-controller-manager, IsControllerEnabled.
         """
         for entry in self.controllers:
-            if _without_suffix(entry.removeprefix("-")) == controller:
+            if _controller_of(entry) == controller:
                 return not entry.startswith("-")
         return "*" in self.controllers
 
@@ -129,5 +151,6 @@ def _flag(name: str) -> str:
     return f"--{name.replace('_', '-')}"
 
 
-def _without_suffix(name: str) -> str:
-    return name.removesuffix("-controller")
+def _controller_of(entry: str) -> str:
+    name = entry.removeprefix("-")
+    return ALIASES.get(name) or name.removesuffix("-controller")

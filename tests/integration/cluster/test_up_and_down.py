@@ -66,6 +66,22 @@ def test_second_up_preserves_objects_and_down_cleans_up(tmp_path: Path) -> None:
     assert not cluster.data_dir.exists()
 
 
+def test_selected_controllers_persist_across_down(tmp_path: Path) -> None:
+    cluster = LocalCluster(tmp_path / "c", nodes=0, simulated_nodes=1)
+    refusal = failing(*map(str, cluster.up_command[1:]), "--controllers=*,-deploy")
+    assert '--controllers: "-deploy" is not in the list of known controllers' in refusal
+    try:
+        run(*cluster.up_command, "--controllers=garbagecollector,namespace-controller")
+        cluster.down()
+        cluster.up()
+        cluster.kubectl("create", "deployment", "app", "--image=none")
+        cluster.settle()
+        assert cluster.kubectl_json("get", "replicasets")["items"] == []
+        cluster.kubectl("delete", "deployment", "app", "--cascade=foreground")
+    finally:
+        cluster.down(purge=True)
+
+
 def test_up_is_idempotent_and_replaces_a_killed_supervisor(tmp_path: Path) -> None:
     cluster = LocalCluster(tmp_path / "c")
     cluster.up()

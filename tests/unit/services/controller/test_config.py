@@ -1,7 +1,7 @@
 import pytest
 
 from pybernetes.component.config import ConfigError, parse
-from pybernetes.services.controller.config import Config
+from pybernetes.services.controller.config import ALIASES, Config
 from pybernetes.services.controller.core.accounts import ACCOUNTS
 from pybernetes.services.controller.loops.catalogue import LOOPS
 
@@ -22,6 +22,11 @@ def test_controllers_flag_selects_controllers_as_in_kubernetes() -> None:
         "namespace",
         "garbage-collector",
     ]
+
+
+def test_older_names_select_the_same_controllers() -> None:
+    assert enabled_controllers("garbagecollector") == ["garbage-collector"]
+    assert [enabled_controllers(alias) for alias in ALIASES] == [[x] for x in ALIASES.values()]
 
 
 def test_every_controller_has_a_service_account() -> None:
