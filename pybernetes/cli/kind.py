@@ -140,7 +140,13 @@ def _clusters() -> dict[str, data_dirs.Found]:
 
 def _existing(arguments: Arguments) -> ClusterSpec:
     name = _name(arguments)
-    cluster = _clusters().get(name)
+    # Tilt and Skaffold derive the name from the context, which `up --context` can set too.
+    by_context = (
+        each for each in data_dirs.find() if each.spec and each.spec.context == PREFIX + name
+    )
+    cluster = _clusters().get(name) or next(by_context, None)
+    if cluster and data_dirs.is_in_docker(cluster.directory):
+        raise ClusterError(f'cluster "{name}" runs in Docker; use `pybernetes load`')
     spec = load(cluster.directory) if cluster else None
     if spec is None:
         raise ClusterError(f'no nodes found for cluster "{name}"')

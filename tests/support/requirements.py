@@ -131,6 +131,7 @@ REQUIREMENTS = {
     "docker-compose": Requirement(advice="install Docker Compose 2", required_in_ci=False),
     "minio": Requirement(advice="install minio-server", required_in_ci=False),
     "grpcurl": Requirement(advice="install grpcurl", required_in_ci=False),
+    "tilt": Requirement(advice="install tilt", required_in_ci=False),
     "kube-scheduler": Requirement(
         advice="set KUBE_SCHEDULER to a kube-scheduler binary",
         check=lambda: bool(shutil.which(os.environ.get("KUBE_SCHEDULER") or "kube-scheduler")),

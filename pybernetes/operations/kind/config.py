@@ -1,6 +1,7 @@
 """kind's cluster config (kind.x-k8s.io/v1alpha4): supported settings, and warnings for the rest."""
 
 import ipaddress
+import os
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -14,12 +15,21 @@ from pybernetes.component import yaml_text
 from pybernetes.machinery import names
 from pybernetes.machinery.host_ports import ANY_IP
 
+from . import kubeadm
+
 CONTROL_PLANE = "control-plane"
 KUBERNETES_MINOR = "1.36"
 NODE_NAME_MAX = 64 - len("system:node:")
 """A certificate's common name has at most 64 characters."""
+NODE_FILES = (
+    *("/etc/containerd", "/etc/kubernetes/manifests", "/etc/ssl/certs", "/var/lib/containerd"),
+    *("/usr/local/share/ca-certificates", "/var/lib/etcd", "/var/lib/kubelet/config.json"),
+    "/var/local-path-provisioner",
+)
+"""Paths that configs mount for the programs of kind's node image."""
 
 _NAME = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
+_SEPARATOR = re.compile(r"^---\s*$", re.MULTILINE)
 _IMAGE = re.compile(r"(?:.*/)?kindest/node:v(\d+\.\d+)\b.*")
 
 
@@ -43,13 +53,18 @@ class PortMapping(_Strict, frozen=True, kw_only=True):
 
 
 class Mount(_Strict, frozen=True, kw_only=True):
-    """A directory of the host in a node."""
+    """A file or directory of the host in a node."""
 
-    host_path: str
-    container_path: str
+    host_path: Annotated[str, Meta(pattern="^[^:\\x00]+$")]
+    container_path: Annotated[str, Meta(pattern="^/[^:\\x00]*$")]
     read_only: bool = False
     selinux_relabel: bool = False
-    propagation: str = ""
+    propagation: Literal["", "None", "HostToContainer", "Bidirectional"] = ""
+
+    @property
+    def flag(self) -> str:
+        """The value for the node agent's --extra-mounts."""
+        return f"{os.path.abspath(self.host_path)}:{self.container_path}{':ro' * self.read_only}"
 
 
 class Node(_Strict, frozen=True, kw_only=True):
@@ -104,8 +119,13 @@ def parse(text: bytes) -> Cluster:
     cluster = msgspec.structs.replace(cluster, nodes=cluster.nodes or DEFAULT.nodes)
     if all(node.role != CONTROL_PLANE for node in cluster.nodes):
         raise ValueError("must have at least one control-plane node")
-    for index, node in enumerate(cluster.nodes):
-        for key, value in labels(node).items():
+    for field, text, _ in _patch_texts(cluster):
+        try:
+            kubeadm.parse(text)
+        except ValueError as error:
+            raise ValueError(f"{field}: {error}") from error
+    for index in range(len(cluster.nodes)):
+        for key, value in labels(cluster, index).items():
             if problems := (*names.qualified_name(key), *names.label_value(value)):
                 raise ValueError(f"nodes[{index}].labels: {key}={value}: {'; '.join(problems)}")
     return cluster
@@ -135,28 +155,42 @@ def node_names(name: str, cluster: Cluster) -> list[str]:
     return names
 
 
-def labels(node: Node) -> dict[str, str]:
+def api_server_node(cluster: Cluster) -> int:
+    """Return the index of the first control-plane node."""
+    return [node.role for node in cluster.nodes].index(CONTROL_PLANE)
+
+
+def _patch_texts(cluster: Cluster) -> Iterator[tuple[str, str, int | None]]:
+    """Yield each kubeadm patch's field, text and node. The cluster's come first, as in kind."""
+    for index in (None, *range(len(cluster.nodes))):
+        prefix, owner = (
+            ("", cluster) if index is None else (f"nodes[{index}].", cluster.nodes[index])
+        )
+        for number, text in enumerate(owner.kubeadm_config_patches):
+            for document in _SEPARATOR.split(text):
+                yield f"{prefix}kubeadmConfigPatches[{number}]", document, index
+
+
+def patches(cluster: Cluster, index: int) -> Iterator[kubeadm.Patch]:
+    """Yield the kubeadm patches that apply to a node."""
+    unused = "JoinConfiguration" if index == api_server_node(cluster) else "InitConfiguration"
+    for _, text, node in _patch_texts(cluster):
+        patch = kubeadm.parse(text)
+        if node == index or (node is None and patch.kind != unused):
+            yield patch
+
+
+def labels(cluster: Cluster, index: int) -> dict[str, str]:
     """Return the labels of a node: its role, its `labels`, and those in kubeadm patches."""
+    node = cluster.nodes[index]
     node_labels = (
         {f"node-role.kubernetes.io/{CONTROL_PLANE}": ""} if node.role == CONTROL_PLANE else {}
     )
-    for patch in node.kubeadm_config_patches:
-        node_labels |= _labels_in(patch)
+    for patch in patches(cluster, index):
+        node_labels |= patch.labels
     for key, value in node.labels.items():
         node_labels[key] = str(value).lower() if isinstance(value, bool) else str(value)
     return node_labels
-
-
-def _labels_in(patch: str) -> dict[str, str]:
-    """Return the labels of a kubeadm patch that sets nothing else, as in kind's Ingress guide."""
-    match yaml_text.parse(patch):
-        case {
-            "kind": "InitConfiguration" | "JoinConfiguration",
-            "nodeRegistration": {"kubeletExtraArgs": {"node-labels": str(text), **args}, **more},
-            **rest,
-        } if not args and not more and rest.keys() <= {"apiVersion"}:
-            return dict(pair.strip().partition("=")[::2] for pair in text.split(","))
-    return {}
 
 
 def subnets(networking: Networking, *, is_privileged: bool) -> dict[str, str]:
@@ -186,13 +220,13 @@ def warnings(cluster: Cluster, image: str, *, is_privileged: bool) -> Iterator[s
         ("runtimeConfig", cluster.runtime_config, "the set of APIs cannot be changed"),
     ):
         yield from (f"{field}.{key} is ignored: {reason}" for key in value)
-    for field, patches, program in (
-        ("kubeadmConfigPatches", cluster.kubeadm_config_patches, "kubeadm"),
+    yield from _patch_warnings(cluster)
+    for field, items, program in (
         ("kubeadmConfigPatchesJSON6902", cluster.json_patches, "kubeadm"),
         ("containerdConfigPatches", cluster.containerd_config_patches, "containerd"),
         ("containerdConfigPatchesJSON6902", cluster.containerd_json_patches, "containerd"),
     ):
-        if patches:
+        if items:
             yield f"{field} is ignored: the cluster has no {program} of its own"
     if sum(node.role == CONTROL_PLANE for node in cluster.nodes) > 1:
         yield "several control-plane nodes share one API server and one store"
@@ -200,6 +234,15 @@ def warnings(cluster: Cluster, image: str, *, is_privileged: bool) -> Iterator[s
     yield from (f"networking.{text}" for text in networking)
     for index, node in enumerate(cluster.nodes):
         yield from (f"nodes[{index}].{text}" for text in _node_warnings(node))
+
+
+def _patch_warnings(cluster: Cluster) -> Iterator[str]:
+    for field, text, node in _patch_texts(cluster):
+        patch = kubeadm.parse(text)
+        for path in patch.unsupported:
+            yield f"{field}: {path} is ignored: the cluster has no such setting"
+        if (patch.arguments or patch.cert_sans) and node not in (None, api_server_node(cluster)):
+            yield f"{field}: apiServer is ignored: it runs on the first control-plane node"
 
 
 def _networking_warnings(networking: Networking, *, is_privileged: bool) -> Iterator[str]:
@@ -221,20 +264,17 @@ def _networking_warnings(networking: Networking, *, is_privileged: bool) -> Iter
 
 def _node_warnings(node: Node) -> Iterator[str]:
     for index, mount in enumerate(node.extra_mounts):
-        if mount != Mount(host_path=mount.container_path, container_path=mount.container_path):
-            yield (
-                f"extraMounts[{index}] is ignored: nodes use the host's file system, so use"
-                f" {mount.host_path} for {mount.container_path}"
-            )
+        field = f"extraMounts[{index}]"
+        if f"{mount.container_path}/".startswith(tuple(f"{path}/" for path in NODE_FILES)):
+            yield f"{field} is only for volumes: the node does not use {mount.container_path}"
+        if mount.selinux_relabel:
+            yield f"{field}.selinuxRelabel is ignored: the files keep their labels"
     for index, mapping in enumerate(node.extra_port_mappings):
         field = f"extraPortMappings[{index}]"
         if mapping.protocol.upper() == "SCTP":
             yield f"{field} is ignored: SCTP is not supported"
         elif mapping.listen_address not in ("", mapping.address):
             yield f"{field}.listenAddress {mapping.listen_address} is ignored: using {LOOPBACK}"
-    for index, patch in enumerate(node.kubeadm_config_patches):
-        if not _labels_in(patch):
-            yield f"kubeadmConfigPatches[{index}] is ignored: a patch may set only node-labels"
     if node.json_patches:
         yield "kubeadmConfigPatchesJSON6902 is ignored: the cluster has no kubeadm of its own"
 

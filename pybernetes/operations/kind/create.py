@@ -11,6 +11,7 @@ from typing import Any
 from pybernetes.cluster import ports, preflight
 from pybernetes.cluster.spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpec
 from pybernetes.machinery.errors import ApiError
+from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
 from ..up import bring_up
 from . import config
@@ -33,7 +34,8 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
         {
             "name": names[index],
             "taints": [TAINT] if node.role == CONTROL_PLANE and "worker" in roles else [],
-            "mirrors": index == roles.index(CONTROL_PLANE),
+            "mirrors": index == config.api_server_node(cluster),
+            "mounts": [each.flag for each in node.extra_mounts],
             "port_mappings": list(_port_mappings(names[index], node, log)),
         }
         for index, node in enumerate(cluster.nodes)
@@ -49,9 +51,26 @@ def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) 
         "context": f"kind-{name}",
         "api_address": config.api_address(networking),
         "api_port": port if port > 0 else ports.free_port(),
+        "images": "always",
+        **_api_server_fields(cluster, log),
         **config.subnets(networking, is_privileged=preflight.is_privileged()),
         **settings,
     }
+
+
+def _api_server_fields(cluster: config.Cluster, log: Callable[[str], None]) -> dict[str, Any]:
+    index = config.api_server_node(cluster)
+    patches = list(config.patches(cluster, index))
+    sans = dict.fromkeys(name.lower() for patch in patches for name in patch.cert_sans if name)
+    if not any(patch.arguments for patch in patches):
+        return {"tls_sans": ",".join(sans)}
+    from . import api_server  # imports a part of the API server
+
+    mounts = extra_mounts.parse(each.flag for each in cluster.nodes[index].extra_mounts)
+    settings = api_server.settings(patches, mounts)
+    for text in settings.warnings:
+        log(f"WARNING: {text}")
+    return {"tls_sans": ",".join(sans), "environment": settings.environment}
 
 
 def _port_mappings(name: str, node: config.Node, log: Callable[[str], None]) -> Iterator[list[Any]]:
@@ -74,6 +93,9 @@ def start(
     directory: Path, overrides: dict[str, Any], cluster: config.Cluster, timeout_s: float
 ) -> ClusterSpec:
     """Start a cluster; return when its nodes and mirror pods are ready. Raises ClusterError."""
+    for mount in (each for node in cluster.nodes for each in node.extra_mounts):
+        if not os.path.lexists(mount.host_path):
+            os.makedirs(mount.host_path)  # as Docker does
     # its progress output uses process names, not kind's node names
     with redirect_stdout(io.StringIO()):
         spec = bring_up(directory, directory.name, overrides, timeout_s)
@@ -94,9 +116,9 @@ async def _finish(spec: ClusterSpec, cluster: config.Cluster) -> None:
     from .mirror_pods import COMPONENTS, NAMESPACE
 
     async with connect(spec.kubeconfig) as client:
-        for number, node in enumerate(cluster.nodes, 1):
-            patch = {"metadata": {"labels": config.labels(node)}}
-            await client.patch(Node, spec.node_name(number), patch)
+        for index in range(len(cluster.nodes)):
+            patch = {"metadata": {"labels": config.labels(cluster, index)}}
+            await client.patch(Node, spec.node_name(index + 1), patch)
         while True:
             pods = await client.list(Pod, NAMESPACE)
             ready = [

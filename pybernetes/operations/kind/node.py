@@ -1,4 +1,4 @@
-"""The node agent of a kind cluster: the usual one, with port mappings and mirror pods."""
+"""The node agent of a kind cluster: the usual one, with mounts, port mappings and mirror pods."""
 
 import asyncio
 import socket
@@ -41,7 +41,12 @@ async def _start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitS
     if spec is None:
         raise ClusterError(f"there is no cluster in {Path.cwd()}")
     (node,) = (each for each in spec.kind_nodes if each["name"] == config.node_name)
-    config = replace(config, register_with_taints=(*config.register_with_taints, *node["taints"]))
+    config = replace(
+        config,
+        register_with_taints=(*config.register_with_taints, *node["taints"]),
+        extra_mounts=(*config.extra_mounts, *node.get("mounts", ())),
+        private_host_paths="mounts" in node,  # not in a cluster of an earlier release
+    )
     return await start(config, tasks, resources, KindNode(spec, node, config.node_ip))
 
 

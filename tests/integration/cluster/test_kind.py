@@ -3,7 +3,6 @@
 import json
 import os
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,6 +13,8 @@ from pybernetes.cluster.spec import load
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, Lines, LocalCluster, run
+from tests.support.machines.clusters import IMAGE, busybox_archive
+from tests.support.requirements import require
 
 pytestmark = [pytest.mark.timeout(300), pytest.mark.needs("kubectl")]
 
@@ -30,9 +31,17 @@ apiVersion: kind.x-k8s.io/v1alpha4
 name: v1.x
 nodes:
 - role: control-plane
+  extraMounts: [{hostPath: tokens.csv, containerPath: /etc/kubernetes/auth/tokens.csv}]
+  kubeadmConfigPatches:
+  - |
+    kind: ClusterConfiguration
+    apiServer:
+      extraArgs: {token-auth-file: /auth/tokens.csv, service-account-issuer: "https://issuer.test"}
+      extraVolumes: [{name: auth, hostPath: /etc/kubernetes/auth, mountPath: /auth}]
 - role: worker
   labels: {tier: web}
   extraPortMappings: [{containerPort: 8080, hostPort: %d}]
+  extraMounts: [{hostPath: ./project, containerPath: /only-on-the-node/src, readOnly: true}]
 """
 NODE = "v1.x-control-plane"
 
@@ -50,7 +59,9 @@ class User:
 
     def kind(self, arguments: str, stdin: str = "") -> tuple[int, str, str]:
         command = [self.home / "kind", *arguments.split()]
-        result = subprocess.run(command, input=stdin, env=self.env, capture_output=True, text=True)
+        result = subprocess.run(
+            command, input=stdin, cwd=self.home, env=self.env, capture_output=True, text=True
+        )
         return result.returncode, result.stdout, result.stderr
 
     def kubectl(self, arguments: str, *more: str) -> str:
@@ -65,6 +76,7 @@ class User:
 def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
     user = User(tmp_path_factory.mktemp("home"), free_port())
     (user.home / "kind").symlink_to(PYBERNETES)
+    (user.home / "tokens.csv").write_text("secret,ann,1\n")
     kubeconfig = user.home / ".kube/config"
     kubeconfig.parent.mkdir()
     kubeconfig.write_text(json.dumps(EXISTING_KUBECONFIG))
@@ -91,6 +103,52 @@ def test_clusters_nodes_and_contexts_are_named_as_in_kind(user: User) -> None:
     assert {"key": role, "effect": "NoSchedule"} in control_plane["spec"]["taints"]
     assert worker["metadata"]["labels"]["tier"] == "web"
     assert "metrics.k8s.io" not in user.kubectl("api-versions")
+
+
+@pytest.fixture(scope="module")
+def image(user: User) -> str:
+    require("root", "busybox")
+    (user.home / "image.tar").write_bytes(busybox_archive())
+    code, _, err = user.kind("load image-archive image.tar --name v1.x")
+    assert code == 0, err
+    return IMAGE
+
+
+def test_the_api_server_gets_the_arguments_of_a_kubeadm_patch(user: User) -> None:
+    discovery = json.loads(user.kubectl("get --raw /.well-known/openid-configuration"))
+    assert discovery["issuer"] == "https://issuer.test"
+    review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview"}
+    (file := user.home / "review.json").write_text(
+        json.dumps(review | {"spec": {"token": "secret"}})
+    )
+    assert user.kubectl(f"create -f {file} -ojsonpath={{.status.user.username}}") == "ann"
+
+
+def test_a_host_path_has_the_extra_mounts_and_is_not_created_on_the_host(
+    user: User, image: str
+) -> None:
+    (user.home / "project/note").write_text("my sources\n")
+    script = "cat /node/src/note; echo >/node/own && echo written; echo >/node/src/new || echo no"
+    container = {
+        "name": "reader",
+        "image": image,
+        "command": ["sh", "-c", f"exec 2>/dev/null; {script}"],
+        "volumeMounts": [{"name": "node", "mountPath": "/node"}],
+    }
+    host_path = {"path": "/only-on-the-node", "type": "DirectoryOrCreate"}
+    spec = {"containers": [container], "volumes": [{"name": "node", "hostPath": host_path}]}
+    user.kubectl(
+        "run reader --image=x --restart=Never", f"--overrides={json.dumps({'spec': spec})}"
+    )
+    user.kubectl("wait pod/reader --for=jsonpath={.status.phase}=Succeeded --timeout=120s")
+    assert user.kubectl("logs reader") == "my sources\nwritten\nno\n"
+    assert not Path("/only-on-the-node").exists()
+
+
+def test_a_pod_without_its_image_does_not_run_on_the_hosts_files(user: User) -> None:
+    user.kubectl("run absent --image=absent --image-pull-policy=Never --command -- true")
+    reason = "{.status.containerStatuses[0].state.waiting.reason}=ErrImageNeverPull"
+    user.kubectl(f"wait pod/absent --for=jsonpath={reason} --timeout=120s")
 
 
 def test_exit_codes_match_kind(user: User) -> None:
@@ -123,12 +181,14 @@ def test_a_mirror_pod_shows_the_restarts_and_the_log_of_its_service(user: User) 
 
 
 @pytest.mark.needs("curl")
-def test_a_port_mapping_reaches_a_pod_and_its_log_is_exported(user: User, tmp_path: Path) -> None:
+def test_a_port_mapping_reaches_a_pod_and_its_log_is_exported(
+    user: User, image: str, tmp_path: Path
+) -> None:
     port = free_port()
     container = {
         "name": "web",
-        "image": "none",
-        "command": [sys.executable, "-m", "http.server", str(port)],
+        "image": image,
+        "command": ["busybox", "httpd", "-f", "-vv", "-p", str(port)],
         "ports": [{"containerPort": port, "hostPort": 8080}],
         "readinessProbe": {"tcpSocket": {"port": port}, "periodSeconds": 1},
     }
@@ -138,8 +198,8 @@ def test_a_port_mapping_reaches_a_pod_and_its_log_is_exported(user: User, tmp_pa
     # until the route exists
     retry_flags = ("--retry", "60", "--retry-delay", "1", "--retry-all-errors")
     page = run("curl", "-s", "--noproxy", "*", *retry_flags, f"http://127.0.0.1:{user.port}/absent")
-    assert "Error code: 404" in page
+    assert "404 Not Found" in page
     assert user.kind(f"export logs {tmp_path} -n v1.x -q") == (0, f"{tmp_path}\n", "")
     (log,) = tmp_path.glob("v1.x-worker/pods/default_web_*/web/0.log")
-    assert "GET /absent" in log.read_text()
+    assert "url:/absent" in log.read_text()
     assert "event=starting" in (tmp_path / "services/apiserver.log").read_text()

@@ -39,7 +39,7 @@ nodes:
     nodeRegistration: {kubeletExtraArgs: {node-labels: "ingress-ready=true"}}
   extraPortMappings: [{containerPort: 80, hostPort: 80}, {containerPort: 443, hostPort: 8443}]
 """)
-    assert config.labels(cluster.nodes[0]) == {
+    assert config.labels(cluster, 0) == {
         "node-role.kubernetes.io/control-plane": "",
         "ingress-ready": "true",
         "ssd": "true",
@@ -49,25 +49,46 @@ nodes:
     assert list(config.warnings(cluster, f"kindest/node:{VERSION}", is_privileged=False)) == []
 
 
+def test_the_clusters_patches_label_the_nodes_of_their_kind() -> None:
+    cluster = parse("""
+nodes: [{}, {role: worker}]
+kubeadmConfigPatches:
+- |
+  kind: InitConfiguration
+  nodeRegistration: {kubeletExtraArgs: {node-labels: "a=1"}}
+  ---
+  kind: JoinConfiguration
+  nodeRegistration: {kubeletExtraArgs: [{name: node-labels, value: "b=2"}, {name: v, value: "4"}]}
+""")
+    assert config.labels(cluster, 0) == {"node-role.kubernetes.io/control-plane": "", "a": "1"}
+    assert config.labels(cluster, 1) == {"b": "2"}
+    assert list(config.warnings(cluster, "", is_privileged=True)) == [
+        "kubeadmConfigPatches[0]: nodeRegistration.kubeletExtraArgs.v is ignored: the cluster has"
+        " no such setting"
+    ]
+
+
 def test_every_unsupported_setting_gets_a_warning() -> None:
     cluster = parse("""
 featureGates: {Foo: true}
 runtimeConfig: {api/alpha: "false"}
-kubeadmConfigPatches: [a]
+kubeadmConfigPatches: ["{kind: KubeletConfiguration, maxPods: 5}"]
 containerdConfigPatchesJSON6902: [a]
 networking: {ipFamily: dual, apiServerAddress: 0.0.0.0, podSubnet: 10.1.0.0/16,
   serviceSubnet: 10.96.0.0/12, disableDefaultCNI: true, kubeProxyMode: ipvs, dnsSearch: []}
 nodes:
 - image: kindest/node:v1.3.6
-  extraMounts: [{hostPath: /a, containerPath: /a}, {hostPath: /a, containerPath: /b}]
+  extraMounts: [{hostPath: /a, containerPath: /b}, {hostPath: /a, containerPath: /var/lib/etcd}]
   extraPortMappings: [{containerPort: 1, protocol: SCTP}, {containerPort: 2, listenAddress: "::"}]
-  kubeadmConfigPatches: ["kind: ClusterConfiguration"]
+- role: worker
+  kubeadmConfigPatches: ["{kind: ClusterConfiguration, apiServer: {extraArgs: {v: 2}}}"]
 """)
     assert [text.split()[0] for text in config.warnings(cluster, "", is_privileged=True)] == [
         "nodes[0].image",
         "featureGates.Foo",
         "runtimeConfig.api/alpha",
-        "kubeadmConfigPatches",
+        "kubeadmConfigPatches[0]:",
+        "nodes[1].kubeadmConfigPatches[0]:",
         "containerdConfigPatchesJSON6902",
         "networking.ipFamily",
         "networking.apiServerAddress",
@@ -78,7 +99,6 @@ nodes:
         "nodes[0].extraMounts[1]",
         "nodes[0].extraPortMappings[0]",
         "nodes[0].extraPortMappings[1].listenAddress",
-        "nodes[0].kubeadmConfigPatches[0]",
     ]
 
 
@@ -90,6 +110,9 @@ nodes:
         ("nodes: [{role: master}]", "nodes[0].role"),
         ("nodes: [{labels: {a: b c}}]", "nodes[0].labels: a=b c"),
         ("nodes: [{extraPortMappings: [{containerPort: 65536}]}]", "containerPort"),
+        ("nodes: [{extraMounts: [{hostPath: a, containerPath: b}]}]", "containerPath"),
+        ("kubeadmConfigPatches: [a]", "kubeadmConfigPatches[0]: must be a mapping with a kind"),
+        ("kubeadmConfigPatches: ['{kind: A, extraArgs: [a]}']", "must have a name and a value"),
         ("nodes: [", "not YAML"),
     ],
 )
