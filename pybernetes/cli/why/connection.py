@@ -129,9 +129,7 @@ class _Evaluator:
                 "--to: an IP needs a control-plane machine; use svc/NAME or pod/NAME"
             )
         if address == self._spec.dns_address:
-            return await self._direct(
-                client, await self._end("cluster DNS", model.cluster_dns(address)), port
-            )
+            return await self._direct(client, await self._end_at(address, client.namespace), port)
         try:
             services = (await self._client.list(Service)).items
         except Forbidden:
@@ -205,6 +203,8 @@ class _Evaluator:
 
     async def _end_at(self, address: str, namespace: str) -> End:
         """Return the pod or host with this address. `namespace` is searched first."""
+        if self._spec is not None and address == self._spec.dns_address:
+            return await self._end("cluster DNS", model.cluster_dns(address))
         if namespace not in self._pods:
             self._pods[namespace] = (await self._client.list(Pod, namespace)).items
         pods = [each for each in self._pods[namespace] if each.status.pod_ip == address]
