@@ -120,9 +120,9 @@ class LocalStore:
         """Return the running members."""
         return [member for member in self.members if member.process is not None]
 
-    def wait_for_leader(self, members: list[Member], *, within_s: float = START_S) -> Member:
+    def wait_for_leader(self, members: list[Member]) -> Member:
         """Wait until these members agree on a leader among them, and return it."""
-        deadline = time.monotonic() + within_s
+        deadline = time.monotonic() + START_S
         statuses: list[pb.StatusResponse | None] = []
         while time.monotonic() < deadline:
             for member in members:

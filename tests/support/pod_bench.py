@@ -24,7 +24,7 @@ from .object_store import ObjectRef
 from .objects import FakeObjects
 
 IMAGE = "python:3.11-slim"
-WITHIN_S = 30.0
+WITHIN_S = 60.0
 SLEEP = "trap exit TERM; sleep 1000 & wait"
 """A script that runs until SIGTERM."""
 

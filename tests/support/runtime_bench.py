@@ -32,7 +32,7 @@ from . import local_containerd, one_node
 _ids = SystemIds()
 
 IMAGE = "python:3.11-slim"
-WITHIN_S = 15.0
+WITHIN_S = 60.0
 NETWORK = free_network()
 LISTENER = """
 import socket

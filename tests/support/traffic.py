@@ -2,7 +2,6 @@
 
 import http.client
 import threading
-import time
 from collections import Counter
 from urllib.parse import urlsplit
 
@@ -29,8 +28,6 @@ class Traffic:
         self._threads = [threading.Thread(target=self._run) for _ in range(threads)]
         self.responses: Counter[str] = Counter()
         self.failures: list[str] = []
-        self.first_seen_s: dict[str, float] = {}
-        """The monotonic time at which each response body was first received."""
 
     def __enter__(self) -> "Traffic":
         for thread in self._threads:
@@ -63,7 +60,6 @@ class Traffic:
             else:
                 with self._lock:
                     self.responses[body] += 1
-                    self.first_seen_s.setdefault(body, time.monotonic())
                     self._progress.notify_all()
             self._stopping.wait(self._pause_s)
 

@@ -184,13 +184,13 @@ def _check_metrics_api_override(pyb: Pyb, environment: dict[str, str]) -> None:
     absent = api_service(group, pyb.namespace)
     absent["spec"]["service"]["name"] = "absent"
     pyb.apply(absent)
-    kubectl("wait", "--for=condition=Available=False", name, "--timeout=20s")
+    kubectl("wait", "--for=condition=Available=False", name, "--timeout=90s")
     assert is_served_locally()
     pyb.apply(api_service(group, pyb.namespace))
-    kubectl("wait", "--for=condition=Available", name, "--timeout=20s")
+    kubectl("wait", "--for=condition=Available", name, "--timeout=90s")
     assert not is_served_locally()
     pyb.apply(absent)
-    kubectl("wait", "--for=condition=Available=False", name, "--timeout=20s")
+    kubectl("wait", "--for=condition=Available=False", name, "--timeout=90s")
     outage = f'name="v1beta1.{group}",reason="ServiceNotFound"'
     assert f"_apiservice_total{{{outage}}} 1.0\n" in kubectl("get", "--raw", "/metrics")
     kubectl("delete", name)

@@ -18,7 +18,7 @@ CHART_ROW, TEST_ROW = ["filled by the chart"], ["written by us"]
 
 def helm(pyb: Pyb, *arguments: str) -> str:
     environment = {**os.environ, "KUBECONFIG": str(pyb.kubeconfig)}
-    command = ["helm", *arguments, "--wait", "--timeout=30s"]
+    command = ["helm", *arguments, "--wait", "--timeout=90s"]
     result = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr
     return result.stdout

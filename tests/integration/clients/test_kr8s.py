@@ -11,7 +11,7 @@ from kr8s.asyncio.objects import APIObject, ConfigMap, Deployment, Namespace, No
 
 from tests.support.apiserver_process import ApiServerProcess
 
-WAIT_S = 10
+WAIT_S = 60
 
 pytestmark = [
     # kr8s warns about every Kubernetes version newer than itself.

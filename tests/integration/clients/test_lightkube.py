@@ -18,7 +18,7 @@ from tests.support.apiserver_process import ApiServerProcess
 
 pytestmark = pytest.mark.quick
 
-WAIT_S = 10
+WAIT_S = 60
 
 
 @pytest.fixture

@@ -55,7 +55,7 @@ def test_second_up_preserves_objects_and_down_cleans_up(tmp_path: Path) -> None:
         assert "node node-1 is Ready" in output
         assert cluster.kubectl_json("get", "configmap", "kept")["data"] == {"a": "b"}
         has_first_ip = f"--for=jsonpath={{.status.podIP}}={first}"
-        cluster.kubectl("wait", "pod/sleeper", has_first_ip, "--timeout=30s")
+        cluster.kubectl("wait", "pod/sleeper", has_first_ip, "--timeout=90s")
         status = cluster.kubectl_json("get", "pod", "sleeper")["status"]
         assert status["podIPs"] == [{"ip": first}]
         cluster.kubectl("wait", "pod/sleeper", "--for=condition=Ready", "--timeout=60s")

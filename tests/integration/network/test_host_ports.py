@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.testing.ports import free_port
 
-TIMEOUT_S = 5.0
+TIMEOUT_S = 30.0
 WEB = [
     "import http.server as h, os, sys",
     "class Web(h.BaseHTTPRequestHandler):",

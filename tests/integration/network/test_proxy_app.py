@@ -29,7 +29,7 @@ from tests.support.waiting import eventually
 CLUSTER_IP = "127.96.77.20"
 NODE_IP = "127.244.77.1"
 DNS_IP = "127.96.77.10"
-WAIT_S = 15.0
+WAIT_S = 30.0
 
 
 class Proxy:

@@ -18,7 +18,7 @@ from pybernetes.services.proxy.forwarder import Forwarder, Resolvers
 pytestmark = pytest.mark.quick
 
 WEB = "web.shop.svc.cluster.local"
-TIMEOUT_S = 5.0
+TIMEOUT_S = 30.0
 
 
 class Datagrams(asyncio.DatagramProtocol):

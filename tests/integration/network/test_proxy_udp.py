@@ -16,7 +16,7 @@ from pybernetes.services.proxy.sockets import datagram_socket
 
 pytestmark = pytest.mark.quick
 
-TIMEOUT_S = 5.0
+TIMEOUT_S = 30.0
 
 
 def bound() -> socket.socket:

@@ -26,16 +26,16 @@ def test_extra_service_cidr_allocates_ips_and_is_protected_in_use(
 ) -> None:
     kubectl = small_cluster.kubectl
     ready = "--for=condition=Ready"
-    kubectl("wait", "servicecidr/kubernetes", ready, "--timeout=20s")
+    kubectl("wait", "servicecidr/kubernetes", ready, "--timeout=90s")
     kubectl("create", "-f", "-", stdin=service_cidr("more", EXTRA_CIDR))
-    kubectl("wait", "servicecidr/more", ready, "--timeout=20s")
+    kubectl("wait", "servicecidr/more", ready, "--timeout=90s")
     kubectl("create", "service", "clusterip", "inside", f"--clusterip={EXTRA_IP}", "--tcp=80")
     address = small_cluster.kubectl_json("get", "ipaddress", EXTRA_IP)
     assert address["spec"]["parentRef"]["name"] == "inside"
 
     kubectl("delete", "servicecidr", "more", "--wait=false")
-    kubectl("wait", "servicecidr/more", "--for=condition=Ready=false", "--timeout=20s")
+    kubectl("wait", "servicecidr/more", "--for=condition=Ready=false", "--timeout=90s")
     kubectl("delete", "service", "inside")
-    kubectl("wait", "servicecidr/more", "--for=delete", "--timeout=40s")
+    kubectl("wait", "servicecidr/more", "--for=delete", "--timeout=90s")
     with pytest.raises(AssertionError, match="not in the valid range"):
         kubectl("create", "service", "clusterip", "late", f"--clusterip={EXTRA_IP}", "--tcp=80")

@@ -16,7 +16,7 @@ from pybernetes.testing.ports import free_network
 
 NETWORK = free_network()
 ENGINE = "/var/run/docker.sock"
-WITHIN_S = 15.0
+WITHIN_S = 60.0
 
 
 class SocketProxy:

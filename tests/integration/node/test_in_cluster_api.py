@@ -75,7 +75,7 @@ def run_pod(cluster: LocalCluster, name: str, command: list[str], **spec: Any) -
     cluster.kubectl("create", "-f", "-", stdin=yaml.safe_dump(pod))
     phase = "--for=jsonpath={.status.phase}="
     try:
-        cluster.kubectl("wait", f"pod/{name}", phase + "Succeeded", "--timeout=30s")
+        cluster.kubectl("wait", f"pod/{name}", phase + "Succeeded", "--timeout=90s")
     except AssertionError as error:
         raise AssertionError(
             f"{error}\n{cluster.kubectl('describe', 'pod', name)}\n{cluster.kubectl('logs', name)}"

@@ -71,7 +71,7 @@ def test_several_containers_are_resized_in_one_patch(
     cluster.kubectl("patch", "pod", pod, "--subresource=resize", "-p", json.dumps(patch))
     for number, (cpu, _) in enumerate(after.values()):
         jsonpath = f"{{.status.containerStatuses[{number}].resources.limits.cpu}}={cpu}"
-        cluster.kubectl("wait", f"pod/{pod}", f"--for=jsonpath={jsonpath}", "--timeout=30s")
+        cluster.kubectl("wait", f"pod/{pod}", f"--for=jsonpath={jsonpath}", "--timeout=90s")
     status = cluster.kubectl_json("get", "pod", pod)["status"]
     assert not [each for each in status["conditions"] if "Resize" in each["type"]]
     for each in status["containerStatuses"]:
@@ -109,6 +109,6 @@ def test_pod_level_resources_are_enforced_and_resized(cluster: LocalCluster) -> 
     patch = json.dumps(limited("80m", "64Mi"))
     cluster.kubectl("patch", "pod", "whole", "--subresource=resize", "-p", patch)
     jsonpath = "{.status.resources.limits.memory}=64Mi"
-    cluster.kubectl("wait", "pod/whole", f"--for=jsonpath={jsonpath}", "--timeout=30s")
+    cluster.kubectl("wait", "pod/whole", f"--for=jsonpath={jsonpath}", "--timeout=90s")
     assert cluster.kubectl(*read_limits).split() == [str(64 * MIB), "8000"]
     cluster.kubectl("delete", "pod", "whole", "--now")

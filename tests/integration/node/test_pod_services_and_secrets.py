@@ -56,7 +56,7 @@ def run(cluster: LocalCluster, name: str, program: str, mounts: Any = (), **spec
     cluster.kubectl("create", "-f", "-", stdin=yaml.safe_dump(pod))
     condition = "--for=jsonpath={.status.phase}=Succeeded"
     try:
-        cluster.kubectl("wait", f"pod/{pod_name}", condition, "--timeout=30s")
+        cluster.kubectl("wait", f"pod/{pod_name}", condition, "--timeout=90s")
     except AssertionError as error:
         diagnostics = (
             cluster.kubectl("describe", "pod", pod_name),

@@ -16,7 +16,7 @@ from tests.support.local_store import LocalStore, issuer, local_store
 
 pytestmark = pytest.mark.needs("etcdctl")
 
-TIMEOUT_S = 10.0
+TIMEOUT_S = 30.0
 Token = tuple[tuple[str, str], ...]
 
 

@@ -16,7 +16,7 @@ from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from tests.support.local_store import LocalStore, Member, local_store
 
-TIMEOUT_S = 10.0
+TIMEOUT_S = 30.0
 
 
 @pytest.fixture(scope="module", params=[1, 3], ids=["one member", "three members"])

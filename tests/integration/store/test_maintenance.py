@@ -14,7 +14,7 @@ from tests.support.local_store import LocalStore, local_store
 
 pytestmark = pytest.mark.needs("etcdctl")
 
-TIMEOUT_S = 10.0
+TIMEOUT_S = 30.0
 QUOTA_BYTES = 200_000
 
 

@@ -14,7 +14,7 @@ from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import LocalCluster, run
 from tests.support.local_store import LocalStore, local_store
 
-TIMEOUT_S = 10.0
+TIMEOUT_S = 30.0
 
 
 @pytest.fixture

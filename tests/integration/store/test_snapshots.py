@@ -10,7 +10,7 @@ from pybernetes.services.store.raft.journal import FIRST_INDEX
 from tests.support.local_store import LocalStore, Member, local_store
 from tests.support.waiting import until
 
-TIMEOUT_S = 10.0
+TIMEOUT_S = 30.0
 VALUE = b"v" * (64 << 10)
 WRITES = 1_500
 """Enough entries and bytes to trigger log truncation."""

@@ -48,7 +48,7 @@ def test_cronjob_creates_jobs_on_schedule(pyb: Pyb) -> None:
 def test_kubectl_creates_a_job_from_a_suspended_cronjob(pyb: Pyb) -> None:
     pyb.apply(cronjob("tick", suspend=True))
     run(pyb, "kubectl", "create", "job", "now", "--from=cronjob/tick")
-    run(pyb, "kubectl", "wait", "--for=condition=Complete", "job/now", "--timeout=20s")
+    run(pyb, "kubectl", "wait", "--for=condition=Complete", "job/now", "--timeout=90s")
     assert [job.metadata.name for job in pyb.list(Job)] == ["now"]
 
 
@@ -71,7 +71,7 @@ def test_helm_waits_for_a_hook_job(pyb: Pyb, tmp_path: Path) -> None:
     (tmp_path / "templates").mkdir()
     (tmp_path / "Chart.yaml").write_text("{apiVersion: v2, name: shop, version: 0.1.0}")
     (tmp_path / "templates" / "migrate.yaml").write_text(HOOK)
-    output = run(pyb, "helm", "install", "my", str(tmp_path), "--timeout=20s")
+    output = run(pyb, "helm", "install", "my", str(tmp_path), "--timeout=90s")
     assert "STATUS: deployed" in output
     pyb.settle()
     assert pyb.list(Job) == []

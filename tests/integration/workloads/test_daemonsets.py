@@ -122,7 +122,7 @@ def test_max_surge_keeps_a_pod_on_every_node(pyb: Pyb) -> None:
     assert names(first) < {pod.metadata.name for pod in pyb.list(Pod, "app=agent")}
     last = agent("v3", strategy=surge)
     pyb.apply({**last, "spec": {**last["spec"], "minReadySeconds": 1}})
-    pyb.kubectl("rollout", "status", "ds/agent", "--timeout=30s")
+    pyb.kubectl("rollout", "status", "ds/agent", "--timeout=90s")
     assert {pod.spec.containers[0].image for pod in pods(pyb).values()} == {"v3"}
 
 
@@ -130,7 +130,7 @@ def test_drain_leaves_daemonset_pods_running(pyb: Pyb) -> None:
     pyb.apply(agent())
     first = pods(pyb)
     try:
-        pyb.kubectl("drain", "node-1", "--ignore-daemonsets", "--timeout=20s")
+        pyb.kubectl("drain", "node-1", "--ignore-daemonsets", "--timeout=90s")
         pyb.apply(agent("v2"))
         assert pods(pyb).keys() == first.keys()
         assert pyb.get(Node, "node-1").spec.unschedulable

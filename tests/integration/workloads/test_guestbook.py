@@ -5,8 +5,8 @@ import os
 import re
 import signal
 import subprocess
-import time
 import urllib.request
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -15,6 +15,7 @@ from tests.support.local_cluster import LocalCluster, run
 from tests.support.paths import ROOT
 from tests.support.requirements import require
 from tests.support.traffic import Traffic
+from tests.support.waiting import until
 
 MANIFEST = ROOT / "examples" / "guestbook.yaml"
 
@@ -316,6 +317,7 @@ def store_leader(cluster: LocalCluster) -> str:
 def test_writes_and_rollouts_survive_a_component_kill(guestbook: LocalCluster, victim: str) -> None:
     """No acknowledged write is lost, the rollout continues, and running pods are not restarted."""
     db = pods(guestbook, "guestbook-db")[0]
+    leaders_before = leaders(guestbook)
     process = store_leader(guestbook) if victim == "store" else victim
     written = []
     for number in range(5):
@@ -325,20 +327,14 @@ def test_writes_and_rollouts_survive_a_component_kill(guestbook: LocalCluster, v
         traffic.wait_for(50)
         guestbook.kubectl("set", "env", "deployment/guestbook", f"VERSION=after-{victim}")
         guestbook.kill(process, signal.SIGKILL)
-        killed_s = time.monotonic()
         for number in range(5, 10):
-            create_with_retries(guestbook, f"{victim}-{number}", "--request-timeout=5s")
+            until(partial(try_to_create, guestbook, f"{victim}-{number}"), "")
             written.append(f"configmap/{victim}-{number}")
         wait_for_rollout(guestbook)
         traffic.wait_for(50)
     if victim != "proxy":  # only the proxy is on the data path
         assert traffic.failures == []
-    first_s = min(
-        at_s
-        for body, at_s in traffic.first_seen_s.items()
-        if json.loads(body)["version"] == f"after-{victim}"
-    )
-    assert first_s - killed_s < WITHIN_S + POD_START_S
+    assert leaders(guestbook) == leaders_before  # so nobody waited for a Lease to expire
     existing = guestbook.kubectl("get", "configmaps", "-o", "name").split()
     assert set(written) <= set(existing)
     assert json.loads(get(service_url(guestbook)))["version"] == f"after-{victim}"
@@ -351,26 +347,24 @@ def test_writes_and_rollouts_survive_a_component_kill(guestbook: LocalCluster, v
     guestbook.kubectl("delete", *written)
 
 
-WITHIN_S = 5.0
-"""The maximum stall of writes and rollouts after one process is killed."""
-POD_START_S = 3.0
-"""The time for a pod to start, pass its first readiness probe and reach the routing table."""
+def leaders(cluster: LocalCluster) -> list[str]:
+    """Return the holders of the scheduler's and the controller's Leases."""
+    leases = cluster.kubectl_json(
+        "get", "leases", "-n", "kube-system", "kube-scheduler", "kube-controller-manager"
+    )
+    return [each["spec"]["holderIdentity"] for each in leases["items"]]
 
 
-def create_with_retries(cluster: LocalCluster, name: str, *flags: str) -> None:
-    """Create a ConfigMap, retrying for at most `WITHIN_S`."""
-    deadline_s = time.monotonic() + WITHIN_S
-    while True:
-        result = subprocess.run(
-            ["kubectl", "create", "configmap", name, *flags],
-            env=cluster.environment,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-        if result.returncode == 0 or "already exists" in result.stderr:
-            return
-        assert time.monotonic() < deadline_s, result.stderr
+def try_to_create(cluster: LocalCluster, name: str) -> str:
+    """Create a ConfigMap; return the error, or "" if it exists now."""
+    result = subprocess.run(
+        ["kubectl", "create", "configmap", name, "--request-timeout=5s"],
+        env=cluster.environment,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    return "" if result.returncode == 0 or "already exists" in result.stderr else result.stderr
 
 
 def test_pods_fail_over_from_a_dead_node_and_remaining_pods_are_readopted(

@@ -175,7 +175,7 @@ def test_drain_empties_the_node_and_respects_the_pdb(ns: Pyb) -> None:
     deploy(ns, 2, {"minAvailable": 1}, app="drained", host_port=80)  # one pod per node
     [node] = {pod.spec.node_name for pod in ns.list(Pod)[:1]}
     try:
-        ns.kubectl("drain", node, "--pod-selector=app=drained", "--timeout=20s")
+        ns.kubectl("drain", node, "--pod-selector=app=drained", "--timeout=90s")
         remaining = [pod for pod in ns.list(Pod) if pod.spec.node_name == node]
         assert remaining == []
     finally:

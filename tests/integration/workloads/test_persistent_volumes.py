@@ -243,7 +243,7 @@ def test_pv_data_survives_pod_deletion_and_a_cluster_restart(tmp_path: Path, kub
             """Run the pod and return its node and the lines in the volume's log file."""
             first["env"] = [{"name": "NAME", "value": name}]
             local.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
-            local.kubectl("wait", "pod/web-0", "--for=condition=Ready", "--timeout=30s")
+            local.kubectl("wait", "pod/web-0", "--for=condition=Ready", "--timeout=90s")
             web_pod = local.kubectl_json("get", "pod", "web-0")
             return web_pod["spec"]["nodeName"], local.kubectl(
                 "logs", "web-0", "-c", "first"

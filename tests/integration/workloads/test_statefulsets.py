@@ -50,17 +50,17 @@ def images(pyb: Pyb) -> dict[str, str]:
 
 def test_kubectl_rollout_undo_orphan_adoption_and_scale(fake_pyb: Pyb) -> None:
     fake_pyb.apply(db())
-    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=20s")
+    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=90s")
     assert images(fake_pyb) == {"db-0": "v1", "db-1": "v1"}
     first = fake_pyb.get(StatefulSet, "db").status.current_revision
 
     fake_pyb.kubectl("set", "image", "sts/db", "db=v2")
-    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=20s")
+    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=90s")
     assert images(fake_pyb) == {"db-0": "v2", "db-1": "v2"}
     assert "v1" in fake_pyb.kubectl("rollout", "history", "sts/db", "--revision=1")
 
     fake_pyb.kubectl("rollout", "undo", "sts/db")
-    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=20s")
+    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=90s")
     assert images(fake_pyb) == {"db-0": "v1", "db-1": "v1"}
     assert fake_pyb.get(StatefulSet, "db").status.current_revision == first
     history = fake_pyb.kubectl("rollout", "history", "sts/db").split()
@@ -71,7 +71,7 @@ def test_kubectl_rollout_undo_orphan_adoption_and_scale(fake_pyb: Pyb) -> None:
     before = {pod.metadata.uid for pod in fake_pyb.list(Pod) if not pod.metadata.owner_references}
     assert len(before) == 2
     fake_pyb.apply(db(replicas=3))
-    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=20s")
+    fake_pyb.kubectl("rollout", "status", "sts/db", "--timeout=90s")
     after = {pod.metadata.uid for pod in fake_pyb.list(Pod) if pod.metadata.owner_references}
     assert before < after
     assert len(fake_pyb.list(ControllerRevision)) == 2

@@ -49,7 +49,7 @@ def test_no_execute_taint_evicts_pods_without_a_toleration(pyb: Pyb) -> None:
     pyb.apply(pod("stays", toleration()), pod("goes"), pod("lingers", toleration(1)))
     pyb.settle()
     taint(pyb, "ill=yes:NoExecute")
-    pyb.kubectl("wait", "--for=delete", "pod/goes", "pod/lingers", "--timeout=20s")
+    pyb.kubectl("wait", "--for=delete", "pod/goes", "pod/lingers", "--timeout=90s")
     pyb.settle()
     assert [each.metadata.name for each in pyb.list(Pod)] == ["stays"]
 

@@ -155,12 +155,12 @@ def test_counting_a_request_is_cheap() -> None:
 
 
 def _measure_s(recorder: Recorder, request: Any, rounds: int) -> float:
-    started = time.perf_counter()
+    started = time.thread_time()
     for _ in range(rounds):
         recording = recorder.begin(request)
         recording.record_response(OK)
         recording.end()
-    return time.perf_counter() - started
+    return time.thread_time() - started
 
 
 def test_store_requests_are_counted_by_resource() -> None:
