@@ -48,6 +48,10 @@ $(BIN)/.installed: pyproject.toml constraints.txt
 clients: setup  ## download kubectl and helm into .clients/bin, for the tests
 	$(BIN)/python tools/clients.py
 
+.PHONY: try-clients
+try-clients: setup
+	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
+
 upgrade:  ## upgrade all dependencies and rewrite constraints.txt
 	rm -rf .venv
 	$(PYTHON) -m venv .venv
@@ -101,13 +105,11 @@ lint-console: console-tools  ## lint and type-check the console's JavaScript (FI
 	$(CONSOLE_TOOLS)/.bin/biome check $(if $(FIX),--write) --error-on-warnings --config-path tools/console pybernetes/console/static
 	$(CONSOLE_TOOLS)/.bin/tsc --project tools/console
 
-test: setup  ## run the quick tests, which touch every feature (LANES=5 workers)
-	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
+test: try-clients  ## run the quick tests, which touch every feature (LANES=5 workers)
 	$(PYTEST_LANES) -m 'not long and not hosts'
 
 .PHONY: test-long
-test-long: setup  ## run all other tests; many need root, Docker or etcd (LANES=5 workers)
-	@$(BIN)/python tools/clients.py || echo 'Continuing without the pinned kubectl and helm.'
+test-long: try-clients  ## run all other tests; many need root, Docker or etcd (LANES=5 workers)
 	$(PYTEST_LANES) -m 'long and not hosts'
 
 .PHONY: test-hosts

@@ -14,8 +14,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.support.image_layers import Entry, digest_of, layer
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 CACHE = Path.home() / ".cache/pybernetes/hosts"
 SUITE, PYTHON = "trixie", "3.13"
 PACKAGES = (

@@ -6,8 +6,7 @@ import shlex
 import yaml
 
 from pybernetes.machinery.host_restrictions import APPARMOR, NOT_DELEGATED
-
-from .image import ROOT
+from tests.support.paths import ROOT
 
 UP = "pybernetes up --timeout 600"
 LOAD = "pybernetes load /opt/images/busybox.tar"

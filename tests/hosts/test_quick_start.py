@@ -3,8 +3,7 @@
 import json
 
 from tests.support.document_steps import steps
-
-from .image import ROOT
+from tests.support.paths import ROOT
 
 UP, *DEPLOY, FETCH, DOWN = (
     each.command for each in steps((ROOT / "README.md").read_text(), "quick start")

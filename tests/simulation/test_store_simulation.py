@@ -7,13 +7,11 @@ chronological order.
 import os
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 
+from tests.support.paths import ROOT
 from tests.support.simulated_store.run import run
-
-ROOT = Path(__file__).parents[2]
 
 pytestmark = pytest.mark.timeout(240)
 

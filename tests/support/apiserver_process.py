@@ -23,8 +23,8 @@ from pybernetes.component.tls import TlsFiles, client_ssl_context
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.testing.ports import free_port
 from tests.support.forked import Forked
+from tests.support.paths import ROOT
 
-ROOT = Path(__file__).parents[2]
 START_S = 30.0
 COMMAND_S = 60.0
 ADMIN, BOB = "kubernetes-admin", "bob"

@@ -1,9 +1,8 @@
 """docs/cli.md matches the programs' `--help`."""
 
 import runpy
-from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
 
 
 def test_the_cli_reference_is_up_to_date() -> None:

@@ -2,12 +2,10 @@
 
 import re
 import sys
-from pathlib import Path
 
 from tests.support.local_cluster import run
+from tests.support.paths import ROOT
 from tests.support.prometheus import alert_rules
-
-ROOT = Path(__file__).parents[2]
 
 
 def test_the_dashboards_are_up_to_date() -> None:

@@ -2,11 +2,11 @@
 
 import re
 import runpy
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.paths import ROOT
+
 TOOL = runpy.run_path(str(ROOT / "tools" / "released_api.py"))
 RELEASED = "0:kind! 1:namespace --nodes --nodes=1 --name"
 

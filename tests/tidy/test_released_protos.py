@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
-main = runpy.run_path(str(Path(__file__).parents[2] / "tools" / "released_protos.py"))["main"]
+from tests.support.paths import ROOT
+
+main = runpy.run_path(str(ROOT / "tools" / "released_protos.py"))["main"]
 
 RELEASED = """
 syntax = "proto3";

@@ -12,9 +12,10 @@ from pathlib import Path
 import yaml
 
 from pybernetes.machinery.resource import Json
+from tests.support.paths import ROOT
 from tests.support.python_image import IMAGE
 
-GUESTBOOK = Path(__file__).parents[3] / "examples" / "guestbook.yaml"
+GUESTBOOK = ROOT / "examples" / "guestbook.yaml"
 NEVER_READY = "never-ready"
 """The name of a Deployment behind the guestbook's Service, and the version that it reports."""
 STATEFULSET = "members"

@@ -8,10 +8,12 @@ import tempfile
 from pathlib import Path
 from statistics import median
 
+from tests.support.paths import ROOT
+
 from .judge import Verdict
 from .run import LIFETIME_S, Result, run
 
-CLIENTS = Path(__file__).parents[3] / ".clients" / "bin"
+CLIENTS = ROOT / ".clients" / "bin"
 
 
 def main() -> int:

@@ -5,13 +5,13 @@ import io
 import platform
 import runpy
 import tarfile
-from pathlib import Path
 
 import pytest
 
 from tests.support.http_server import Handler, HttpServer
+from tests.support.paths import ROOT
 
-TOOL = Path(__file__).parents[3] / "tools" / "clients.py"
+TOOL = ROOT / "tools" / "clients.py"
 KUBECTL, HELM = b"#!/bin/sh\necho Client Version: v1.36.3", b"#!/bin/sh\necho v4.2.3+g1"
 KUBECTL_PATH = "/release/v1.36.3/bin/linux/arm64/kubectl"
 HELM_PATH = "/helm-v4.2.3-linux-arm64.tar.gz"

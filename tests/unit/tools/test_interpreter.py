@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 
 from tests.support import interpreter
+from tests.support.paths import ROOT
 
-TOOL = Path(__file__).parents[3] / "tools" / "interpreter.py"
+TOOL = ROOT / "tools" / "interpreter.py"
 
 
 def install(

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from pybernetes.component import crashes
 from pybernetes.testing.robustness.__main__ import parse_seeds
+from tests.support.paths import ROOT
 from tests.support.requirements import remedy, unmet
 
 from ..ha_cluster import CONTROL_PLANE, ETCD, OURS, STORES
@@ -20,7 +21,7 @@ from .check import CHECKERS, violations
 from .run import Plan, Result, run
 from .schedule import schedule
 
-CLIENTS = Path(__file__).parents[4] / ".clients" / "bin"
+CLIENTS = ROOT / ".clients" / "bin"
 MACHINES_MAX = 9
 SHOWN_MAX = 5
 """The number of violations printed per check."""

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.cluster.programs import MODULES, exit_reason
+from tests.support.paths import ROOT
 
 TITLED = """
 import sys
@@ -26,7 +27,7 @@ def test_process_title_is_set(command: str) -> None:
 
 
 def test_every_console_script_can_be_forked() -> None:
-    scripts = (Path(__file__).parents[4] / "pyproject.toml").read_text()
+    scripts = (ROOT / "pyproject.toml").read_text()
     for program, module in MODULES.items():
         assert f'{program} = "{module}:main"' in scripts
 

@@ -10,8 +10,9 @@ from pybernetes.schema import wire
 from pybernetes.schema.types import Type, Types
 from pybernetes.schema.wire_decode import LEVELS_MAX
 from pybernetes.schema.wire_parts import varint
+from tests.support.paths import ROOT
 
-PROTOS = Path(__file__).parents[4] / "protos"
+PROTOS = ROOT / "protos"
 SCHEMAS = """
 syntax = "proto3";
 package kube.apiextensions.v1;

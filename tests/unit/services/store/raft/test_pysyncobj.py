@@ -23,6 +23,7 @@ from pybernetes.services.store.limits import LOG_LIMITS
 from pybernetes.services.store.raft.journal import Entry
 from pybernetes.services.store.raft.library import ELECTION_MAX_S
 from pybernetes.services.store.raft.messages import Ack, Append, HeartbeatAck, RequestVote, Vote
+from tests.support.paths import ROOT
 from tests.support.simulated_store.engines import World
 from tests.support.simulated_store.one_engine import EngineHarness, follower
 
@@ -391,7 +392,7 @@ def test_follower_behind_the_compacted_log_is_sent_a_snapshot() -> None:
 
 
 def test_each_documented_guard_has_a_test() -> None:
-    document = (Path(__file__).parents[5] / "docs/store.md").read_text()
+    document = (ROOT / "docs/store.md").read_text()
     table = document.partition("| stock pysyncobj | guard |\n| --- | --- |\n")[2].split("\n\n")[0]
     tests = [name for name, value in globals().items() if "Stock" in _names(value)]
     assert len(table.splitlines()) == len(tests)

@@ -1,7 +1,6 @@
 """The series of each kind, as a Prometheus parser reads them."""
 
 import re
-from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -12,8 +11,9 @@ from pybernetes.services.controller.core.state_metrics.catalogue import TABLES
 from pybernetes.services.controller.core.state_metrics.exposition import CHUNK_STEPS, render
 from pybernetes.services.controller.core.state_metrics.pods import PODS
 from tests.support import builders
+from tests.support.paths import ROOT
 
-DOCUMENT = Path(__file__).parents[6] / "docs" / "state-metrics.md"
+DOCUMENT = ROOT / "docs" / "state-metrics.md"
 BY_KIND = {table.kind.resource.kind: table for table in TABLES}
 NAMED = {"name": "a", "namespace": "shop"}
 

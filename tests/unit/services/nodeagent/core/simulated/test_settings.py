@@ -2,7 +2,6 @@
 
 import re
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Any
 
 import msgspec
@@ -16,8 +15,9 @@ from pybernetes.services.nodeagent.core.simulated.behaviour import Behaviour, Ru
 from pybernetes.services.nodeagent.core.simulated.settings import Group, settings_of
 from pybernetes.services.nodeagent.core.simulated.usage import Loads, PodUsage
 from tests.support.builders import pod_tree
+from tests.support.paths import ROOT
 
-DOCUMENT = Path(__file__).parents[6] / "docs" / "simulation.md"
+DOCUMENT = ROOT / "docs" / "simulation.md"
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 ADDRESSES = nodes.NodeAddresses("127.32.0.0/24", "127.32.0.1", "127.0.0.1:1")
 
