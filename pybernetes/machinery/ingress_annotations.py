@@ -19,6 +19,18 @@ SUPPORTED: Final = frozenset(
         *("temporal-redirect", "temporal-redirect-code"),
         *("proxy-connect-timeout", "proxy-read-timeout", "proxy-send-timeout"),
         *("proxy-body-size", "backend-protocol", "upstream-vhost"),
+        *("x-forwarded-prefix", "from-to-www-redirect", "ssl-passthrough"),
+        *("allowlist-source-range", "whitelist-source-range", "denylist-source-range", "satisfy"),
+        *("auth-type", "auth-secret", "auth-secret-type", "auth-realm"),
+        *("auth-url", "auth-method", "auth-signin", "auth-signin-redirect-param", "auth-snippet"),
+        *("auth-response-headers", "auth-request-redirect", "auth-always-set-cookie"),
+        *("enable-cors", "cors-allow-origin", "cors-allow-methods", "cors-allow-headers"),
+        *("cors-expose-headers", "cors-allow-credentials", "cors-max-age"),
+        *("canary", "canary-weight", "canary-weight-total", "canary-by-cookie"),
+        *("canary-by-header", "canary-by-header-value", "canary-by-header-pattern"),
+        *("affinity", "session-cookie-name", "session-cookie-path", "session-cookie-domain"),
+        *("session-cookie-samesite", "session-cookie-secure"),
+        *("session-cookie-max-age", "session-cookie-expires"),
     )
 )
 
@@ -35,13 +47,16 @@ _OFF: Final = r"false|off|0"
 _SATISFIED: Final = {
     r"(allow|white)-?list(-source-range)?|inbound-cidrs": r"(.*[\s,])?0\.0\.0\.0/0([\s,].*)?",
     r"(deny|black)-?list(-source-range)?|.*snippets?|plugins|router\.middlewares": r"",
-    r"enable-(modsecurity|owasp-core-rules)|ssl-passthrough|proxy-ssl-verify": _OFF,
+    r"enable-(global-auth|modsecurity|owasp-core-rules)|ssl-passthrough|proxy-ssl-verify": _OFF,
     r"auth-tls-(verify-client|pass-certificate-to-upstream)": _OFF,
-    r"enable-global-auth|router\.tls|proxy-(request-)?buffering": r"true|false|on|off",
+    r"router\.tls|proxy-(request-)?buffering": r"true|false|on|off",
     r"router\.entrypoints": r"(web|websecure|https?)(\s*,\s*(web|websecure|https?))*",
     r"(proxy|client-body)-buffer-size|proxy-(buffers-number|busy-buffers-size)": r"[0-9]+[km]?",
     r"proxy-max-temp-file-size": r"[0-9]+[kmg]?",
     r"proxy-body-size|service-upstream": _OFF,
+    r"affinity-mode": r"persistent",
+    r"affinity-canary-behavior": r"sticky",
+    r"session-cookie-change-on-failure|ssl-redirect": r"true",
     r"proxy-http-version": r"1\.1",
 }
 """By annotation name, the values that ask for nothing beyond what the controller does."""

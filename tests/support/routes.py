@@ -17,6 +17,7 @@ from pybernetes.services.proxy.core.routes.references import TlsSecret
 class FakeCluster:
     """A `references.Cluster`. Every Service whose name starts with `web` exists, with port 80.
 
+    A Service `to-HOST` is an ExternalName for HOST.
     Looking up a Service or Secret named `crash` raises an unexpected error.
     """
 
@@ -31,9 +32,11 @@ class FakeCluster:
             raise RuntimeError(name)
         port = {"name": "http", "port": 80, "protocol": "TCP"}
         specs: Json = {
-            "external": {"type": "ExternalName", "ports": [port]},
+            "external": {"type": "ExternalName", "externalName": "example.org", "ports": [port]},
             "h2c": {"ports": [port | {"appProtocol": "kubernetes.io/h2c"}]},
         }
+        if name.startswith("to-"):
+            specs[name] = {"type": "ExternalName", "externalName": name.removeprefix("to-")}
         spec = {"ports": [port]} if name.startswith("web") else specs.get(name)
         return None if spec is None else msgspec.convert({"spec": spec}, Service)
 

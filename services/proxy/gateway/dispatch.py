@@ -1,6 +1,5 @@
 """Routes a request, and responds to it or starts its exchange."""
 
-import asyncio
 from dataclasses import replace
 from time import monotonic
 from typing import Final
@@ -8,16 +7,18 @@ from typing import Final
 from pybernetes.component.logs import get_logger
 
 from ..core.gateway import filters
-from ..core.gateway.messages import Fields, HttpError, Origin, Request, Response, error_response
+from ..core.gateway.messages import HttpError, Origin, Request, error_response
 from ..core.gateway.model import Rule
 from ..core.gateway.routing import Router
+from ..core.gateway.variables import Routed
 from .exchange import Exchange, respond_directly
 from .metrics import NO_OWNER
-from .peers import Client, RequestSink
+from .peers import Client
 from .state import Gateway
+from .subrequests import Subrequest
 
 MIRRORS_MAX: Final = 1_024
-"""Maximum mirrored requests in flight; further requests are not mirrored."""
+"""While this many subrequests are in flight, further requests are not mirrored."""
 MIRROR_TIMEOUT_S: Final = 30.0
 MIRROR_LAG_BYTES_MAX: Final = 1 << 20
 """A mirror never slows down the client. One that falls this far behind is cancelled."""
@@ -33,14 +34,21 @@ def dispatch(
     request: Request,
     body: bytes,
     is_end: bool,
+    found: tuple[Rule, str, str] | None = None,
 ) -> None:
-    """Serve a request; `body` is the part of its body that has arrived."""
+    """Serve a request; `body` is the part of its body that has arrived, `found` its route."""
     owner, started_s = NO_OWNER, monotonic()
     try:
-        rule, path, query = router.route(request, origin.server_name)
+        rule, path, query = found or router.route(request, origin.server_name)
         owner, port = rule.owner, router.port.number
         if rule.status:
             raise HttpError(rule.status, "the route is closed or invalid; see its status or events")
+        if rule.policy is not None:
+            from .policies import Held
+
+            routed = Routed(request, origin, path, query)
+            Held(gateway, router, dispatch, client, rule, routed).start(rule.policy, body, is_end)
+            return
         if rule.redirect is not None:
             path_and_query = filters.changed_target(rule.redirect.path, rule.match, path, query)
             response = filters.redirect_response(
@@ -74,7 +82,7 @@ def dispatch(
     if mirrors:
         exchange.mirrors = mirrors
         for mirror in mirrors:
-            mirror.start(body, is_end)
+            mirror.start(gateway, mirror.forwarding, body, is_end)
     exchange.start(body, is_end)
 
 
@@ -97,11 +105,11 @@ def _mirrors(
 ) -> tuple["_Mirror", ...]:
     mirrors = []
     for target, fraction in rule.mirrors:
-        is_possible = target.service and not request.upgrade and gateway.mirrors < MIRRORS_MAX
+        is_possible = target.service and not request.upgrade and gateway.subrequests < MIRRORS_MAX
         if is_possible and gateway.rng.random() < fraction:
             forwarded = filters.backend_request(request, origin, port, rule, target, path_and_query)
             limited = replace(rule, request_timeout_s=MIRROR_TIMEOUT_S)
-            mirror = _Mirror(gateway)
+            mirror = _Mirror()
             mirror.forwarding = Exchange(
                 gateway, mirror, origin.client_ip, forwarded, limited, target
             )
@@ -109,20 +117,11 @@ def _mirrors(
     return tuple(mirrors)
 
 
-class _Mirror:
-    """The client of a mirrored request: it discards the response."""
+class _Mirror(Subrequest):
+    """The client of a mirrored request."""
 
     forwarding: Exchange
-
-    def __init__(self, gateway: Gateway) -> None:
-        self.exchange: RequestSink | None = None
-        self._gateway = gateway
-        self._lag_bytes: int | None = None
-
-    def start(self, body: bytes, is_end: bool) -> None:
-        self._gateway.mirrors += 1
-        self.forwarding.is_counted = False
-        self.forwarding.start(body, is_end)
+    _lag_bytes: int | None = None
 
     def copy(self, data: bytes) -> None:
         if self._lag_bytes is not None:
@@ -137,21 +136,3 @@ class _Mirror:
 
     def resume_reading(self) -> None:
         self._lag_bytes = None
-
-    def inform(self, response: Response) -> None:
-        """Discard the informational response."""
-
-    def respond(self, response: Response, body: bytes, is_end: bool) -> None:
-        """Discard the response."""
-
-    def send(self, data: bytes) -> None:
-        """Discard the body chunk."""
-
-    def finish(self, trailers: Fields) -> None:
-        """Discard the trailers."""
-
-    def interrupt(self, error: HttpError) -> None:
-        """Ignore the error."""
-
-    def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
-        raise AssertionError("upgrades are not mirrored")

@@ -1,18 +1,23 @@
 """The endpoints of the Services that requests go to, and their connection pools."""
 
+import asyncio
 import errno
 import random
+import socket
 from collections.abc import Collection, Iterator
-from typing import Final
+from math import inf
+from time import monotonic
+from typing import Final, NamedTuple
+from weakref import WeakValueDictionary
 
 from pybernetes.api.discovery_v1 import EndpointSlice
 from pybernetes.client.informer import Informer
 from pybernetes.component.logs import get_logger
 
 from ..core.balancer import Balancer, Load
-from ..core.gateway.endpoints import backends_of
+from ..core.gateway.endpoints import backends_of, external_backends
 from ..core.gateway.messages import HttpError
-from ..core.gateway.model import ServicePortRef
+from ..core.gateway.model import ExternalRef, ServicePortRef
 from ..core.outliers import Outliers
 from ..core.table import Backend, Front, Inconsistent, Route
 from ..sockets import Network
@@ -20,10 +25,16 @@ from .pools import POOLS, Dialer, Pool
 
 TRIES_MAX: Final = 5
 """Maximum connection attempts per request."""
+RESOLVE_TIMEOUT_S: Final = 10.0
+EXTERNAL_TTL_S: Final = 30.0
+"""How long the addresses of an external name are used."""
+EXTERNAL_IDLE_S: Final = 600.0
+"""How long an external name is remembered after its last resolution."""
 
 _INDEX: Final = "gateway-service"
 _NO_FRONT: Final = Front("0.0.0.0", 1)
 """A placeholder: a balancer's route needs a frontend, but requests can arrive on any."""
+_NO_ROUTE: Final = Route("", "", _NO_FRONT, ())
 _LOCAL_ERRORS: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL}
 )
@@ -31,13 +42,26 @@ _LOCAL_ERRORS: Final = frozenset(
 log = get_logger("gateway")
 
 
+class _Preferring(NamedTuple):
+    """Chooses one endpoint, unless that has been tried."""
+
+    backend: Backend
+    balancer: Balancer
+
+    def pick(self, client_ip: str, now_s: float, tried: Collection[Backend] = ()) -> Backend | None:
+        if self.backend not in tried and self.balancer.has(self.backend):
+            return self.backend
+        return self.balancer.pick(client_ip, now_s, tried)
+
+
 class _ServicePort:
-    """A port of a Service that has had requests."""
+    """A port of a Service or external host that has had requests."""
 
     def __init__(self, route: Route, balancer: Balancer) -> None:
         self.route = route
         self.balancer = balancer
         self.pools: dict[tuple[Backend, str], Pool] = {}
+        self.server_name = ""
 
 
 class Endpoints:
@@ -58,22 +82,27 @@ class Endpoints:
         self._network = network
         self._slices = slices
         self._rng = rng
-        self._ports: dict[ServicePortRef, _ServicePort] = {}
+        self._ports: dict[ServicePortRef | ExternalRef, _ServicePort] = {}
+        self._resolved_s: dict[ExternalRef, float] = {}
+        """When each external name was resolved, the oldest first."""
+        self._resolving: WeakValueDictionary[ExternalRef, asyncio.Lock] = WeakValueDictionary()
         self._by_service: dict[str, list[ServicePortRef]] = {}
         slices.add_index(_INDEX, _service_of)
         slices.add_handler(self._slice_changed)
 
     def pick(
         self,
-        service: ServicePortRef,
+        service: ServicePortRef | ExternalRef,
         protocol: str,
         client_ip: str,
         now_s: float,
         tried: Collection[Backend],
+        preferred: Backend | None = None,
     ) -> tuple[Backend, Pool]:
         """Return an endpoint that is not in `tried`, and its pool. Raises HttpError."""
         port = self._ports.get(service) or self._resolve(service)
-        backend = self._network.pick(port.balancer, client_ip, now_s, tried, via_gateway=True)
+        chooser = port.balancer if preferred is None else _Preferring(preferred, port.balancer)
+        backend = self._network.pick(chooser, client_ip, now_s, tried, via_gateway=True)
         if backend is None:
             if tried:
                 raise HttpError(502, "no endpoint of the Service responded")
@@ -82,8 +111,41 @@ class Endpoints:
             raise HttpError(503, "the Service has no ready endpoints")
         pool = port.pools.get((backend, protocol))
         if pool is None:
-            pool = port.pools[backend, protocol] = POOLS[protocol](self.dialer, backend)
+            pool = POOLS[protocol](self.dialer, backend, port.server_name)
+            port.pools[backend, protocol] = pool
         return backend, pool
+
+    def backends(self, service: ServicePortRef | ExternalRef) -> tuple[Backend, ...]:
+        """Return all endpoints."""
+        return (self._ports.get(service) or self._resolve(service)).route.backends
+
+    def healthy(self, service: ServicePortRef | ExternalRef, now_s: float) -> Iterator[Backend]:
+        """Yield the endpoints that are not ejected."""
+        return (x for x in self.backends(service) if not self.outliers.is_ejected(x, now_s))
+
+    async def resolve(self, name: ExternalRef) -> None:
+        """Make an external name's addresses its endpoints. Raises HttpError."""
+        lock = self._resolving.setdefault(name, asyncio.Lock())
+        try:
+            async with asyncio.timeout(RESOLVE_TIMEOUT_S), lock:
+                if monotonic() < self._resolved_s.get(name, -inf) + EXTERNAL_TTL_S:
+                    return
+                found = await asyncio.get_running_loop().getaddrinfo(
+                    *name, family=socket.AF_INET, type=socket.SOCK_STREAM
+                )
+        except (OSError, UnicodeError) as error:
+            raise HttpError(502, f"cannot resolve {name.host}") from error
+        backends = external_backends(name, (str(each[-1][0]) for each in found))
+        route = Route(name.host, "", _NO_FRONT, backends)
+        if name not in self._ports:
+            self._ports[name] = self._resolve(name)
+            self._ports[name].server_name = name.host
+        self._swap(self._ports[name], route)
+        self._resolved_s.pop(name, None)
+        self._resolved_s[name] = now_s = monotonic()
+        while self._resolved_s[oldest := next(iter(self._resolved_s))] < now_s - EXTERNAL_IDLE_S:
+            del self._resolved_s[oldest]
+            self._swap(self._ports.pop(oldest), _NO_ROUTE)
 
     def refused(self, backend: Backend, error: OSError, now_s: float) -> None:
         """Eject an endpoint for a while. Raises HttpError if the failure is local."""
@@ -97,7 +159,9 @@ class Endpoints:
             )
         self.outliers.record_failure(backend, now_s)
 
-    def _resolve(self, service: ServicePortRef) -> _ServicePort:
+    def _resolve(self, service: ServicePortRef | ExternalRef) -> _ServicePort:
+        if isinstance(service, ExternalRef):
+            return _ServicePort(_NO_ROUTE, Balancer(_NO_ROUTE, self.load, self.outliers, self._rng))
         key = f"{service.namespace}/{service.name}"
         route = self._route(key, service)
         port = _ServicePort(route, Balancer(route, self.load, self.outliers, self._rng))
@@ -122,16 +186,14 @@ class Endpoints:
             for key in _service_of(endpoint_slice)
         }:
             for service in self._by_service.pop(key, ()):
-                self._update(key, service)
+                self._swap(self._ports[service], self._route(key, service))
                 if self._slices.by_index(_INDEX, key):
                     self._by_service.setdefault(key, []).append(service)
                 else:
                     del self._ports[service]
 
-    def _update(self, key: str, service: ServicePortRef) -> None:
-        """Select the endpoints again, and close the pools of those that are gone."""
-        port = self._ports[service]
-        route = self._route(key, service)
+    def _swap(self, port: _ServicePort, route: Route) -> None:
+        """Replace the endpoints, and close the pools of those that are gone."""
         removed = set(port.route.backends).difference(route.backends)
         port.route = route
         port.balancer.swap(route)

@@ -124,7 +124,12 @@ class Exchange:
         assert target.service is not None
         try:
             backend, pool = endpoints.pick(
-                target.service, protocol, self._client_ip, self._active_s, self._tried
+                target.service,
+                protocol,
+                self._client_ip,
+                self._active_s,
+                self._tried,
+                target.preferred,
             )
         except HttpError as error:
             self.fail(error)
@@ -362,4 +367,4 @@ class Exchange:
             status = self._status or CLIENT_CLOSED
             gateway.metrics.observe(self._rule.owner, status, monotonic() - self._started_s)
         else:
-            gateway.mirrors -= 1
+            gateway.subrequests -= 1

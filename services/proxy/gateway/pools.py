@@ -3,7 +3,7 @@
 import asyncio
 import errno
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import ExitStack
 from functools import cache, partial
 
@@ -20,7 +20,7 @@ class Dialer:
 
     def __init__(self, network: Network, limits: GatewayLimits, spawn: Spawn, room: int) -> None:
         self.connections: set[Connection] = set()
-        self.own_addresses: set[tuple[str, int]] = set()
+        self.own_addresses: Container[tuple[str, int]] = ()
         """The gateway's own addresses.
 
         A request sent there would loop and use up all connections.
@@ -32,7 +32,11 @@ class Dialer:
         self._dialing = 0
 
     async def dial(
-        self, backend: Backend, protocol: Callable[[], asyncio.Protocol], alpn: str = ""
+        self,
+        backend: Backend,
+        protocol: Callable[[], asyncio.Protocol],
+        alpn: str = "",
+        server_name: str = "",
     ) -> None:
         """Connect a protocol, with TLS if `alpn` is given. Raises OSError."""
         if backend in self.own_addresses:
@@ -40,7 +44,7 @@ class Dialer:
         if len(self.connections) + self._dialing >= self._connections_max:
             raise OSError(errno.EMFILE, "too many backend connections")
         loop = asyncio.get_running_loop()
-        context, name = (_unverified_context(alpn), "") if alpn else (None, None)
+        context, name = (_unverified_context(alpn), server_name) if alpn else (None, None)
         self._dialing += 1
         try:
             with ExitStack() as cleanup:
@@ -64,7 +68,8 @@ def _unverified_context(alpn: str) -> ssl.SSLContext:
 class Http1Pool:
     """The HTTP/1.1 connections to one endpoint."""
 
-    def __init__(self, dialer: Dialer, backend: Backend, *, is_tls: bool) -> None:
+    def __init__(self, dialer: Dialer, backend: Backend, server_name: str, *, is_tls: bool) -> None:
+        self._server_name = server_name
         self._dialer = dialer
         self._backend = backend
         self._alpn = "http/1.1" if is_tls else ""
@@ -87,7 +92,7 @@ class Http1Pool:
         connection = Http1Backend(self._idle, dialer.connections, dialer.idle_s)
         try:
             async with asyncio.timeout(timeout_s or None):
-                await dialer.dial(self._backend, lambda: connection, self._alpn)
+                await dialer.dial(self._backend, lambda: connection, self._alpn, self._server_name)
             if not connection.is_usable:
                 raise ConnectionResetError(errno.ECONNRESET, "closed by the backend")
         except OSError as error:
@@ -107,7 +112,8 @@ class Http1Pool:
 class Http2Pool:
     """The HTTP/2 connections to one endpoint."""
 
-    def __init__(self, dialer: Dialer, backend: Backend, *, is_tls: bool) -> None:
+    def __init__(self, dialer: Dialer, backend: Backend, server_name: str, *, is_tls: bool) -> None:
+        self._server_name = server_name
         self._dialer = dialer
         self._backend = backend
         self._is_tls = is_tls
@@ -158,7 +164,7 @@ class Http2Pool:
         connection = Http2Backend(self._connections, dialer.connections, dialer.idle_s, scheme)
         try:
             async with asyncio.timeout(timeout_s or None):
-                await dialer.dial(self._backend, lambda: connection, alpn)
+                await dialer.dial(self._backend, lambda: connection, alpn, self._server_name)
                 await connection.settled.wait()
             if not connection.has_room:
                 raise ConnectionError(errno.EPROTO, "the backend accepts no HTTP/2 requests")
@@ -178,10 +184,10 @@ class Http2Pool:
 
 Pool = Http1Pool | Http2Pool
 
-POOLS: dict[str, Callable[[Dialer, Backend], Pool]] = {
+POOLS: dict[str, Callable[[Dialer, Backend, str], Pool]] = {
     "http": partial(Http1Pool, is_tls=False),
     "https": partial(Http1Pool, is_tls=True),
     "h2c": partial(Http2Pool, is_tls=False),
     "h2": partial(Http2Pool, is_tls=True),
 }
-"""Pool classes by backend protocol."""
+"""Pool classes by backend protocol. The last argument is the name for SNI, if any."""

@@ -72,6 +72,7 @@ class GatewayServer:
         self._dialer = Dialer(network, limits, self._spawn, self._connections_max)
         endpoints = Endpoints(network, slices, load, outliers, rng, self._dialer)
         self._gateway = Gateway(endpoints, limits, rng)
+        self._dialer.own_addresses = self._gateway.sites
         self._loop = asyncio.get_running_loop()
         self._network = network
         self._tasks = tasks
@@ -153,7 +154,7 @@ class GatewayServer:
             for place in self._network.places(Front(*address)):
                 if place not in site.sockets:
                     sock = site.sockets[place] = self._network.listen(place)
-                    self._dialer.own_addresses.add(place[:2])
+                    self._gateway.sites[place[:2]] = site
                     self._listen(sock, site)
         except OSError as error:
             site.error = error.with_traceback(None)
@@ -171,7 +172,7 @@ class GatewayServer:
     def _close(self, site: Site, *, keeps_idle: bool = False) -> None:
         site.is_open = False
         for place, sock in site.sockets.items():
-            self._dialer.own_addresses.discard(place[:2])
+            self._gateway.sites.pop(place[:2], None)
             self._loop.remove_reader(sock.fileno())
             sock.close()
         self._drain_connections(site, keeps_idle=keeps_idle)

@@ -2,7 +2,9 @@
 
 import random
 import socket
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
+
+from pybernetes.machinery.cached import cached_property
 
 from ..core.gateway.routing import Router
 from ..sockets import Place
@@ -10,6 +12,9 @@ from .endpoints import Endpoints
 from .limits import GatewayLimits
 from .metrics import RequestMetrics
 from .peers import Connection
+
+if TYPE_CHECKING:
+    from .verifier import Verifier
 
 
 class Timed(Protocol):
@@ -29,8 +34,17 @@ class Gateway:
         self.metrics = RequestMetrics()
         self.clients: set[Connection] = set()
         self.exchanges: set[Timed] = set()
-        self.mirrors = 0
-        """How many of the exchanges are mirrored requests."""
+        self.subrequests = 0
+        """How many of the exchanges go to mirrors and auth servers."""
+        self.sites: dict[tuple[str, int], Site] = {}
+        """The sites by the addresses that they are bound to."""
+
+    @cached_property
+    def verifier(self) -> "Verifier":
+        """The password checks of basic auth."""
+        from .verifier import Verifier
+
+        return Verifier()
 
 
 class Site:

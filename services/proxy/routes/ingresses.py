@@ -80,7 +80,8 @@ class Ingresses:
         old, obj = self._compiled.pop(key, None), self._ingresses.get(*key[1:])
         with self._lookups.reading(key):
             if obj is not None and ingress.is_managed(obj, self._classes.list()):
-                self._compiled[key] = ingress.compile_ingress(obj, self._lookups)
+                lookups, domain = self._lookups, self._proxy.config.cluster_domain
+                self._compiled[key] = ingress.compile_ingress(obj, lookups, lookups.secret, domain)
         return old != self._compiled.get(key)
 
     def _merge(self) -> None:

@@ -1,6 +1,7 @@
 """The core's view of the cluster. Tracks dependencies, so a change recompiles only its readers."""
 
 import asyncio
+import base64
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
@@ -8,6 +9,7 @@ from typing import Any
 from pybernetes.api.core_v1 import Namespace, Secret, Service
 from pybernetes.client.informer import Informer, Informers
 
+from ..core.routes.authentication import Unread
 from ..core.routes.objects import Object
 from ..core.routes.references import TlsSecret
 from .certificates import parse_secret
@@ -35,6 +37,9 @@ class Lookups:
         self._readers: dict[Key, set[Key]] = {}
         self._unsynced: dict[Informer[Any], asyncio.Task[None]] = {}
         self._parsed: dict[Key, TlsSecret | str] = {}
+        self._informers = informers
+        self._watched: dict[Key, Informer[Secret]] = {}
+        """An informer for each Secret of basic auth; the proxy caches no others but TLS Secrets."""
         self.services = informers.of(Service)
         self._secrets = informers.of(Secret, field_selector=f"type={TLS_TYPE}")
         self.follow(self.services, self.changed)
@@ -53,6 +58,8 @@ class Lookups:
         async def synced() -> None:
             await informer.synced.wait()
             del self._unsynced[informer]
+            for key in [x for x, each in self._watched.items() if each is informer]:
+                self.changed(key)
             self._wake()
 
         informer.add_handler(on_change)
@@ -91,7 +98,8 @@ class Lookups:
     @contextmanager
     def reading(self, reader: Key) -> Iterator[None]:
         """Make the lookups in the block the only dependencies of `reader`."""
-        for key in self._reads.pop(reader, ()):
+        before = self._reads.pop(reader, set())
+        for key in before:
             self._readers[key].discard(reader)
             if not self._readers[key]:
                 del self._readers[key]
@@ -100,6 +108,13 @@ class Lookups:
             yield
         finally:
             self._reader = None
+            for key in before:
+                if (
+                    key not in self._readers
+                    and (informer := self._watched.pop(key, None)) is not None
+                ):
+                    self._informers.drop(informer)
+                    self.unfollow(informer)
 
     def depend_on(self, key: Key) -> None:
         """Record a lookup."""
@@ -121,6 +136,19 @@ class Lookups:
         if key not in self._parsed:
             self._parsed[key] = parse_secret(secret)
         return self._parsed[key]
+
+    def secret(self, namespace: str, name: str) -> Mapping[str, bytes] | None:
+        """Return the data of a Secret of any type. Raises Unread until its watch has started."""
+        self.depend_on(key := ("Secret", namespace, name))
+        if key not in self._watched:
+            self._watched[key] = self._informers.of(
+                Secret, namespace=namespace, field_selector=f"metadata.name={name}"
+            )
+            self.follow(self._watched[key], self.changed)
+        if not self._watched[key].synced.is_set():
+            raise Unread(f"Secret {namespace}/{name} has not been read")
+        secret = self._watched[key].get(namespace, name)
+        return None if secret is None else {x: base64.b64decode(y) for x, y in secret.data.items()}
 
     def namespace_labels(self, namespace: str) -> Mapping[str, str]:
         """Return the labels of a namespace."""

@@ -27,6 +27,7 @@ from pybernetes.services.proxy.core.routes.objects import GROUP
 from pybernetes.services.proxy.routes.certificates import self_signed
 from pybernetes.services.proxy.routes.lookups import Key, Lookups
 from tests.support.routes import gateway_crd, gateway_object, ingress, ingress_path
+from tests.support.waiting import until
 
 TIMEOUT_S = 60
 NODE_PORTS = range(32_767, 30_000, -1)
@@ -84,11 +85,13 @@ def patch(pyb: Pyb, obj: Service | Ingress, change: Json, subresource: str = "")
     )
 
 
-def get(port: int, host: str, path: str = "/", ip: str = "127.0.0.1") -> tuple[int, str]:
+def get(
+    port: int, host: str, path: str = "/", ip: str = "127.0.0.1", **headers: str
+) -> tuple[int, str]:
     """Return the status, and the Location or else the body."""
     connection = http.client.HTTPConnection(ip, port, timeout=TIMEOUT_S)
     try:
-        connection.request("GET", path, headers={"Host": host})
+        connection.request("GET", path, headers={"Host": host, **headers})
         response = connection.getresponse()
         return response.status, response.getheader("Location") or response.read().decode()
     finally:
@@ -129,7 +132,7 @@ def test_ingress_is_served_and_its_address_is_reported(shop: Pyb) -> None:
     api = ingress_path("/api/(.*)", type_="ImplementationSpecific")
     shop.apply(
         ingress("shop", "shop.localhost", api, nginx={"rewrite-target": "/$1"}),
-        ingress("admin", "shop.localhost", ingress_path("/admin"), nginx={"auth-url": "http://a"}),
+        ingress("admin", "shop.localhost", ingress_path("/admin"), nginx={"auth-tls-secret": "ca"}),
         ingress("copied", "copied.localhost", ingressClassName="nginx"),
     )
     controller = controller_service(shop)
@@ -139,7 +142,7 @@ def test_ingress_is_served_and_its_address_is_reported(shop: Pyb) -> None:
     assert get(port, "copied.localhost")[0] == 404
     assert shop.get("ingresses", "shop")["status"]["loadBalancer"]["ingress"] == [{"ip": address}]
     assert "http://shop.localhost" in events(shop, "shop")["Serving"]
-    assert "auth-url" in events(shop, "admin")["UnsupportedAnnotation"]
+    assert "auth-tls-secret" in events(shop, "admin")["UnsupportedAnnotation"]
     assert "IngressClassNotFound" in events(shop, "copied")
     assert status.urls(shop.cluster.spec)["Ingress"][0].startswith("http://localhost")
 
@@ -164,6 +167,23 @@ def test_a_changed_secret_replaces_the_certificate(shop: Pyb) -> None:
     assert certificate_at(ports[443], "other.localhost") == default
     suffix = "" if ports[443] == 443 else f":{ports[443]}"
     assert get(ports[80], "shop.localhost", "/a") == (308, f"https://shop.localhost{suffix}/a")
+
+
+def test_basic_auth_follows_its_secret(shop: Pyb) -> None:
+    shop.apply(ingress("shop", "shop", nginx={"auth-type": "basic", "auth-secret": "users"}))
+    port = localhost_ports(controller_service(shop))[80]
+
+    def status() -> int:
+        return get(port, "shop", Authorization="Basic YW5uOm9wZW4=")[0]  # ann:open
+
+    until(lambda: "users of auth-secret not found" in events(shop, "shop").get("InvalidSecret", ""))
+    assert status() == 503
+    for password, expected in (("open", 200), ("changed", 401)):
+        secret = {"metadata": {"name": "users"}, "stringData": {"auth": "ann:{PLAIN}" + password}}
+        shop.apply({"apiVersion": "v1", "kind": "Secret", **secret})
+        until(lambda expected=expected: status() == expected)
+    shop.delete("secrets", "users")
+    until(lambda: status() == 503)
 
 
 def test_ingress_claimed_by_another_controller_is_released(shop: Pyb) -> None:

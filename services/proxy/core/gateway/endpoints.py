@@ -4,11 +4,14 @@ Unlike the L4 proxy, the gateway serves headless Services, and ignores topology 
 """
 
 from collections.abc import Iterable
+from ipaddress import IPv4Address
 
 from pybernetes.api.discovery_v1 import EndpointSlice
 
 from ..endpoints import is_ready
 from ..table import TCP, Backend
+from .messages import HttpError
+from .model import ExternalRef
 
 
 def backends_of(slices: Iterable[EndpointSlice], port_name: str) -> tuple[Backend, ...]:
@@ -32,3 +35,17 @@ def backends_of(slices: Iterable[EndpointSlice], port_name: str) -> tuple[Backen
             elif conditions.terminating and conditions.serving is not False:
                 terminating.update(backends)
     return tuple(sorted(ready or terminating))
+
+
+def external_backends(name: ExternalRef, addresses: Iterable[str]) -> tuple[Backend, ...]:
+    """Return the endpoints for the addresses that a name resolved to. Raises HttpError."""
+    backends = tuple(sorted({Backend(each, name.port) for each in addresses}))
+    if any(is_forbidden(IPv4Address(each.address)) for each in backends):
+        raise HttpError(502, f"{name.host} is a loopback, link-local or multicast address")
+    return backends
+
+
+def is_forbidden(address: IPv4Address) -> bool:
+    """Return whether an external name may not lead to an address."""
+    is_this_network = address.packed[0] == 0  # Linux connects 0.0.0.0 to the loopback interface
+    return is_this_network or address.is_loopback or address.is_link_local or address.is_multicast

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final
 
-from . import paths
+from . import paths, variables
 from .hosts import parse_authority
 from .messages import HOP_BY_HOP, Fields, HttpError, Origin, Request, Response
 from .model import HeaderChanges, Match, PathChange, Redirect, Rule, Target
@@ -53,7 +53,9 @@ def redirect_response(
 ) -> Response:
     """Return a redirect to `target` (path and query); `port` is the listener's."""
     if redirect.location:
-        location = paths.escape(redirect.location)
+        path, mark, query = target.partition("?")
+        routed = variables.Routed(request, origin, path, mark + query)
+        location = variables.expand_url(redirect.location, routed).decode()
     else:
         scheme = redirect.scheme or ("http" if origin.server_name is None else "https")
         port = redirect.port or _DEFAULT_PORTS.get(redirect.scheme, port)

@@ -3,9 +3,13 @@
 It names Services, not endpoints, so a rollout does not change it. Host names are lower case.
 """
 
+from collections.abc import Mapping
+from ipaddress import IPv4Network, IPv6Network
 from typing import Literal, NamedTuple
 
 from pybernetes.machinery.dataclass import dataclass
+
+from ..table import Backend
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -16,6 +20,13 @@ class ServicePortRef(NamedTuple):
     namespace: str
     name: str
     port_name: str
+
+
+class ExternalRef(NamedTuple):
+    """A host outside the cluster. A rule with such a target has a policy, which resolves it."""
+
+    host: str
+    port: int
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,7 +42,7 @@ class HeaderChanges:
 class Target:
     """One weighted backend of a rule."""
 
-    service: ServicePortRef | None
+    service: ServicePortRef | ExternalRef | None
     """The Service port; None if the reference is invalid, so its requests get
     `Rule.invalid_status`.
     """
@@ -40,6 +51,8 @@ class Target:
     """Certificates of `https` and `h2` backends are not verified, as in ingress-nginx."""
     request_headers: HeaderChanges | None = None
     response_headers: HeaderChanges | None = None
+    preferred: Backend | None = None
+    """The endpoint to try first; set for one request, by cookie affinity."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -57,8 +70,8 @@ class Match:
     """Conditions on a request; all must hold."""
 
     path: str = "/"
-    path_type: Literal["exact", "prefix", "regex"] = "prefix"
-    """A prefix matches whole segments. A regex (RE2) is anchored at the start only."""
+    path_type: Literal["exact", "prefix", "string", "regex"] = "prefix"
+    """A prefix matches whole segments; a string and a regex (RE2) match any start of a path."""
     method: str = ""
     headers: tuple[ValueMatch, ...] = ()
     query: tuple[ValueMatch, ...] = ()
@@ -83,7 +96,90 @@ class Redirect:
     port: int = 0
     path: PathChange | None = None
     location: str = ""
-    """A complete redirect URL, which overrides the other fields."""
+    """A complete redirect URL, which overrides the other fields. It may have nginx variables."""
+
+
+class BasicAuth(NamedTuple):
+    """The password hashes of an htpasswd file."""
+
+    realm: str
+    users: Mapping[bytes, bytes]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ExternalAuth:
+    """A server that is asked about each request. URLs and header values have nginx variables."""
+
+    target: Target | None
+    """None if the gateway itself serves the URL."""
+    authority: str
+    path: str
+    method: str = "GET"
+    signin: str = ""
+    """The URL that a 401 redirects to."""
+    request_headers: Headers = ()
+    response_headers: tuple[str, ...] = ()
+    """The headers that are copied from the auth server's response to the backend's request."""
+    always_sets_cookie: bool = False
+
+
+class Access(NamedTuple):
+    """Who may send requests."""
+
+    allowed: tuple[IPv4Network | IPv6Network, ...] = ()
+    denied: tuple[IPv4Network | IPv6Network, ...] = ()
+    basic: BasicAuth | None = None
+    external: ExternalAuth | None = None
+    satisfies_any: bool = False
+    """Whether one of the allow list, basic auth and external auth is enough."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cors:
+    """The cross-origin requests that browsers may send."""
+
+    origins: tuple[str, ...]
+    methods: str
+    headers: str
+    exposed_headers: str
+    allows_credentials: bool
+    max_age_s: int
+    is_nginx: bool = False
+    """Whether wildcards and preflights are those of ingress-nginx, not of Gateway API."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Canary:
+    """An alternative backend, and the requests that it gets."""
+
+    target: Target
+    header: str = ""
+    header_value: str = ""
+    header_pattern: str = ""
+    cookie: str = ""
+    share: float = 0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Affinity:
+    """The cookie that keeps a client on one endpoint."""
+
+    name: str
+    salt: str
+    """Hashed with an endpoint's address, which the cookie must not reveal."""
+    attributes: tuple[str, ...] = ()
+    expires_s: int = 0
+    is_secure: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Policy:
+    """The work before a request is forwarded. Most rules have none, and do not pay for it."""
+
+    cors: Cors | None = None
+    access: Access | None = None
+    canary: Canary | None = None
+    affinity: Affinity | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,6 +191,9 @@ class Rule:
     match: Match = Match()
     status: int = 0
     """A fixed response status, set if the route is closed or invalid."""
+    is_protected: bool = False
+    """Whether access is restricted, so that every spelling of the path must get this rule."""
+    policy: Policy | None = None
     redirect: Redirect | None = None
     targets: tuple[Target, ...] = ()
     invalid_status: int = 500

@@ -1,4 +1,4 @@
-"""URL path normalization (RFC 3986, section 6.2.2), so that routes and backends see one path."""
+"""URL path normalization (RFC 3986, section 6.2.2), so that no spelling gets around a route."""
 
 import re
 from functools import lru_cache
@@ -21,6 +21,8 @@ _MALFORMED: Final = re.compile(r"%(?![0-9A-Fa-f]{2})|%00")
 _ESCAPE_OR_RAW: Final = re.compile(r"%[0-9A-Fa-f]{2}|[^!-~]")
 _UNRESERVED: Final = re.compile(r"[\w.~-]", re.ASCII)
 _PARAMETERS: Final = re.compile(rb";[^/]*")
+
+has_dot_segment: Final = re.compile(r"/(?:\.|%2[eE]){1,2}(?:/|$)").search
 
 
 def check_length(path: str) -> None:

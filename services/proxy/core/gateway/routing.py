@@ -66,13 +66,38 @@ class _Listener:
                 match = rule.match
                 if (
                     _matches_path(match, path)
-                    or (rule.status and _matches_decoded_path(match, path))
+                    or ((rule.status or rule.is_protected) and _matches_decoded_path(match, path))
                 ) and (
                     not (match.method or match.headers or match.query)
                     or _matches_conditions(match, query, request)
                 ):
                     return rule
         return None
+
+    def rule_for_any_spelling(
+        self, host: str, sent: str, query: str, request: Request
+    ) -> tuple[Rule | None, str]:
+        """Return the rule for a path that backends read differently, and the path to forward.
+
+        That is the client's spelling only if it cannot be taken for a path of another rule.
+        """
+        path = paths.normalize(sent)
+        paths.check_length(path)
+        lenient, rule = paths.lenient_reading(path), self.rule_for(host, path, query, request)
+        if lenient != path:
+            other = self.rule_for(host, lenient, query, request)
+            if other is not None and other is not rule and (other.status or other.is_protected):
+                return other, lenient
+        if rule is None or sent == path or paths.has_dot_segment(sent):
+            return rule, path
+        if rule.rewrite_path or (rule.redirect and rule.redirect.path):
+            return rule, path
+        readings = [sent]
+        if sent.startswith("//"):  # a URL parser takes the first segment for a host
+            after_host = "/" + sent.lstrip("/").partition("/")[2]
+            readings += (after_host, paths.lenient_reading(after_host))
+        is_clear = all(self.rule_for(host, each, query, request) is rule for each in readings)
+        return rule, sent if is_clear else path
 
 
 class Router:
@@ -96,7 +121,7 @@ class Router:
         return certificate, listener.passthrough.best(server_name)
 
     def route(self, request: Request, server_name: str | None) -> tuple[Rule, str, str]:
-        """Return the rule, the normalized path, and the query with its `?`. Raises HttpError.
+        """Return the rule, the path to forward, and the query with its `?`. Raises HttpError.
 
         A target in absolute form replaces the request's authority.
         """
@@ -105,13 +130,8 @@ class Router:
             request.authority, target = _split_absolute(request)
         path, mark, query = target.decode("latin-1").partition("?")
         paths.check_length(path)
-        lenient = None
-        if not paths.is_plain(path):
-            _check_characters(target)
-            path = paths.normalize(path)
-            paths.check_length(path)
-            lenient = paths.lenient_reading(path)
-        elif query:
+        is_plain = paths.is_plain(path)
+        if query or not is_plain:
             _check_characters(target)
         host = parse_authority(request.authority)[0]
         listener = self._listeners.best(host)
@@ -119,11 +139,10 @@ class Router:
             raise HttpError(404, "no route matches the request")
         if server_name is not None and listener is not self._listeners.best(server_name):
             raise HttpError(421, "the TLS connection was made for another host")
-        if lenient is not None and lenient != path:
-            other = listener.rule_for(host, lenient, query, request)
-            if other is not None and other.status:  # the backend might serve the closed path
-                return other, lenient, mark + query
-        rule = listener.rule_for(host, path, query, request)
+        if is_plain:
+            rule = listener.rule_for(host, path, query, request)
+        else:
+            rule, path = listener.rule_for_any_spelling(host, path, query, request)
         if rule is None:
             raise HttpError(404, "no route matches the request")
         return rule, path, mark + query
@@ -157,7 +176,9 @@ def _matches_path(match: Match, path: str) -> bool:
     if match.path == "/":
         return True
     prefix = paths.rule_path(match.path).rstrip("/")
-    return path.startswith(prefix) and path[len(prefix) : len(prefix) + 1] in ("", "/")
+    return path.startswith(prefix) and (
+        path[len(prefix) : len(prefix) + 1] in ("", "/") or match.path_type == "string"
+    )
 
 
 def _matches_decoded_path(match: Match, path: str) -> bool:
@@ -168,6 +189,8 @@ def _matches_decoded_path(match: Match, path: str) -> bool:
     rule_path, path = unquote(paths.rule_path(match.path), "latin-1"), unquote(path, "latin-1")
     if match.path_type == "exact":
         return path == rule_path
+    if match.path_type == "string":
+        return path.startswith(rule_path)
     return (path + "/").startswith(rule_path.rstrip("/") + "/")
 
 

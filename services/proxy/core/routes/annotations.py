@@ -4,17 +4,18 @@ Differs: without annotations, there is no limit on the body size and no read or 
 """
 
 import re
-from collections.abc import Callable, Mapping
-from typing import Final, Literal, TypeVar
+from collections.abc import Mapping
+from typing import Final
 
+from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.ingress_annotations import NGINX
 
-from ..gateway.model import Redirect, Rule
-from .references import Invalid, checked_host, checked_path, checked_url
-
-BackendProtocol = Literal["http", "https", "h2c", "h2"]
-V = TypeVar("V")
+from ..gateway.model import Canary, HeaderChanges, Policy, Redirect, Rule
+from . import authentication, policies, values
+from .authentication import Secrets
+from .destinations import Destinations
+from .references import BackendProtocol, Invalid, checked_host, checked_path, checked_url
+from .values import Reader, boolean, seconds
 
 _PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
     "HTTP": "http",
@@ -42,57 +43,58 @@ class Settings:
     ssl_redirect: bool = True
     force_ssl_redirect: bool = False
     allow_http: bool = True
+    canary: Canary | None = None
+    redirects_www: bool = False
+    passes_tls: bool = False
 
 
-def parse(owner: str, annotations: Mapping[str, str]) -> Settings:
+def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Secrets) -> Settings:
     """Return the settings. Raises Invalid, which names the annotation."""
-
-    def read(name: str, convert: Callable[[str], V], default: V, prefix: str = NGINX) -> V:
-        text = annotations.get(prefix + name)
-        try:
-            return default if text is None else convert(text.strip())
-        except Invalid as error:
-            raise Invalid(f'annotation "{prefix}{name}": {error}', "InvalidAnnotation") from error
-
+    read = Reader(meta.annotations)
     redirect = None
     for name, code in (("permanent-redirect", 301), ("temporal-redirect", 302)):
         status = read(f"{name}-code", _redirect_code, code)
-        if location := read(name, _location, ""):
+        if location := read(name, values.url, ""):
             redirect = Redirect(status=status, location=location)
     defaults = Rule(owner=owner)
     entry_points = set(re.findall(r"\w+", read("entrypoints", str.lower, "web,https", _TRAEFIK)))
     serves_http = bool(entry_points & {"web", "http"}) and read("tls", str, "", _TRAEFIK) != "true"
+    prefix = read("x-forwarded-prefix", values.matching(r"[!-#%-~]*", "a path without '$'"), "")
+    policy = Policy(
+        cors=policies.cors(read),
+        access=authentication.parse(read, meta.namespace, destinations, secrets),
+        affinity=policies.affinity(read, meta.uid),
+    )
+    passes_tls = read("ssl-passthrough", boolean, False)
+    if passes_tls and policy.access:
+        raise values.invalid("ssl-passthrough", "it would bypass authentication and source ranges")
     return Settings(
         template=Rule(
             owner=owner,
             invalid_status=503,
+            is_protected=policy.access is not None,
+            policy=None if policy == Policy() else policy,
             redirect=redirect,
+            request_headers=HeaderChanges(set=(("X-Forwarded-Prefix", prefix),))
+            if prefix
+            else None,
             rewrite_host=read("upstream-vhost", checked_host, ""),
             body_bytes_max=read("proxy-body-size", _size, 0),
-            connect_timeout_s=read("proxy-connect-timeout", _seconds, defaults.connect_timeout_s),
-            read_timeout_s=read("proxy-read-timeout", _seconds, defaults.read_timeout_s),
-            send_timeout_s=read("proxy-send-timeout", _seconds, defaults.send_timeout_s),
+            connect_timeout_s=read("proxy-connect-timeout", seconds, defaults.connect_timeout_s),
+            read_timeout_s=read("proxy-read-timeout", seconds, defaults.read_timeout_s),
+            send_timeout_s=read("proxy-send-timeout", seconds, defaults.send_timeout_s),
         ),
-        protocol=read("backend-protocol", _protocol, None),
+        protocol=read("backend-protocol", _protocol, "https" if passes_tls else None),
         rewrite_target=read("rewrite-target", _rewrite_target, ""),
-        use_regex=read("use-regex", _boolean, False),
+        use_regex=read("use-regex", boolean, False),
         app_root=read("app-root", _app_root, ""),
-        ssl_redirect=read("ssl-redirect", _boolean, bool(entry_points & {"websecure", "https"})),
-        force_ssl_redirect=read("force-ssl-redirect", _boolean, False),
-        allow_http=read(_ALLOW_HTTP, _boolean, True, prefix="") and serves_http,
+        ssl_redirect=read("ssl-redirect", boolean, bool(entry_points & {"websecure", "https"})),
+        force_ssl_redirect=read("force-ssl-redirect", boolean, False),
+        allow_http=read(_ALLOW_HTTP, boolean, True, prefix="") and serves_http,
+        canary=policies.canary(read),
+        redirects_www=read("from-to-www-redirect", boolean, False),
+        passes_tls=passes_tls,
     )
-
-
-def _boolean(text: str) -> bool:
-    if text.lower() not in ("true", "false"):
-        raise Invalid(f"{text!r} must be true or false")
-    return text.lower() == "true"
-
-
-def _seconds(text: str) -> float:
-    if not re.fullmatch(r"[0-9]{1,9}s?", text):
-        raise Invalid(f"{text!r} must be a number of seconds")
-    return int(text.removesuffix("s"))
 
 
 def _size(text: str) -> int:
@@ -112,12 +114,6 @@ def _redirect_code(text: str) -> int:
     if text not in _REDIRECT_CODES:
         raise Invalid(f"{text!r} must be one of {', '.join(_REDIRECT_CODES)}")
     return int(text)
-
-
-def _location(text: str) -> str:
-    if not text.startswith(("http://", "https://")) or "$" in text:
-        raise Invalid(f"{text!r} must be an http or https URL without nginx variables")
-    return checked_url(text)
 
 
 def _rewrite_target(text: str) -> str:

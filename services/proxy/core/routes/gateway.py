@@ -24,7 +24,7 @@ FEATURES: Final = (
     *("GatewayPort8080", "HTTPRoute", "HTTPRoute303RedirectStatusCode"),
     *("HTTPRoute307RedirectStatusCode", "HTTPRoute308RedirectStatusCode"),
     *("HTTPRouteBackendProtocolH2C", "HTTPRouteBackendProtocolWebSocket"),
-    *("HTTPRouteBackendRequestHeaderModification", "HTTPRouteBackendTimeout"),
+    *("HTTPRouteBackendRequestHeaderModification", "HTTPRouteBackendTimeout", "HTTPRouteCORS"),
     *("HTTPRouteDestinationPortMatching", "HTTPRouteHostRewrite", "HTTPRouteMethodMatching"),
     *("HTTPRouteNamedRouteRule", "HTTPRouteParentRefPort", "HTTPRoutePathRedirect"),
     *("HTTPRoutePathRewrite", "HTTPRoutePortRedirect", "HTTPRouteQueryParamMatching"),

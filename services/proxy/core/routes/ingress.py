@@ -12,19 +12,23 @@ from pybernetes.machinery.ingress_annotations import CLASS, CONTROLLER
 from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
 
 from ..gateway.model import (
+    Canary,
     Certificate,
+    ExternalRef,
     Listener,
     Match,
     PathChange,
+    Policy,
     Port,
     Redirect,
     Rule,
-    ServicePortRef,
     Target,
     VirtualHost,
 )
-from . import annotations
+from . import annotations, ingress_paths
 from .annotations import Settings
+from .authentication import Secrets, Unread, unread
+from .destinations import Destinations
 from .references import (
     REGEXES_MAX,
     TOO_MANY_REGEXES,
@@ -33,11 +37,8 @@ from .references import (
     Invalid,
     Problem,
     age,
-    checked_regex,
     errors_as_invalid,
-    service_port,
 )
-from .rules import APP_PROTOCOLS
 
 OWNER: Final = "Ingress"
 HTTP_PORT, HTTPS_PORT = 80, 443
@@ -45,8 +46,7 @@ _IS_DEFAULT: Final = "ingressclass.kubernetes.io/is-default-class"
 _OLD_CLASS: Final = "kubernetes.io/ingress.class"
 _ACME_PATH: Final = "/.well-known/acme-challenge"
 _TO_HTTPS: Final = Redirect(status=308, scheme="https")
-_STEM: Final = re.compile(r"(?:[^\\.^$*+?()\[{|](?![*?{])){0,200}")
-"""The literal text that all matches of a regular expression without alternatives start with."""
+_COOKIE_PATH: Final = re.compile(r"[\w/.~%-]+", re.ASCII)
 
 
 class Entry(NamedTuple):
@@ -59,6 +59,7 @@ class Entry(NamedTuple):
     over_https: Rule
     is_implied: bool = False
     """The Ingress does not name this host and path, so being overridden is not a conflict."""
+    path: HTTPIngressPath | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +70,11 @@ class Compiled:
     entries: tuple[Entry, ...]
     certificates: tuple[tuple[str, Certificate], ...]
     problems: tuple[Problem, ...]
+    is_canary: bool = False
+    canary: Canary | None = None
+    """None if the Ingress is no canary, or an invalid one."""
+    passthrough: tuple[tuple[str, Target], ...] = ()
+    """The hosts whose TLS connections go to a backend."""
 
 
 def class_name(ingress: Ingress) -> str:
@@ -121,89 +127,180 @@ def access_hint(ingress: Ingress, urls: Collection[str]) -> str:
     return "Served at " + " and ".join(x.replace("localhost", y) for y in local for x in urls)
 
 
-def compile_ingress(ingress: Ingress, cluster: Cluster) -> Compiled:
+def compile_ingress(
+    ingress: Ingress, cluster: Cluster, secrets: Secrets = unread, domain: str = "cluster.local"
+) -> Compiled:
     """Return the rules, certificates and problems of one Ingress."""
     try:
         with errors_as_invalid():
-            return _compile(ingress, cluster)
+            return _compile(ingress, cluster, secrets, Destinations(cluster, domain))
     except Invalid as error:
         settings, entries = _closed_settings(ingress), []
         for rule in ingress.spec.rules:
             for path in rule.http.paths if rule.http else ():
-                closed = replace(settings.template, match=_stem_match(path, settings))
-                entries.append(Entry(rule.host, _rank(path), closed, closed))
+                closed = replace(settings.template, match=ingress_paths.stem_match(path, settings))
+                entries.append(Entry(rule.host, ingress_paths.rank(path), closed, closed))
         problem = Problem("InternalError", f"{error}; its paths get 503")
-        return Compiled(age(ingress.metadata), tuple(entries), (), (problem,))
+        return Compiled(age(ingress.metadata), tuple(entries), (), (problem,), _is_canary(ingress))
 
 
-def _compile(ingress: Ingress, cluster: Cluster) -> Compiled:
+def _compile(
+    ingress: Ingress, cluster: Cluster, secrets: Secrets, destinations: Destinations
+) -> Compiled:
     meta, spec = ingress.metadata, ingress.spec
     problems = [
         Problem("UnsupportedAnnotation", text)
         for text in ingress_annotations.warnings(meta.annotations)
     ]
-    settings = _settings(ingress, problems)
+    settings = _settings(ingress, destinations, secrets, problems)
     tls_hosts = {host for tls in spec.tls for host in tls.hosts}
     if not all(tls.hosts for tls in spec.tls):
         tls_hosts.update(_hosts(ingress))
-    entries: list[Entry] = []
+    entries = [*_www_redirects(ingress, settings)]
 
-    def add(host: str, rank: tuple[int, int], rule: Rule, *, is_implied: bool = False) -> None:
-        has_tls = host in tls_hosts or any(
-            "*" + host[at:] in tls_hosts for at, each in enumerate(host) if each == "."
-        )
-        redirects = settings.force_ssl_redirect or (settings.ssl_redirect and has_tls)
-        http_rule = rule
-        if redirects and not rule.status and not rule.match.path.startswith(_ACME_PATH):
-            http_rule = Rule(owner=rule.owner, match=rule.match, redirect=_TO_HTTPS)
-        elif not settings.allow_http:
-            http_rule = Rule(owner=rule.owner, match=rule.match, status=403)
-        entries.append(Entry(host, rank, http_rule, rule, is_implied))
+    def add(
+        host: str,
+        rank: tuple[int, int],
+        rule: Rule,
+        path: HTTPIngressPath | None = None,
+        *,
+        is_implied: bool = False,
+    ) -> None:
+        http_rule = _over_http(rule, settings, _has_tls(host, tls_hosts))
+        entries.append(Entry(host, rank, http_rule, rule, is_implied, path))
 
-    def forwarding(backend: IngressBackend) -> Rule:
-        target = _target(meta.namespace, backend, settings, cluster, problems)
-        return replace(settings.template, targets=(target,))
+    def forwarding(backend: IngressBackend, path: str) -> Rule:
+        target = _target(meta.namespace, backend, settings, destinations, problems)
+        policy = _policy(settings.template.policy, path, target)
+        return replace(settings.template, targets=(target,), policy=policy)
 
     for host in _hosts(ingress) if settings.app_root else ():
         to_root = Redirect(path=PathChange(kind="full", value=settings.app_root))
         root = Match(path="/", path_type="exact")
-        add(host, (-1, 0), replace(settings.template, match=root, redirect=to_root))
+        add(host, (-1, 0), replace(settings.template, match=root, redirect=to_root, policy=None))
     regexes = 0
     for rule in spec.rules:
         for path in rule.http.paths if rule.http else ():
             try:
-                if _is_regex(path, settings) and (regexes := regexes + 1) > REGEXES_MAX:
+                if (
+                    ingress_paths.is_regex(path, settings)
+                    and (regexes := regexes + 1) > REGEXES_MAX
+                ):
                     raise Invalid(TOO_MANY_REGEXES)
-                match, rewrite = _match(path, settings)
+                match, rewrite = ingress_paths.match_and_rewrite(path, settings)
             except Invalid as error:
                 problems.append(Problem("InvalidPath", f"path {path.path!r}: {error}"))
-                if not settings.template.status:
-                    continue
-                match, rewrite = _stem_match(path, settings), None
-            path_rule = replace(forwarding(path.backend), match=match, rewrite_path=rewrite)
-            add(rule.host, _rank(path), path_rule)
+                if settings.template.status or settings.template.is_protected:
+                    status, stem = (
+                        settings.template.status or 503,
+                        ingress_paths.stem_match(path, settings),
+                    )
+                    add(
+                        rule.host,
+                        ingress_paths.rank(path),
+                        replace(settings.template, match=stem, status=status),
+                    )
+                continue
+            path_rule = replace(
+                forwarding(path.backend, path.path), match=match, rewrite_path=rewrite
+            )
+            add(rule.host, ingress_paths.rank(path), path_rule, path)
     if spec.default_backend is not None:
-        fallback = forwarding(spec.default_backend)
+        fallback = forwarding(spec.default_backend, "/")
         for host in dict.fromkeys((*_hosts(ingress), "")):
             add(host, (3 if spec.rules else 2, 0), fallback, is_implied=bool(spec.rules))
     certificates = tuple(_certificates(ingress, cluster, problems))
-    return Compiled(age(meta), tuple(entries), certificates, tuple(dict.fromkeys(problems)))
+    passthrough = tuple(_passthrough(entries, problems)) if settings.passes_tls else ()
+    return Compiled(
+        age(meta),
+        tuple(entries),
+        certificates,
+        tuple(dict.fromkeys(problems)),
+        _is_canary(ingress),
+        None if settings.template.status else settings.canary,
+        passthrough,
+    )
+
+
+def _www_redirects(ingress: Ingress, settings: Settings) -> Iterator[Entry]:
+    for host in _hosts(ingress) if settings.redirects_www else ():
+        other = host.removeprefix("www.") if host.startswith("www.") else f"www.{host}"
+        if host and "*" not in host and other not in _hosts(ingress):
+            moved = Rule(
+                owner=settings.template.owner, redirect=Redirect(status=308, hostname=host)
+            )
+            yield Entry(other, (4, 0), moved, moved, is_implied=True)
+
+
+def _has_tls(host: str, tls_hosts: Collection[str]) -> bool:
+    return host in tls_hosts or any(
+        "*" + host[at:] in tls_hosts for at, each in enumerate(host) if each == "."
+    )
+
+
+def _over_http(rule: Rule, settings: Settings, has_tls: bool) -> Rule:
+    redirects = settings.force_ssl_redirect or (settings.ssl_redirect and has_tls)
+    bare = Rule(owner=rule.owner, match=rule.match, is_protected=rule.is_protected)
+    if (
+        redirects
+        and not rule.status
+        and not rule.match.path.removeprefix("(?i)").startswith(_ACME_PATH)
+    ):
+        return replace(bare, redirect=_TO_HTTPS)
+    return rule if settings.allow_http else replace(bare, status=403)
+
+
+def _policy(shared: Policy | None, path: str, target: Target) -> Policy | None:
+    """Return the policy of one path. As in ingress-nginx, ACME challenges need no login."""
+    if shared is None:
+        return Policy() if isinstance(target.service, ExternalRef) else None
+    if shared.access and path.startswith(_ACME_PATH):
+        shared = replace(shared, access=shared.access._replace(basic=None, external=None))
+    if (affinity := shared.affinity) and not any(
+        x.startswith("Path=") for x in affinity.attributes
+    ):
+        attributes = (f"Path={path if _COOKIE_PATH.fullmatch(path) else '/'}", *affinity.attributes)
+        shared = replace(shared, affinity=replace(affinity, attributes=attributes))
+    return shared
+
+
+def _passthrough(entries: list[Entry], problems: list[Problem]) -> Iterator[tuple[str, Target]]:
+    """As in ingress-nginx, the backend of the path `/` gets all connections for a host."""
+    roots = {x.host: x.over_https for x in entries if x.path and x.path.path in ("", "/")}
+    for host in dict.fromkeys(x.host for x in entries if x.path and not x.over_https.status):
+        target = roots[host].targets[0] if host and host in roots else None
+        if target is None or isinstance(target.service, ExternalRef):
+            cause = f"{host or '*'} must be a host whose path / has a Service with endpoints"
+            problems.append(Problem("InvalidAnnotation", f"ssl-passthrough has no effect: {cause}"))
+        else:
+            yield host, target
+
+
+def _is_canary(ingress: Ingress) -> bool:
+    """An invalid value counts as true, so that a typo does not replace the main Ingress."""
+    text = ingress.metadata.annotations.get(ingress_annotations.NGINX + "canary", "false")
+    return text.strip().lower() not in ("false", "f", "0")
 
 
 def _hosts(ingress: Ingress) -> list[str]:
     return [*dict.fromkeys(rule.host for rule in ingress.spec.rules)] or [""]
 
 
-def _settings(ingress: Ingress, problems: list[Problem]) -> Settings:
+def _settings(
+    ingress: Ingress, destinations: Destinations, secrets: Secrets, problems: list[Problem]
+) -> Settings:
     """Return an Ingress's settings; its routes fail closed if its annotations cannot be
     honoured.
     """
     meta = ingress.metadata
     owner = f"Ingress {meta.namespace}/{meta.name}"
     try:
-        settings = annotations.parse(owner, meta.annotations)
+        settings = annotations.parse(owner, meta, destinations, secrets)
+    except Unread:
+        settings = _closed_settings(ingress)
     except Invalid as error:
-        problems.append(Problem(error.problem.reason, f"{error}; all requests get 503"))
+        effect = "the canary gets no requests" if _is_canary(ingress) else "all requests get 503"
+        problems.append(Problem(error.problem.reason, f"{error}; {effect}"))
         settings = _closed_settings(ingress)
     unsupported = ingress_annotations.unsupported(meta.annotations)
     if any(ingress_annotations.restricts_access(x, meta.annotations[x]) for x in unsupported):
@@ -217,74 +314,28 @@ def _closed_settings(ingress: Ingress) -> Settings:
     target = meta.annotations.get(nginx + "rewrite-target")
     return Settings(
         template=Rule(owner=f"Ingress {meta.namespace}/{meta.name}", status=503),
-        use_regex=nginx + "use-regex" in meta.annotations,
-        rewrite_target="" if target is None else "/$1" if "$" in target else "/",
+        use_regex=meta.annotations.get(nginx + "use-regex", "false") != "false",
+        rewrite_target=(target or "").strip(),
     )
-
-
-def _rank(path: HTTPIngressPath) -> tuple[int, int]:
-    return 0 if path.path_type == "Exact" else 1, -len(path.path.rstrip("/"))
-
-
-def _is_regex(path: HTTPIngressPath, settings: Settings) -> bool:
-    """As in ingress-nginx, a rewrite enables regular expressions."""
-    target = settings.rewrite_target
-    is_pattern = "$" in target or bool(target and re.search(r"[()\[*+?|$]", path.path))
-    return path.path_type != "Exact" and (settings.use_regex or is_pattern)
-
-
-def _literal_match(path: HTTPIngressPath) -> Match:
-    if path.path_type == "Exact":
-        return Match(path=path.path or "/", path_type="exact")
-    return Match(path=path.path.rstrip("/") or "/")
-
-
-def _stem_match(path: HTTPIngressPath, settings: Settings) -> Match:
-    """Return a match that includes all requests for a path, even if its regex is invalid."""
-    if not _is_regex(path, settings):
-        return _literal_match(path)
-    stem_match, depth = _STEM.match(path.path), 0
-    stem = stem_match[0] if stem_match else ""
-    for token in re.findall(r"\\.|\[[^\]]{0,200}\]|[()|]", path.path):
-        depth += (token == "(") - (token == ")")
-        if token == "|" and depth <= 0:
-            stem = ""
-    return Match(path=f"(?i)(?:{re.escape(stem)})", path_type="regex")
-
-
-def _match(path: HTTPIngressPath, settings: Settings) -> tuple[Match, PathChange | None]:
-    """As in ingress-nginx, regular expressions ignore case."""
-    text, target = path.path or "/", settings.rewrite_target
-    if _is_regex(path, settings):
-        match = Match(path=checked_regex(f"(?i){text}"), path_type="regex")
-    else:
-        match = _literal_match(path)
-    if target in ("", text):
-        return match, None
-    if match.path_type == "regex":
-        return match, PathChange(kind="template", value=target)
-    return match, PathChange(kind="full", value=re.sub(r"\$[1-9]", "", target) or "/")
 
 
 def _target(
     namespace: str,
     backend: IngressBackend,
     settings: Settings,
-    cluster: Cluster,
+    destinations: Destinations,
     problems: list[Problem],
 ) -> Target:
     service = backend.service
     try:
         if service is None:
             raise Invalid("resource backends are not supported")
-        port = service_port(
-            cluster, namespace, service.name, service.port.name or service.port.number
-        )
+        port = service.port.name or service.port.number
+        target = destinations.of_service(namespace, service.name, port)
     except Invalid as error:
         problems.append(Problem("InvalidBackend", f"{error}; its requests get 503"))
         return Target(service=None)
-    protocol = settings.protocol or APP_PROTOCOLS.get(port.app_protocol or "", "http")
-    return Target(service=ServicePortRef(namespace, service.name, port.name), protocol=protocol)
+    return replace(target, protocol=settings.protocol or target.protocol)
 
 
 def _certificates(
@@ -311,9 +362,20 @@ def merge(
     hosts: dict[str, dict[tuple[int, Match], Entry]] = {}
     certificates: dict[str, tuple[Certificate, str]] = {}
     conflicts: dict[tuple[str, str], list[Problem]] = {}
-    for ingress in sorted(ingresses, key=lambda each: each.age):
-        messages: list[str] = []
+    passthrough: dict[str, tuple[Target, str]] = {}
+    by_age = sorted(ingresses, key=lambda each: each.age)
+    for ingress in (each for each in by_age if not each.is_canary):
         _, namespace, name = ingress.age
+        messages = [
+            f"HTTPS for {host} is passed through by the older Ingress {passthrough[host][1]}"
+            for host in dict.fromkeys(each.host for each in ingress.entries)
+            if host in passthrough
+        ]
+        for host, target in ingress.passthrough:
+            if host not in hosts:
+                passthrough[host] = target, f"{namespace}/{name}"
+            elif host not in passthrough:
+                messages.append(f"{host} is not passed through, because an older Ingress has it")
         for entry in ingress.entries:
             rule = entry.over_https
             winner = hosts.setdefault(entry.host, {}).setdefault((entry.rank[0], rule.match), entry)
@@ -326,6 +388,13 @@ def merge(
                 messages.append(f"{host or '*'} uses the certificate of Ingress {owner}")
         if messages:
             conflicts[namespace, name] = [Problem("Conflict", text) for text in messages]
+    for ingress in by_age:
+        if problems := [*_attach_canary(ingress, hosts)]:
+            conflicts[ingress.age[1:]] = problems
+    tunnels = [
+        Listener(hostname=host, passthrough=((host, (target,)),))
+        for host, (target, _) in passthrough.items()
+    ]
     http_hosts, secure = [], []
     for host, by_match in hosts.items():
         entries = sorted(by_match.values(), key=lambda each: each.rank)
@@ -336,8 +405,46 @@ def merge(
     https = Listener(hosts=tuple(secure), certificates=tuple(by_name.items()))
     return (
         Port(owner=OWNER, number=HTTP_PORT, addresses=(), listeners=(http,)),
-        Port(owner=OWNER, number=HTTPS_PORT, addresses=(), is_tls=True, listeners=(https,)),
+        Port(
+            owner=OWNER, number=HTTPS_PORT, addresses=(), is_tls=True, listeners=(https, *tunnels)
+        ),
     ), conflicts
+
+
+def _attach_canary(
+    ingress: Compiled, hosts: dict[str, dict[tuple[int, Match], Entry]]
+) -> Iterator[Problem]:
+    """Add a canary's backends to the entries with the same host and path, or yield why not."""
+    if ingress.canary is None:
+        return
+    for entry in (each for each in ingress.entries if each.over_https.targets):
+        entries, location = hosts.get(entry.host, {}), _location(entry)
+        key = next(
+            (x for x, y in entries.items() if y.over_https.targets and _location(y) == location),
+            None,
+        )
+        subject = f"the canary for {entry.host or '*'}{location[0]} gets no requests"
+        if key is None:
+            if not entry.is_implied:
+                cause = "no other Ingress serves this host, path and pathType"
+                yield Problem("InvalidCanary", f"{subject}: {cause}")
+            continue
+        main, own = entries[key], entry.over_https.policy or Policy()
+        rule, policy = main.over_https, main.over_https.policy or Policy()
+        if policy.canary is not None:
+            yield Problem("Conflict", f"{subject}: {rule.owner} has an older canary")
+        elif own.access not in (None, policy.access):
+            yield Problem("InvalidCanary", f"{subject}: {rule.owner} restricts access differently")
+        else:
+            target = replace(entry.over_https.targets[0], protocol=rule.targets[0].protocol)
+            policy = replace(policy, canary=replace(ingress.canary, target=target))
+            split = replace(rule, policy=policy)
+            over_http = split if main.over_http is rule else main.over_http
+            entries[key] = main._replace(over_http=over_http, over_https=split)
+
+
+def _location(entry: Entry) -> tuple[str, str | None]:
+    return (entry.path.path or "/", entry.path.path_type) if entry.path else ("", None)
 
 
 def _virtual_host(host: str, rules: Iterable[Rule]) -> VirtualHost:

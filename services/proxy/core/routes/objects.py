@@ -212,6 +212,17 @@ class RequestMirror(Strict, frozen=True):
     fraction: Fraction | None = None
 
 
+class CorsFilter(Strict, frozen=True):
+    """The filter CORS."""
+
+    allow_origins: list[str] = []
+    allow_methods: list[str] = []
+    allow_headers: list[str] = []
+    expose_headers: list[str] = []
+    allow_credentials: bool = False
+    max_age: int = 5
+
+
 class Filter(Strict, frozen=True):
     """A filter; the field that `type` names is set."""
 
@@ -221,6 +232,7 @@ class Filter(Strict, frozen=True):
     request_redirect: RequestRedirect | None = None
     url_rewrite: UrlRewrite | None = None
     request_mirror: RequestMirror | None = None
+    cors: CorsFilter | None = None
 
 
 class Timeouts(Strict, frozen=True):

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Literal, NamedTuple, Protocol
 
 from pybernetes.api.core_v1 import Service, ServicePort
 from pybernetes.api.meta_v1 import ObjectMeta
@@ -18,6 +18,15 @@ REGEX_BYTES_MAX: Final = 32 << 10
 REGEXES_MAX: Final = 256
 """Maximum number of regular expressions per Ingress or route."""
 TOO_MANY_REGEXES: Final = f"an object may have at most {REGEXES_MAX} regular expressions"
+
+BackendProtocol = Literal["http", "https", "h2c", "h2"]
+APP_PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
+    "kubernetes.io/h2c": "h2c",
+    "grpc": "h2c",
+    "kubernetes.io/wss": "https",
+    "https": "https",
+}
+"""Backend protocols by a Service port's appProtocol; the default is HTTP/1.1."""
 
 _VISIBLE_ASCII: Final = re.compile(r"[!-~]*")
 _HOST: Final = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_.-]*[A-Za-z0-9.])?(:[0-9]{1,5})?")

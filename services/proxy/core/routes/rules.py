@@ -1,7 +1,7 @@
 """Compiles one HTTPRoute, GRPCRoute or TLSRoute, independently of the Gateways it attaches to."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -11,20 +11,22 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from ..gateway.model import (
+    Cors,
     HeaderChanges,
     Headers,
     Match,
     PathChange,
+    Policy,
     Redirect,
     Rule,
     ServicePortRef,
     Target,
 )
-from .annotations import BackendProtocol
 from .matches import Rank, checked_header_name, grpc_match, http_match
 from .objects import (
     GROUP,
     BackendRef,
+    CorsFilter,
     Filter,
     Header,
     HeaderModifier,
@@ -35,7 +37,9 @@ from .objects import (
     RuleSpec,
     Timeouts,
 )
+from .policies import checked_names, checked_origin
 from .references import (
+    APP_PROTOCOLS,
     REGEXES_MAX,
     TOO_MANY_REGEXES,
     Age,
@@ -50,16 +54,8 @@ from .references import (
 )
 from .specs import parse, require_grant
 
-APP_PROTOCOLS: Final[Mapping[str, BackendProtocol]] = {
-    "kubernetes.io/h2c": "h2c",
-    "grpc": "h2c",
-    "kubernetes.io/wss": "https",
-    "https": "https",
-}
-"""Backend protocols by a Service port's appProtocol; the default is HTTP/1.1."""
-
 _HEADER_FILTERS: Final = ("RequestHeaderModifier", "ResponseHeaderModifier")
-_FILTERS: Final = (*_HEADER_FILTERS, "RequestRedirect", "URLRewrite", "RequestMirror")
+_FILTERS: Final = (*_HEADER_FILTERS, "RequestRedirect", "URLRewrite", "RequestMirror", "CORS")
 _PROTECTED_HEADERS: Final = frozenset(
     ("host", "content-length", "transfer-encoding", "connection", "upgrade", "keep-alive", "te")
 )
@@ -193,6 +189,8 @@ class _RuleCompiler:
             return replace(rule, request_headers=_changes(spec.request_header_modifier))
         if spec.response_header_modifier is not None:
             return replace(rule, response_headers=_changes(spec.response_header_modifier))
+        if spec.cors is not None:
+            return replace(rule, policy=Policy(cors=_cors(spec.cors)))
         if (rewrite := spec.url_rewrite) is not None:
             host, path = checked_host(rewrite.hostname), _path(rewrite.path, matches)
             return replace(rule, rewrite_host=host, rewrite_path=path)
@@ -242,6 +240,18 @@ def _filters(trees: Iterable[Json], supported: tuple[str, ...]) -> Iterator[Filt
             supported_text = ", ".join(supported)
             raise Invalid(f"filter {tree.get('type')} is not supported here, only {supported_text}")
         yield parse(tree, Filter)
+
+
+def _cors(spec: CorsFilter) -> Cors:
+    methods, headers = (["*"] if "*" in x else x for x in (spec.allow_methods, spec.allow_headers))
+    return Cors(
+        origins=tuple(map(checked_origin, spec.allow_origins)),
+        methods=checked_names(methods),
+        headers=checked_names(headers),
+        exposed_headers=checked_names(spec.expose_headers),
+        allows_credentials=spec.allow_credentials,
+        max_age_s=spec.max_age,
+    )
 
 
 def _timeout_s(timeouts: Timeouts) -> float:

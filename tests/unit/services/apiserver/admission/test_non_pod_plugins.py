@@ -50,7 +50,7 @@ async def test_an_ingress_without_a_class_gets_the_newest_default() -> None:
 async def test_only_ingresses_of_the_built_in_controller_get_its_warnings() -> None:
     objects = Objects(ingress_class("traefik", 1, is_default=False))
     plugin = DefaultIngressClass(objects)
-    metadata = {"annotations": {"nginx.ingress.kubernetes.io/auth-url": "http://auth"}}
+    metadata = {"annotations": {"nginx.ingress.kubernetes.io/auth-tls-secret": "ca"}}
 
     async def warnings(name: str | None, **parts: Json) -> str:
         notes = request_notes.begin()

@@ -105,6 +105,29 @@ def test_alternate_path_encodings_cannot_bypass_a_deny_rule(
 
 
 @pytest.mark.parametrize(
+    ("sent", "forwarded"),
+    [
+        ("/img/https://a.org/%7e%2fb", None),
+        ("//bucket//key", None),
+        ("/public//a%2Fb", None),
+        ("/admin/a%2Fb", None),
+        ("//public/a", "/public/a"),
+        ("/%70ublic/a", "/public/a"),
+        ("//host/admin", "/host/admin"),
+        ("/admin/../public/a", "/public/a"),
+        ("/a/%2E./admin//../b", "/b"),
+    ],
+)
+def test_path_is_forwarded_as_sent_unless_it_could_be_taken_for_another_rule(
+    sent: str, forwarded: str | None
+) -> None:
+    admin = Rule(owner="admin", match=Match(path="/admin"), is_protected=True)
+    public = Rule(owner="public", match=Match(path="/public"))
+    table = router(VirtualHost(hostname="", rules=(admin, public, Rule(owner="rest"))))
+    assert table.route(request(sent), None)[1] == (forwarded or sent)
+
+
+@pytest.mark.parametrize(
     ("kind", "value", "matched", "path", "expected"),
     [
         ("full", "/a b", "/foo", "/foo/bar", "/a%20b?q"),

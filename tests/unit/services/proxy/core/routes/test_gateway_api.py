@@ -131,7 +131,7 @@ def setting(name: str, value: str) -> Json:
     [
         ({"retry": {"attempts": 2}}, "unsupported field `retry`"),
         ({"filters": [{"type": "ExtensionRef"}]}, "filter ExtensionRef is not supported"),
-        ({"filters": [{"type": "CORS", "cors": {}}]}, "filter CORS is not supported"),
+        ({"filters": [{"type": "CORS", "cors": {"allowOrigins": ["a"]}}]}, "must be an origin"),
         ({"filters": [{"type": "URLRewrite"}]}, "has no settings"),
         (setting("X-A", "1\r\nX-Admin: 1"), "control character"),
         (setting("X-A: 1\r\nX-B", "1"), "is not a header name"),
@@ -337,3 +337,12 @@ def test_unexpected_error_disables_only_the_affected_rule_or_gateway() -> None:
 def test_gateway_cannot_propagate_the_publish_annotation() -> None:
     result = compiled(infrastructure={"annotations": {"pybernetes.io/publish": "9000:80"}})
     assert (reasons(of_gateway(result))["Accepted"], result.ports) == (("False", "Invalid"), ())
+
+
+def test_cors_filter_becomes_the_policy_of_its_rule() -> None:
+    spec = {"allowOrigins": ["https://*.A.org:443"], "allowMethods": ["GET", "PUT"]}
+    (rule,) = rules(compiled(route("a", TO_WEB | {"filters": [{"type": "CORS", "cors": spec}]})))
+    cors = rule.policy.cors
+    assert (cors.origins, cors.methods) == (("https://*.a.org",), "GET, PUT")
+    assert (cors.allows_credentials, cors.max_age_s) == (False, 5)
+    assert list(gateway.FEATURES) == sorted({*gateway.FEATURES, "HTTPRouteCORS"})

@@ -9,6 +9,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.proxy.core.gateway.messages import Request
 from pybernetes.services.proxy.core.gateway.model import (
     Certificate,
+    ExternalRef,
     Match,
     PathChange,
     Port,
@@ -118,7 +119,7 @@ def test_https_redirect_uses_the_client_facing_port() -> None:
     ("path", "target", "match", "change"),
     [
         ("/api(/|$)(.*)", "/$2", Match(path="(?i)/api(/|$)(.*)", path_type="regex"), "template"),
-        ("/api", "/", Match(path="/api"), "full"),
+        ("/api", "/", Match(path="(?i)/api", path_type="regex"), "template"),
         ("/", "/", Match(), None),
     ],
 )
@@ -155,7 +156,20 @@ def test_redirect_annotations_are_applied() -> None:
     [
         {"upstream-vhost": "a\r\nX-Admin: 1"},
         {"temporal-redirect": "https://b/\r\nSet-Cookie: a=b"},
-        {"permanent-redirect": "https://b$request_uri"},
+        {"permanent-redirect": "https://b$document_root"},
+        {"whitelist-source-range": "10.0.0.0/8,office"},
+        {"whitelist-source-range": ""},
+        {"auth-type": "digest", "auth-secret": "users"},
+        {"auth-secret": "other/users", "auth-type": "basic"},
+        {"auth-signin": "https://b/"},
+        {"auth-url": "http://localhost:4180/"},
+        {"auth-url": "http://127.0.0.1/"},
+        {"auth-url": "http://$http_x_server/"},
+        {"auth-url": "http://gone.shop.svc/"},
+        {"auth-snippet": "return 200;", "auth-url": "http://b/"},
+        {"ssl-passthrough": "true", "denylist-source-range": "10.0.0.1"},
+        {"cors-allow-origin": "a.org", "enable-cors": "true"},
+        {"session-cookie-path": "/; Domain=b", "affinity": "cookie"},
         {"rewrite-target": "/a HTTP/1.1"},
         {"rewrite-target": "/" + "$1" * 17},
         {"app-root": "//elsewhere.example"},
@@ -174,10 +188,7 @@ def test_invalid_annotation_is_reported_and_the_ingress_fails_closed(nginx: Json
 @pytest.mark.parametrize(
     ("key", "status"),
     [
-        ("nginx.ingress.kubernetes.io/auth-url", 403),
         ("nginx.ingress.kubernetes.io/auth-tls-secret", 403),
-        ("nginx.ingress.kubernetes.io/whitelist-source-range", 403),
-        ("nginx.ingress.kubernetes.io/denylist-source-range", 403),
         ("nginx.ingress.kubernetes.io/configuration-snippet", 403),
         ("ingress.kubernetes.io/auth-type", 403),
         ("traefik.ingress.kubernetes.io/router.middlewares", 403),
@@ -188,7 +199,6 @@ def test_invalid_annotation_is_reported_and_the_ingress_fails_closed(nginx: Json
         ("konghq.com/methods", 403),
         ("konghq.com/headers.x-team", 403),
         ("traefik.ingress.kubernetes.io/router.entrypoints", 403),
-        ("nginx.ingress.kubernetes.io/cors-allow-methods", 0),
         ("nginx.ingress.kubernetes.io/proxy-buffer-size", 0),
     ],
 )
@@ -252,7 +262,7 @@ def test_invalid_backends_paths_and_secrets_are_reported_and_isolated() -> None:
     paths = (
         ingress_path("/a"),
         ingress_path("/b", "gone"),
-        ingress_path("/c", "external"),
+        ingress_path("/c", "to-localhost"),
         resource,
     )
     tls, nginx = [{"secretName": "gone"}], {"use-regex": "true"}
@@ -267,7 +277,7 @@ def test_invalid_backends_paths_and_secrets_are_reported_and_isolated() -> None:
         *["InvalidBackend"] * 3,
         *("InvalidPath", "InvalidSecret"),
     ]
-    assert "ExternalName" in result.problems[1].message
+    assert "loopback" in result.problems[1].message
 
 
 def ingress_class(name: str, controller: str, *, is_default: bool = False) -> IngressClass:
@@ -333,7 +343,7 @@ def statuses(result: Compiled, *targets: str) -> list[int]:
 def test_regex_path_with_unsupported_auth_fails_closed(
     path: str, nginx: Json, expected: list[int]
 ) -> None:
-    tree = ingress("z", "a", ingress_path(path), nginx=nginx | {"auth-type": "basic"})
+    tree = ingress("z", "a", ingress_path(path), nginx=nginx | {"auth-tls-secret": "ca"})
     assert statuses(compiled(tree, day=2), "/admin/a", "/ADMIN/a", "/shop") == expected
 
 
@@ -369,3 +379,109 @@ def test_the_first_tls_entry_without_hosts_covers_the_rules(host: str, expected:
     (_, https), _ = merge([result], DEFAULT)
     assert result.certificates == ((host, OLD),)
     assert dict(https.listeners[0].certificates) == expected
+
+
+def test_invalid_path_of_a_protected_ingress_is_blocked() -> None:
+    nginx = {"use-regex": "true", "allowlist-source-range": "10.0.0.0/8"}
+    tree = ingress("z", "a", ingress_path("/admin/(?!public)"), nginx=nginx)
+    assert statuses(compiled(tree, day=2), "/admin/a", "/shop") == [503, 0]
+
+
+def owners(tree: Json, *targets: str) -> str:
+    """Return the Ingress for each path: `z`, or `o` for the other one, which serves `/`."""
+    (http, _), _ = merge([compiled(tree), compiled(ingress("o", "a"))], DEFAULT)
+    requests = (Request(b"GET", each.encode(), b"a", [], None) for each in targets)
+    return "".join(Router(http).route(each, None)[0].owner[-1] for each in requests)
+
+
+@pytest.mark.parametrize(
+    ("type_", "nginx", "expected"),
+    [
+        ("Prefix", {}, "zzooo"),
+        ("ImplementationSpecific", {}, "zzzoz"),
+        ("Prefix", {"rewrite-target": "/"}, "zzzzz"),
+        ("Prefix", {"denylist-source-range": "10.0.0.1"}, "zzooz"),
+        ("Prefix", {"denylist-source-range": "10.0.0.1", "force-ssl-redirect": "true"}, "zzooz"),
+    ],
+)
+def test_paths_match_as_in_ingress_nginx(type_: str, nginx: Json, expected: str) -> None:
+    tree = ingress("z", "a", ingress_path("/app", type_=type_), nginx=nginx)
+    assert owners(tree, "/app", "/app/x", "/apple", "/APP/x", "/app%2Fx") == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("external", ExternalRef("example.org", 80)),
+        ("to-web.other.svc.cluster.local.", ServicePortRef("other", "web", "http")),
+        ("to-external.shop.svc", ExternalRef("example.org", 80)),
+        ("to-gone.shop.svc.cluster.local", None),
+        ("to-0.0.0.0", None),
+        ("to-169.254.0.1", None),
+    ],
+)
+def test_external_name_leads_to_a_service_or_an_allowed_host(name: str, expected: object) -> None:
+    result = compiled(ingress("shop", "a", ingress_path("/", name)))
+    assert result.entries[0].over_http.targets[0].service == expected
+    assert [each.reason for each in result.problems] == ["InvalidBackend"] * (expected is None)
+
+
+@pytest.mark.parametrize(
+    ("path", "nginx", "is_attached", "reasons"),
+    [
+        ("/", {}, True, []),
+        ("/other", {}, False, ["InvalidCanary"]),
+        ("/", {"allowlist-source-range": "10.0.0.1"}, False, ["InvalidCanary"]),
+        ("/", {"canary-weight": "half"}, False, ["InvalidAnnotation"]),
+        ("/", {"canary": "yes"}, False, ["InvalidAnnotation"]),
+    ],
+)
+def test_canary_is_served_only_through_its_main_ingress(
+    path: str, nginx: Json, is_attached: bool, reasons: list[str]
+) -> None:
+    canary = compiled(ingress("b", "a", ingress_path(path), nginx={"canary": "true"} | nginx))
+    (http, _), conflicts = merge([canary, compiled(ingress("main", "a"), day=2)], DEFAULT)
+    (rule,) = rules(http)
+    assert (rule.owner, rule.policy is not None) == ("Ingress shop/main", is_attached)
+    assert [x.reason for x in (*canary.problems, *conflicts.get(("shop", "b"), ()))] == reasons
+
+
+@pytest.mark.parametrize(("day", "is_passed"), [(1, True), (3, False)])
+def test_ssl_passthrough_needs_the_oldest_ingress_of_its_host(day: int, is_passed: bool) -> None:
+    passing = compiled(ingress("shop", "a", nginx={"ssl-passthrough": "true"}), day)
+    other = compiled(ingress("other", "a", ingress_path("/b")), day=2)
+    (_, https), conflicts = merge([passing, other], DEFAULT)
+    certificate, targets = Router(https).for_handshake("a")
+    assert (certificate, bool(targets)) == (None if is_passed else DEFAULT, is_passed)
+    assert [*conflicts] == [("shop", "other" if is_passed else "shop")]
+
+
+def test_from_to_www_redirect_serves_the_other_host() -> None:
+    tree = ingress("shop", "www.a", nginx={"from-to-www-redirect": "true"})
+    (http, _), _ = merge([compiled(tree)], DEFAULT)
+    assert [each.redirect for each in rules(http)] == [Redirect(status=308, hostname="www.a")]
+
+
+@pytest.mark.parametrize(
+    ("data", "layout", "cause"),
+    [
+        ({"auth": b"# staff\r\nann:{PLAIN}a:Ann\r\n"}, "auth-file", ""),
+        ({"ann": b"{PLAIN}a\n"}, "auth-map", ""),
+        ({"ann": b"{PLAIN}a"}, "auth-file", 'no users in the key "auth"'),
+        ({"auth": b"ann:hunter2"}, "auth-file", "entry 1 must have a user and a hash"),
+        (None, "auth-file", "not found"),
+    ],
+)
+def test_auth_secret_is_read_or_closes_the_ingress(data: Json, layout: str, cause: str) -> None:
+    nginx = {"auth-type": "basic", "auth-secret": "users", "auth-secret-type": layout}
+    obj = msgspec.convert(ingress("shop", "a", nginx=nginx), Ingress)
+    result = compile_ingress(obj, CLUSTER, lambda *_: data)
+    rule = result.entries[0].over_http
+    if cause:
+        (problem,) = result.problems
+        assert (rule.status, cause in problem.message) == (503, True)
+        assert "hunter2" not in problem.message
+    else:
+        assert rule.policy.access.basic.users == {b"ann": b"{PLAIN}a"}
+    unread = compile_ingress(obj, CLUSTER)
+    assert (unread.entries[0].over_http.status, unread.problems) == (503, ())

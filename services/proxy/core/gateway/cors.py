@@ -1,0 +1,67 @@
+"""CORS headers, for ingress-nginx's annotations and for the filter of HTTPRoute."""
+
+import re
+from typing import Final
+
+from .messages import Fields, Request, value_of
+from .model import Cors
+
+_LABEL: Final = re.compile(r"[a-z0-9-]+")
+_LABELS: Final = re.compile(r"[a-z0-9.-]+")
+_DEFAULT_PORT: Final = re.compile(r"^(http://.*):80$|^(https://.*):443$")
+
+
+def canonical_origin(origin: str) -> str:
+    """Return an origin as browsers send it."""
+    return _DEFAULT_PORT.sub(r"\1\2", origin.lower())
+
+
+def is_preflight(cors: Cors, request: Request) -> bool:
+    """Return whether the gateway itself responds to a request."""
+    if request.method != b"OPTIONS":
+        return False
+    if cors.is_nginx:
+        return _allowed_origin(cors, request) is not None
+    return all(value_of(request.headers, x) for x in (b"origin", b"access-control-request-method"))
+
+
+def response_headers(cors: Cors, request: Request) -> Fields:
+    """Return the headers for any response to a request."""
+    origin = _allowed_origin(cors, request)
+    vary = [] if origin == b"*" else [(b"Vary", b"Origin")]
+    if origin is None:
+        return vary
+
+    def listed(text: str, requested: bytes) -> bytes | None:
+        """Browsers take `*` literally in a request with credentials."""
+        is_echoed = text == "*" and not cors.is_nginx
+        return value_of(request.headers, requested) if is_echoed else text.encode()
+
+    values = {
+        b"Allow-Origin": origin,
+        b"Allow-Credentials": b"true" * cors.allows_credentials,
+        b"Allow-Methods": listed(cors.methods, b"access-control-request-method"),
+        b"Allow-Headers": listed(cors.headers, b"access-control-request-headers"),
+        b"Expose-Headers": cors.exposed_headers.encode(),
+        b"Max-Age": b"%d" % cors.max_age_s,
+    }
+    return [(b"Access-Control-" + name, value) for name, value in values.items() if value] + vary
+
+
+def _allowed_origin(cors: Cors, request: Request) -> bytes | None:
+    if cors.is_nginx and "*" in cors.origins:
+        return b"*"  # echoing the origin would let any site send credentials
+    if not (origin := value_of(request.headers, b"origin")):
+        return None
+    text, wildcard = (
+        canonical_origin(origin.decode("latin-1")),
+        _LABEL if cors.is_nginx else _LABELS,
+    )
+    for pattern in cors.origins:
+        start, star, end = pattern.partition("*")
+        is_framed = star and text.startswith(start) and text.endswith(end)
+        if pattern in ("*", text) or (
+            is_framed and wildcard.fullmatch(text, len(start), len(text) - len(end))
+        ):
+            return origin
+    return None

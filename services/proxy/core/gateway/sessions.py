@@ -1,0 +1,73 @@
+"""Canary selection and cookie affinity, as in ingress-nginx."""
+
+import hashlib
+import random
+from collections.abc import Iterable
+from email.utils import formatdate
+from functools import lru_cache
+from typing import Final
+
+from pybernetes.machinery import regexps
+
+from ..table import Backend
+from .messages import Origin, Request, value_of
+from .model import Affinity, Canary
+from .paths import PATH_BYTES_MAX
+
+TOKENS_MAX: Final = 16_384
+TOKEN_BYTES: Final = 16
+
+_CHOICES: Final = {b"always": True, b"never": False}
+
+
+def cookie(request: Request, name: str) -> bytes | None:
+    """Return the value of a request's first cookie with this name."""
+    lines = (value for key, value in request.headers if key.lower() == b"cookie")
+    pairs = (each.strip().partition(b"=") for line in lines for each in line.split(b";"))
+    return next((value for key, _, value in pairs if key == name.encode()), None)
+
+
+def selects_canary(canary: Canary, request: Request, rng: random.Random) -> bool:
+    """Decide by the header, else by the cookie, else by weight."""
+    value = value_of(request.headers, canary.header.encode()) if canary.header else None
+    if value is not None:
+        if canary.header_value:
+            if value == canary.header_value.encode():
+                return True
+        elif canary.header_pattern:
+            text = value[:PATH_BYTES_MAX].decode(errors="replace")
+            if regexps.compile(canary.header_pattern).search(text):
+                return True
+        elif value in _CHOICES:
+            return _CHOICES[value]
+    if (
+        canary.cookie
+        and (choice := _CHOICES.get(cookie(request, canary.cookie) or b"")) is not None
+    ):
+        return choice
+    return rng.random() < canary.share
+
+
+def pinned(affinity: Affinity, request: Request, backends: Iterable[Backend]) -> Backend | None:
+    """Return the endpoint that a request's cookie names."""
+    if (value := cookie(request, affinity.name)) is None:
+        return None
+    return next((each for each in backends if _token(affinity.salt, each) == value), None)
+
+
+def set_cookie(
+    affinity: Affinity, backend: Backend, origin: Origin, now_s: float
+) -> tuple[bytes, bytes]:
+    """Return the header that pins a client to an endpoint."""
+    parts = [f"{affinity.name}={_token(affinity.salt, backend).decode()}", *affinity.attributes]
+    if affinity.expires_s:
+        parts.append(f"Expires={formatdate(now_s + affinity.expires_s, usegmt=True)}")
+    if affinity.is_secure or origin.server_name is not None:
+        parts.append("Secure")
+    return b"Set-Cookie", "; ".join([*parts, "HttpOnly"]).encode()
+
+
+@lru_cache(maxsize=TOKENS_MAX)
+def _token(salt: str, backend: Backend) -> bytes:
+    digest = hashlib.sha256(f"{salt} {backend.address}:{backend.port}".encode()).digest()
+    return digest[:TOKEN_BYTES].hex().encode()

@@ -1,0 +1,57 @@
+"""Resolves the backends of Ingresses, and the host names in ExternalName Services and auth-url."""
+
+import re
+from contextlib import suppress
+from ipaddress import IPv4Address
+from typing import Final
+
+from pybernetes.machinery.names import PORT_MAX
+
+from ..gateway.endpoints import is_forbidden
+from ..gateway.model import ExternalRef, ServicePortRef, Target
+from .references import APP_PROTOCOLS, Cluster, Invalid, service_port
+
+ALIASES_MAX: Final = 8
+"""The longest chain of ExternalName Services."""
+
+
+class Destinations:
+    """Turns names into targets. A name in the cluster's domain becomes its Service."""
+
+    def __init__(self, cluster: Cluster, domain: str) -> None:
+        self._cluster = cluster
+        self._domain = domain
+
+    def of_service(self, namespace: str, name: str, port: int | str, aliases: int = 0) -> Target:
+        """Return the target for a Service's port. Raises Invalid."""
+        service = self._cluster.service(namespace, name)
+        if service is None or service.spec.type != "ExternalName":
+            found = service_port(self._cluster, namespace, name, port)
+            protocol = APP_PROTOCOLS.get(found.app_protocol or "", "http")
+            return Target(service=ServicePortRef(namespace, name, found.name), protocol=protocol)
+        if aliases >= ALIASES_MAX:
+            raise Invalid(f"the ExternalName of Service {namespace}/{name} leads to a loop")
+        for each in service.spec.ports:
+            if port in (each.port, each.name):
+                number = each.target_port if isinstance(each.target_port, int) else 0
+                port = number or each.port
+                break
+        if isinstance(port, str):
+            raise Invalid(f"Service {namespace}/{name} has no TCP port {port!r}")
+        return self.of_host(service.spec.external_name, port, aliases + 1)
+
+    def of_host(self, host: str, port: int, aliases: int = 0) -> Target:
+        """Return the target for a host name or an IPv4 address. Raises Invalid."""
+        host = host.lower().removesuffix(".")
+        if match := re.fullmatch(r"([^.]+)\.([^.]+)\.svc", host.removesuffix(f".{self._domain}")):
+            return self.of_service(match[2], match[1], port, aliases)
+        if host.endswith(f".{self._domain}"):
+            raise Invalid(f"{host} is not a Service's name, NAME.NAMESPACE.svc.{self._domain}")
+        is_local = f".{host}".endswith(".localhost")
+        with suppress(ValueError):  # a name is checked when it has been resolved
+            is_local = is_forbidden(IPv4Address(host))
+        if is_local:
+            raise Invalid(f"{host} is a loopback, link-local or multicast address")
+        if not 0 < port <= PORT_MAX:
+            raise Invalid(f"{port} is not a port")
+        return Target(service=ExternalRef(host, port))

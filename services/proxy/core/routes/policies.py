@@ -1,0 +1,93 @@
+"""Parses the ingress-nginx annotations for CORS, canaries and cookie affinity."""
+
+from typing import Final
+
+from ..gateway.cors import canonical_origin
+from ..gateway.model import Affinity, Canary, Cors, Target
+from . import values
+from .matches import checked_header_name
+from .references import checked_regex
+from .values import Reader
+
+WEIGHT_TOTAL_MIN: Final = 100
+
+_CORS_METHODS: Final = "GET, PUT, POST, DELETE, PATCH, OPTIONS"
+_CORS_HEADERS: Final = (
+    "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,"
+    "Range,Authorization"
+)
+_CORS_MAX_AGE_S: Final = 1_728_000
+_origin: Final = values.matching(
+    r"\*|null|[a-z][a-z0-9+.-]*://(\*|(\*\.)?[\w.-]+)(:[0-9]+)?", "an origin, such as https://a.org"
+)
+_cookie_name: Final = values.matching(r"[\w.!#%&*+^|~-]+", "a cookie name")
+_attribute: Final = values.matching(r"[!-:<-~]+", "visible ASCII without ';'")
+
+
+def checked_origin(text: str) -> str:
+    """Return an allowed origin, which may have a wildcard. Raises Invalid."""
+    return _origin(canonical_origin(text))
+
+
+def checked_names(names: list[str]) -> str:
+    """Return a header value that lists methods or header names. Raises Invalid."""
+    for each in names:
+        checked_header_name(each)
+    return ", ".join(names)
+
+
+def cors(read: Reader) -> Cors | None:
+    """Raises Invalid."""
+    if not read("enable-cors", values.boolean, False):
+        return None
+
+    def names(text: str) -> str:
+        return checked_names(values.items(text))
+
+    def origins(text: str) -> tuple[str, ...]:
+        return tuple(checked_origin(each.removesuffix("/")) for each in values.items(text))
+
+    return Cors(
+        origins=read("cors-allow-origin", origins, ("*",)),
+        methods=read("cors-allow-methods", names, _CORS_METHODS),
+        headers=read("cors-allow-headers", names, _CORS_HEADERS),
+        exposed_headers=read("cors-expose-headers", names, ""),
+        allows_credentials=read("cors-allow-credentials", values.boolean, True),
+        max_age_s=read("cors-max-age", values.seconds, _CORS_MAX_AGE_S),
+        is_nginx=True,
+    )
+
+
+def canary(read: Reader) -> Canary | None:
+    """Return a canary without its target. Raises Invalid."""
+    if not read("canary", values.boolean, False):
+        return None
+    total = max(read("canary-weight-total", values.number, 0), WEIGHT_TOTAL_MIN)
+    return Canary(
+        target=Target(service=None),
+        header=read("canary-by-header", lambda text: text and checked_header_name(text), ""),
+        header_value=read("canary-by-header-value", str, ""),
+        header_pattern=read("canary-by-header-pattern", checked_regex, ""),
+        cookie=read("canary-by-cookie", lambda text: text and _cookie_name(text), ""),
+        share=read("canary-weight", values.number, 0) / total,
+    )
+
+
+def affinity(read: Reader, uid: str) -> Affinity | None:
+    """Raises Invalid."""
+    if not read("affinity", values.one_of("cookie"), ""):
+        return None
+    same_site = values.matching("(?i)none|lax|strict", "None, Lax or Strict")
+    attributes = {
+        "Path": read("session-cookie-path", _attribute, ""),
+        "Domain": read("session-cookie-domain", _attribute, ""),
+        "SameSite": read("session-cookie-samesite", same_site, ""),
+        "Max-Age": read("session-cookie-max-age", values.seconds, 0),
+    }
+    return Affinity(
+        name=read("session-cookie-name", _cookie_name, "INGRESSCOOKIE"),
+        salt=uid,
+        attributes=tuple(f"{name}={value}" for name, value in attributes.items() if value),
+        expires_s=read("session-cookie-expires", values.seconds, 0),
+        is_secure=read("session-cookie-secure", values.boolean, False),
+    )

@@ -1,0 +1,212 @@
+"""Applies a rule's policy to a request, and then dispatches the request again without it."""
+
+import asyncio
+from dataclasses import replace
+from time import monotonic
+
+from pybernetes.component.clock import SystemClock
+from pybernetes.component.logs import get_logger
+
+from ..core.gateway import access, cors, sessions
+from ..core.gateway.access import Denied
+from ..core.gateway.messages import Fields, HttpError, Response, error_response
+from ..core.gateway.model import ExternalRef, Policy, Rule, Target
+from ..core.gateway.routing import Router
+from ..core.gateway.variables import Routed
+from .authentication import Authentication, Dispatch
+from .exchange import CLIENT_CLOSED, REPLAY_BYTES_MAX, respond_directly
+from .peers import Client, RequestSink
+from .state import Gateway
+
+log = get_logger("gateway")
+
+
+class Held:
+    """A request that waits for its policy. Its body is buffered meanwhile."""
+
+    def __init__(
+        self,
+        gateway: Gateway,
+        router: Router,
+        dispatch: Dispatch,
+        client: Client,
+        rule: Rule,
+        routed: Routed,
+    ) -> None:
+        self._gateway = gateway
+        self._router = router
+        self._dispatch = dispatch
+        self._client = _Decorated(client)
+        self._rule = rule
+        self._routed = routed
+        self._body = bytearray()
+        self._trailers: Fields | None = None
+        self._is_response_paused = False
+        self._task: asyncio.Task[None] | None = None
+        self._started_s = monotonic()
+
+    def start(self, policy: Policy, body: bytes, is_end: bool) -> None:
+        """Start with the part of the body that has arrived."""
+        self._client.exchange = self
+        self._trailers = [] if is_end else None
+        self.request_data(body)
+        self._gateway.endpoints.dialer.spawn(self._run, policy)
+
+    async def _run(self, policy: Policy) -> None:
+        if self._client.exchange is not self:
+            return
+        self._task, request = asyncio.current_task(), self._routed.request
+        try:
+            if policy.cors is not None:
+                self._client.headers += cors.response_headers(policy.cors, request)
+                if cors.is_preflight(policy.cors, request):
+                    self._respond(204, Response(204, []))
+                    return
+            await self._authenticate(policy)
+            rule = replace(self._rule, policy=None, targets=await self._targets(policy))
+        except HttpError as error:
+            self.fail(error)
+        except Exception:
+            log.exception("cannot route a request", route=self._rule.owner)
+            self.fail(HttpError(500, "internal error"))
+        else:
+            self._forward(rule)
+
+    async def _authenticate(self, policy: Policy) -> None:
+        if (spec := policy.access) is None:
+            return
+        checks = Authentication(
+            self._gateway, self._router, self._dispatch, self._rule, self._routed
+        )
+        try:
+            granted = await checks.check(spec)
+        finally:
+            if spec.external is not None:
+                always = spec.external.always_sets_cookie
+                (self._client.headers if always else self._client.on_success).extend(checks.cookies)
+        request = self._routed.request
+        request.headers = access.backend_headers(spec, request.headers, granted)
+
+    async def _targets(self, policy: Policy) -> tuple[Target, ...]:
+        """Resolve external names, and choose the canary or the endpoint of a session."""
+        endpoints, (request, origin, *_) = self._gateway.endpoints, self._routed
+        canary, affinity, targets = policy.canary, policy.affinity, self._rule.targets
+        for each in (*targets, canary.target) if canary else targets:
+            if affinity and each.service:
+                healthy = endpoints.healthy(each.service, monotonic())
+                if backend := sessions.pinned(affinity, request, healthy):
+                    await self._resolve(each)
+                    return (replace(each, preferred=backend),)
+        if canary and sessions.selects_canary(canary, request, self._gateway.rng):
+            service = canary.target.service
+            if isinstance(service, ExternalRef) or (service and endpoints.backends(service)):
+                targets = (canary.target,)
+        for each in targets:
+            await self._resolve(each)
+        if affinity and (service := (target := targets[0]).service):
+            backend, _ = endpoints.pick(service, target.protocol, origin.client_ip, monotonic(), ())
+            now_s = SystemClock().now().timestamp()
+            self._client.headers.append(sessions.set_cookie(affinity, backend, origin, now_s))
+            return (replace(target, preferred=backend),)
+        return targets
+
+    async def _resolve(self, target: Target) -> None:
+        if isinstance(target.service, ExternalRef):
+            await self._gateway.endpoints.resolve(target.service)
+
+    def _forward(self, rule: Rule) -> None:
+        client, (request, origin, path, query) = self._client, self._routed
+        client.exchange = None
+        if len(self._body) > REPLAY_BYTES_MAX:
+            client.resume_reading()
+        body, is_end, found = bytes(self._body), self._trailers == [], (rule, path, query)
+        self._dispatch(self._gateway, self._router, client, origin, request, body, is_end, found)
+        # after a response, the exchange would be that of the next pipelined request
+        if self._trailers and not client.has_responded and client.exchange is not None:
+            client.exchange.request_end(self._trailers)
+        if self._is_response_paused and not client.has_responded and client.exchange is not None:
+            client.exchange.pause_response()
+
+    def _respond(self, status: int, response: Response, body: bytes = b"") -> None:
+        self._end(status)
+        respond_directly(self._client, response, body)
+
+    def _end(self, status: int) -> None:
+        self._client.exchange = None
+        self._gateway.metrics.observe(self._rule.owner, status, monotonic() - self._started_s)
+        if self._task is not None and self._task is not asyncio.current_task():
+            self._task.cancel()
+
+    # --- RequestSink ---
+
+    def request_data(self, data: bytes) -> None:
+        self._body += data
+        if len(self._body) > REPLAY_BYTES_MAX:
+            self._client.pause_reading()
+
+    def request_end(self, trailers: Fields) -> None:
+        self._trailers = trailers
+
+    def pause_response(self) -> None:
+        self._is_response_paused = True
+
+    def resume_response(self) -> None:
+        self._is_response_paused = False
+
+    def fail(self, error: HttpError) -> None:
+        response, body = error_response(error, is_grpc=self._routed.request.is_grpc)
+        response.headers += error.headers if isinstance(error, Denied) else ()
+        self._respond(error.status, response, body)
+
+    def cancel(self) -> None:
+        self._end(CLIENT_CLOSED)
+
+
+class _Decorated:
+    """A client whose response gets further headers."""
+
+    def __init__(self, client: Client) -> None:
+        self.headers: Fields = []
+        self.on_success: Fields = []
+        """Headers only for a status below 400."""
+        self.has_responded = False
+        self._client = client
+
+    @property
+    def exchange(self) -> RequestSink | None:
+        return self._client.exchange
+
+    @exchange.setter
+    def exchange(self, exchange: RequestSink | None) -> None:
+        self._client.exchange = exchange
+
+    def _decorated(self, response: Response) -> Response:
+        self.has_responded = True
+        replaced = (name for name, _ in self.headers if name.startswith(b"Access-Control-"))
+        response.headers = access.without(response.headers, replaced) + self.headers
+        response.headers += self.on_success if response.status < 400 else ()
+        return response
+
+    def respond(self, response: Response, body: bytes, is_end: bool) -> None:
+        self._client.respond(self._decorated(response), body, is_end)
+
+    def switch(self, response: Response) -> tuple[asyncio.Transport, bytes]:
+        return self._client.switch(self._decorated(response))
+
+    def inform(self, response: Response) -> None:
+        self._client.inform(response)
+
+    def send(self, data: bytes) -> None:
+        self._client.send(data)
+
+    def finish(self, trailers: Fields) -> None:
+        self._client.finish(trailers)
+
+    def interrupt(self, error: HttpError) -> None:
+        self._client.interrupt(error)
+
+    def pause_reading(self) -> None:
+        self._client.pause_reading()
+
+    def resume_reading(self) -> None:
+        self._client.resume_reading()

@@ -1,0 +1,48 @@
+"""Verifies passwords in a thread, and remembers the correct ones."""
+
+import asyncio
+import hmac
+import secrets
+from concurrent.futures import ThreadPoolExecutor
+from typing import Final
+
+from ..core.gateway import passwords
+from ..core.gateway.messages import HttpError
+
+VERIFIED_MAX: Final = 4_096
+WAITING_MAX: Final = 64
+"""Maximum requests that wait for one user's hash, so that guesses cannot lock out other users."""
+
+
+class Verifier:
+    """One thread does all hashing, so guessing passwords can use at most one core."""
+
+    def __init__(self) -> None:
+        self._thread = ThreadPoolExecutor(1, "passwords")
+        self._key = secrets.token_bytes()
+        self._verified: set[tuple[bytes, bytes]] = set()
+        self._waiting: dict[bytes, int] = {}
+
+    async def verify(self, password: bytes, hashed: bytes) -> bool:
+        """Return whether a password has a hash. Raises HttpError."""
+        entry = hashed, hmac.digest(self._key, password, "sha256")
+        if entry in self._verified:
+            return True
+        if (waiting := self._waiting.get(hashed, 0)) >= WAITING_MAX:
+            raise HttpError(503, "too many passwords are being checked")
+        self._waiting[hashed] = waiting + 1
+        try:
+            loop = asyncio.get_running_loop()
+            return await loop.run_in_executor(self._thread, self._verify, password, entry)
+        finally:
+            if waiting := self._waiting.pop(hashed) - 1:
+                self._waiting[hashed] = waiting
+
+    def _verify(self, password: bytes, entry: tuple[bytes, bytes]) -> bool:
+        if entry not in self._verified:  # a browser sends several requests at once
+            if not passwords.verify(password, entry[0]):
+                return False
+            if len(self._verified) >= VERIFIED_MAX:
+                self._verified.clear()
+            self._verified.add(entry)
+        return True
