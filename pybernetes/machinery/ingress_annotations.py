@@ -56,7 +56,7 @@ _SATISFIED: Final = {
     r"proxy-body-size|service-upstream": _OFF,
     r"affinity-mode": r"persistent",
     r"affinity-canary-behavior": r"sticky",
-    r"session-cookie-change-on-failure|ssl-redirect": r"true",
+    r"session-cookie-change-on-failure|ssl-redirect|enable-underscores-in-headers": r"true",
     r"proxy-http-version": r"1\.1",
 }
 """By annotation name, the values that ask for nothing beyond what the controller does."""
