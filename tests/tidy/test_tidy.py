@@ -34,6 +34,7 @@ CATCH_ALL_ALLOWED = {
     "services/controller/shell.py": "one key's sync",
     "services/proxy/core/routes/references.py": "one Ingress, route or Gateway: it is closed",
     "services/proxy/gateway/dispatch.py": "one request: the error is logged and becomes a 500",
+    "services/proxy/gateway/policies.py": "one request: the error is logged and becomes a 500",
     "services/proxy/gateway/server.py": "one connection: it must not stop the proxy",
     "services/nodeagent/http/local_calls.py": "one call's handler: the error becomes its status",
     "services/apiserver/servicers/gate.py": "counts the error as a 500, and raises it again",

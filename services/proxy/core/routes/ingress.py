@@ -153,19 +153,10 @@ def _compile(
         for text in ingress_annotations.warnings(meta.annotations)
     ]
     settings = _settings(ingress, destinations, secrets, problems)
-    tls_hosts = {host for tls in spec.tls for host in tls.hosts}
-    if not all(tls.hosts for tls in spec.tls):
-        tls_hosts.update(_hosts(ingress))
-    entries = [*_www_redirects(ingress, settings)]
+    entries, tls_hosts = [*_www_redirects(ingress, settings)], _tls_hosts(ingress)
 
-    def add(
-        host: str,
-        rank: tuple[int, int],
-        rule: Rule,
-        path: HTTPIngressPath | None = None,
-        *,
-        is_implied: bool = False,
-    ) -> None:
+    def add(host: str, rank: tuple[int, int], rule: Rule, path: HTTPIngressPath | None) -> None:
+        is_implied = path is None and bool(rule.targets and spec.rules)  # the default backend
         http_rule = _over_http(rule, settings, _has_tls(host, tls_hosts))
         entries.append(Entry(host, rank, http_rule, rule, is_implied, path))
 
@@ -177,7 +168,8 @@ def _compile(
     for host in _hosts(ingress) if settings.app_root else ():
         to_root = Redirect(path=PathChange(kind="full", value=settings.app_root))
         root = Match(path="/", path_type="exact")
-        add(host, (-1, 0), replace(settings.template, match=root, redirect=to_root, policy=None))
+        root_rule = replace(settings.template, match=root, redirect=to_root, policy=None)
+        add(host, (-1, 0), root_rule, None)
     regexes = 0
     for rule in spec.rules:
         for path in rule.http.paths if rule.http else ():
@@ -191,15 +183,10 @@ def _compile(
             except Invalid as error:
                 problems.append(Problem("InvalidPath", f"path {path.path!r}: {error}"))
                 if settings.template.status or settings.template.is_protected:
-                    status, stem = (
-                        settings.template.status or 503,
-                        ingress_paths.stem_match(path, settings),
-                    )
-                    add(
-                        rule.host,
-                        ingress_paths.rank(path),
-                        replace(settings.template, match=stem, status=status),
-                    )
+                    status = settings.template.status or 503
+                    stem = ingress_paths.stem_match(path, settings)
+                    closed = replace(settings.template, match=stem, status=status)
+                    add(rule.host, ingress_paths.rank(path), closed, path)
                 continue
             path_rule = replace(
                 forwarding(path.backend, path.path), match=match, rewrite_path=rewrite
@@ -208,7 +195,7 @@ def _compile(
     if spec.default_backend is not None:
         fallback = forwarding(spec.default_backend, "/")
         for host in dict.fromkeys((*_hosts(ingress), "")):
-            add(host, (3 if spec.rules else 2, 0), fallback, is_implied=bool(spec.rules))
+            add(host, (3 if spec.rules else 2, 0), fallback, None)
     certificates = tuple(_certificates(ingress, cluster, problems))
     passthrough = tuple(_passthrough(entries, problems)) if settings.passes_tls else ()
     return Compiled(
@@ -230,6 +217,10 @@ def _www_redirects(ingress: Ingress, settings: Settings) -> Iterator[Entry]:
                 owner=settings.template.owner, redirect=Redirect(status=308, hostname=host)
             )
             yield Entry(other, (4, 0), moved, moved, is_implied=True)
+
+
+def _tls_hosts(ingress: Ingress) -> set[str]:
+    return {host for tls in ingress.spec.tls for host in tls.hosts or _hosts(ingress)}
 
 
 def _has_tls(host: str, tls_hosts: Collection[str]) -> bool:
