@@ -50,9 +50,11 @@ class Session:
 
     async def _upgrade_and_relay(self, call: Any, opening: Opening) -> None:
         """Upgrade the client's connection and relay both ways."""
+        opening.reply.keep_handler()
         if opening.upgrade == "websocket":
             console = WebSocketConsole(opening.websocket(channels.WEBSOCKET_PROTOCOLS), self._start)
-            await console.send_initial_message()
+            with suppress(Disconnected):
+                await console.send_initial_message()
             await self._relay(call, console)
             return
         spdy_console = SpdyConsole(opening, self._start, self._protocols)
@@ -63,7 +65,7 @@ class Session:
             receiving.cancel()
 
     async def _relay(self, call: Any, console: Console) -> None:
-        """Relay both ways until the process exits or the client disconnects."""
+        """Relay both ways until the process exits, or has all the input of a client that left."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 inputs = tasks.create_task(self._relay_input(call, console), name="exec-input")
@@ -76,7 +78,7 @@ class Session:
             await console.finish(translated(error).to_status())
 
     async def _relay_input(self, call: Any, console: Console) -> None:
-        """Forward the client's input. Raises Disconnected when the client disconnects."""
+        """Forward all of the client's input, then ask the agent to end the call."""
         start = self._start
         async with aclosing(console.inputs()) as inputs:
             async for each in inputs:
@@ -93,23 +95,27 @@ class Session:
                     await send_input(call, pb.ExecInput(stdin=each.data))
                 else:
                     await send_input(call, pb.ExecInput(stdin_closed=True))
-        raise Disconnected("the client disconnected")
+        await send_input(call, pb.ExecInput(detach=True))
 
     async def _relay_output(self, call: Any, console: Console) -> None:
         start = self._start
         while (output := await call.read()) is not grpc.aio.EOF:
-            self._idle.touch()
             match output.WhichOneof("output"):
                 case "stdout":
-                    if start.stdout:
-                        await console.send(STDOUT, output.stdout)
+                    await self._send(console, STDOUT, output.stdout, is_wanted=start.stdout)
                 case "stderr":
-                    if start.stderr:
-                        await console.send(STDERR, output.stderr)
+                    await self._send(console, STDERR, output.stderr, is_wanted=start.stderr)
                 case "exit":
                     end = output.exit
                     await console.finish(channels.exit_status(start.command, end.code, end.error))
                     return
+
+    async def _send(self, console: Console, channel: int, data: bytes, *, is_wanted: bool) -> None:
+        """Send output, or drop it if the client has left: its input may still be on the way."""
+        with suppress(Disconnected):
+            if is_wanted:
+                await console.send(channel, data)
+            self._idle.touch()
 
 
 async def start_session(agent: "pb_grpc.NodeAgentAsyncStub", start: pb.ExecStart) -> Any:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, Mapping
+from contextlib import suppress
 from typing import Protocol
 
 from pybernetes.transport.http.opening import Socket
@@ -135,13 +136,13 @@ class SpdySession:
                             stream.is_eof = event.ends
                             self._streams[event.stream] = stream
                             self.connection.reply(event.stream)
-                            await self.flush()
+                            await self._respond()
                             yield stream
                         case GoAwayReceived():
                             continue
                         case _:
                             self._dispatch(event)
-                await self.flush()
+                await self._respond()
                 await self._wait_for_readers()
         except SpdyError as error:
             self.connection.go_away(frames.PROTOCOL_ERROR)
@@ -166,6 +167,10 @@ class SpdySession:
     def on_consumed(self) -> None:
         """Wake the read loop after a stream's data was consumed."""
         self._consumed.set()
+
+    async def _respond(self) -> None:
+        with suppress(Disconnected):  # what the client sent before it left can still be read
+            await self.flush()
 
     def _dispatch(self, event: object) -> None:
         match event:

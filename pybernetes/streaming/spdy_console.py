@@ -72,26 +72,20 @@ class SpdyConsole:
         self._disconnected = asyncio.Event()
 
     async def run(self) -> None:
-        """Accept streams and read input until the client disconnects."""
-        try:
-            async with asyncio.TaskGroup() as tasks:
-                readers = []
-                async for stream in self._session.opened():
-                    channel = _CHANNELS.get(stream.headers.get("streamtype", ""))
-                    if channel is None or channel in self._streams:
-                        await stream.reset(frames.PROTOCOL_ERROR)
-                        continue
-                    self._streams[channel] = stream
-                    self._changed.set()
-                    if channel in (STDIN, RESIZE):
-                        readers.append(tasks.create_task(self._read(channel, stream)))
-                for reader in readers:
-                    reader.cancel()
-        finally:
+        """Accept streams, and read all the input that the client sends until it disconnects."""
+        async with asyncio.TaskGroup() as tasks:
+            async for stream in self._session.opened():
+                channel = _CHANNELS.get(stream.headers.get("streamtype", ""))
+                if channel is None or channel in self._streams:
+                    await stream.reset(frames.PROTOCOL_ERROR)
+                    continue
+                self._streams[channel] = stream
+                self._changed.set()
+                if channel in (STDIN, RESIZE):
+                    tasks.create_task(self._read(channel, stream))
             self._disconnected.set()
             self._changed.set()
-            with suppress(asyncio.QueueFull):
-                self._inputs.put_nowait(None)
+        await self._inputs.put(None)
 
     async def complete(self) -> None:
         """Wait until the client has opened all required streams. Raises Disconnected."""
@@ -130,5 +124,5 @@ class SpdyConsole:
     async def _read(self, channel: int, stream: SpdyStream) -> None:
         while data := await stream.read():
             await self._inputs.put(Input(channel, data))
-        if channel == STDIN:
+        if channel == STDIN and not stream.broken.is_set():
             await self._inputs.put(Input(CLOSE))

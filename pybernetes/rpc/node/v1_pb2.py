@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cpybernetes/rpc/node/v1.proto\x12\x12pybernetes.node.v1\"R\n\x0c\x43ontainerRef\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03pod\x18\x02 \x01(\t\x12\x11\n\tcontainer\x18\x03 \x01(\t\x12\x0f\n\x07pod_uid\x18\x04 \x01(\t\"\x9c\x02\n\x0bLogsRequest\x12\x33\n\tcontainer\x18\x01 \x01(\x0b\x32 .pybernetes.node.v1.ContainerRef\x12\x0e\n\x06\x66ollow\x18\x02 \x01(\x08\x12\x10\n\x08previous\x18\x03 \x01(\x08\x12\x12\n\ntimestamps\x18\x04 \x01(\x08\x12\x1a\n\rsince_seconds\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nsince_time\x18\x06 \x01(\t\x12\x17\n\ntail_lines\x18\x07 \x01(\x03H\x01\x88\x01\x01\x12\x18\n\x0blimit_bytes\x18\x08 \x01(\x03H\x02\x88\x01\x01\x12\x0e\n\x06stream\x18\t \x01(\tB\x10\n\x0e_since_secondsB\r\n\x0b_tail_linesB\x0e\n\x0c_limit_bytes\"\x19\n\tLogsChunk\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"-\n\x0cTerminalSize\x12\r\n\x05width\x18\x01 \x01(\r\x12\x0e\n\x06height\x18\x02 \x01(\r\"\x8d\x01\n\tExecStart\x12\x33\n\tcontainer\x18\x01 \x01(\x0b\x32 .pybernetes.node.v1.ContainerRef\x12\x0f\n\x07\x63ommand\x18\x02 \x03(\t\x12\x0b\n\x03tty\x18\x03 \x01(\x08\x12\r\n\x05stdin\x18\x04 \x01(\x08\x12\x0e\n\x06stdout\x18\x05 \x01(\x08\x12\x0e\n\x06stderr\x18\x06 \x01(\x08\"\xa1\x01\n\tExecInput\x12.\n\x05start\x18\x01 \x01(\x0b\x32\x1d.pybernetes.node.v1.ExecStartH\x00\x12\x0f\n\x05stdin\x18\x02 \x01(\x0cH\x00\x12\x16\n\x0cstdin_closed\x18\x03 \x01(\x08H\x00\x12\x32\n\x06resize\x18\x04 \x01(\x0b\x32 .pybernetes.node.v1.TerminalSizeH\x00\x42\x07\n\x05input\"\'\n\x08\x45xecExit\x12\x0c\n\x04\x63ode\x18\x01 \x01(\x05\x12\r\n\x05\x65rror\x18\x02 \x01(\t\"{\n\nExecOutput\x12\x10\n\x06stdout\x18\x01 \x01(\x0cH\x00\x12\x10\n\x06stderr\x18\x02 \x01(\x0cH\x00\x12,\n\x04\x65xit\x18\x03 \x01(\x0b\x32\x1c.pybernetes.node.v1.ExecExitH\x00\x12\x11\n\x07started\x18\x04 \x01(\x08H\x00\x42\x08\n\x06output\"`\n\x0c\x46orwardStart\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03pod\x18\x02 \x01(\t\x12\x0f\n\x07pod_uid\x18\x03 \x01(\t\x12\x0c\n\x04port\x18\x04 \x01(\r\x12\x11\n\tat_pod_ip\x18\x05 \x01(\x08\"l\n\x0c\x46orwardInput\x12\x31\n\x05start\x18\x01 \x01(\x0b\x32 .pybernetes.node.v1.ForwardStartH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x10\n\x06\x63losed\x18\x03 \x01(\x08H\x00\x42\x07\n\x05input\"P\n\rForwardOutput\x12\x13\n\tconnected\x18\x01 \x01(\x08H\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x10\n\x06\x63losed\x18\x03 \x01(\x08H\x00\x42\x08\n\x06output\"/\n\x0cUsageRequest\x12\x10\n\x08pod_uids\x18\x01 \x03(\t\x12\r\n\x05nodes\x18\x02 \x03(\t\"4\n\x05Usage\x12\x15\n\rcpu_nanocores\x18\x01 \x01(\x03\x12\x14\n\x0cmemory_bytes\x18\x02 \x01(\x03\"\xa7\x01\n\x08PodUsage\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12@\n\ncontainers\x18\x02 \x03(\x0b\x32,.pybernetes.node.v1.PodUsage.ContainersEntry\x1aL\n\x0f\x43ontainersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12(\n\x05value\x18\x02 \x01(\x0b\x32\x19.pybernetes.node.v1.Usage:\x02\x38\x01\"\xf6\x01\n\nUsageReply\x12\x10\n\x08window_s\x18\x01 \x01(\x01\x12\'\n\x04node\x18\x02 \x01(\x0b\x32\x19.pybernetes.node.v1.Usage\x12*\n\x04pods\x18\x03 \x03(\x0b\x32\x1c.pybernetes.node.v1.PodUsage\x12\x38\n\x05nodes\x18\x04 \x03(\x0b\x32).pybernetes.node.v1.UsageReply.NodesEntry\x1aG\n\nNodesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12(\n\x05value\x18\x02 \x01(\x0b\x32\x19.pybernetes.node.v1.Usage:\x02\x38\x01\x32\x8c\x03\n\tNodeAgent\x12H\n\x04Logs\x12\x1f.pybernetes.node.v1.LogsRequest\x1a\x1d.pybernetes.node.v1.LogsChunk0\x01\x12I\n\x04\x45xec\x12\x1d.pybernetes.node.v1.ExecInput\x1a\x1e.pybernetes.node.v1.ExecOutput(\x01\x30\x01\x12K\n\x06\x41ttach\x12\x1d.pybernetes.node.v1.ExecInput\x1a\x1e.pybernetes.node.v1.ExecOutput(\x01\x30\x01\x12R\n\x07\x46orward\x12 .pybernetes.node.v1.ForwardInput\x1a!.pybernetes.node.v1.ForwardOutput(\x01\x30\x01\x12I\n\x05Usage\x12 .pybernetes.node.v1.UsageRequest\x1a\x1e.pybernetes.node.v1.UsageReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1cpybernetes/rpc/node/v1.proto\x12\x12pybernetes.node.v1\"R\n\x0c\x43ontainerRef\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03pod\x18\x02 \x01(\t\x12\x11\n\tcontainer\x18\x03 \x01(\t\x12\x0f\n\x07pod_uid\x18\x04 \x01(\t\"\x9c\x02\n\x0bLogsRequest\x12\x33\n\tcontainer\x18\x01 \x01(\x0b\x32 .pybernetes.node.v1.ContainerRef\x12\x0e\n\x06\x66ollow\x18\x02 \x01(\x08\x12\x10\n\x08previous\x18\x03 \x01(\x08\x12\x12\n\ntimestamps\x18\x04 \x01(\x08\x12\x1a\n\rsince_seconds\x18\x05 \x01(\x03H\x00\x88\x01\x01\x12\x12\n\nsince_time\x18\x06 \x01(\t\x12\x17\n\ntail_lines\x18\x07 \x01(\x03H\x01\x88\x01\x01\x12\x18\n\x0blimit_bytes\x18\x08 \x01(\x03H\x02\x88\x01\x01\x12\x0e\n\x06stream\x18\t \x01(\tB\x10\n\x0e_since_secondsB\r\n\x0b_tail_linesB\x0e\n\x0c_limit_bytes\"\x19\n\tLogsChunk\x12\x0c\n\x04\x64\x61ta\x18\x01 \x01(\x0c\"-\n\x0cTerminalSize\x12\r\n\x05width\x18\x01 \x01(\r\x12\x0e\n\x06height\x18\x02 \x01(\r\"\x8d\x01\n\tExecStart\x12\x33\n\tcontainer\x18\x01 \x01(\x0b\x32 .pybernetes.node.v1.ContainerRef\x12\x0f\n\x07\x63ommand\x18\x02 \x03(\t\x12\x0b\n\x03tty\x18\x03 \x01(\x08\x12\r\n\x05stdin\x18\x04 \x01(\x08\x12\x0e\n\x06stdout\x18\x05 \x01(\x08\x12\x0e\n\x06stderr\x18\x06 \x01(\x08\"\xb3\x01\n\tExecInput\x12.\n\x05start\x18\x01 \x01(\x0b\x32\x1d.pybernetes.node.v1.ExecStartH\x00\x12\x0f\n\x05stdin\x18\x02 \x01(\x0cH\x00\x12\x16\n\x0cstdin_closed\x18\x03 \x01(\x08H\x00\x12\x32\n\x06resize\x18\x04 \x01(\x0b\x32 .pybernetes.node.v1.TerminalSizeH\x00\x12\x10\n\x06\x64\x65tach\x18\x05 \x01(\x08H\x00\x42\x07\n\x05input\"\'\n\x08\x45xecExit\x12\x0c\n\x04\x63ode\x18\x01 \x01(\x05\x12\r\n\x05\x65rror\x18\x02 \x01(\t\"{\n\nExecOutput\x12\x10\n\x06stdout\x18\x01 \x01(\x0cH\x00\x12\x10\n\x06stderr\x18\x02 \x01(\x0cH\x00\x12,\n\x04\x65xit\x18\x03 \x01(\x0b\x32\x1c.pybernetes.node.v1.ExecExitH\x00\x12\x11\n\x07started\x18\x04 \x01(\x08H\x00\x42\x08\n\x06output\"`\n\x0c\x46orwardStart\x12\x11\n\tnamespace\x18\x01 \x01(\t\x12\x0b\n\x03pod\x18\x02 \x01(\t\x12\x0f\n\x07pod_uid\x18\x03 \x01(\t\x12\x0c\n\x04port\x18\x04 \x01(\r\x12\x11\n\tat_pod_ip\x18\x05 \x01(\x08\"l\n\x0c\x46orwardInput\x12\x31\n\x05start\x18\x01 \x01(\x0b\x32 .pybernetes.node.v1.ForwardStartH\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x10\n\x06\x63losed\x18\x03 \x01(\x08H\x00\x42\x07\n\x05input\"P\n\rForwardOutput\x12\x13\n\tconnected\x18\x01 \x01(\x08H\x00\x12\x0e\n\x04\x64\x61ta\x18\x02 \x01(\x0cH\x00\x12\x10\n\x06\x63losed\x18\x03 \x01(\x08H\x00\x42\x08\n\x06output\"/\n\x0cUsageRequest\x12\x10\n\x08pod_uids\x18\x01 \x03(\t\x12\r\n\x05nodes\x18\x02 \x03(\t\"4\n\x05Usage\x12\x15\n\rcpu_nanocores\x18\x01 \x01(\x03\x12\x14\n\x0cmemory_bytes\x18\x02 \x01(\x03\"\xa7\x01\n\x08PodUsage\x12\x0b\n\x03uid\x18\x01 \x01(\t\x12@\n\ncontainers\x18\x02 \x03(\x0b\x32,.pybernetes.node.v1.PodUsage.ContainersEntry\x1aL\n\x0f\x43ontainersEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12(\n\x05value\x18\x02 \x01(\x0b\x32\x19.pybernetes.node.v1.Usage:\x02\x38\x01\"\xf6\x01\n\nUsageReply\x12\x10\n\x08window_s\x18\x01 \x01(\x01\x12\'\n\x04node\x18\x02 \x01(\x0b\x32\x19.pybernetes.node.v1.Usage\x12*\n\x04pods\x18\x03 \x03(\x0b\x32\x1c.pybernetes.node.v1.PodUsage\x12\x38\n\x05nodes\x18\x04 \x03(\x0b\x32).pybernetes.node.v1.UsageReply.NodesEntry\x1aG\n\nNodesEntry\x12\x0b\n\x03key\x18\x01 \x01(\t\x12(\n\x05value\x18\x02 \x01(\x0b\x32\x19.pybernetes.node.v1.Usage:\x02\x38\x01\x32\x8c\x03\n\tNodeAgent\x12H\n\x04Logs\x12\x1f.pybernetes.node.v1.LogsRequest\x1a\x1d.pybernetes.node.v1.LogsChunk0\x01\x12I\n\x04\x45xec\x12\x1d.pybernetes.node.v1.ExecInput\x1a\x1e.pybernetes.node.v1.ExecOutput(\x01\x30\x01\x12K\n\x06\x41ttach\x12\x1d.pybernetes.node.v1.ExecInput\x1a\x1e.pybernetes.node.v1.ExecOutput(\x01\x30\x01\x12R\n\x07\x46orward\x12 .pybernetes.node.v1.ForwardInput\x1a!.pybernetes.node.v1.ForwardOutput(\x01\x30\x01\x12I\n\x05Usage\x12 .pybernetes.node.v1.UsageRequest\x1a\x1e.pybernetes.node.v1.UsageReplyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -46,29 +46,29 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_EXECSTART']._serialized_start=498
   _globals['_EXECSTART']._serialized_end=639
   _globals['_EXECINPUT']._serialized_start=642
-  _globals['_EXECINPUT']._serialized_end=803
-  _globals['_EXECEXIT']._serialized_start=805
-  _globals['_EXECEXIT']._serialized_end=844
-  _globals['_EXECOUTPUT']._serialized_start=846
-  _globals['_EXECOUTPUT']._serialized_end=969
-  _globals['_FORWARDSTART']._serialized_start=971
-  _globals['_FORWARDSTART']._serialized_end=1067
-  _globals['_FORWARDINPUT']._serialized_start=1069
-  _globals['_FORWARDINPUT']._serialized_end=1177
-  _globals['_FORWARDOUTPUT']._serialized_start=1179
-  _globals['_FORWARDOUTPUT']._serialized_end=1259
-  _globals['_USAGEREQUEST']._serialized_start=1261
-  _globals['_USAGEREQUEST']._serialized_end=1308
-  _globals['_USAGE']._serialized_start=1310
-  _globals['_USAGE']._serialized_end=1362
-  _globals['_PODUSAGE']._serialized_start=1365
-  _globals['_PODUSAGE']._serialized_end=1532
-  _globals['_PODUSAGE_CONTAINERSENTRY']._serialized_start=1456
-  _globals['_PODUSAGE_CONTAINERSENTRY']._serialized_end=1532
-  _globals['_USAGEREPLY']._serialized_start=1535
-  _globals['_USAGEREPLY']._serialized_end=1781
-  _globals['_USAGEREPLY_NODESENTRY']._serialized_start=1710
-  _globals['_USAGEREPLY_NODESENTRY']._serialized_end=1781
-  _globals['_NODEAGENT']._serialized_start=1784
-  _globals['_NODEAGENT']._serialized_end=2180
+  _globals['_EXECINPUT']._serialized_end=821
+  _globals['_EXECEXIT']._serialized_start=823
+  _globals['_EXECEXIT']._serialized_end=862
+  _globals['_EXECOUTPUT']._serialized_start=864
+  _globals['_EXECOUTPUT']._serialized_end=987
+  _globals['_FORWARDSTART']._serialized_start=989
+  _globals['_FORWARDSTART']._serialized_end=1085
+  _globals['_FORWARDINPUT']._serialized_start=1087
+  _globals['_FORWARDINPUT']._serialized_end=1195
+  _globals['_FORWARDOUTPUT']._serialized_start=1197
+  _globals['_FORWARDOUTPUT']._serialized_end=1277
+  _globals['_USAGEREQUEST']._serialized_start=1279
+  _globals['_USAGEREQUEST']._serialized_end=1326
+  _globals['_USAGE']._serialized_start=1328
+  _globals['_USAGE']._serialized_end=1380
+  _globals['_PODUSAGE']._serialized_start=1383
+  _globals['_PODUSAGE']._serialized_end=1550
+  _globals['_PODUSAGE_CONTAINERSENTRY']._serialized_start=1474
+  _globals['_PODUSAGE_CONTAINERSENTRY']._serialized_end=1550
+  _globals['_USAGEREPLY']._serialized_start=1553
+  _globals['_USAGEREPLY']._serialized_end=1799
+  _globals['_USAGEREPLY_NODESENTRY']._serialized_start=1728
+  _globals['_USAGEREPLY_NODESENTRY']._serialized_end=1799
+  _globals['_NODEAGENT']._serialized_start=1802
+  _globals['_NODEAGENT']._serialized_end=2198
 # @@protoc_insertion_point(module_scope)

@@ -194,8 +194,11 @@ class ExecInput(_message.Message):
     STDIN_FIELD_NUMBER: _builtins.int
     STDIN_CLOSED_FIELD_NUMBER: _builtins.int
     RESIZE_FIELD_NUMBER: _builtins.int
+    DETACH_FIELD_NUMBER: _builtins.int
     stdin: _builtins.bytes
     stdin_closed: _builtins.bool
+    detach: _builtins.bool
+    """The client has left. The call ends, without `exit`, once all earlier input is delivered."""
     @_builtins.property
     def start(self) -> Global___ExecStart: ...
     @_builtins.property
@@ -207,12 +210,13 @@ class ExecInput(_message.Message):
         stdin: _builtins.bytes = ...,
         stdin_closed: _builtins.bool = ...,
         resize: Global___TerminalSize | None = ...,
+        detach: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["input", b"input", "resize", b"resize", "start", b"start", "stdin", b"stdin", "stdin_closed", b"stdin_closed"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["detach", b"detach", "input", b"input", "resize", b"resize", "start", b"start", "stdin", b"stdin", "stdin_closed", b"stdin_closed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["input", b"input", "resize", b"resize", "start", b"start", "stdin", b"stdin", "stdin_closed", b"stdin_closed"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["detach", b"detach", "input", b"input", "resize", b"resize", "start", b"start", "stdin", b"stdin", "stdin_closed", b"stdin_closed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_input: _TypeAlias = _typing.Literal["start", "stdin", "stdin_closed", "resize"]  # noqa: Y015
+    _WhichOneofReturnType_input: _TypeAlias = _typing.Literal["start", "stdin", "stdin_closed", "resize", "detach"]  # noqa: Y015
     _WhichOneofArgType_input: _TypeAlias = _typing.Literal["input", b"input"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_input) -> _WhichOneofReturnType_input | None: ...
 

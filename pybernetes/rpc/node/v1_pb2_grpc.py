@@ -73,6 +73,7 @@ class NodeAgentServicer:
 
     def Exec(self, request_iterator, context):
         """The first request must be `start`. The first response is `started`, and the last is `exit`.
+        If the call ends earlier, the command keeps running and its output is discarded.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -36,7 +36,9 @@ class NodeAgentStub:
     Logs: _grpc.UnaryStreamMultiCallable[_v1_pb2.LogsRequest, _v1_pb2.LogsChunk]
     """Fails with NOT_FOUND when the pod or the container is not on this node."""
     Exec: _grpc.StreamStreamMultiCallable[_v1_pb2.ExecInput, _v1_pb2.ExecOutput]
-    """The first request must be `start`. The first response is `started`, and the last is `exit`."""
+    """The first request must be `start`. The first response is `started`, and the last is `exit`.
+    If the call ends earlier, the command keeps running and its output is discarded.
+    """
     Attach: _grpc.StreamStreamMultiCallable[_v1_pb2.ExecInput, _v1_pb2.ExecOutput]
     """Like Exec, but attaches to the container's main process, so `start` has no command. The session
     ends when the container exits. `exit` reports 0; the real exit code is in the pod's status.
@@ -56,7 +58,9 @@ class NodeAgentAsyncStub(NodeAgentStub):
     Logs: _aio.UnaryStreamMultiCallable[_v1_pb2.LogsRequest, _v1_pb2.LogsChunk]  # type: ignore[assignment]
     """Fails with NOT_FOUND when the pod or the container is not on this node."""
     Exec: _aio.StreamStreamMultiCallable[_v1_pb2.ExecInput, _v1_pb2.ExecOutput]  # type: ignore[assignment]
-    """The first request must be `start`. The first response is `started`, and the last is `exit`."""
+    """The first request must be `start`. The first response is `started`, and the last is `exit`.
+    If the call ends earlier, the command keeps running and its output is discarded.
+    """
     Attach: _aio.StreamStreamMultiCallable[_v1_pb2.ExecInput, _v1_pb2.ExecOutput]  # type: ignore[assignment]
     """Like Exec, but attaches to the container's main process, so `start` has no command. The session
     ends when the container exits. `exit` reports 0; the real exit code is in the pod's status.
@@ -85,7 +89,9 @@ class NodeAgentServicer(metaclass=_abc_1.ABCMeta):
         request_iterator: _MaybeAsyncIterator[_v1_pb2.ExecInput],
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_v1_pb2.ExecOutput], _abc.AsyncIterator[_v1_pb2.ExecOutput]]:
-        """The first request must be `start`. The first response is `started`, and the last is `exit`."""
+        """The first request must be `start`. The first response is `started`, and the last is `exit`.
+        If the call ends earlier, the command keeps running and its output is discarded.
+        """
 
     @_abc_1.abstractmethod
     def Attach(

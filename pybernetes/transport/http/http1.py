@@ -60,6 +60,7 @@ class Http1Connection(asyncio.Protocol):
         self.is_writable = True
         """Whether the write buffer is below its limit."""
         self.duplex: Http1Duplex | None = None
+        self.keeps_handler = False
         self._loop = asyncio.get_running_loop()
         self._limits = owner.limits
         self._parser = RequestParser(owner.limits, peer, self)
@@ -91,6 +92,11 @@ class Http1Connection(asyncio.Protocol):
         if self.duplex is not None:
             self.duplex.feed(b"")
         self.owner.anonymous.discard(self._key)
+        if self.keeps_handler and self.duplex is not None and self._task is not None:
+            # It stays registered, so that it counts against the limit and a shutdown aborts it.
+            self._write_deadline = NEVER
+            self._task.add_done_callback(lambda _: self.owner.closed(self))
+            return
         self.owner.closed(self)
         if self._task is not None:
             self._task.cancel()
@@ -268,7 +274,11 @@ class Http1Connection(asyncio.Protocol):
 
     def abort(self) -> None:
         """Close at once."""
-        self.transport.abort()
+        if not self.is_lost:
+            self.keeps_handler = False
+            self.transport.abort()
+        elif self.keeps_handler and self._task is not None:
+            self._task.cancel()
 
     def check_timeouts(self, now: float) -> None:
         """Enforce the read and write deadlines. `now` is the event loop's time."""

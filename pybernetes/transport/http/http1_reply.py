@@ -27,6 +27,7 @@ class _Connection(Protocol):
     is_lost: bool
     is_writable: bool
     is_draining: bool
+    keeps_handler: bool
 
     @property
     def owner(self) -> _Server: ...
@@ -152,6 +153,9 @@ class Http1Reply:
         self.keeps_alive = False
         self._connection.transport.write(head)
         return self._connection.upgraded()
+
+    def keep_handler(self) -> None:
+        self._connection.keeps_handler = True
 
     def refuse(self, error: HttpError) -> None:
         """Send an error response; abort the connection if another response has started."""

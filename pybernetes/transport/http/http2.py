@@ -221,6 +221,9 @@ class Http2Exchange:
         """Raise HttpError: HTTP/2 has no upgrade mechanism."""
         raise HttpError(400, "HTTP/2 does not support upgrades")
 
+    def keep_handler(self) -> None:
+        """Do nothing: there are no upgrades."""
+
     def _head(self, status: int, headers: Fields) -> list[tuple[bytes, bytes]]:
         assert not self.is_started
         self.is_started = True

@@ -87,6 +87,10 @@ class Reply(Protocol):
         """Switch to the requested protocol. Raises HttpError if no upgrade was requested."""
         ...
 
+    def keep_handler(self) -> None:
+        """Do not cancel the handler when an upgraded client disconnects: it reads up to EOF."""
+        ...
+
 
 Handler = Callable[[Request, Reply], Awaitable[None]]
 

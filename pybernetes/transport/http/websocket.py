@@ -6,6 +6,7 @@ import binascii
 import hashlib
 from collections import deque
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from wsproto.connection import Connection, ConnectionState, ConnectionType
@@ -181,10 +182,8 @@ class WebSocket:
 
     async def _send_control(self, event: Ping | Pong | CloseConnection) -> None:
         """Send a control frame, ignoring a closed connection."""
-        try:
+        with suppress(LocalProtocolError, Disconnected):  # received messages can still be read
             await self._duplex.write(self._engine.send(event))
-        except (LocalProtocolError, Disconnected):
-            self._is_closed = True
 
 
 def _is_key(key: bytes) -> bool:

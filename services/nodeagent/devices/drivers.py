@@ -17,7 +17,10 @@ from pybernetes.rpc.dra import v1_pb2 as pb
 from ..core.pods.environment import ConfigError
 
 TYPE: Final = "DRAPlugin"
-SERVICES: Final = {"v1.DRAPlugin": "k8s.io.kubelet.pkg.apis.dra.v1", "v1beta1.DRAPlugin": "v1beta1"}
+SERVICES: Final = {
+    f"{version}.DRAPlugin": f"k8s.io.kubelet.pkg.apis.dra.{version}"
+    for version in ("v1", "v1beta1")
+}
 """Supported service names and their protobuf packages; the APIs are otherwise identical."""
 CALL_TIMEOUT_S: Final = 45.0
 """The timeout of a DRA driver call, as in the kubelet."""

@@ -55,6 +55,7 @@ async def serve(
     agent = NodeAgent(
         runtime=runtime,
         pods=pods,
+        tasks=tasks,
         node_ip=config.node_ip,
         clock=clock,
         meter=statistics.meter,

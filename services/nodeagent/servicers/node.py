@@ -2,7 +2,7 @@
 
 import asyncio
 import socket
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable
+from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, suppress
 from datetime import timedelta
 from typing import Any, Protocol
@@ -22,8 +22,9 @@ from ..core.pods.observed import ContainerRun, Phase
 from ..extension import Extension
 from ..node.meter import MeasuredUsage, Meter
 from ..runtime import localhost
-from ..runtime.protocol import ContainerRuntime, ExecSession, LogLine, StartError
+from ..runtime.protocol import ContainerRuntime, LogLine
 from . import forward
+from .sessions import Sessions
 
 ADMINISTRATORS = "system:masters"
 """The group that may read logs and run commands: the API server, acting for users."""
@@ -54,6 +55,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         *,
         runtime: ContainerRuntime,
         pods: PodLookup,
+        tasks: asyncio.TaskGroup,
         node_ip: str = "127.0.0.1",
         clock: Clock | None = None,
         meter: Meter | None = None,
@@ -63,6 +65,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         self._runtime = runtime
         self._node_ip = node_ip
         self._pods = pods
+        self._sessions = Sessions(tasks)
         self._clock = clock or SystemClock()
         self._meter = meter or Meter(runtime, self._clock)
 
@@ -98,7 +101,7 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         self._require_container(pod)
         uid, command = pod.metadata.uid, list(start.command)
         session = self._runtime.exec(uid, name, command, tty=start.tty, stdin=start.stdin)
-        async with aclosing(_run_session(requests, session)) as outputs:
+        async with aclosing(self._sessions.serve((uid, name), start, session, requests)) as outputs:
             async for output in outputs:
                 yield output
 
@@ -110,8 +113,10 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
         start = await _start(requests)
         pod, name = await self._container(start.container)
         self._require_container(pod)
-        session = self._runtime.attach(pod.metadata.uid, name, stdin=start.stdin)
-        async with aclosing(_run_session(requests, session)) as outputs:
+        uid = pod.metadata.uid
+        start.ClearField("command")
+        session = self._runtime.attach(uid, name, stdin=start.stdin)
+        async with aclosing(self._sessions.serve((uid, name), start, session, requests)) as outputs:
             async for output in outputs:
                 yield output
 
@@ -272,48 +277,6 @@ async def _start(requests: AsyncIterator[Any]) -> Any:
     if first is None or first.WhichOneof("input") != "start":
         raise BadRequest("the first message must be `start`")
     return first.start
-
-
-async def _run_session(
-    requests: AsyncIterator[pb.ExecInput], starting: Awaitable[ExecSession]
-) -> AsyncGenerator[pb.ExecOutput, None]:
-    """Run a session: yield `started`, relay input and output, then yield the exit code."""
-    try:
-        session = await starting
-    except StartError as error:
-        yield pb.ExecOutput(exit=pb.ExecExit(code=126, error=str(error)))
-        return
-    try:
-        yield pb.ExecOutput(started=True)
-        async with asyncio.TaskGroup() as tasks:
-            forwarding = tasks.create_task(_forward_input(requests, session), name="exec-input")
-            try:
-                async with aclosing(session.output()) as outputs:
-                    async for stream, data in outputs:
-                        if stream == "stderr":
-                            yield pb.ExecOutput(stderr=data)
-                        else:
-                            yield pb.ExecOutput(stdout=data)
-                yield pb.ExecOutput(exit=pb.ExecExit(code=await session.wait()))
-            except GeneratorExit:  # the client has disconnected
-                return
-            finally:
-                forwarding.cancel()
-    finally:
-        await session.close()
-
-
-async def _forward_input(requests: AsyncIterator[pb.ExecInput], session: ExecSession) -> None:
-    """Forward the client's input until it ends or the command stops accepting it."""
-    with suppress(ConnectionError):
-        async for message in requests:
-            match message.WhichOneof("input"):
-                case "stdin":
-                    await session.write(message.stdin)
-                case "stdin_closed":
-                    await session.close_stdin()
-                case "resize":
-                    session.resize(message.resize.width, message.resize.height)
 
 
 def _status(pod: Pod, name: str) -> ContainerStatus:

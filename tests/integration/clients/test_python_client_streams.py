@@ -2,6 +2,7 @@
 
 import gc
 from collections.abc import Iterator
+from functools import partial
 from typing import Any
 
 import pytest
@@ -9,6 +10,7 @@ from kubernetes import client, config
 from kubernetes.stream import portforward, stream
 
 from tests.support.local_cluster import LocalCluster
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.needs("root"),
@@ -66,6 +68,18 @@ def test_exec_returns_stdout_stderr_and_the_exit_code(api: Any) -> None:
     assert session.read_stderr() == "bad\n"
     assert session.returncode == 7
     session.close()
+
+
+def test_command_gets_all_input_of_a_client_that_has_left(api: Any) -> None:
+    """Ansible's k8s_cp sends an archive and disconnects without waiting."""
+    execute = partial(stream, api.connect_get_namespaced_pod_exec, "web", "default", stdout=True)
+    script = "until [ -e /dev/shm/go ]; do sleep 0.1; done; wc -c > /dev/shm/size"
+    session = execute(command=["sh", "-c", script], stdin=True, _preload_content=False)
+    for _ in range(20):
+        session.write_stdin("x" * 10_000)
+    session.close()
+    show = ["sh", "-c", "touch /dev/shm/go; cat /dev/shm/size"]
+    until(lambda: execute(command=show), "200000\n")
 
 
 def test_exec_with_preloaded_content_returns_the_whole_output(api: Any) -> None:

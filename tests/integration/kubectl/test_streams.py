@@ -21,6 +21,7 @@ from urllib.request import urlopen
 import pytest
 
 from tests.support.local_cluster import LocalCluster
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.needs("root"),
@@ -106,6 +107,21 @@ def test_exec_streams_stdin_until_eof(cluster: LocalCluster, env: dict[str, str]
     assert out.split()[0].decode() == hashlib.sha256(sent).hexdigest()
     code, out, _ = kubectl(cluster, "exec", "echo", "--", "sh", "-c", "head -c 1000000 /dev/zero")
     assert (code, len(out)) == (0, 1_000_000)
+
+
+def test_exec_continues_after_kubectl_is_killed(cluster: LocalCluster, env: dict[str, str]) -> None:
+    file = f"/dev/shm/left-{len(env)}"
+    script = f"echo on; cat; echo unread; echo done > {file}"
+    command = ["kubectl", "exec", "-i", "echo", "--", "sh", "-c", script]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(
+        command, env=cluster.environment | env, stdin=pipe, stdout=pipe
+    ) as client:
+        assert client.stdout is not None
+        assert client.stdout.readline() == b"on\n"
+        client.kill()
+        client.wait()
+    until(lambda: kubectl(cluster, "exec", "echo", "--", "sh", "-c", f"cat {file}")[1], b"done\n")
 
 
 @pytest.mark.parametrize(

@@ -68,6 +68,11 @@ async def test_shared_pid_namespace_reaps_zombies(bench: Bench) -> None:
     assert [line for line in output if " Z " in line] == []
 
 
+async def test_loaded_image_is_not_pulled(bench: Bench) -> None:
+    await bench.sandbox()
+    assert await bench.run("echo hello", pull_policy="Always") == ["hello"]
+
+
 async def test_closing_an_exec_session_kills_its_process_tree(
     bench: Bench,
 ) -> None:

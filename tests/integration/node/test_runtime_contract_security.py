@@ -132,6 +132,12 @@ async def test_sysctls_apply_only_to_the_pod(confined: Bench) -> None:
     assert Path(paths[1]).read_text().strip() != "80"
 
 
+async def test_any_user_binds_low_ports_and_pings(confined: Bench) -> None:
+    await confined.sandbox()
+    script = "from socket import *; socket().bind(('', 80)); socket(AF_INET, SOCK_DGRAM, 1)"
+    assert await confined.run(f'python3 -c "{script}" && echo ok', user=101, group=101) == ["ok"]
+
+
 async def test_non_namespaced_sysctls_are_rejected(confined: Bench) -> None:
     with pytest.raises(StartError, match=r"vm\.swappiness"):
         await confined.sandbox(sysctls={"vm.swappiness": "1"})

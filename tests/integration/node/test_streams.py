@@ -59,14 +59,24 @@ async def agent(tmp_path: Path, pods: Pods) -> AsyncIterator[Any]:
     )
     await runtime.start_container("u", ContainerConfig(name="a", attempt=0, image="app"))
     server = RpcServer("127.0.0.1:0", None)
-    servicer = NodeAgent(runtime=runtime, pods=pods, clock=FakeClock())
-    pb_grpc.add_NodeAgentServicer_to_server(servicer, server.server)
-    port = await server.start()
+    port: asyncio.Future[int] = asyncio.Future()
+    stop = asyncio.Event()
+
+    async def serve() -> None:
+        async with asyncio.TaskGroup() as tasks:
+            servicer = NodeAgent(runtime=runtime, pods=pods, tasks=tasks, clock=FakeClock())
+            pb_grpc.add_NodeAgentServicer_to_server(servicer, server.server)
+            port.set_result(await server.start())
+            await stop.wait()
+            await server.drain(0)
+
+    serving = asyncio.create_task(serve())
     try:
-        async with grpc.aio.insecure_channel(f"127.0.0.1:{port}") as channel:
+        async with grpc.aio.insecure_channel(f"127.0.0.1:{await port}") as channel:
             yield pb_grpc.NodeAgentStub(channel)
     finally:
-        await server.drain(0)
+        stop.set()
+        await serving
 
 
 def ref(container: str = "a", pod: str = "web") -> pb.ContainerRef:

@@ -4,6 +4,7 @@ Source: distribution, reference/regexp.go and normalize.go.
 """
 
 import re
+from collections.abc import Iterable
 
 from pybernetes.machinery.dataclass import dataclass
 
@@ -65,6 +66,16 @@ def parse(text: str) -> Reference:
     if len(path) > PATH_CHARACTERS_MAX:
         raise ValueError(f"repository name must not be more than {PATH_CHARACTERS_MAX} characters")
     return Reference(registry, path, "" if digest else tag or DEFAULT_TAG, digest)
+
+
+def is_loaded(reference: Reference, names: Iterable[str]) -> bool:
+    """Return whether a runtime's image with these names was built or loaded, not pulled.
+
+    A pull or push records a digest under the repository's name. Differs: other images are never
+    pulled, even with `imagePullPolicy: Always`.
+    """
+    repositories = (_split(name.partition("@")[0]) for name in names if "@" in name)
+    return (reference.registry, reference.path) not in repositories
 
 
 def _split(text: str) -> tuple[str, str]:

@@ -1,4 +1,4 @@
-"""Checks which sysctls a pod may set. Pure.
+"""A pod's default sysctls, and those that it may set. Pure.
 
 Source: kubelet, pkg/kubelet/sysctl; Linux' namespaces(7).
 """
@@ -23,6 +23,18 @@ IPC: Final = ("kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue.")
 """Prefixes of the sysctls that belong to an IPC namespace."""
 NETWORK: Final = ("net.",)
 """Prefixes of the sysctls that belong to a network namespace."""
+PING_GROUPS: Final = "net.ipv4.ping_group_range"
+PING_GROUPS_END: Final = 1 << 31
+
+
+def network_defaults(gid_map: str) -> dict[str, str]:
+    """Return containerd 2's defaults for a pod's own network: anyone may bind low ports and ping.
+
+    `gid_map` is the content of /proc/self/gid_map, because the kernel refuses unmapped groups.
+    """
+    ends = (int(first) + int(count) for first, _, count in map(str.split, gid_map.splitlines()))
+    last = min(max(ends, default=PING_GROUPS_END), PING_GROUPS_END) - 1
+    return {"net.ipv4.ip_unprivileged_port_start": "0", PING_GROUPS: f"0 {last}"}
 
 
 def namespace_of(name: str) -> str:

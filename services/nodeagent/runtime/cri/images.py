@@ -9,7 +9,7 @@ from pybernetes.rpc.cri import v1_pb2 as pb
 from pybernetes.rpc.cri import v1_pb2_grpc as pb_grpc
 
 from ...core.images.pull_credentials import matching
-from ...core.images.references import Reference, parse
+from ...core.images.references import Reference, is_loaded, parse
 from ...core.pods.observed import Image
 from ..protocol import ContainerConfig, StartError
 from .client import CALL_TIMEOUT_S
@@ -58,6 +58,8 @@ class CriImages:
     async def pull_image(self, config: ContainerConfig) -> Image:
         """Pull a container's image. Raises StartError with the runtime's error."""
         reference, failure = _reference(config.image), ""
+        if (image := await self.find_image(config.image)) and is_loaded(reference, image.names):
+            return image
         for login in matching(reference, config.logins) or (None,):
             request = pb.PullImageRequest(image=pb.ImageSpec(image=str(reference)))
             if login is not None:

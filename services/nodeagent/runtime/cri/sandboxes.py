@@ -13,6 +13,7 @@ from pybernetes.rpc.cri import v1_pb2 as pb
 
 from ...config import Config
 from ...core.pods.observed import Sandbox
+from ...core.pods.sysctls import PING_GROUPS, normalize
 from ...uninterrupted import finish, in_thread
 from .. import localhost
 from ..container_process import network_namespace
@@ -97,6 +98,12 @@ class CriSandboxes:
         await self.stop(pod.uid)
         if self.uses_systemd:
             pod = replace(pod, cgroup=SYSTEMD_PARENT)
+        if not pod.host_network:  # containerd 1 and CRI-O do not set these
+            defaults = bridges.default_sysctls()
+            if not pod.host_users:
+                del defaults[PING_GROUPS]  # its groups are not mapped in the pod
+            own = {normalize(name): value for name, value in pod.sysctls.items()}
+            pod = replace(pod, sysctls=defaults | own)
         try:
             await finish(self._create(pod))
         except ProcessLookupError as error:

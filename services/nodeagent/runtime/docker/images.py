@@ -12,7 +12,7 @@ import orjson
 
 from ...core.images.manifests import ImageError
 from ...core.images.pull_credentials import Login, matching
-from ...core.images.references import parse
+from ...core.images.references import is_loaded, parse
 from ...core.pods.observed import Image
 from ...uninterrupted import in_thread
 from ..protocol import ContainerConfig, StartError
@@ -64,6 +64,8 @@ class DockerImages:
         except ValueError as error:
             text = f'Failed to apply default image tag "{config.image}": {error}'
             raise StartError("InvalidImageName", text) from error
+        if (image := await self.find_image(config.image)) and is_loaded(reference, image.names):
+            return image
         failure = ""
         for login in matching(reference, config.logins) or (None,):
             failure = await self._pull(str(reference), reference.registry, login)

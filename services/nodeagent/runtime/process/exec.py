@@ -62,13 +62,17 @@ class ProcessExec:
         self._outputs = outputs
         self._stdin = stdin
         self._is_terminal = is_terminal
+        if stdin is not None:
+            os.set_blocking(stdin, False)
 
     async def write(self, data: bytes) -> None:
         """Write to standard input; the data is dropped if the command has exited."""
         with suppress(BrokenPipeError):
             while data and self._stdin is not None:
-                written = await asyncio.to_thread(os.write, self._stdin, data)
-                data = data[written:]
+                try:
+                    data = data[os.write(self._stdin, data) :]
+                except BlockingIOError:
+                    await _writable(self._stdin)
 
     async def close_stdin(self) -> None:
         if self._is_terminal:
@@ -112,6 +116,15 @@ class ProcessExec:
             if self._stdin is not None:
                 os.close(self._stdin)
                 self._stdin = None
+
+
+async def _writable(descriptor: int) -> None:
+    loop, is_writable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_writer(descriptor, is_writable.set)
+    try:
+        await is_writable.wait()
+    finally:
+        loop.remove_writer(descriptor)
 
 
 async def _pump(name: str, reader: asyncio.StreamReader, queue: asyncio.Queue[Chunk]) -> None:

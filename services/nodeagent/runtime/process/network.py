@@ -20,6 +20,7 @@ from pathlib import Path
 from pybernetes.component.netlink import Netlink
 from pybernetes.component.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
 
+from ...core.pods.sysctls import network_defaults
 from ...uninterrupted import in_own_thread
 
 CLONE_NEWNET = 0x40000000
@@ -32,6 +33,7 @@ LOOPBACK, NARROW_LOOPBACK = IPv4Interface("127.0.0.1/8"), IPv4Interface("127.0.0
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
+GID_MAP = Path("/proc/self/gid_map")
 BRIDGE_FILTER = Path("/proc/sys/net/bridge")
 """The sysctl directory of br_netfilter; if it exists, pod traffic passes the host's firewall."""
 
@@ -113,6 +115,18 @@ def join_namespace(
     in_own_thread(_join, path, pod, IPv4Address(gateway), bridge, interface, machine)
 
 
+def default_sysctls() -> dict[str, str]:
+    """Return the sysctls of a pod's network namespace, unless the pod sets them."""
+    return network_defaults(GID_MAP.read_text() if GID_MAP.exists() else "")
+
+
+def set_default_sysctls() -> None:
+    """Set `default_sysctls` in this thread's network namespace, which must be a pod's."""
+    for name, value in default_sysctls().items():
+        with suppress(OSError):  # /proc/sys is read-only in some containers
+            Path("/proc/sys", *name.split(".")).write_text(value)
+
+
 def leave_namespace(interface: str) -> None:
     """Undo `join_namespace`, even a partial one."""
     with Netlink() as links:
@@ -150,6 +164,7 @@ def _create(
     """Run in a dedicated thread, which stays in the new namespace."""
     with Netlink() as outside:
         _unshare(path, CLONE_NEWNET, "net")
+        set_default_sysctls()
         _connect(outside, path, pod, gateway, bridge, interface, machine)
 
 

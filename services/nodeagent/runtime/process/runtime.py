@@ -188,6 +188,8 @@ class ProcessRuntime(ContainerRuntime):
                     interface,
                     self._config.external_ip,
                 )
+            if not config.host_users:
+                await in_thread(network.in_namespaces, [files.netns], network.set_default_sysctls)
             shared["netns"] = str(files.netns)
         if not config.host_ipc:
             await in_thread(create_shared, files)

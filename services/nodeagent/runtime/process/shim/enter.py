@@ -32,13 +32,17 @@ NOT_ALLOWED, NOT_FOUND = 126, 127
 
 
 def enter(request: Spec, streams: Sequence[int], client: socket.socket) -> int:
-    """Run a command on three streams and send its exit code; kill it on disconnect."""
+    """Run a command on three streams and send its exit code.
+
+    It is killed when the agent disconnects or the container exits.
+    """
     with open(f"{request['directory']}/spec.json") as file:
         spec = json.load(file)
     with open(f"{request['directory']}/state.json") as file:
         container_pid = json.load(file)["pid"]
     namespaces = []
     try:
+        container = pidfd_open(container_pid)
         # Otherwise it has no namespaces, and those of another user's process cannot be read.
         if spec["mode"] != "plain" or host.can_isolate():
             enter_user_namespace(container_pid)
@@ -58,9 +62,11 @@ def enter(request: Spec, streams: Sequence[int], client: socket.socket) -> int:
     for descriptor in [*streams, *namespaces]:
         os.close(descriptor)
     poll = select.poll()
-    poll.register(client, select.POLLIN)
-    poll.register(pidfd_open(pid), select.POLLIN)
-    if any(descriptor == client.fileno() for descriptor, _ in poll.poll()):
+    child = pidfd_open(pid)
+    for descriptor in (client.fileno(), container, child):
+        poll.register(descriptor, select.POLLIN)
+    if any(descriptor != child for descriptor, _ in poll.poll()):
+        os.kill(pid, signal.SIGKILL)  # it may not lead a process group yet
         with suppress(ProcessLookupError):
             os.killpg(pid, signal.SIGKILL)
     _, status = os.waitpid(pid, 0)

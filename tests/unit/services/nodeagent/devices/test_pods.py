@@ -6,6 +6,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+import grpc
 import msgspec
 import pytest
 
@@ -13,6 +14,8 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.api.resource_v1 import ResourceClaim, ResourceSlice
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.rpc_channel import dial
+from pybernetes.rpc.csi.registration_pb2 import PluginInfo
+from pybernetes.rpc.dra import v1_pb2
 from pybernetes.rpc.dra.health_pb2 import UNHEALTHY, DeviceHealth
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.devices import cdi
@@ -24,6 +27,7 @@ from pybernetes.services.nodeagent.inotify import short_path
 from pybernetes.services.nodeagent.node.plugins import Plugins, registry_dir
 from pybernetes.testing import dra_driver
 from pybernetes.testing.dra_driver import NameDriver
+from pybernetes.testing.node_plugin import listening
 from tests.support import builders
 from tests.support.object_store import ObjectRef
 from tests.support.objects import FakeObjects
@@ -74,6 +78,29 @@ def pod(name: str) -> Pod:
     container = {"name": "main", "resources": {"claims": [{"name": "gpu"}]}}
     entry = {"name": "gpu", "resourceClaimName": "shared"}
     return builders.pod(name, uid=name, containers=[container], resourceClaims=[entry])
+
+
+async def test_driver_may_serve_only_v1beta1(tmp_path: Path) -> None:
+    prepare = grpc.unary_unary_rpc_method_handler(
+        NameDriver(NAME, tmp_path).NodePrepareResources,
+        v1_pb2.NodePrepareResourcesRequest.FromString,
+        v1_pb2.NodePrepareResourcesResponse.SerializeToString,
+    )
+    service = grpc.method_handlers_generic_handler(
+        "k8s.io.kubelet.pkg.apis.dra.v1beta1.DRAPlugin", {"NodePrepareResources": prepare}
+    )
+    info = PluginInfo(name=NAME, supported_versions=["v1beta1.DRAPlugin"])
+    with short_path(tmp_path) as directory:
+        socket = Path(directory, "driver.sock")
+        async with listening(
+            NameDriver(NAME),
+            socket,
+            lambda _, server: server.add_generic_rpc_handlers([service]),
+        ):
+            driver = await Drivers().connect(info, str(socket))
+            devices = await driver.prepare(v1_pb2.Claim(uid="c", name="gpu"))
+            await driver.close()
+    assert [each.device_name for each in devices] == ["gpu"]
 
 
 async def test_shared_claim_is_prepared_once_and_unprepared_by_the_last_pod(bench: Bench) -> None:

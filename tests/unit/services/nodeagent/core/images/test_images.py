@@ -25,7 +25,7 @@ from pybernetes.services.nodeagent.core.images.pull_credentials import (
     matching,
     may_use,
 )
-from pybernetes.services.nodeagent.core.images.references import parse
+from pybernetes.services.nodeagent.core.images.references import is_loaded, parse
 from pybernetes.services.nodeagent.core.images.sources import mirrors, wants_image
 from pybernetes.services.nodeagent.core.pods.observed import Image
 
@@ -76,6 +76,15 @@ def test_invalid_reference_is_rejected_with_dockers_message(text: str, message: 
 
 def index_entry(digit: str, **platform: str) -> dict[str, Any]:
     return {"digest": f"sha256:{digit * 64}", "size": 7, "platform": {"os": "linux", **platform}}
+
+
+def test_image_is_loaded_unless_it_has_a_digest_of_its_repository() -> None:
+    digest = "sha256:" + "a" * 64
+    assert is_loaded(parse("shop:dev"), ["shop:dev"])
+    assert is_loaded(parse("shop:dev"), ["shop:dev", f"nginx@{digest}"])
+    assert not is_loaded(parse("shop:dev"), ["shop:dev", f"shop@{digest}"])
+    assert not is_loaded(parse("shop:dev"), [f"docker.io/library/shop@{digest}"])
+    assert not is_loaded(parse("localhost:5000/shop"), [f"localhost:5000/shop@{digest}"])
 
 
 def test_index_resolves_to_the_manifest_for_the_hosts_platform() -> None:

@@ -1,0 +1,153 @@
+"""Exec and attach sessions. An exec'd command keeps running after its client disconnects."""
+
+import asyncio
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable
+from contextlib import aclosing, suppress
+
+from pybernetes.component.logs import get_logger
+from pybernetes.rpc.node import v1_pb2 as pb
+
+from ..runtime.protocol import ExecSession, StartError
+
+DETACHED_MAX = 32
+"""Commands without a client in one container. Differs: one more kills the oldest."""
+DISCARDED_BYTES_PER_S = 1 << 20
+"""The rate at which unread output is discarded, so that `yes` cannot keep the agent busy."""
+
+log = get_logger("sessions")
+
+Container = tuple[str, str]
+"""A pod's UID and a container's name."""
+
+
+class Sessions:
+    """The sessions of one node. Each runs in `tasks`, so that it can outlive its call."""
+
+    def __init__(self, tasks: asyncio.TaskGroup) -> None:
+        self._tasks = tasks
+        self._detached: dict[Container, list[asyncio.Task[None]]] = {}
+
+    async def serve(
+        self,
+        container: Container,
+        start: pb.ExecStart,
+        starting: Awaitable[ExecSession],
+        requests: AsyncIterator[pb.ExecInput],
+    ) -> AsyncGenerator[pb.ExecOutput, None]:
+        """Yield `started`, relay input and output, then yield the exit code."""
+        try:
+            session = _Session(await starting, start)
+        except StartError as error:
+            yield pb.ExecOutput(exit=pb.ExecExit(code=126, error=str(error)))
+            return
+        running = self._tasks.create_task(session.run(), name="exec")
+        try:
+            yield pb.ExecOutput(started=True)
+            async with asyncio.TaskGroup() as tasks:
+                forwarding = tasks.create_task(session.forward(requests), name="exec-input")
+                with suppress(GeneratorExit):  # the client has disconnected
+                    while (output := await session.read()) is not None:
+                        yield output
+                forwarding.cancel()
+        finally:
+            session.detach()
+            if not session.has_ended:
+                self._keep(container, running)
+
+    def _keep(self, container: Container, running: asyncio.Task[None]) -> None:
+        """Count a session without a client against its container's limit until it ends."""
+        detached = self._detached.setdefault(container, [])
+        detached.append(running)
+        if len(detached) > DETACHED_MAX:
+            log.warning("killing the oldest command without a client", container=container)
+            detached[-DETACHED_MAX - 1].cancel()
+
+        def forget(_: object) -> None:
+            detached.remove(running)
+            if not detached:
+                del self._detached[container]
+
+        running.add_done_callback(forget)
+
+
+class _Session:
+    """A runtime's session, and the client that may leave it."""
+
+    def __init__(self, session: ExecSession, start: pb.ExecStart) -> None:
+        self._session = session
+        self._is_exec = bool(start.command)
+        # As in Kubernetes, a terminal gets no EOF: a shell could run a half-typed line.
+        self._needs_eof = start.stdin and not start.tty
+        self._outputs: asyncio.Queue[pb.ExecOutput | Exception | None] = asyncio.Queue(1)
+        self._is_detached = asyncio.Event()
+        self.has_ended = False
+
+    async def run(self) -> None:
+        """Read the output until the command exits, and close the session once the client left."""
+        try:
+            try:
+                await self._relay()
+            except Exception as error:  # a failing runtime must end this session, not the agent
+                if self._is_detached.is_set():
+                    raise
+                await self._outputs.put(error)
+                await self._is_detached.wait()
+            finally:
+                await self._session.close()
+        except Exception:
+            log.exception("session failed")
+
+    async def read(self) -> pb.ExecOutput | None:
+        """Return the next output; None after the exit code, or when the client asks to detach."""
+        output = await self._outputs.get()
+        if isinstance(output, Exception):
+            raise output
+        return output
+
+    async def forward(self, requests: AsyncIterator[pb.ExecInput]) -> None:
+        """Forward the client's input; it is dropped if the command no longer accepts any."""
+        async for message in requests:
+            with suppress(ConnectionError):
+                match message.WhichOneof("input"):
+                    case "stdin":
+                        await self._session.write(message.stdin)
+                    case "stdin_closed":
+                        await self._session.close_stdin()
+                        self._needs_eof = False
+                    case "resize":
+                        self._session.resize(message.resize.width, message.resize.height)
+                    case "detach":
+                        await self._outputs.put(None)
+                        return
+
+    def detach(self) -> None:
+        """Discard the output from now on."""
+        self._is_detached.set()
+        if self._outputs.full():
+            self._outputs.get_nowait()
+
+    async def _relay(self) -> None:
+        async with asyncio.TaskGroup() as tasks:
+            reading = tasks.create_task(self._read_output(), name="exec-output")
+            await self._is_detached.wait()
+            if not self._is_exec:
+                reading.cancel()
+            elif self._needs_eof and not self.has_ended:
+                await self._session.close_stdin()
+
+    async def _read_output(self) -> None:
+        try:
+            async with aclosing(self._session.output()) as outputs:
+                async for stream, data in outputs:
+                    if self._is_detached.is_set():
+                        await asyncio.sleep(len(data) / DISCARDED_BYTES_PER_S)
+                    elif stream == "stderr":
+                        await self._outputs.put(pb.ExecOutput(stderr=data))
+                    else:
+                        await self._outputs.put(pb.ExecOutput(stdout=data))
+            code = await self._session.wait()
+        finally:
+            self.has_ended = True
+        for output in (pb.ExecOutput(exit=pb.ExecExit(code=code)), None):
+            if not self._is_detached.is_set():
+                await self._outputs.put(output)
