@@ -156,6 +156,9 @@ class Http1Reply:
 
     def keep_handler(self) -> None:
         self._connection.keeps_handler = True
+        # At EOF, uvloop drops the TLS records that it has read ahead while reading was paused.
+        if limit_read_ahead := getattr(self._connection.transport, "set_read_buffer_limits", None):
+            limit_read_ahead(1, 0)
 
     def refuse(self, error: HttpError) -> None:
         """Send an error response; abort the connection if another response has started."""

@@ -39,7 +39,7 @@ from ..runtime.protocol import (
 from ..uninterrupted import in_thread
 from ..volumes import files
 from ..volumes.pods import PodVolumes
-from . import env_files, hooks, termination
+from . import env_files, hooks, mount_points, termination
 from .policy_gate import PolicyGate
 from .prober import Prober
 from .references import ReferenceReader
@@ -175,6 +175,8 @@ class PodActions:
         device_mounts = [
             BoundMount(each.source, each.target, each.read_only) for each in edits.mounts
         ]
+        if points := mount_points.nested(pod, container, bound.mounts):
+            await in_thread(mount_points.create, points)
         command, arguments = env.command(container, variables)
         identity, effective = identity_of(pod, container), with_effective_resources(pod)
         return ContainerConfig(

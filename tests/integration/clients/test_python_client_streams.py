@@ -73,13 +73,13 @@ def test_exec_returns_stdout_stderr_and_the_exit_code(api: Any) -> None:
 def test_command_gets_all_input_of_a_client_that_has_left(api: Any) -> None:
     """Ansible's k8s_cp sends an archive and disconnects without waiting."""
     execute = partial(stream, api.connect_get_namespaced_pod_exec, "web", "default", stdout=True)
-    script = "until [ -e /dev/shm/go ]; do sleep 0.1; done; wc -c > /dev/shm/size"
-    session = execute(command=["sh", "-c", script], stdin=True, _preload_content=False)
-    for _ in range(20):
+    command = ["sh", "-c", "echo on; wc -c > /dev/shm/size"]
+    session = execute(command=command, stdin=True, _preload_content=False)
+    until(lambda: session.readline_stdout(timeout=1), "on")  # unread output would cause a reset
+    for _ in range(800):
         session.write_stdin("x" * 10_000)
-    session.close()
-    show = ["sh", "-c", "touch /dev/shm/go; cat /dev/shm/size"]
-    until(lambda: execute(command=show), "200000\n")
+    session.sock.shutdown()
+    until(lambda: execute(command=["cat", "/dev/shm/size"]), "8000000\n")
 
 
 def test_exec_with_preloaded_content_returns_the_whole_output(api: Any) -> None:

@@ -80,6 +80,12 @@ async def test_volume_mount_overrides_the_generated_etc_files(bench: Bench, root
     assert lines == ["127.0.0.1 localhost", "nameserver 10.0.0.1", "web"]
 
 
+async def test_containers_share_resolv_conf_and_hosts(bench: Bench, root: Path) -> None:
+    await bench.sandbox(hosts="127.0.0.1 localhost\n", resolv_conf="nameserver 10.0.0.1\n")
+    await bench.run("echo search vpn > /etc/resolv.conf; echo ::1 db > /etc/hosts", name="init")
+    assert await bench.run("cat /etc/resolv.conf /etc/hosts") == ["search vpn", "::1 db"]
+
+
 async def test_host_to_container_propagation_exposes_later_host_mounts(
     bench: Bench, root: Path
 ) -> None:

@@ -8,7 +8,7 @@
 
 import json
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import asdict
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -161,6 +161,16 @@ class PodFiles:
         """Return the PID of the pause process's shim, if the pod shares a PID namespace."""
         pause = (_read(self.path / "sandbox.json") or {}).get("pause")
         return int(pause["shim"]) if pause else None
+
+    def write_etc(self, texts: Mapping[str, str]) -> dict[str, str]:
+        """Write the files in /etc that the containers share; map their paths to the host's."""
+        shared = {}
+        for name, text in texts.items():
+            if text:
+                (path := self.path / name).write_text(text)
+                path.chmod(0o644)
+                shared[f"/etc/{name}"] = str(path)
+        return shared
 
     def save_sandbox(self, content: dict[str, Any]) -> None:
         """Write sandbox.json, which marks the sandbox as complete."""

@@ -160,6 +160,7 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("FailedCreatePodSandBox", text) from error
         if config.share_processes and self._privileged and not config.host_pid:
             shared["pause"] = await finish(self._shims.pause(files.path))
+        shared["etc"] = files.write_etc({"resolv.conf": config.resolv_conf, "hosts": config.hosts})
         files.save_sandbox({**asdict(config), **shared})
 
     async def _create_namespaces(self, files: PodFiles, config: SandboxConfig) -> dict[str, object]:

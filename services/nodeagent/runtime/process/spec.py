@@ -65,7 +65,7 @@ def spec_of(
         "stdin": config.stdin,
         "stdin_once": config.stdin_once,
         "target_pid": target_pid,
-        **{key: sandbox.get(key) for key in ("ipcns", "userns", "host_ipc", "host_pid")},
+        **{key: sandbox.get(key) for key in ("etc", "ipcns", "userns", "host_ipc", "host_pid")},
         "cluster_userns": sandbox.get("cluster_userns"),
         "first_user": sandbox.get("first_user", 0),
         "shm": SHM if sandbox.get("host_ipc") else sandbox.get("shm"),

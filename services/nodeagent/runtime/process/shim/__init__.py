@@ -18,6 +18,7 @@ Each run has a directory, whose `spec.json` fully describes the container:
 - `user`: as in an image config (`name`, `uid`, `uid:gid`, `name:group`), resolved in the new root.
   The pod's `uid`, `gid` and `groups` take precedence. With `strict_groups`, memberships in the
   image's /etc/group are ignored.
+- `files`, `etc`: the texts of files to create, and the pod's own files to mount over them.
 - `volumes`: directories that the image declares; they are writable even with a read-only root.
 - `cgroups`: the `cgroup.procs` files that the container joins before anything else.
 - `oom`: the file with the cgroup's OOM kill counter (memory.events, or memory.oom_control in cgroup

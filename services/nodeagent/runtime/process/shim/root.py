@@ -52,6 +52,7 @@ PSEUDO = frozenset(PSEUDO_NAMES.split())
 """File system types that a container does not inherit from the host."""
 HOST_ORIGINALS = "/.machine"
 """Holds the original contents of the host directories that `make_writable` replaced."""
+HOSTS = "/etc/hosts"
 TEMPORARY = ("/tmp", "/run", "/var/tmp")
 Tree = int | str
 """A detached mount, or the target of a symlink."""
@@ -61,6 +62,7 @@ PROPAGATION = {"": MS_PRIVATE, "HostToContainer": MS_SLAVE, "Bidirectional": 0}
 def make_root(spec: Spec) -> None:
     """Build the container's root file system and pivot into it; writes stay private."""
     volumes = [(each["target"], volume(each, spec)) for each in in_order(spec["mounts"])]
+    volumes = shared_etc(spec) + volumes
     is_root, mounted = spec["mode"] == "root", read_mounts()
     is_on_host = not spec.get("layers")
     is_privileged = bool(spec.get("privileged"))
@@ -290,6 +292,15 @@ def volume(mount_spec: Spec, spec: Spec) -> int:
         propagation=propagation,
         users=spec.get("users", 0),
     )
+
+
+def shared_etc(spec: Spec) -> list[tuple[str, int]]:
+    """Clone the pod's files for /etc, so that its containers see each other's changes."""
+    read_only = bool(spec.get("read_only_root"))
+    return [
+        (target, volume({"source": source, "read_only": read_only and target != HOSTS}, spec))
+        for target, source in (spec.get("etc") or {}).items()
+    ]
 
 
 def put(tree: int, target: str) -> None:
