@@ -5,6 +5,7 @@ import random
 from collections.abc import Awaitable, Callable, Collection
 from typing import Any, Final
 
+from pybernetes.api.networking_v1 import Ingress
 from pybernetes.client.informer import Informer
 from pybernetes.client.objects import Listed, ObjectsClient
 from pybernetes.client.reflector import List
@@ -35,7 +36,7 @@ class Reader(Informer[Any]):
             kind,
             namespace=namespace,
             field_selector=FIELD_SELECTORS.get(kind, ""),
-            managed_fields=False,
+            managed_fields=kind is Ingress,  # they tell which controller serves it
             rng=random.Random(),
         )
         self.is_readable = False

@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import types
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
@@ -12,6 +11,7 @@ import msgspec
 
 from pybernetes.client.connection import Connection
 from pybernetes.component.clock import Clock
+from pybernetes.diagnosis.core import gateway_objects
 from pybernetes.diagnosis.core.findings import Finding
 from pybernetes.diagnosis.core.snapshot import KINDS
 from pybernetes.diagnosis.evidence import Addresses
@@ -23,9 +23,8 @@ from .changes import Changes
 from .connection import ConnectionState
 from .core.kinds import Kind
 from .core.model import Model
-from .core.routes import GATEWAY_GROUP, GATEWAY_ROUTES, GatewayRoute
 from .feeds import Feed
-from .live_findings import Diagnoses, LogTails, follow_reports
+from .live_findings import Diagnoses, LogTails, follow_reports, follow_secrets
 
 LINGER_S: Final = 60.0
 RECHECK_S: Final = 65.0
@@ -73,6 +72,7 @@ class Watcher:
                 for kind in KINDS:
                     self._add(kind, tasks)
                 tasks.create_task(self._follow(self._sources.connection))
+                tasks.create_task(self._follow_secrets())
                 if components:
                     snapshot = self.model.snapshot
                     tasks.create_task(follow_reports(snapshot, self.changes, access, components))
@@ -133,6 +133,10 @@ class Watcher:
         feed.want(set(self.users))
         self._feeds[kind.resource] = feed
 
+    async def _follow_secrets(self) -> None:
+        await self.settled()
+        await follow_secrets(self.model.snapshot, self.changes, self._sources.clients.client)
+
     async def _follow(self, connection: ConnectionState) -> None:
         was_connected = True
         async with aclosing(connection.states()) as states:
@@ -148,19 +152,11 @@ class Watcher:
         except ApiError:
             served_resources = set(self._feeds)  # until the next recheck
         has_changed = self.model.add_resources(served_resources) or not self._is_discovered
-        routes = {
-            resource
-            for resource in served_resources
-            if resource.group == GATEWAY_GROUP and resource.kind in GATEWAY_ROUTES
-        }
-        for each in [
-            resource
-            for resource in self._feeds
-            if resource.group == GATEWAY_GROUP and resource not in routes
-        ]:
+        custom = set(filter(gateway_objects.is_examined, served_resources))
+        for each in [*filter(gateway_objects.is_examined, self._feeds.keys() - custom)]:
             self._feeds.pop(each).close()
-        for each in routes - self._feeds.keys():
-            self._add(_route_kind(each), tasks)
+        for each in custom - self._feeds.keys():
+            self._add(gateway_objects.kind_of(each), tasks)
         self._is_discovered = True
         if has_changed:
             self.changes.notify()
@@ -213,13 +209,3 @@ def prepare() -> None:
         msgspec.json.Decoder(kind)  # msgspec caches its type information
     gc.freeze()
     gc.set_threshold(*GC_THRESHOLDS)
-
-
-def _route_kind(resource: Resource) -> type[Any]:
-    """Return a typed view of a resource that is known only at run time."""
-    return types.new_class(
-        resource.kind,
-        (GatewayRoute,),
-        {"frozen": True},
-        lambda body: body.update(resource=resource),
-    )

@@ -10,12 +10,14 @@ from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.kubeconfig import Access
+from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.rest import Rest
 from pybernetes.component.clock import Clock
 from pybernetes.diagnosis import evidence
-from pybernetes.diagnosis.core import diagnose
+from pybernetes.diagnosis.core import diagnose, ingress_problems
 from pybernetes.diagnosis.core.findings import Finding, LogRequest
 from pybernetes.diagnosis.core.snapshot import Snapshot
+from pybernetes.diagnosis.secrets import read_secrets
 from pybernetes.machinery.errors import ApiError
 
 from .changes import Changes
@@ -99,6 +101,16 @@ async def follow_reports(
             snapshot.routes, snapshot.sync_errors = read.routes, read.sync_errors
             changes.notify()
         await asyncio.sleep(max(REPORTS_TICK_S, _tick_s(time.thread_time() - start_s)))
+
+
+async def follow_secrets(snapshot: Snapshot, changes: Changes, client: ObjectsClient) -> None:
+    """Poll the Secrets that Ingresses refer to; a watch would need access to all Secrets."""
+    while True:
+        before, start_s = (snapshot.secrets, snapshot.unread_secrets), time.thread_time()
+        await read_secrets(client, snapshot, ingress_problems.secrets_used(snapshot))
+        if (snapshot.secrets, snapshot.unread_secrets) != before:
+            changes.notify()
+        await asyncio.sleep(_tick_s(time.thread_time() - start_s))
 
 
 class _Tail(NamedTuple):

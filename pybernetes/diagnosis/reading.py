@@ -12,16 +12,19 @@ from pybernetes.api.core_v1 import (
     PersistentVolume,
     PersistentVolumeClaim,
     Pod,
+    Service,
 )
-from pybernetes.api.networking_v1 import IngressClass, NetworkPolicy
+from pybernetes.api.networking_v1 import Ingress, IngressClass, NetworkPolicy
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.services.proxy.core.policy.model import GATEWAY
 
+from .core import dns, gateway_objects, ingress_problems
 from .core.findings import Ref, resource_name
 from .core.snapshot import FIELD_SELECTORS, KINDS, Snapshot
 from .evidence import FORBIDDEN, Gap
+from .secrets import read_secrets
 
 NAMESPACED: Final = tuple(each for each in KINDS if each.resource.namespaced)
 CLASSES: Final[tuple[type[Any], ...]] = (StorageClass, IngressClass)
@@ -61,27 +64,33 @@ class Reader:
         self._client = client
         self._failures: dict[type[Any], errors.ApiError] = {}
         self._read_in: dict[type[Any], set[str]] = {}
+        self._gaps: list[Gap] = []
 
     async def cluster(self, own_namespace: str) -> None:
         """Read all kinds. Kinds that are forbidden cluster-wide are read namespace by namespace.
 
         For a user who may not list namespaces, only `own_namespace` is tried.
         """
-        await run_concurrently(self._list(each) for each in KINDS)
+        custom = await self._gateway_kinds()
+        await run_concurrently(self._list(each) for each in (*KINDS, *custom))
         names = [each.metadata.name for each in self.snapshot.list(Namespace)] or [own_namespace]
         refused = [
-            item for item in NAMESPACED if isinstance(self._failures.get(item), errors.Forbidden)
+            item
+            for item in (*NAMESPACED, *custom)
+            if isinstance(self._failures.get(item), errors.Forbidden)
         ]
         for name in names:
             await run_concurrently(self._list(kind, name) for kind in refused)
         for kind in refused:
             if self.snapshot.has_read(Namespace) and len(self._read_in.get(kind, ())) == len(names):
                 del self._failures[kind]
+        await self._secrets()
         self._finish()
 
     async def namespace(self, name: str) -> None:
         """Read a namespace, and the cluster-scoped objects that can explain its problems."""
-        lists = [self._list(each, name) for each in (*NAMESPACED, *CLASSES)]
+        custom = await self._gateway_kinds()
+        lists = [self._list(each, name) for each in (*NAMESPACED, *CLASSES, *custom)]
         await run_concurrently([*lists, self._get(Namespace, [name])])
         snapshot = self.snapshot
         pods = [
@@ -93,10 +102,16 @@ class Reader:
         if snapshot.list(NetworkPolicy):
             pods += snapshot.list(Pod)
             work.append(self._get(Namespace, [GATEWAY.namespace]))
+            work.append(self._cluster_dns())
+        if snapshot.list(Ingress):  # an older one may have the same host and path
+            work.append(self._list_everywhere(Ingress))
+        if snapshot.gateway_objects():
+            work += (self._list_everywhere(x) for x in custom if x.resource.kind == "Gateway")
         work.append(self._nodes({each.spec.node_name for each in pods}))
         if any(each.status.phase != "Bound" for each in snapshot.list(PersistentVolumeClaim)):
             work.append(self._list(PersistentVolume))
         await run_concurrently(work)
+        await self._secrets(name)
         self._finish()
 
     async def around(self, ref: Ref) -> None:
@@ -126,7 +141,7 @@ class Reader:
                     name_list += f" and {more} more"
                 gap = gap._replace(reason=f"only read in namespace {name_list}")
             gap_list.append(gap)
-        return sorted(gap_list)
+        return sorted(gap_list + self._gaps)
 
     async def _list(self, kind: type[Any], namespace: str = "", selector: str = "") -> None:
         fields = ",".join(filter(None, (FIELD_SELECTORS.get(kind), selector)))
@@ -137,6 +152,28 @@ class Reader:
             if not selector:
                 self.snapshot.mark_read(kind, namespace)
                 self._read_in.setdefault(kind, set()).add(namespace)
+
+    async def _list_everywhere(self, kind: type[Any]) -> None:
+        """Add the objects of other namespaces, if the caller may list them."""
+        with suppress(errors.Forbidden):
+            for each in (await self._client.list(kind)).items:
+                self.snapshot.put(each)
+            self.snapshot.mark_read(kind)
+
+    async def _gateway_kinds(self) -> list[type[Any]]:
+        resources = (each.resource for each in await self._client.api_resources())
+        by_kind: dict[str, type[Any]] = {}
+        for each in filter(gateway_objects.is_examined, resources):
+            by_kind.setdefault(each.kind, gateway_objects.kind_of(each))
+        return [*by_kind.values()]
+
+    async def _cluster_dns(self) -> None:
+        with suppress(errors.NotFound, errors.Forbidden):  # its address then counts as allowed
+            self.snapshot.put(await self._client.get(Service, dns.SERVICE, dns.NAMESPACE))
+
+    async def _secrets(self, namespace: str = "") -> None:
+        keys = ingress_problems.secrets_used(self.snapshot, namespace)
+        self._gaps += await read_secrets(self._client, self.snapshot, keys)
 
     async def _nodes(self, names: set[str]) -> None:
         """Read the nodes of the given pods.

@@ -60,7 +60,7 @@ async def of_object(
     now = SystemClock().now()
     findings = (
         diagnose.explain(snapshot, ref, now)
-        if kind
+        if snapshot.find(ref) is not None
         else diagnose.explain_other(snapshot, ref, tree, now)
     )
     findings, unread_logs = await evidence.with_logs(connection.rest, findings)

@@ -184,12 +184,18 @@ class Scene:
             "Service", name, age=age, spec={"selector": {"app": name}, "ports": ports, **spec}
         )
 
-    def ingress(self, name: str, service: str, port: int = 80, **spec: Any) -> Any:
+    def ingress(
+        self, name: str, service: str, port: int = 80, meta: Json | None = None, **spec: Any
+    ) -> Any:
         """Add an Ingress that has an address, unless it names a class."""
         backend = {"service": {"name": service, "port": {"number": port}}}
         rules = [{"http": {"paths": [{"backend": backend}]}}]
-        status = {} if spec else {"loadBalancer": {"ingress": [{"ip": "10.1.0.1"}]}}
-        return self.add("Ingress", name, spec={"rules": rules, **spec}, status=status)
+        status = (
+            {}
+            if "ingressClassName" in spec
+            else {"loadBalancer": {"ingress": [{"ip": "10.1.0.1"}]}}
+        )
+        return self.add("Ingress", name, meta=meta, spec={"rules": rules, **spec}, status=status)
 
     def node(self, name: str, *conditions: Json, **fields: Any) -> Any:
         """Add a node, which is ready if no conditions are given."""
@@ -209,6 +215,7 @@ class Scene:
         """Add a Warning event; a pod's event refers to its container."""
         meta = obj.metadata
         involved = {"kind": obj.kind, "namespace": meta.namespace, "name": meta.name}
+        involved["resourceVersion"] = meta.resource_version
         return self.add(
             "Event",
             f"{meta.name}.{reason}.{last}",

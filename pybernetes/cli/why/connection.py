@@ -17,6 +17,8 @@ from pybernetes.client.connect import connect
 from pybernetes.client.kubeconfig import KubeconfigError
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.diagnosis.core import dns
+from pybernetes.diagnosis.core.inquiry import abbreviate
 from pybernetes.machinery import policy_table
 from pybernetes.machinery.errors import ApiError, Forbidden, NotFound
 from pybernetes.machinery.names import PORT_MAX
@@ -116,7 +118,26 @@ class _Evaluator:
             result = await self._direct(client, await self._named_pod(namespace, name), port)
         else:
             result = await self._address(client, query.to, port)
+        if kind in SERVICE_KINDS:
+            result += await self._blocked_dns(client, query)
         return [*result, *await self._unenforced()]
+
+    async def _blocked_dns(self, client: End, query: Query) -> list[str]:
+        """Return a warning if the client cannot resolve a Service's name."""
+        if not any(model.EGRESS in each.rules for each in client.policies or ()):
+            return []
+        if not dns.uses_cluster_dns(await self._client.get(Pod, query.pod, query.namespace)):
+            return []
+        address = self._spec.dns_address if self._spec else ""
+        await self._end("cluster DNS", model.cluster_dns(address))
+        labels = self._labels[dns.NAMESPACE]
+        policies = dns.blocking(client.policies or (), client.endpoint, address, labels)
+        if not (names := abbreviate(each.name for each in policies)):
+            return []
+        problem = (
+            f"{client.name} cannot resolve the Service's name: NetworkPolicy {names} blocks DNS"
+        )
+        return [f"Warning: {problem}", f"  {dns.ADVICE}."]
 
     async def _address(self, client: End, text: str, port: _Port) -> list[str]:
         try:

@@ -7,13 +7,14 @@ from typing import Any
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.networking_v1 import Ingress
 from pybernetes.diagnosis.core.findings import Ref, resource_name
+from pybernetes.diagnosis.core.gateway_objects import GatewayObject
 from pybernetes.diagnosis.core.snapshot import KINDS, WORKLOADS, Snapshot
 from pybernetes.machinery.resource import Resource
 
 from . import pod_states, routes
 from .nodes import Nodes, is_heartbeat
 from .pod_states import State
-from .routes import GatewayRoute, Route
+from .routes import Route
 from .workloads import Key, Workloads
 
 
@@ -34,8 +35,7 @@ class Model:
     def apply(self, old: Any, new: Any) -> bool:
         """Apply a change as an informer reports it. Return whether a view can be affected."""
         obj = new or old
-        if not isinstance(obj, GatewayRoute):
-            (self.snapshot.remove if new is None else self.snapshot.put)(obj)
+        (self.snapshot.remove if new is None else self.snapshot.put)(obj)
         if isinstance(obj, Pod):
             self._apply_pod(old, new)
         elif isinstance(obj, Node):
@@ -44,7 +44,7 @@ class Model:
             self.nodes.apply(old, new)
         elif isinstance(obj, WORKLOADS):
             self.workloads.apply(old, new)
-        elif isinstance(obj, Ingress | GatewayRoute):
+        elif isinstance(obj, Ingress | GatewayObject) and obj.resource.kind != "Gateway":
             if new is None:
                 del self.routes[Key.of(old)]
             else:

@@ -9,6 +9,7 @@ from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Service
 from pybernetes.api.networking_v1 import Ingress, NetworkPolicy
 from pybernetes.diagnosis.core.findings import Finding, Ref, to_json
+from pybernetes.diagnosis.core.gateway_objects import GATEWAYS, GROUP
 from pybernetes.diagnosis.core.snapshot import WORKLOADS, template_of
 from pybernetes.machinery import labels
 from pybernetes.machinery.resource import Json
@@ -18,7 +19,6 @@ from .cards import Cards, key_of
 from .health import FINDINGS_MAX
 from .model import Model
 from .pod_states import RANK
-from .routes import GATEWAY_GROUP
 from .rows import natural
 from .workloads import Key, Workload
 
@@ -73,9 +73,6 @@ def _owned(model: Model, obj: Any) -> Iterator[Key]:
     if obj is None:
         return
     yield from (Key.of(each) for each in model.snapshot.owned_by(obj) if not isinstance(each, Pod))
-    for key, route in model.routes.items():
-        if any(each.uid == obj.metadata.uid for each in route.obj.metadata.owner_references):
-            yield key
 
 
 def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
@@ -89,7 +86,7 @@ def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
         user_keys += (Key.of(item) for item in policies if _selector(item).matches(pod_labels))
     if ref.resource == "services":
         user_keys += (key for key, route in model.routes.items() if pair in route.services)
-    if ref.resource == f"gateways.{GATEWAY_GROUP}":
+    if ref.resource == GATEWAYS:
         user_keys += (key for key, route in model.routes.items() if pair in route.gateways)
     if ref.resource in _USED_BY_PODS:
         for each in model.workloads.roots(ref.namespace):
@@ -107,7 +104,7 @@ def _users(model: Model, ref: Ref, obj: Any) -> list[Key]:
 def _used(model: Model, object_key: Key, obj: Any) -> Iterator[Key]:
     """Yield the objects that this one refers to, selects or contains, other than pods."""
     if (route := model.routes.get(object_key)) is not None:
-        yield from (Key(name, ns, "Gateway", GATEWAY_GROUP) for ns, name in sorted(route.gateways))
+        yield from (Key(name, ns, "Gateway", GROUP) for ns, name in sorted(route.gateways))
         yield from (Key(name, ns, "Service", "") for ns, name in sorted(route.services))
     if obj is None:
         return

@@ -19,23 +19,28 @@ from pybernetes.api.core_v1 import (
     ReplicationController,
     Service,
 )
-from pybernetes.api.networking_v1 import Ingress
+from pybernetes.api.networking_v1 import Ingress, NetworkPolicy
 from pybernetes.machinery.resource import Json
 
 from . import (
     autoscalers,
     deletion,
+    dns,
+    gateways,
     ingresses,
     jobs,
+    network_policies,
     nodes,
     other,
     paths,
     pods,
     services,
     storage,
+    warning_events,
     workloads,
 )
 from .findings import ERROR, WARNING, Finding, Ref
+from .gateway_objects import GatewayObject
 from .inquiry import WAITING, Cause, Inquiry, abbreviate
 from .paths import Path
 from .snapshot import Snapshot
@@ -52,6 +57,7 @@ _RULES: Final[Mapping[type[Any], Callable[[Inquiry, Any], Iterable[Cause]]]] = {
     HorizontalPodAutoscaler: autoscalers.check,
     Service: services.check,
     Ingress: ingresses.check,
+    NetworkPolicy: lambda *args: (*network_policies.too_large(*args), *dns.of_policy(*args)),
     PersistentVolumeClaim: storage.check,
     Node: nodes.check,
 }
@@ -129,7 +135,7 @@ def explain_other(snapshot: Snapshot, ref: Ref, obj: Json, now: datetime) -> lis
 
 def _candidates(snapshot: Snapshot, namespace: str) -> Iterator[Any]:
     """Yield each object that may have a fault, once."""
-    suspects = (*snapshot.suspect_pods(), *snapshot.doubtful_pods())
+    suspects = (*snapshot.suspect_pods(), *snapshot.warned_pods())
     for kind in _RULES:
         if namespace and not kind.resource.namespaced:
             continue
@@ -139,6 +145,9 @@ def _candidates(snapshot: Snapshot, namespace: str) -> Iterator[Any]:
                 obj.metadata.namespace,
             ):
                 yield obj
+    for obj in snapshot.gateway_objects():
+        if obj.metadata.deletion_timestamp is None and namespace in ("", obj.metadata.namespace):
+            yield obj
     for obj in snapshot.terminating():
         meta = obj.metadata
         if namespace in ("", meta.name if isinstance(obj, Namespace) else meta.namespace):
@@ -151,8 +160,11 @@ def _examine(inquiry: Inquiry, obj: Any) -> Iterable[Cause]:
     namespace = inquiry.snapshot.get(Namespace, "", obj.metadata.namespace)
     if namespace is not None and namespace.metadata.deletion_timestamp is not None:
         return ()  # the object is about to be deleted, as are the objects it refers to
-    rule = _RULES.get(type(obj))
-    return rule(inquiry, obj) if rule else ()
+    rule = gateways.check if isinstance(obj, GatewayObject) else _RULES.get(type(obj))
+    causes = [*(rule(inquiry, obj) if rule else ()), *warning_events.check(inquiry, obj)]
+    if inquiry.is_explaining and isinstance(obj, Pod):  # `everything` starts from the policy
+        causes += dns.of_pod(inquiry, obj)
+    return causes
 
 
 def _without_symptoms(located: list[_LocatedCause]) -> list[_LocatedCause]:
@@ -215,8 +227,8 @@ def _finding(inquiry: Inquiry, group: list[_LocatedCause]) -> Finding:
 
 
 def _rank(finding: Finding) -> tuple[Any, ...]:
-    """Sort errors first; then nodes, Ingresses and Services; then by number of affected objects."""
-    kind_order = ("Node", "Ingress", "Service")
+    """Sort errors first; then nodes, routes and Services; then by number of affected objects."""
+    kind_order = ("Node", "Gateway", "Ingress", "HTTPRoute", "GRPCRoute", "Service")
     kind = finding.chain[0].kind
     return (
         finding.severity != ERROR,

@@ -1,16 +1,41 @@
-"""Ingresses whose class, Service or port does not exist."""
+"""Ingresses that are closed or not served, or whose class, Service, port or Secret is missing."""
 
 from collections.abc import Iterator
+from typing import Final
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend
 from pybernetes.machinery.ingress_annotations import CLASS
 from pybernetes.services.proxy.core.routes import ingress as served
 
-from . import network_policies
-from .findings import Ref, command, kubectl
-from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created, waiting
+from . import ingress_problems, network_policies
+from .findings import ERROR, WARNING, Ref, command, kubectl
+from .inquiry import (
+    APPLY_GRACE,
+    NAMES_SHOWN,
+    Cause,
+    Inquiry,
+    abbreviate,
+    created,
+    message_of,
+    waiting,
+)
 from .snapshot import backends_of
+
+_NO_EFFECT: Final = "no effect"
+"""The words of a problem that leaves the Ingress working."""
+_PROBLEMS: Final = {
+    "UnsupportedAnnotation": (
+        "is closed, because the built-in controller cannot enforce an annotation",
+        "Remove the annotation, or use a controller that supports it",
+    ),
+    "InvalidSecret": (
+        "refers to a Secret that is missing or unusable",
+        "Create or correct the Secret, or name another",
+    ),
+    "Conflict": ("conflicts with another Ingress", "Change the host or the path"),
+}
+_OTHER_PROBLEM: Final = ("cannot be served as it is written", "Correct the Ingress")
 
 
 def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
@@ -27,13 +52,67 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         )
         yield Cause("IngressClassNotFound", summary, (ref, root), (), step, due=due)
     # Another controller's pods are clients like any other.
-    is_builtin = (has_classes or name == CLASS) and served.is_managed(ingress, classes)
-    for backend in dict.fromkeys(backends_of(ingress)):
-        for cause in _backend(inquiry, ref, backend, is_builtin=is_builtin):
-            yield cause._replace(due=max(due, cause.due))
-    if inquiry.is_explaining and not ingress.status.load_balancer.ingress:
+    is_builtin = ingress_problems.is_builtin(snapshot, ingress)
+    causes = [
+        cause
+        for backend in dict.fromkeys(backends_of(ingress))
+        for cause in _backend(inquiry, ref, backend, is_builtin=is_builtin)
+    ]
+    is_missing = any(each.reason.endswith("NotFound") for each in causes)
+    hides_backends = is_missing or not snapshot.has_read(Service, ref.namespace)
+    problems = _problems(inquiry, ingress) if is_builtin else ()
+    causes += (x for x in problems if not (hides_backends and x.reason == "InvalidBackend"))
+    causes += _unread_secrets(inquiry, ingress)
+    yield from (each._replace(due=max(due, each.due)) for each in causes)
+    if not ingress.status.load_balancer.ingress:
+        summary = f"{ref.title} has no address"
         step = f"Check the Ingress's events: {kubectl('describe', ref)}"
-        yield waiting(ref, f"{ref.title} has no address yet.", (), step)
+        if events := inquiry.warnings(ingress, "FailedService", "ControllerUnavailable"):
+            evidence = [message_of(events[0])]
+            yield Cause(events[0].reason, f"{summary}.", (ref,), evidence, step, due=due)
+        elif inquiry.is_explaining:
+            yield waiting(ref, f"{summary} yet.", (), step)
+
+
+def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
+    """Yield one cause for each kind of problem. Harmless ones are reported only when asked for."""
+    ref, ignored = Ref.of(ingress), list[str]()
+    by_reason: dict[str, list[str]] = {}
+    for reason, message in ingress_problems.of(inquiry, ingress):
+        (ignored if _NO_EFFECT in message else by_reason.setdefault(reason, [])).append(message)
+    for reason, messages in by_reason.items():
+        problem, advice = _PROBLEMS.get(reason, _OTHER_PROBLEM)
+        step, severity = (
+            f"{advice}: {kubectl('edit', ref)}",
+            WARNING if reason == "Conflict" else ERROR,
+        )
+        summary = f"{ref.title} {problem}."
+        yield Cause(reason, summary, (ref,), messages[:NAMES_SHOWN], step, severity)
+    if ignored and inquiry.is_explaining:
+        summary = f"{ref.title} has annotations that are ignored."
+        step = f"Remove them if the application works without them: {kubectl('edit', ref)}"
+        yield Cause("IgnoredAnnotation", summary, (ref,), ignored, step, WARNING)
+
+
+def _unread_secrets(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
+    """Yield the controller's event about a Secret that the caller may not read."""
+    snapshot, ref = inquiry.snapshot, Ref.of(ingress)
+    names = [x.secret_name for x in ingress.spec.tls]
+    unread = [
+        f"Secret {ref.namespace}/{name} "
+        for name in names
+        if (ref.namespace, name) in snapshot.unread_secrets
+    ]
+    events = [
+        each
+        for each in inquiry.warnings(ingress, "InvalidSecret")
+        if each.message.startswith(tuple(unread))
+    ]
+    if events:
+        summary = f"{ref.title} referred to a Secret that was missing or unusable."
+        evidence = [message_of(events[0]), "The Secret was not read; it may be correct by now."]
+        step = f"Check the Secret: {command(ref.namespace, ['get', 'secrets'])}"
+        yield Cause("InvalidSecret", summary, (ref,), evidence, step, WARNING)
 
 
 def _backend(
@@ -50,12 +129,6 @@ def _backend(
             )
         return
     if service.spec.type == "ExternalName":
-        if is_builtin:
-            summary = (
-                f'Service "{root.name}" is of type ExternalName, which is not a valid backend.'
-            )
-            step = "Use a Service without a selector, and give it an EndpointSlice."
-            yield Cause("InvalidBackend", summary, (ref, root), (), step)
         return
     backend_port = backend.port.name or backend.port.number
     for port in service.spec.ports:

@@ -9,10 +9,22 @@ from pybernetes.api.core_v1 import Pod
 
 from . import pods, workloads
 from .findings import WARNING, Ref, kubectl
-from .inquiry import Cause, Inquiry, condition, created, last_transition, pluralize, waiting
+from .inquiry import (
+    Cause,
+    Inquiry,
+    abbreviate,
+    clamp_time,
+    condition,
+    created,
+    last_transition,
+    pluralize,
+    waiting,
+)
 
 RETRY_GRACE: Final = timedelta(seconds=30)
 """A Job has recovered when its pods have run for this long after one failed."""
+SIDECAR_GRACE: Final = timedelta(seconds=30)
+"""How long a sidecar may take to notice that the main container has completed."""
 
 
 def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
@@ -40,6 +52,9 @@ def check_job(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
         cause = pods.failure(inquiry, pod)
         evidence = [*cause.evidence, f"The Job is retrying. {counts}"]
         yield cause._replace(evidence=evidence, severity=WARNING)
+    for each in inquiry.snapshot.owned_by(job):
+        if isinstance(each, Pod) and each.metadata.deletion_timestamp is None:
+            yield from _sidecars(inquiry, each)
     if inquiry.is_explaining:
         step = f"Follow the Job's log: {kubectl('logs', ref, '-f')}"
         yield waiting(ref, f"{ref.title} has not finished yet.", [counts], step)
@@ -75,6 +90,27 @@ def failed(inquiry: Inquiry, job: Job) -> Iterator[Cause]:
         cause.next,
         log=cause.log,
     )
+
+
+def _sidecars(inquiry: Inquiry, pod: Pod) -> Iterator[Cause]:
+    """Yield the containers that keep a pod running after its work is done.
+
+    The work is that of the first container, or of all that have no ports.
+    """
+    states = {each.name: each.state for each in pod.status.container_statuses}
+    ends = {name: each.terminated for name, each in states.items() if each.terminated}
+    running = [each for each in pod.spec.containers if each.name not in ends]
+    if not (ends and running) or any(each.exit_code for each in ends.values()):
+        return
+    if pod.spec.containers[0].name not in ends and not all(each.ports for each in running):
+        return
+    names, owner = abbreviate(each.name for each in running), inquiry.top(pod)
+    summary = f"{owner.title} cannot finish while container {names} keeps running."
+    evidence = [f"Container {abbreviate(ends)} has completed."]
+    advice = "If it is a sidecar, move it to initContainers, with restartPolicy: Always"
+    due = max(clamp_time(each.finished_at) for each in ends.values()) + SIDECAR_GRACE
+    step = f"{advice}: {kubectl('edit', owner)}" if owner.kind == "CronJob" else f"{advice}."
+    yield Cause("SidecarKeepsJobRunning", summary, (Ref.of(pod),), evidence, step, WARNING, due)
 
 
 def _true_condition(job: Job, type_: str) -> Any:

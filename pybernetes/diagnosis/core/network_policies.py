@@ -19,6 +19,34 @@ from .findings import WARNING, Ref, kubectl
 from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created
 
 
+def of_namespace(inquiry: Inquiry, namespace: str) -> Sequence[Policy]:
+    """Return a namespace's policies as they are enforced; none if they have not been read."""
+    objects = inquiry.snapshot.list(NetworkPolicy, namespace)
+    if not (objects and inquiry.snapshot.has_read(NetworkPolicy, namespace)):
+        return ()
+    specs = (((namespace, each.metadata.name), each.spec) for each in objects)
+    return inquiry.once((NetworkPolicy, namespace), lambda: [*quota.parse_namespace(dict(specs))])
+
+
+def needs_namespace_labels(rule: Rule) -> bool:
+    """Return whether a rule selects namespaces by more than their name."""
+    keys = (each.key for selector in rule.selectors for each in selector.requirements)
+    known_keys = (model.NAMESPACE, model.NAMESPACE + NAME_LABEL)
+    return any(key.startswith(model.NAMESPACE) and key not in known_keys for key in keys)
+
+
+def too_large(inquiry: Inquiry, policy: NetworkPolicy) -> Iterator[Cause]:
+    """Yield why a policy's rules were dropped."""
+    ref = Ref.of(policy)
+
+    def errors() -> dict[str, str]:
+        return {each.name: each.error for each in of_namespace(inquiry, ref.namespace)}
+
+    if error := inquiry.once((Policy, ref.namespace), errors).get(f"{ref.namespace}/{ref.name}"):
+        step = f"Use fewer peers and ports: {kubectl('edit', ref)}"
+        yield Cause("PolicyTooLarge", f"{ref.title} is too large.", (ref,), [error], step)
+
+
 def of_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield the policy that blocks all clients on all ports of a Service."""
     if denial := _denial(inquiry, service, service.spec.ports, lambda _: True):
@@ -33,12 +61,7 @@ def of_backend(inquiry: Inquiry, service: Service, port: ServicePort) -> Iterato
     has_gateway_namespace = inquiry.snapshot.get(Namespace, "", GATEWAY.namespace) is not None
 
     def may_admit(rule: Rule) -> bool:
-        keys = (each.key for selector in rule.selectors for each in selector.requirements)
-        known_keys = (model.NAMESPACE, model.NAMESPACE + NAME_LABEL)
-        needs_labels = any(
-            key.startswith(model.NAMESPACE) and key not in known_keys for key in keys
-        )
-        return bool(rule.networks) or (needs_labels and not has_gateway_namespace)
+        return bool(rule.networks) or (needs_namespace_labels(rule) and not has_gateway_namespace)
 
     denial = _denial(inquiry, service, [port], may_admit)
     if denial and not any(of_service(inquiry, service)):
@@ -57,14 +80,8 @@ def _denial(
     port.
     """
     snapshot, namespace = inquiry.snapshot, service.metadata.namespace
-    network_policies = snapshot.list(NetworkPolicy, namespace)
-    if not (network_policies and ports and snapshot.has_read(NetworkPolicy, namespace)):
+    if not (ports and (policies := of_namespace(inquiry, namespace))):
         return None
-    specs = ((each.metadata.name, each.spec) for each in network_policies)
-    policies = inquiry.once(
-        (NetworkPolicy, namespace),
-        lambda: [*quota.parse_namespace({(namespace, name): spec for name, spec in specs})],
-    )
     isolating: dict[str, Policy] = {}
     last: Pod | None = None
     for pod in snapshot.backing(service):
@@ -74,7 +91,7 @@ def _denial(
             continue
         if (member := model.member(pod)) is None:
             continue
-        last, server = pod, member.endpoint(_labels(inquiry, namespace))
+        last, server = pod, member.endpoint(labels_of(inquiry, namespace))
         selecting = [
             item for item in policies if INGRESS in item.rules and verdicts.selects(item, server)
         ]
@@ -99,12 +116,13 @@ def _is_allowed(
     port_numbers = (each.number for each in server.ports if each[:2] == (target, protocol))
     if not (number := target if isinstance(target, int) else next(port_numbers, 0)):
         return True  # the real fault is the port name
-    gateway = GATEWAY.endpoint(_labels(inquiry, GATEWAY.namespace))
+    gateway = GATEWAY.endpoint(labels_of(inquiry, GATEWAY.namespace))
     connection = verdicts.Connection(gateway, server, protocol, number)
     return verdicts.ingress(lambda _: policies, connection).is_allowed
 
 
-def _labels(inquiry: Inquiry, namespace: str) -> dict[str, str]:
+def labels_of(inquiry: Inquiry, namespace: str) -> dict[str, str]:
+    """Return a namespace's labels; only its name if it has not been read."""
     namespace_object = inquiry.snapshot.get(Namespace, "", namespace)
     return namespace_object.metadata.labels if namespace_object else {NAME_LABEL: namespace}
 

@@ -7,8 +7,9 @@ from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.core_v1 import Namespace, Pod, Service
 from pybernetes.api.networking_v1 import Ingress
 
-from . import autoscalers, services
+from . import autoscalers, gateway_objects, services
 from .findings import Ref
+from .gateway_objects import GATEWAYS, GatewayObject
 from .inquiry import Inquiry
 from .snapshot import WORKLOADS, backends_of, template_of
 
@@ -36,6 +37,10 @@ def _dependencies(inquiry: Inquiry, obj: Any) -> Iterable[Any]:
     if isinstance(obj, Ingress):
         names = (each.name for each in backends_of(obj))
         return filter(None, (snapshot.get(Service, obj.metadata.namespace, name) for name in names))
+    if isinstance(obj, GatewayObject):
+        gateways = (Ref(GATEWAYS, "Gateway", *each) for each in gateway_objects.gateways_of(obj))
+        backends = (snapshot.get(Service, *each) for each in gateway_objects.services_of(obj))
+        return filter(None, (*map(snapshot.find, gateways), *backends))
     if isinstance(obj, Service):
         return [*snapshot.backing(obj)] or services.workloads_of(inquiry, obj)
     if isinstance(obj, HorizontalPodAutoscaler):
@@ -70,10 +75,16 @@ def _above(inquiry: Inquiry, obj: Any) -> tuple[Path, frozenset[Ref]]:
 
 
 def _frontends(inquiry: Inquiry, obj: Any) -> Iterator[Path]:
-    """Yield the paths of Ingresses and Services that lead to an object."""
+    """Yield the paths of Ingresses, routes and Services that lead to an object."""
     snapshot = inquiry.snapshot
     if isinstance(obj, Service):
-        yield from ((Ref.of(each),) for each in snapshot.ingresses_of(obj))
+        yield from ((Ref.of(each),) for each in snapshot.routes_to(obj))
+        return
+    if isinstance(obj, GatewayObject):
+        key = (obj.metadata.namespace, obj.metadata.name)
+        for each in snapshot.gateway_objects() if obj.resource.kind == "Gateway" else ():
+            if key in gateway_objects.gateways_of(each):
+                yield (Ref.of(each),)
         return
     if isinstance(obj, WORKLOADS):
         labels = template_of(obj).metadata.labels

@@ -1,4 +1,4 @@
-"""Services whose selector matches nothing, or whose target port is wrong."""
+"""Services without endpoints or an address, or whose target port is wrong."""
 
 from collections.abc import Iterator, Mapping
 from difflib import SequenceMatcher
@@ -11,7 +11,16 @@ from pybernetes.machinery import labels
 
 from . import network_policies
 from .findings import ERROR, WARNING, Ref, Severity, command, kubectl
-from .inquiry import APPLY_GRACE, Cause, Inquiry, abbreviate, created, waiting
+from .inquiry import (
+    APPLY_GRACE,
+    CONTROLLER_GRACE,
+    Cause,
+    Inquiry,
+    abbreviate,
+    created,
+    message_of,
+    waiting,
+)
 from .snapshot import WORKLOADS, is_ready, template_of
 
 CANDIDATES_MAX: Final = 1_000
@@ -35,6 +44,7 @@ def check(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield the faults of a Service itself. Its pods are examined separately."""
     ref, spec = Ref.of(service), service.spec
     yield from _unbound(inquiry, service)
+    yield from _without_address(inquiry, service)
     if not spec.selector or spec.type == "ExternalName":
         return
     if next(inquiry.snapshot.backing(service), None) is None:
@@ -67,6 +77,33 @@ def _unbound(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
         yield Cause("FailedListen", summary, (ref,), [route.error], step)
 
 
+def _without_address(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
+    """Yield why a load balancer has no address. A cluster may deliberately have none."""
+    if service.spec.type != "LoadBalancer" or service.status.load_balancer.ingress:
+        return
+    ref = Ref.of(service)
+    summary = f"{ref.title} has no external IP."
+    step = f"Check the load balancer and its free addresses: {kubectl('describe', ref)}"
+    if events := inquiry.warnings(service, "SyncLoadBalancerFailed"):
+        due = created(service) + CONTROLLER_GRACE
+        yield Cause(events[0].reason, summary, (ref,), [message_of(events[0])], step, due=due)
+    elif inquiry.is_explaining:
+        yield waiting(ref, summary, (), step)
+
+
+def _scaled_to_zero(inquiry: Inquiry, service: Service, workloads: list[Any]) -> Iterator[Cause]:
+    """Yield a workload without replicas: a fault only if an Ingress or a route depends on it."""
+    is_routed = bool(inquiry.snapshot.routes_to(service))
+    if not (is_routed or inquiry.is_explaining):
+        return
+    if all(getattr(each.spec, "replicas", None) == 0 for each in workloads):
+        ref, root = Ref.of(service), min(map(Ref.of, workloads))
+        summary = f"{root.title} is scaled to zero, so {ref.title} has no endpoints."
+        step = f"Scale it up: {kubectl('scale', root, '--replicas=1')}"
+        severity, due = ERROR if is_routed else WARNING, created(service) + APPLY_GRACE
+        yield Cause("NoReplicas", summary, (ref, root), (), step, severity, due)
+
+
 def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
     """Return the outermost workloads whose pods a Service selects, even if they have none."""
     selector = service.spec.selector
@@ -84,7 +121,10 @@ def _without_pods(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     # Without the workloads, one that is scaled to zero is indistinguishable from a wrong selector.
     needed = (Pod,) if inquiry.is_explaining else _LABELLED
     has_read_all = all(inquiry.snapshot.has_read(each, ref.namespace) for each in needed)
-    if not has_read_all or workloads_of(inquiry, service):
+    if not has_read_all:
+        return
+    if workloads := workloads_of(inquiry, service):
+        yield from _scaled_to_zero(inquiry, service, workloads)
         return
     if next(inquiry.snapshot.selected_by(ref.namespace, selector), None) is not None:
         if inquiry.is_explaining:

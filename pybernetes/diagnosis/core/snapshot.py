@@ -22,8 +22,11 @@ from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend, NetworkPolicy
 from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.machinery import volumes
+from pybernetes.services.proxy.core.routes.references import TlsSecret
 
+from . import gateway_objects
 from .findings import Object, Ref, resource_name
+from .gateway_objects import GatewayObject
 
 T = TypeVar("T", bound=Object)
 
@@ -51,9 +54,9 @@ KINDS: Final[tuple[type[Any], ...]] = (
     Namespace,
     Event,
 )
-"""The kinds that the rules read.
+"""The kinds that the rules read, besides those of the Gateway API.
 
-Never Secrets or ConfigMaps: a missing one shows in the pod's status.
+Secrets and ConfigMaps are never listed: a missing one shows in the pod's status.
 """
 FIELD_SELECTORS: Final[Mapping[type[Any], str]] = {Event: "type=Warning"}
 """Field selectors that limit these kinds to the objects that the rules need."""
@@ -93,9 +96,14 @@ class Snapshot:
         """Optional proxy route reports, keyed by the Service's `namespace/name`."""
         self.sync_errors: Sequence[SyncError] = ()
         """Optional sync errors reported by the controllers."""
+        self.secrets: Mapping[tuple[str, str], TlsSecret | str] = {}
+        """The Secrets of Ingresses that have been read, or why they cannot be used."""
+        self.unread_secrets: Collection[tuple[str, str]] = set()
+        """The Secrets of Ingresses that could not be read."""
         self.unreadable: set[str] = set()
         """The resources that the caller may not list."""
         self._read: set[tuple[type[Any], str]] = set()
+        self._kinds = dict(BY_RESOURCE)
         self._indexes: dict[object, dict[Hashable, Any]] = {}
 
     def mark_read(self, kind: type[Any], namespace: str = "") -> None:
@@ -103,6 +111,7 @@ class Snapshot:
 
         Until then no rule reports an object of that kind as missing.
         """
+        self._kinds[resource_name(kind.resource)] = kind
         self._read.add((kind, namespace if kind.resource.namespaced else ""))
         self.unreadable.discard(resource_name(kind.resource))
 
@@ -119,6 +128,8 @@ class Snapshot:
         """Add or replace an object."""
         self.remove(obj)
         key = _key(obj)
+        if isinstance(obj, GatewayObject):
+            self._kinds[resource_name(obj.resource)] = type(obj)
         for index in _indexes_of(obj):
             self._indexes.setdefault(index, {})[key] = obj
 
@@ -139,7 +150,7 @@ class Snapshot:
 
     def find(self, ref: Ref) -> Any:
         """Return the object that `ref` names, or None."""
-        kind = BY_RESOURCE.get(ref.resource)
+        kind = self._kinds.get(ref.resource)
         return kind and self.get(kind, ref.namespace, ref.name)
 
     def is_missing(self, kind: type[Any], namespace: str, name: str) -> bool:
@@ -148,7 +159,7 @@ class Snapshot:
 
     def is_absent(self, ref: Ref) -> bool:
         """Like `is_missing`, for a reference."""
-        kind = BY_RESOURCE.get(ref.resource)
+        kind = self._kinds.get(ref.resource)
         return kind is not None and self.is_missing(kind, ref.namespace, ref.name)
 
     def list(self, kind: type[T], namespace: str = "") -> Collection[T]:
@@ -209,24 +220,28 @@ class Snapshot:
                 if service.spec.selector.items() <= labels.items():
                     yield service
 
-    def ingresses_of(self, service: Service) -> Collection[Ingress]:
-        """Return the Ingresses that have a Service as a backend."""
+    def gateway_objects(self) -> Collection[GatewayObject]:
+        """Return the Gateways and the routes."""
+        return self._members(GatewayObject)
+
+    def routes_to(self, service: Service) -> Collection[Ingress | GatewayObject]:
+        """Return the Ingresses and the routes that have a Service as a backend."""
         return self._members(("backend", service.metadata.namespace, service.metadata.name))
 
     def events_of(self, ref: Ref) -> Collection[Event]:
         """Return the events about the objects that have or had this name."""
         return self._members(("events", ref.kind, ref.namespace, ref.name))
 
-    def suspect_pods(self) -> Collection[Pod]:
-        """Return the pods for which `is_plainly_healthy` is false."""
-        return self._members("suspect")
-
-    def doubtful_pods(self) -> Iterator[Pod]:
-        """Yield the pods that look healthy but have failed a liveness probe."""
-        involved = (each.involved_object for each in self._members("liveness"))
+    def warned_pods(self) -> Iterator[Pod]:
+        """Yield the pods that look healthy but have a Warning event."""
+        involved = (each.involved_object for each in self._members("pod events"))
         for namespace, name in dict.fromkeys((each.namespace, each.name) for each in involved):
             if (pod := self.get(Pod, namespace, name)) is not None and is_plainly_healthy(pod):
                 yield pod
+
+    def suspect_pods(self) -> Collection[Pod]:
+        """Return the pods for which `is_plainly_healthy` is false."""
+        return self._members("suspect")
 
     def terminating(self) -> Collection[Any]:
         """Return the objects that have a deletion timestamp."""
@@ -310,10 +325,13 @@ def _indexes_of(obj: Object) -> Iterable[Hashable]:
     elif isinstance(obj, Event):
         involved = obj.involved_object
         index_keys.append(("events", involved.kind, involved.namespace, involved.name))
-        if involved.kind == "Pod" and "Liveness probe failed" in obj.message:
-            index_keys.append("liveness")
+        if involved.kind == "Pod":
+            index_keys.append("pod events")
     elif isinstance(obj, Ingress):
         index_keys += [("backend", namespace, each.name) for each in backends_of(obj)]
+    elif isinstance(obj, GatewayObject):
+        index_keys.append(GatewayObject)
+        index_keys += [("backend", *each) for each in gateway_objects.services_of(obj)]
     elif isinstance(obj, WORKLOADS):
         index_keys += [
             ("template", namespace, *label) for label in template_of(obj).metadata.labels.items()

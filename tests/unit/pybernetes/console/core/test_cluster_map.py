@@ -9,8 +9,8 @@ from pybernetes.api.apps_v1 import Deployment, ReplicaSet
 from pybernetes.api.core_v1 import Event, Pod
 from pybernetes.console.core.cluster_map import CARDS_MAX, PODS_MAX, cluster_map
 from pybernetes.console.core.model import Model
-from pybernetes.console.core.routes import GATEWAY_GROUP, GatewayRoute
 from pybernetes.diagnosis.core.findings import Finding, Ref
+from pybernetes.diagnosis.core.gateway_objects import GROUP, kind_of
 from pybernetes.machinery.resource import Json, Resource
 from tests.support.console_objects import (
     application,
@@ -25,9 +25,7 @@ from tests.support.console_objects import (
 )
 from tests.support.scenes import tree, typed
 
-
-class HttpRoute(GatewayRoute, frozen=True):
-    resource = Resource(GATEWAY_GROUP, "v1", "HTTPRoute", "httproutes", True)
+HttpRoute = kind_of(Resource(GROUP, "v1", "HTTPRoute", "httproutes", True))
 
 
 def map_of(model: Model, search: str = "", namespace: str = "") -> Json:

@@ -49,7 +49,12 @@ def test_services_that_need_no_pods_are_healthy():
         scene.service("db-0", selector={"statefulset.kubernetes.io/pod-name": "db-0"}),
     ]
     assert scene.everything() == []
-    assert [scene.explain(each) for each in services] == [[]] * 4
+    assert [brief(scene.explain(each)) for each in services] == [
+        ["warning NoReplicas Service/web Deployment/web"],
+        [],
+        [],
+        ["warning NoReplicas Service/db-0 StatefulSet/db"],
+    ]
 
 
 @pytest.mark.parametrize("unreadable", ["Pod", "Deployment"])

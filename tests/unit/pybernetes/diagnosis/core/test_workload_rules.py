@@ -5,7 +5,17 @@ from datetime import timedelta
 import pytest
 
 from pybernetes.diagnosis.core.snapshot import SyncError
-from tests.support.scenes import NOW, Scene, ago, brief, condition, crashing, exited, waiting
+from tests.support.scenes import (
+    NOW,
+    Scene,
+    ago,
+    brief,
+    condition,
+    crashing,
+    exited,
+    running,
+    waiting,
+)
 
 QUOTA = 'pods "web-1-x" is forbidden: exceeded quota: budget, requested: pods=1, used: pods=2'
 UNREACHABLE = 'Internal error occurred: failed calling webhook "a.io": connection refused'
@@ -231,3 +241,24 @@ def test_recent_sync_error_is_reported_only_without_another_cause():
     assert brief(scene.everything()) == ["warning SyncError Deployment/web ReplicaSet/web-1"]
     scene.deployment("web", 1, 0, replica_failure(QUOTA, age=1))
     assert scene.everything() == []
+
+
+@pytest.mark.parametrize(
+    ("finished", "age", "is_reported"),
+    [("main", 40, True), ("main", 5, False), ("other", 40, False)],
+)
+def test_a_sidecar_that_keeps_a_job_running_is_reported(finished, age, is_reported):
+    scene, names = Scene(), ("main", "other")
+    job = scene.workload("Job", "report-1", {"active": 1}, owner=scene.add("CronJob", "report"))
+    states = dict.fromkeys(names, running()) | {finished: exited(0, "Completed", age=age)}
+    statuses = [{"name": name, "state": state} for name, state in states.items()]
+    spec = {"restartPolicy": "Never", "containers": [{"name": each} for each in names]}
+    scene.pod(
+        "report-1-a",
+        {"ready": False},
+        spec=spec,
+        pod_status={"containerStatuses": statuses},
+        owner=job,
+    )
+    expected = "warning SidecarKeepsJobRunning CronJob/report Job/report-1 Pod/report-1-a"
+    assert brief(scene.everything()) == [expected] * is_reported

@@ -1,0 +1,70 @@
+"""Gateways and routes. The user installs their CRDs, so their fields can be of any type."""
+
+import types
+from collections.abc import Iterator
+from functools import cache
+from typing import Any, ClassVar, Final
+
+import msgspec
+
+from pybernetes.api.meta_v1 import ObjectMeta
+from pybernetes.machinery.resource import Json, Resource
+
+GROUP: Final = "gateway.networking.k8s.io"
+GATEWAYS: Final = f"gateways.{GROUP}"
+_KINDS: Final = ("Gateway", "HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute")
+
+
+class GatewayObject(msgspec.Struct, frozen=True):
+    """A Gateway or a route."""
+
+    resource: ClassVar[Resource]
+    metadata: ObjectMeta = ObjectMeta()
+    spec: Any = None
+    status: Any = None
+
+
+def is_examined(resource: Resource) -> bool:
+    """Return whether a resource is that of Gateways or of a kind of route."""
+    return resource.group == GROUP and resource.kind in _KINDS
+
+
+@cache
+def kind_of(resource: Resource) -> type[Any]:
+    """Return the typed view of a resource, whose version is known only at run time."""
+    return types.new_class(
+        resource.kind,
+        (GatewayObject,),
+        {"frozen": True},
+        lambda body: body.update(resource=resource),
+    )
+
+
+def services_of(route: GatewayObject) -> Iterator[tuple[str, str]]:
+    """Yield the namespace and name of each Service that gets a share of a route's requests."""
+    refs = (ref for rule in entries(route.spec, "rules") for ref in entries(rule, "backendRefs"))
+    for each in refs:
+        if each.get("weight") != 0:
+            yield from _target(each, "", "Service", route)
+
+
+def gateways_of(route: GatewayObject) -> Iterator[tuple[str, str]]:
+    """Yield the namespace and name of each parent Gateway."""
+    for each in entries(route.spec, "parentRefs"):
+        yield from _target(each, GROUP, "Gateway", route)
+
+
+def _target(ref: Json, group: str, kind: str, route: GatewayObject) -> Iterator[tuple[str, str]]:
+    if (ref.get("group", group), ref.get("kind", kind)) == (group, kind) and ref.get("name"):
+        yield str(ref.get("namespace") or route.metadata.namespace), str(ref["name"])
+
+
+def values(tree: Any, field: str) -> list[Any]:
+    """Return a list field; empty if the tree has another shape."""
+    value = tree.get(field) if isinstance(tree, dict) else None
+    return value if isinstance(value, list) else []
+
+
+def entries(tree: Any, field: str) -> list[Json]:
+    """Return the objects in a list field."""
+    return [each for each in values(tree, field) if isinstance(each, dict)]

@@ -1,0 +1,45 @@
+"""Reads the Secrets that Ingresses refer to, and checks them as the Ingress controller does."""
+
+from typing import Final
+
+from pybernetes.api.core_v1 import Secret
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.machinery import errors
+from pybernetes.services.proxy.core.routes.references import TlsSecret
+
+from .core.snapshot import Snapshot
+from .evidence import Gap
+
+SECRETS_MAX: Final = 200
+"""Each Secret costs a request."""
+_TLS_TYPE: Final = "kubernetes.io/tls"
+
+
+async def read_secrets(
+    client: ObjectsClient, snapshot: Snapshot, keys: list[tuple[str, str]]
+) -> list[Gap]:
+    """Replace a snapshot's Secrets with those of these namespaces and names."""
+    secrets: dict[tuple[str, str], TlsSecret | str] = {}
+    gaps = set()
+    if len(keys) > SECRETS_MAX:
+        gaps.add(Gap("secrets", f"only the first {SECRETS_MAX} of Ingresses are read"))
+    for namespace, name in keys[:SECRETS_MAX]:
+        try:
+            secrets[namespace, name] = _checked(await client.get(Secret, name, namespace))
+        except (errors.NotFound, errors.BadRequest):  # the latter for an impossible name
+            secrets[namespace, name] = f"Secret {namespace}/{name} does not exist"
+        except errors.ApiError as error:
+            gaps.add(Gap.of("secrets", error))
+            if not isinstance(error, errors.Forbidden):
+                break
+    snapshot.secrets, snapshot.unread_secrets = secrets, set(keys) - secrets.keys()
+    return sorted(gaps)
+
+
+def _checked(secret: Secret) -> TlsSecret | str:
+    from pybernetes.services.proxy.routes.certificates import parse_secret
+
+    if secret.type != _TLS_TYPE:
+        meta = secret.metadata
+        return f"Secret {meta.namespace}/{meta.name} has type {secret.type}, not {_TLS_TYPE}"
+    return parse_secret(secret)
