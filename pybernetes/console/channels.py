@@ -41,7 +41,7 @@ CHANNELS: Mapping[str, View | Call] = {
     "relations": View(live_views.relations_view, params.Ref),
     "list": View(lists.table, params.Listing),
     "object": View(objects.describe, params.Ref),
-    "events": View(objects.events, params.Ref),
+    "events": View(objects.events, params.Events),
     "usage": View(objects.usage, params.Ref),
     "logs": View(logs.logs, params.Logs, is_incremental=True),
     "secret": Call(objects.secret, params.Ref),

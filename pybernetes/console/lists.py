@@ -1,16 +1,22 @@
 """The views `namespaces` and `list`, and the call `kinds`."""
 
+import asyncio
 from collections.abc import AsyncGenerator
 from functools import partial
 
-from pybernetes.machinery.errors import Forbidden, MethodNotAllowed
+from pybernetes.client.rest import path_of
+from pybernetes.machinery.errors import ApiError, Forbidden, MethodNotAllowed
 from pybernetes.machinery.resource import Json
 
 from .cluster import Cluster
+from .core import usage
 from .core.kinds import to_json
 from .core.params import Listing, Nothing
-from .core.rows import Rows
-from .mirror import Selection
+from .core.rows import EVENTS, Rows
+from .mirror import Mirror, Selection
+from .objects import PODS_PER_SECOND_MAX
+
+USAGE_INTERVAL_S = 10.0
 
 
 async def kinds(cluster: Cluster, params: Nothing) -> Json:
@@ -42,7 +48,32 @@ async def table(cluster: Cluster, params: Listing) -> AsyncGenerator[Json, None]
         raise MethodNotAllowed(f"{kind.name} cannot be listed")
     resource = kind.resource
     selection = Selection(kind, params.namespace if resource.namespaced else "")
-    with cluster.mirrors.shared(selection, partial(Rows, kind.name)) as mirror:
+    enrich = partial(_follow_usage, cluster, selection) if kind.name in usage.LISTED else None
+    subjects = (await cluster.kinds()).values() if kind.name in EVENTS else ()
+    names = {(each.resource.group, each.resource.kind): each.name for each in subjects}
+    with cluster.mirrors.shared(selection, partial(Rows, kind.name), enrich) as mirror:
         async for rows in mirror.updates(partial=True):
+            page = rows.page(params)
+            for row in page["rows"] if subjects else ():
+                group, subject_kind, namespace, name = row.pop("subject")
+                if name and (served := names.get((group, subject_kind))):
+                    row["subject"] = {"resource": served, "namespace": namespace, "name": name}
             kind_info = {"kind": resource.kind, "namespaced": resource.namespaced}
-            yield {**kind_info, **rows.page(params), "complete": mirror.is_complete}
+            yield {**kind_info, **page, "complete": mirror.is_complete}
+
+
+async def _follow_usage(cluster: Cluster, selection: Selection, mirror: Mirror[Rows]) -> None:
+    """Poll the metrics of a list's pods or nodes, less often if they are many."""
+    path, rows = path_of(usage.LISTED[selection.kind.name], selection.namespace), mirror.store
+    while not mirror.is_complete:
+        await mirror.changes.after(mirror.changes.version)
+    while True:
+        items: list[Json] = []
+        try:
+            items, rows.note = (await cluster.rest.get(path)).get("items") or [], ""
+            rows.set_usage(usage.cells(items))
+        except (ApiError, ValueError) as error:
+            rows.note = f"CPU and memory are not available: {error}"
+            rows.set_usage({})
+        mirror.changes.notify()
+        await asyncio.sleep(max(USAGE_INTERVAL_S, len(items) / PODS_PER_SECOND_MAX))

@@ -9,7 +9,7 @@ from pybernetes.machinery.resource import Json
 
 from .cluster import Cluster
 from .connection import is_transient
-from .core.details import containers
+from .core import containers
 from .core.log_lines import Lines, Run, latest_run
 from .core.params import Logs, Ref
 from .core.tables import Objects
@@ -70,7 +70,7 @@ class _Log:
 
     def run_of(self, pod: Json | None) -> Run:
         if pod is not None:
-            names = containers(pod)
+            names = [each["name"] for each in containers.describe(pod)]
             self._container = self._container or names[0]
             if self._container not in names:
                 raise BadRequest(f'pod {self._params.name} has no container "{self._container}"')
@@ -79,6 +79,7 @@ class _Log:
     async def read(self, run: Run) -> AsyncGenerator[Json, None]:
         """Yield a log to its end. The page applies backpressure, so nothing is buffered."""
         query = {"container": self._container, "previous": str(self._params.previous).lower()}
+        query["timestamps"] = str(self._params.timestamps).lower()
         is_new = self._shown is None or self._shown.identity != run.identity
         if is_new or self.message:  # a followed log may be silent, so check it separately
             check = partial(

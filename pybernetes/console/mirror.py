@@ -2,7 +2,7 @@
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from contextlib import aclosing, contextmanager, suppress
 from typing import Any, Generic, TypeVar
 
@@ -204,14 +204,25 @@ class Mirrors:
             task.cancel()
 
     @contextmanager
-    def shared(self, of: Selection, new_store: Callable[[], S]) -> Iterator[Mirror[S]]:
-        """Use the mirror of a selection. All its users must want the same type of store."""
+    def shared(
+        self,
+        of: Selection,
+        new_store: Callable[[], S],
+        enrich: Callable[[Mirror[S]], Coroutine[Any, Any, None]] | None = None,
+    ) -> Iterator[Mirror[S]]:
+        """Use the mirror of a selection. All its users must want the same type of store.
+
+        `enrich` runs as long as the mirror does.
+        """
         entry = self._shared.pop(of, None)
         if entry and entry.expiry:
             entry.expiry.cancel()
         if entry is None or entry.mirror.error:
             mirror = Mirror(self._rest, self._connection, of, new_store())
             entry = _Shared(mirror, self._tasks.create_task(mirror.run()))
+            if enrich is not None:
+                enriching = self._tasks.create_task(enrich(mirror))
+                entry.task.add_done_callback(lambda _: enriching.cancel())
         self._shared[of] = entry
         entry.users += 1
         try:

@@ -14,7 +14,7 @@ from .core import details, secrets
 from .core import usage as metrics
 from .core.events import newest
 from .core.kinds import Kind
-from .core.params import Ref
+from .core.params import Events, Ref
 from .core.tables import Objects
 from .mirror import Selection
 
@@ -71,19 +71,21 @@ async def _replicas(cluster: Cluster, kind: Kind, obj: Json, path: str) -> int |
     return int(obj.get("spec", {}).get("replicas", 0))
 
 
-async def events(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:
-    """Yield the Events about an object, and about earlier objects of its name."""
+async def events(cluster: Cluster, ref: Events) -> AsyncGenerator[Json, None]:
+    """Yield the Events about an object."""
     kind, _ = await cluster.locate(ref)
     fields = (("involvedObject.kind", kind.resource.kind), ("involvedObject.name", ref.name))
     selection = Selection(await cluster.kind("events"), ref.namespace, fields=fields)
 
-    def is_of_group(event: Json) -> bool:
-        version = event["involvedObject"].get("apiVersion")
-        return not version or version.rpartition("/")[0] == kind.resource.group
+    def is_about(event: Json) -> bool:
+        version, uid = (event["involvedObject"].get(each) for each in ("apiVersion", "uid"))
+        is_of_group = not version or version.rpartition("/")[0] == kind.resource.group
+        # a kubelet's events have the node's name as its UID
+        return is_of_group and (not ref.uid or not uid or uid in (ref.uid, ref.name))
 
     with cluster.mirrors.private(selection, Objects()) as mirror:
         async for update in mirror.updates():
-            yield {"events": newest(filter(is_of_group, update.objects.values()))}
+            yield {"events": newest(filter(is_about, update.objects.values()))}
 
 
 async def usage(cluster: Cluster, ref: Ref) -> AsyncGenerator[Json, None]:

@@ -1,6 +1,7 @@
 """The HTTP server: the page's files, and the WebSocket behind its Host, Origin and login checks."""
 
 import asyncio
+import logging
 import re
 import socket
 from collections.abc import AsyncIterator
@@ -8,6 +9,7 @@ from contextlib import asynccontextmanager, suppress
 
 import msgspec
 from aiohttp import WSCloseCode, WSMsgType, web
+from aiohttp.http import HttpProcessingError
 
 from .cluster import Cluster
 from .core.params import Hello
@@ -24,6 +26,8 @@ ANONYMOUS_CONNECTIONS_MAX = 128
 """The limit on unauthenticated connections; the oldest is closed so that idle ones cannot lock the
 user out.
 """
+REQUEST_TIMEOUT_S = 30.0
+"""How long a connection may take to send its next request."""
 CLOSE_TIMEOUT_S = 1.0
 NOT_LOGGED_IN = 4401
 
@@ -46,6 +50,15 @@ Any port is allowed, because `ssh -L` may change it.
 """
 
 
+def _is_server_fault(record: logging.LogRecord) -> bool:
+    """A malformed request gets 400, and does not concern the user."""
+    return not (record.exc_info and isinstance(record.exc_info[1], HttpProcessingError))
+
+
+_log = logging.getLogger(__name__)
+_log.addFilter(_is_server_fault)
+
+
 @asynccontextmanager
 async def serving(
     listener: socket.socket, cluster: Cluster, sessions: Sessions
@@ -64,7 +77,13 @@ async def serving(
 
 class _Server(web.Server):
     def __init__(self, cluster: Cluster, sessions: Sessions) -> None:
-        super().__init__(self._respond, access_log=None, handler_cancellation=True)
+        super().__init__(
+            self._respond,
+            logger=_log,
+            access_log=None,
+            keepalive_timeout=REQUEST_TIMEOUT_S,
+            handler_cancellation=True,
+        )
         self._cluster = cluster
         self._sessions = sessions
         self._files = StaticFiles()

@@ -9,7 +9,7 @@ from pybernetes.api.core_v1 import Pod, Service
 from pybernetes.diagnosis.core.findings import Finding
 from pybernetes.machinery.resource import Json
 
-from . import pod_states, states
+from . import pod_states, states, urls
 from .cards import Cards
 from .model import Model
 from .pod_states import RANK, State
@@ -30,6 +30,7 @@ MAPPED_RESOURCES: Final = frozenset(
         "cronjobs.batch",
         "daemonsets.apps",
         "deployments.apps",
+        "gateways.gateway.networking.k8s.io",
         "grpcroutes.gateway.networking.k8s.io",
         "httproutes.gateway.networking.k8s.io",
         "ingresses.networking.k8s.io",
@@ -81,7 +82,9 @@ def cluster_map(model: Model, namespace: str, search: str, findings: Sequence[Fi
     limit = min(PODS_MAX, PODS_TOTAL_MAX // max(1, len(shown_workloads)))
     return {
         "routes": [
-            cards.card(key, model.routes[key].summary) | _to(targets[key], shown_services)
+            cards.card(key, model.routes[key].summary)
+            | _to(targets[key], shown_services)
+            | {"urls": urls.of(model.snapshot, model.routes[key].obj)}
             for key in shown_routes
         ],
         "services": [

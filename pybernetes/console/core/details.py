@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json
 
-from . import secrets, usage
+from . import containers, secrets, usage
 from .kinds import Kind
 from .params import Ref
 from .revisions import HISTORY
@@ -14,12 +14,10 @@ from .rows import is_shown, shown_cell
 from .tables import Column, cell_text
 
 _CONDITION_FIELDS = ("type", "status", "reason", "message")
-_CONTAINER_LISTS = ("containers", "ephemeralContainers", "initContainers")
 _POD_FACTS = (
     ("Service Account", "spec", "serviceAccountName"),
     ("QoS Class", "status", "qosClass"),
 )
-DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 
 
 class Permission(NamedTuple):
@@ -72,6 +70,7 @@ def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> 
         **{"resource": kind.name, "kind": kind.resource.kind},
         **{"namespace": ref.namespace, "name": ref.name},
         "exists": obj is not None,
+        "uid": meta.get("uid") or "",
         "created": meta.get("creationTimestamp") or "",
         "facts": list(_own_facts(kind, obj)) if obj else [],
         "labels": meta.get("labels") or {},
@@ -80,7 +79,7 @@ def describe(kind: Kind, ref: Ref, obj: Json | None, allowed: Sequence[str]) -> 
         "yaml": yaml_values.dump(obj, sort_keys=True, for_editing=True) if obj else "",
         "actions": [each for each in allowed if obj and each != inapplicable],
         "replicas": None,
-        "containers": containers(obj) if obj and kind.name == "pods" else [],
+        "containers": containers.describe(obj) if obj and kind.name == "pods" else [],
         "hasUsage": obj is not None and usage.source(kind, obj) is not None,
     }
 
@@ -90,15 +89,6 @@ def table_facts(columns: Sequence[Column], cells: Sequence[Any]) -> list[tuple[s
     pairs = zip(columns, cells, strict=False)
     facts = [(column.name, shown_cell(cell, column)) for column, cell in pairs if is_shown(column)]
     return [(name, text) for name, text in facts if text not in ("", "<none>")]
-
-
-def containers(pod: Json) -> list[str]:
-    """Return a pod's containers: the default one first, init containers last."""
-    names = [
-        container["name"] for each in _CONTAINER_LISTS for container in pod["spec"].get(each) or ()
-    ]
-    default = (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)
-    return sorted(names, key=lambda name: name != default)
 
 
 def _own_facts(kind: Kind, obj: Json) -> Iterator[tuple[str, str]]:

@@ -21,6 +21,13 @@ def last_seen(event: Json) -> str:
     return timestamp[:_SECONDS_CHARS] + "Z"
 
 
+def subject(event: Json) -> tuple[str, str, str, str]:
+    """Return the group, kind, namespace and name of the object that an Event is about."""
+    ref = event.get("involvedObject") or event.get("regarding") or {}
+    group = ref.get("apiVersion", "").rpartition("/")[0]
+    return group, ref.get("kind", ""), ref.get("namespace", ""), ref.get("name", "")
+
+
 def newest(events: Iterable[Json]) -> list[Json]:
     """Return the protocol's `ObjectEvent`s, newest first."""
 

@@ -84,6 +84,13 @@ class Logs(_Object, frozen=True, kw_only=True):
 
     container: Text = ""
     previous: bool = False
+    timestamps: bool = False
+
+
+class Events(Ref, frozen=True, kw_only=True):
+    """The Events of one object; an empty `uid` includes earlier objects of its name."""
+
+    uid: Text = ""
 
 
 class Drain(Ref, frozen=True, kw_only=True):

@@ -14,7 +14,7 @@ from pybernetes.diagnosis.core.snapshot import WORKLOADS, template_of
 from pybernetes.machinery import labels
 from pybernetes.machinery.resource import Json
 
-from . import references
+from . import references, urls
 from .cards import Cards, key_of
 from .health import FINDINGS_MAX
 from .model import Model
@@ -47,6 +47,7 @@ def relations(cards: Cards, ref: Ref, obj: Any, findings: Sequence[Finding]) -> 
     pods, total = _pods(model, ref, obj, RELATED_MAX - len(keys))
     return {
         "findings": [to_json(each) for each in findings[:FINDINGS_MAX]],
+        "urls": urls.of(model.snapshot, obj),
         "related": [cards.card(key, cards.summary(key)) for key in keys + pods],
         "moreRelated": more + total - len(pods),
     }

@@ -1,7 +1,7 @@
 """The rows of one resource, with search, sorting and paging. A change costs O(log n)."""
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import lru_cache
 from itertools import islice
 from operator import attrgetter
@@ -15,7 +15,8 @@ from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Json
 
-from .events import last_seen
+from . import usage
+from .events import last_seen, subject
 from .params import Listing
 from .tables import Column, Key, TableRow, cell_text
 
@@ -31,7 +32,9 @@ _DURATION = re.compile(r"([0-9]{1,9}[ydhms]){1,3}")
 _UNIT_S = {"y": 365 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
 _QUANTITY = re.compile(r"-?[0-9]{1,19}(\.[0-9]{1,19})?([KMGTPE]i|[numkMGTPE])?")
 _TIME_COLUMNS = ("Age", "Created At", "First Seen", "Last Seen")
-_EVENTS = ("events", "events.events.k8s.io")
+_USAGE_COLUMNS = (Column("CPU"), Column("Memory"))
+_NO_USAGE = ("", "")
+EVENTS = ("events", "events.events.k8s.io")
 _WIDE_COLUMNS = {"pods": ("Node",)}
 """The columns of `kubectl get -o wide` that a list also shows."""
 
@@ -47,6 +50,8 @@ class Row(Struct, frozen=True, gc=False):
     """The searchable text, in lower case."""
     order: str
     """The default sort key: namespace, then name."""
+    subject: tuple[str, str, str, str] | None = None
+    """The object that an Event is about."""
 
 
 class _Metadata(Struct, rename="camel", gc=False):
@@ -100,12 +105,19 @@ def is_shown(column: Column) -> bool:
 
 
 class Rows:
-    """A Store for the view `list`. The age of an Event is the time since it was last seen."""
+    """A Store for the view `list`.
+
+    The age of an Event is the time since it was last seen, and the newest comes first.
+    """
 
     def __init__(self, resource: str = "") -> None:
-        self._of_events = resource in _EVENTS
+        self._of_events = resource in EVENTS
         self._wide = _WIDE_COLUMNS.get(resource, ())
         self.include = "Object" if self._of_events else "Metadata"
+        self.note = ""
+        """Why the CPU and memory columns are empty."""
+        self._usage_columns = _USAGE_COLUMNS if resource in usage.LISTED else ()
+        self._usage: Mapping[Key, tuple[str, str]] = {}
         self._columns: list[tuple[int, Column]] = []
         self._rows: dict[Key, Row] = {}
         self._orders: dict[str, Any] = {}
@@ -125,19 +137,34 @@ class Rows:
         meta = _PARTIAL.decode(row.object).metadata
         key = (meta.namespace, meta.name)
         created = meta.creation_timestamp or ""
+        about = None
         if self._of_events:
-            created = last_seen(msgspec.json.decode(row.object))
+            event = msgspec.json.decode(row.object)
+            created, about = last_seen(event), subject(event)
         cells = tuple([shown_cell(row.cells[index], column) for index, column in self._columns])
         labels = [f"{name}={value}" for name, value in (meta.labels or {}).items()]
         text = "\n".join((*key, *cells, *labels)).lower()
         old = self._rows.get(key)
         order = old.order if old else "\0".join((natural("\0".join(key)), *key))
-        if (new := Row(*key, created, cells, text, order)) != old:
+        if self._usage_columns:
+            cells += self._usage.get(key, _NO_USAGE)
+        self._replace(key, Row(*key, created, cells, text, order, about))
+        return key
+
+    def set_usage(self, cells: Mapping[Key, tuple[str, str]]) -> None:
+        """Set the CPU and memory of all rows."""
+        changed, self._usage = {key for key, _ in cells.items() ^ self._usage.items()}, cells
+        for key in changed & self._rows.keys():
+            row = self._rows[key]
+            new_cells = row.cells[: len(self._columns)] + cells.get(key, _NO_USAGE)
+            self._replace(key, msgspec.structs.replace(row, cells=new_cells))
+
+    def _replace(self, key: Key, new: Row) -> None:
+        if new != self._rows.get(key):
             self.remove(key)
             self._rows[key] = new
             for each in self._orders.values():
                 each.add(new)
-        return key
 
     def remove(self, key: Key) -> None:
         """Remove a row, if present."""
@@ -155,16 +182,17 @@ class Rows:
 
     def page(self, params: Listing) -> Json:
         """Return the rows that match, and how many there are. Raises BadRequest."""
-        ordered = self._sorted(params.sort) if self._rows else ()
+        sort = params.sort or ("Age" if self._of_events else "")
+        ordered = self._sorted(sort) if self._rows else ()
         # the smallest age is the latest timestamp
-        is_reversed = params.descending != (params.sort == "Age")
+        is_reversed = params.descending != (sort == "Age")
         rows: Iterable[Row] = reversed(ordered) if is_reversed else ordered
         matched = len(ordered)
         for word in dict.fromkeys(params.search.lower().split()):
             rows = [row for row in rows if word in row.text]
             matched = len(rows)
         return {
-            "columns": [column.name for _, column in self._columns],
+            "columns": [column.name for column in self._all_columns()],
             "rows": [
                 {
                     "namespace": entry.namespace,
@@ -172,11 +200,16 @@ class Rows:
                     "created": entry.created,
                     "cells": entry.cells,
                 }
+                | ({"subject": entry.subject} if entry.subject else {})
                 for entry in islice(rows, params.offset, params.offset + PAGE_ROWS)
             ],
             "total": len(ordered),
             "matched": matched,
+            "note": self.note,
         }
+
+    def _all_columns(self) -> list[Column]:
+        return [*(column for _, column in self._columns), *self._usage_columns]
 
     def _sorted(self, sort: str) -> Any:
         order = self._orders.pop(sort, None)
@@ -194,7 +227,9 @@ class Rows:
             return lambda row: row.order.partition("\0")[2]
         if sort == "Age":
             return attrgetter("created", "order")
-        for index, (_, column) in enumerate(self._columns):
+        for index, column in enumerate(self._all_columns()):
+            if column.name == sort and column in self._usage_columns:
+                return lambda row: (*cell_key(row.cells[index] or "-1", False), row.order)
             if column.name == sort:
                 is_duration = column.type == "date" or sort in ("Duration", "Last Schedule")
                 return lambda row: (*cell_key(row.cells[index], is_duration), row.order)

@@ -13,6 +13,8 @@ from .kinds import Kind
 
 _NODES = Resource("metrics.k8s.io", "v1beta1", "NodeMetrics", "nodes", namespaced=False)
 _PODS = Resource("metrics.k8s.io", "v1beta1", "PodMetrics", "pods", namespaced=True)
+LISTED = {"pods": _PODS, "nodes": _NODES}
+"""The resources whose lists have columns for CPU and memory, and their metrics."""
 _WORKLOADS = (
     *("deployments.apps", "replicasets.apps", "statefulsets.apps", "daemonsets.apps"),
     *("jobs.batch", "replicationcontrollers"),
@@ -30,8 +32,8 @@ class Source:
 
 def source(kind: Kind, obj: Json) -> Source | None:
     """Return the source of an object's usage metrics; None if it has none."""
-    if kind.name in ("pods", "nodes"):
-        return Source(_PODS if kind.name == "pods" else _NODES, obj["metadata"]["name"])
+    if kind.name in LISTED:
+        return Source(LISTED[kind.name], obj["metadata"]["name"])
     if kind.name not in _WORKLOADS or not (selector := obj["spec"].get("selector")):
         return None
     parse = labels.from_label_selector if kind.resource.group else labels.from_map
@@ -45,6 +47,18 @@ def total(metrics: Sequence[Json]) -> tuple[float, int]:
         float(sum(quantity.parse(each.get("cpu", 0)) for each in usages)),
         sum(quantity.value(each.get("memory", 0)) for each in usages),
     )
+
+
+def cells(metrics: Sequence[Json]) -> dict[tuple[str, str], tuple[str, str]]:
+    """Return the CPU and memory of each pod or node, as `kubectl top` prints them."""
+    by_key = {}
+    for each in metrics:
+        meta, (cores, memory) = each["metadata"], total([each])
+        by_key[meta.get("namespace", ""), meta["name"]] = (
+            f"{round(cores * 1000)}m",
+            f"{memory >> 20}Mi",
+        )
+    return by_key
 
 
 def limits(kind: Kind, obj: Json, pods: int) -> tuple[float, int]:

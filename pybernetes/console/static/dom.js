@@ -4,6 +4,14 @@
 /** @typedef {Leaf | Leaf[] | (Leaf | Leaf[])[]} Child */
 /** @typedef {Record<string, string | number | boolean | undefined | ((event: any) => unknown)>} Attributes */
 
+/** Invisible characters that reorder the text after them. */
+const BIDI_CONTROL = /[\u202a-\u202e\u2066-\u2069]/g;
+
+/** @param {string} text */
+function visible(text) {
+  return text.replace(BIDI_CONTROL, (it) => `<U+${it.charCodeAt(0).toString(16).toUpperCase()}>`);
+}
+
 /**
  * @template {Element} E
  * @param {E} element
@@ -16,9 +24,10 @@ function fill(element, attributes, children) {
     else if (value === true) element.setAttribute(name, "");
     else if (value !== false && value !== undefined) element.setAttribute(name, String(value));
   }
+  const isEditable = element instanceof HTMLTextAreaElement;
   for (const child of children.flat(2)) {
     if (child instanceof Node) element.append(child);
-    else if (child || child === 0) element.append(String(child));
+    else if (child || child === 0) element.append(isEditable ? String(child) : visible(String(child)));
   }
   return element;
 }

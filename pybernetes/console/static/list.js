@@ -6,7 +6,7 @@ import { number } from "./format.js";
 import { ageOf, note, options, searchBox, showFailureIn, table } from "./parts.js";
 import { currentRoute, namespace, objectUrl, remember, url } from "./urls.js";
 
-/** @import { Kind, ListParams, Table } from "./protocol.js" */
+/** @import { Kind, ListParams, Ref, Table } from "./protocol.js" */
 /** @typedef {(changes: Record<string, string>) => void} Change */
 
 const PAGE_ROWS = 100;
@@ -59,8 +59,10 @@ function header(column, { sort, descending }, change) {
 /**
  * @param {string} column
  * @param {string} text
+ * @param {Ref} [subject]
  */
-function cell(column, text) {
+function cell(column, text, subject) {
+  if (subject && column === "Object") return h("td", {}, h("a", { href: objectUrl(subject) }, text));
   const tone = STATUS_COLUMNS.has(column) && BAD.test(text) && "bad";
   return h("td", { class: column === "Message" ? "wrap" : tone }, text);
 }
@@ -102,7 +104,7 @@ function content(data, params, change) {
       { "data-key": `${row.namespace}/${row.name}` },
       hasNamespace && h("td", {}, row.namespace),
       h("td", {}, h("a", { href: objectUrl({ ...row, resource: params.resource }) }, row.name)),
-      row.cells.map((text, index) => cell(data.columns[index], text)),
+      row.cells.map((text, index) => cell(data.columns[index], text, row.subject)),
       h("td", {}, ageOf(row.created)),
     ),
   );
@@ -111,6 +113,7 @@ function content(data, params, change) {
     rows.length
       ? h("div", { class: "panel flush" }, table(`${data.kind} objects`, head, rows))
       : h("p", { class: "empty" }, data.complete ? `No ${data.kind} objects found.` : "Loading…"),
+    data.note && note(data.note),
     pager(data, params, change),
   ];
 }

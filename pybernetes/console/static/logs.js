@@ -1,17 +1,43 @@
-// The logs tab: follows a container of a pod, or of one of a workload's pods.
+// The logs tab: follows a container of a pod, or of a workload's pods, merged in time order.
 
 import { watch } from "./connection.js";
 import { h, render, successive } from "./dom.js";
+import { plain } from "./format.js";
 import { options, searchBox } from "./parts.js";
 import { currentRoute, remember } from "./urls.js";
 
-/** @import { Ref } from "./protocol.js" */
+/** @import { Details, Ref } from "./protocol.js" */
 
 const LINES_MAX = 2000;
+/** Each pod takes one of the page's channels. */
+const PODS_MAX = 20;
+const ALL_PODS = "All pods";
 /** The log follows new lines while it is scrolled to within this distance of its end. */
 const END_PX = 40;
-// biome-ignore lint/suspicious/noControlCharactersInRegex: terminal colors start with ESC
-const TERMINAL_COLOR = /\u001b\[[0-9;]*m/g;
+const TIMESTAMP = /^(\d{4}-\d\d-\d\dT[\d:]{8})(?:\.(\d+))?Z /;
+
+/**
+ * @param {string} pod
+ * @param {string} label
+ * @param {string} line
+ * @param {string} lastTime The time of a line that has none.
+ */
+function logLine(pod, label, line, lastTime) {
+  const [prefix = "", seconds, fraction = ""] = line.match(TIMESTAMP) ?? [];
+  const time = seconds ? `${seconds}.${fraction.padEnd(9, "0")}` : lastTime;
+  return h(
+    "span",
+    { "data-pod": pod, "data-time": time },
+    seconds && h("small", { class: "time" }, `${time.slice(0, -6)}Z `),
+    label && h("small", {}, `${label} `),
+    `${plain(line.slice(prefix.length))}\n`,
+  );
+}
+
+/** @param {Element} line */
+function timeOf(line) {
+  return line.getAttribute("data-time") ?? "";
+}
 
 /** The scrolling text, with its filter. */
 function logText() {
@@ -26,10 +52,21 @@ function logText() {
   const isHidden = (/** @type {string} */ line) => !line.toLowerCase().includes(filter);
   return {
     element,
-    append(/** @type {string[]} */ lines) {
+    remove(/** @type {string} */ pod) {
+      for (const line of element.querySelectorAll("span")) if (line.dataset.pod === pod) line.remove();
+    },
+    /** Merges a pod's new lines in. Its own lines keep their order, even if its clock steps back. */
+    add(/** @type {string} */ pod, /** @type {string} */ label, /** @type {string[]} */ lines) {
       const isAtEnd = element.scrollHeight - element.scrollTop - element.clientHeight < END_PX;
-      const shown = lines.slice(-LINES_MAX).map((line) => line.replace(TERMINAL_COLOR, ""));
-      element.append(...shown.map((line) => h("span", { hidden: isHidden(line) }, `${line}\n`)));
+      let before = element.lastElementChild;
+      for (const text of lines.slice(-LINES_MAX).reverse()) {
+        const line = logLine(pod, label, text, before ? timeOf(before) : "");
+        line.hidden = isHidden(line.textContent ?? "");
+        while (before && before.getAttribute("data-pod") !== pod && timeOf(before) > timeOf(line))
+          before = before.previousElementSibling;
+        if (before) before.after(line);
+        else element.prepend(line);
+      }
       for (let extra = element.childElementCount - LINES_MAX; extra > 0; extra--)
         element.firstChild?.remove();
       if (isAtEnd) element.scrollTop = element.scrollHeight;
@@ -61,6 +98,58 @@ function offer(menu, names) {
 }
 
 /**
+ * Follows the logs of a changing set of pods.
+ * @param {string} namespace
+ * @param {ReturnType<typeof logText>} text
+ * @param {Element} status
+ * @param {AbortSignal} signal
+ */
+function follower(namespace, text, status, signal) {
+  /** @type {Map<string, { stop: AbortController, message: string }>} */
+  const followed = new Map();
+  let settings = "";
+  /**
+   * @param {string[]} pods
+   * @param {{ container: string, previous: boolean, isLabelled: boolean }} choice
+   */
+  return (pods, { container, previous, isLabelled }) => {
+    const isSame = settings === `${container} ${previous} ${isLabelled}`;
+    settings = `${container} ${previous} ${isLabelled}`;
+    const showStatus = () => {
+      const messages = [...followed]
+        .filter(([, it]) => it.message)
+        .map(([name, it]) => (isLabelled ? `${name}: ${it.message}` : it.message));
+      render(
+        status,
+        messages.join(" ") || (previous ? "The log of the previous run." : "Following the log."),
+      );
+    };
+    for (const [name, { stop }] of followed) {
+      if (isSame && pods.includes(name)) continue;
+      stop.abort();
+      followed.delete(name);
+      text.remove(name);
+      showStatus();
+    }
+    for (const name of pods.filter((it) => container && !followed.has(it))) {
+      const state = { stop: new AbortController(), message: "" };
+      followed.set(name, state);
+      const show = (/** @type {{ message: string }} */ { message }) => {
+        state.message = message;
+        showStatus();
+      };
+      const params = { namespace, name, container, previous, timestamps: true };
+      const onData = (/** @type {{ lines: string[], reset: boolean, message: string }} */ data) => {
+        if (data.reset) text.remove(name);
+        text.add(name, isLabelled ? name : "", data.lines);
+        show(data);
+      };
+      watch("logs", params, AbortSignal.any([signal, state.stop.signal]), onData, show);
+    }
+  };
+}
+
+/**
  * @param {Ref} ref
  * @param {AbortSignal} signal
  * @returns {import("./object.js").Tab}
@@ -70,63 +159,69 @@ export function logsTab({ resource, namespace }, signal) {
   const pod = h("select", { name: "pod", "aria-label": "Pod", hidden: resource === "pods" });
   const container = h("select", { name: "container", "aria-label": "Container" });
   const previous = h("input", { type: "checkbox", checked: currentRoute().query.has("previous") });
-  const status = h("p", { class: "note", role: "status" }, "Loading…");
-  const showError = (/** @type {{ message: string }} */ error) => render(status, error.message);
-  const [nextPod, nextLog] = [successive(signal), successive(signal)];
+  const timestamps = h("input", { type: "checkbox", checked: true });
+  const [status, omitted] = [
+    h("p", { class: "note", role: "status" }, "Loading…"),
+    h("p", { class: "note" }),
+  ];
+  const [follow, nextPod] = [follower(namespace, text, status, signal), successive(signal)];
+  /** @type {string[]} */
+  let pods = [];
+  /** The pod whose containers the menu offers. */
+  let example = "";
 
-  const followLog = () => {
-    const params = { namespace, name: pod.value, container: container.value, previous: previous.checked };
-    const logSignal = nextLog();
-    render(text.element);
-    if (!container.value) return;
-    watch(
-      "logs",
-      params,
-      logSignal,
-      ({ lines, reset, message }) => {
-        if (reset) render(text.element);
-        text.append(lines);
-        render(status, message || (previous.checked ? "The log of the previous run." : "Following the log."));
-      },
-      showError,
-    );
+  const onPod = (/** @type {Details} */ { containers }) => {
+    if (
+      containers.length &&
+      offer(
+        container,
+        containers.map((it) => it.name),
+      )
+    )
+      refresh();
   };
-  const followPod = () => {
-    const podSignal = nextPod();
-    offer(container, []);
-    followLog();
-    if (!pod.value) return;
-    const onPod = (/** @type {{ containers: string[] }} */ it) =>
-      offer(container, it.containers) && followLog();
-    watch("object", { resource: "pods", namespace, name: pod.value }, podSignal, onPod, showError);
+  const refresh = () => {
+    const isLabelled = pod.value === ALL_PODS;
+    const chosen = isLabelled ? pods.slice(0, PODS_MAX) : pods.filter((it) => it === pod.value);
+    follow(chosen, { container: container.value, previous: previous.checked, isLabelled });
+    render(omitted, isLabelled && pods.length > PODS_MAX && `Only ${PODS_MAX} of the pods are shown.`);
+    if (!chosen.length || chosen.includes(example)) return;
+    [example] = chosen;
+    const ref = { resource: "pods", namespace, name: example };
+    watch("object", ref, nextPod(), onPod, (error) => render(status, error.message));
   };
-  pod.onchange = () => {
-    remember({ pod: pod.value });
-    followPod();
-  };
-  container.onchange = previous.onchange = () => {
-    remember({ container: container.value, previous: previous.checked ? "true" : "" });
-    followLog();
-  };
+  pod.onchange =
+    container.onchange =
+    previous.onchange =
+      () => {
+        const name = pod.hidden || pod.value === ALL_PODS ? "" : pod.value;
+        remember({ pod: name, container: container.value, previous: previous.checked ? "true" : "" });
+        refresh();
+      };
+  timestamps.onchange = () => text.element.classList.toggle("untimed", !timestamps.checked);
   const controls = [
     searchBox("Filter lines", "", text.filter),
     pod,
     container,
     h("label", {}, previous, " Previous run"),
+    h("label", {}, timestamps, " Timestamps"),
   ];
   return {
-    element: h("div", { class: "stack" }, h("div", { class: "toolbar" }, controls), text.element, status),
+    element: h(
+      "div",
+      { class: "stack" },
+      h("div", { class: "toolbar" }, controls),
+      text.element,
+      status,
+      omitted,
+    ),
     update: (details, relations) => {
-      const pods =
-        resource === "pods" ? [details] : (relations?.related ?? []).filter((it) => it.resource === "pods");
-      if (
-        offer(
-          pod,
-          pods.map((it) => it.name),
-        )
-      )
-        followPod();
-      if (relations && !pods.length) render(status, "There are no pods.");
+      if (resource !== "pods" && !relations) return;
+      const related = (relations?.related ?? []).filter((it) => it.resource === "pods");
+      pods = (resource === "pods" ? [details] : related).map((it) => it.name);
+      offer(pod, resource === "pods" ? pods : [ALL_PODS, ...pods]);
+      refresh();
+      if (!pods.length) render(status, "There are no pods.");
     },
   };
 }

@@ -4,7 +4,15 @@ import { watch } from "./connection.js";
 import { h, render, successive, svg } from "./dom.js";
 import { count, number } from "./format.js";
 import { heatMap } from "./heatmap.js";
-import { note, STATE_NAMES, searchBox, showFailureIn, stateIcon, unreadableNote } from "./parts.js";
+import {
+  externalLink,
+  note,
+  STATE_NAMES,
+  searchBox,
+  showFailureIn,
+  stateIcon,
+  unreadableNote,
+} from "./parts.js";
 import { namespace, objectUrl, remember } from "./urls.js";
 
 /** @import { Child } from "./dom.js" */
@@ -71,7 +79,7 @@ function lanesOf({ routes, services, workloads }) {
 }
 
 /**
- * @param {Card} card
+ * @param {Card & { urls?: string[] }} card
  * @param {Child[]} children
  */
 function box(card, ...children) {
@@ -81,6 +89,7 @@ function box(card, ...children) {
     { class: `box ${card.state}`, "data-key": keyOf(card) },
     h("div", { class: "name" }, stateIcon(card.state), h("a", { href: objectUrl(card) }, card.name)),
     h("div", { class: "note" }, card.kind, scope, card.detail && ` · ${card.detail}`),
+    card.urls?.slice(0, 1).map(externalLink),
     ...children,
   );
 }
@@ -119,13 +128,19 @@ function nodeBox([name, state, total, , cpu, memory], pods) {
   const meter = (/** @type {string} */ label, /** @type {number} */ value) =>
     h(
       "label",
-      { class: "meter note", title: `${label} requested` },
+      { class: "meter note", title: `${label} that the pods request, of the node's allocatable amount` },
       h("span", {}, label),
       h("progress", { value, max: 100 }),
       `${value}%`,
     );
   const card = { ...nodeRef(name), kind: "Node", state, detail: count(total, "pod") };
-  return box(card, meter("CPU", cpu), meter("Memory", memory), squares(pods, total - pods.length));
+  return box(
+    card,
+    note("Requested by pods:"),
+    meter("CPU", cpu),
+    meter("Memory", memory),
+    squares(pods, total - pods.length),
+  );
 }
 
 /** @param {MapWorkload} workload */

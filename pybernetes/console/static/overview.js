@@ -2,13 +2,13 @@
 
 import { usageCharts } from "./charts.js";
 import { call, watch } from "./connection.js";
-import { h, render } from "./dom.js";
+import { h, render, successive } from "./dom.js";
 import { number } from "./format.js";
-import { ageOf, failure, note, panel, showFailureIn, stateIcon, table } from "./parts.js";
+import { ageOf, externalLink, failure, note, panel, showFailureIn, stateIcon, table } from "./parts.js";
 import { objectUrl } from "./urls.js";
 
 /** @import { Child } from "./dom.js" */
-/** @import { Details, ObjectEvent, Ref, Relations } from "./protocol.js" */
+/** @import { Container, Details, ObjectEvent, Ref, Relations } from "./protocol.js" */
 
 /** Longer annotations are cut; the YAML tab has them whole. */
 const VALUE_LENGTH_MAX = 300;
@@ -48,6 +48,36 @@ function conditionsPanel(conditions) {
     rows.length > 0 &&
     panel("Conditions", table("Conditions", ["Type", "Status", "Reason", "Age", "Message"], rows))
   );
+}
+
+/** @param {Container} container */
+function containerSection({ name, role, image, ports, requests, limits, state, lastState, restarts }) {
+  const facts = {
+    Image: image,
+    State: state,
+    "Last state": lastState,
+    Restarts: restarts > 0 ? number(restarts) : "",
+    Ports: ports.join(", "),
+    Requests: requests.join(", "),
+    Limits: limits.join(", "),
+  };
+  return h(
+    "div",
+    { "data-key": name },
+    h("h3", {}, name, role && h("span", { class: "note" }, ` ${role}`)),
+    definitions(Object.entries(facts).filter(([, value]) => value)),
+  );
+}
+
+/** @param {Container[]} containers */
+function containersPanel(containers) {
+  const sections = h("div", { class: "containers" }, containers.map(containerSection));
+  return containers.length > 0 && panel("Containers", sections);
+}
+
+/** @param {Relations} relations */
+function urlsPanel({ urls }) {
+  return urls.length > 0 && panel("URLs", urls.map(externalLink));
 }
 
 /** @param {Relations} relations */
@@ -114,23 +144,33 @@ function secretPanel(ref) {
  */
 export function overviewTab(ref, signal) {
   const [usage, conditions, side] = [h("div"), h("div"), h("div", { class: "stack" })];
+  const containers = h("div");
   const events = h("div", {}, note("Loading…"));
   const wide = h(
     "div",
     { class: "stack" },
     ref.resource === "secrets" && secretPanel(ref),
+    containers,
     usage,
     conditions,
     panel("Events", events),
   );
-  watch("events", ref, signal, (data) => render(events, eventTable(data.events)), showFailureIn(events));
+  const nextEvents = successive(signal);
+  const onEvents = (/** @type {{ events: ObjectEvent[] }} */ data) => render(events, eventTable(data.events));
+  let uid = /** @type {string | undefined} */ (undefined);
   return {
     element: h("div", { class: "overview" }, wide, side),
     update: (details, relations) => {
+      if (details.uid !== uid) {
+        uid = details.uid;
+        watch("events", { ...ref, uid }, nextEvents(), onEvents, showFailureIn(events));
+      }
+      render(containers, containersPanel(details.containers));
       if (details.hasUsage && !usage.hasChildNodes()) usage.append(usageCharts(ref, signal));
       render(conditions, conditionsPanel(details.conditions));
       render(
         side,
+        relations && urlsPanel(relations),
         panel("Details", definitions([...details.facts, ["Age", ageOf(details.created)]])),
         relations && relatedPanel(relations),
         metadataPanel("Labels", details.labels),

@@ -1,7 +1,7 @@
 // Elements that several views use.
 
 import { find, h, render } from "./dom.js";
-import { age, count } from "./format.js";
+import { age, count, plain } from "./format.js";
 import { objectUrl } from "./urls.js";
 
 /** @import { Child } from "./dom.js" */
@@ -30,6 +30,16 @@ export function ageOf(since) {
 /** @param {string} text */
 export function note(text) {
   return h("p", { class: "note" }, text);
+}
+
+/**
+ * A link to an application, which opens in a new tab.
+ * @param {string} url
+ */
+export function externalLink(url) {
+  return (
+    /^https?:\/\//.test(url) && h("a", { class: "url", href: url, target: "_blank", rel: "noreferrer" }, url)
+  );
 }
 
 /** @param {{ message: string }} error */
@@ -147,9 +157,9 @@ export function findingCard({ severity, reason, summary, chain, count: affected,
       h(
         "ul",
         { class: "evidence" },
-        evidence.map((line) => h("li", {}, line)),
+        evidence.map((line) => h("li", {}, plain(line))),
       ),
-    log.length > 0 && h("pre", {}, log.join("\n")),
+    log.length > 0 && h("pre", {}, plain(log.join("\n"))),
     next && h("p", { class: "next" }, h("strong", {}, "Next step: "), withCode(next)),
   );
 }

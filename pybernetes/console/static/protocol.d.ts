@@ -102,8 +102,8 @@ export interface MapWorkload extends Card {
 /** The name, state, pods, unhealthy pods, and requested percent of CPU and of memory. */
 export type MapNode = [string, State, number, number, number, number];
 export interface ClusterMap {
-  /** Ingresses, HTTPRoutes and GRPCRoutes; `to` has indexes into `services`. */
-  routes: (Card & { to: number[] })[];
+  /** Ingresses and Gateway API routes; `to` has indexes into `services`. */
+  routes: (Card & { to: number[]; urls: string[] })[];
   /** `to` has indexes into `workloads`. */
   services: (Card & { to: number[] })[];
   /** A pod without an owner is a workload. At most 50, unhealthy ones preferred; sorted by name. */
@@ -123,7 +123,7 @@ export interface ListParams {
   namespace: string;
   /** Words that must all occur in the namespace, the cells or a label's `key=value`. */
   search: string;
-  /** The name of a column, "Namespace" or "Age"; empty: by namespace and name. */
+  /** The name of a column, "Namespace" or "Age"; empty: by namespace and name, Events by age. */
   sort: string;
   descending: boolean;
   offset: number;
@@ -131,10 +131,15 @@ export interface ListParams {
 export interface Table {
   kind: string;
   namespaced: boolean;
-  /** The columns of `kubectl get`, without Name and Age, which the page adds. Pods also have Node. */
+  /**
+   * The columns of `kubectl get`, without Name and Age, which the page adds. Pods also have Node; pods and
+   * nodes also have CPU and Memory.
+   */
   columns: string[];
-  /** At most 100, from `offset`. `created` is in RFC 3339. */
-  rows: { namespace: string; name: string; created: string; cells: string[] }[];
+  /** At most 100, from `offset`. `created` is in RFC 3339. `subject` is what an Event is about. */
+  rows: { namespace: string; name: string; created: string; cells: string[]; subject?: Ref }[];
+  /** Why CPU and Memory are empty; usually empty itself. */
+  note: string;
   total: number;
   matched: number;
   /** False while the first list is still being read. */
@@ -142,9 +147,23 @@ export interface Table {
 }
 
 export type Action = "scale" | "restart" | "rollback" | "cordon" | "uncordon" | "drain" | "edit" | "delete";
+export interface Container {
+  name: string;
+  role: "" | "init" | "sidecar" | "ephemeral";
+  image: string;
+  ports: string[];
+  /** Such as "cpu 100m". */
+  requests: string[];
+  limits: string[];
+  /** Such as "Running" or "OOMKilled (exit code 137)". */
+  state: string;
+  lastState: string;
+  restarts: number;
+}
 export interface Details extends Named {
   /** False if the object does not exist (any more); the view then waits for it. */
   exists: boolean;
+  uid: string;
   created: string;
   /** Name and value: the columns of `kubectl get -o wide`, and the like. */
   facts: [string, string][];
@@ -158,12 +177,14 @@ export interface Details extends Named {
   /** The desired replicas, if it has a scale subresource. */
   replicas: number | null;
   /** A pod's containers; init containers last. */
-  containers: string[];
+  containers: Container[];
   /** Whether `usage` applies: a pod, a node, or a workload with a selector. */
   hasUsage: boolean;
 }
 export interface Relations {
   findings: Finding[];
+  /** The http and https URLs of an Ingress or an HTTPRoute; at most 10. */
+  urls: string[];
   /** Owners, owned objects, pods, Services, PVCs, the node and so on; at most 100. */
   related: Card[];
   moreRelated: number;
@@ -202,12 +223,12 @@ export interface Views {
   list: [ListParams, Table];
   object: [Ref, Details];
   relations: [Ref, Relations];
-  /** Newest first; at most 50. */
-  events: [Ref, { events: ObjectEvent[] }];
+  /** Newest first; at most 50. Those about another object of the same name are left out. */
+  events: [Ref & { uid: string }, { events: ObjectEvent[] }];
   usage: [Ref, Usage];
   /** Only new lines; `reset` starts a log anew, with its last 1,000 lines. It survives restarts. */
   logs: [
-    { namespace: string; name: string; container: string; previous: boolean },
+    { namespace: string; name: string; container: string; previous: boolean; timestamps: boolean },
     { lines: string[]; reset: boolean; message: string },
   ];
 }

@@ -1,11 +1,12 @@
 """Ingresses that are closed or not served, or whose class, Service, port or Secret is missing."""
 
 from collections.abc import Iterator
+from ipaddress import IPv4Address, ip_network
 from typing import Final
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.networking_v1 import Ingress, IngressClass, IngressServiceBackend
-from pybernetes.machinery.ingress_annotations import CLASS
+from pybernetes.machinery.ingress_annotations import CLASS, NGINX
 from pybernetes.services.proxy.core.routes import ingress as served
 
 from . import ingress_problems, network_policies
@@ -35,6 +36,9 @@ _PROBLEMS: Final = {
     ),
     "Conflict": ("conflicts with another Ingress", "Change the host or the path"),
 }
+_SOURCE_RANGES: Final = {"allowlist": True, "whitelist": True, "denylist": False}
+"""Whether each kind of list admits its members."""
+_LOCALHOST: Final = IPv4Address("127.0.0.1")
 _OTHER_PROBLEM: Final = ("cannot be served as it is written", "Correct the Ingress")
 
 
@@ -63,6 +67,7 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     problems = _problems(inquiry, ingress) if is_builtin else ()
     causes += (x for x in problems if not (hides_backends and x.reason == "InvalidBackend"))
     causes += _unread_secrets(inquiry, ingress)
+    causes += _refuses_localhost(inquiry, ingress) if is_builtin else ()
     yield from (each._replace(due=max(due, each.due)) for each in causes)
     if not ingress.status.load_balancer.ingress:
         summary = f"{ref.title} has no address"
@@ -92,6 +97,22 @@ def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         summary = f"{ref.title} has annotations that are ignored."
         step = f"Remove them if the application works without them: {kubectl('edit', ref)}"
         yield Cause("IgnoredAnnotation", summary, (ref,), ignored, step, WARNING)
+
+
+def _refuses_localhost(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
+    """Yield a source range that refuses localhost: a fault if all hosts are under `.localhost`."""
+    ref, hosts = Ref.of(ingress), [each.host for each in ingress.spec.rules]
+    is_local = hosts and all(each.rpartition(".")[2] == "localhost" for each in hosts)
+    for name, admits in _SOURCE_RANGES.items() if is_local or inquiry.is_explaining else ():
+        ranges = ingress.metadata.annotations.get(key := f"{NGINX}{name}-source-range", "")
+        try:
+            networks = [ip_network(each, strict=False) for each in ranges.replace(",", " ").split()]
+        except ValueError:  # one of the controller's problems
+            return
+        if networks and any(_LOCALHOST in each for each in networks) != admits:
+            summary = f"{ref.title} responds with 403 to requests from {_LOCALHOST}."
+            step = f"Change the ranges, unless that is intended: {kubectl('edit', ref)}"
+            yield Cause("SourceRefused", summary, (ref,), [f"{key}: {ranges}"], step, WARNING)
 
 
 def _unread_secrets(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:

@@ -9,7 +9,7 @@ import socket
 import subprocess
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AsyncExitStack, ExitStack, closing, suppress
 from pathlib import Path
 
 import aiohttp
@@ -61,6 +61,27 @@ async def close_code(http: aiohttp.ClientSession, origin: str, *messages: object
         async for _ in ws:
             pass
         return ws.close_code
+
+
+async def test_a_malformed_request_is_not_logged_and_an_unfinished_one_is_closed(
+    kubeconfig, caplog, monkeypatch
+) -> None:
+    async def response_to(request: bytes) -> bytes:
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            async with server.serving(listener, cluster, Sessions(str)):
+                reader, writer = await asyncio.open_connection(*listener.getsockname())
+                with closing(writer):
+                    writer.write(request)
+                    with suppress(ConnectionResetError):
+                        return await reader.read()
+        return b""
+
+    async with open_connection(kubeconfig) as clients, asyncio.TaskGroup() as tasks:
+        cluster = Cluster(clients, "admin", {}, tasks)
+        assert b" 400 " in await response_to(b"GET / HTTP/1.1\r\nno colon\r\n\r\n")
+        monkeypatch.setattr(server, "REQUEST_TIMEOUT_S", 0.01)
+        assert await response_to(b"GET / HTTP/1.1\r\n") == b""
+    assert [each for each in caplog.records if each.exc_info] == []
 
 
 @pytest.mark.quick

@@ -25,6 +25,8 @@ VIEWS = {
     "map": ("#/map", ".edges path"),
     "resources": ("#/list/pods", "tbody a"),
     "deployment": ("#/object/deployments.apps/shop/storefront", ".chart"),
+    "events": ("#/list/events", "tbody a"),
+    "ingress": ("#/object/ingresses.networking.k8s.io/shop/storefront", ".url"),
     "node": ("#/object/nodes/-/node-1", ".chart"),
     "logs": ("#/object/deployments.apps/shop/storefront?tab=logs", ".log span"),
     "yaml": ("#/object/services/shop/catalog?tab=yaml", ".finding"),
@@ -134,10 +136,13 @@ def test_user_can_diagnose_a_crashing_pod(page: Page) -> None:
     expect(crash).to_contain_text(shop.CRASH_LOG[1])
     crash.get_by_role("link", name="Pod checkout-").click()
     expect(page.get_by_role("group", name="Events")).to_contain_text("Back-off")
+    expect(page.locator(".containers")).to_contain_text("exit code 1")
+    if directory := os.environ.get("SCREENSHOTS"):
+        page.screenshot(path=f"{directory}/pod.png")
     link(page, "Logs").click()
     expect(page.get_by_role("log")).to_contain_text(shop.CRASH_LOG[0])
     page.get_by_label("Filter lines").fill("fatal")
-    expect(page.get_by_role("log").locator("span:visible").first).to_have_text(shop.CRASH_LOG[1])
+    expect(page.get_by_role("log").locator("span:visible").first).to_contain_text(shop.CRASH_LOG[1])
 
 
 def test_raise_the_memory_limit_of_an_oom_killed_container(page: Page) -> None:

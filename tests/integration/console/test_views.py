@@ -64,7 +64,7 @@ async def test_every_kind_can_be_listed(page: Page) -> None:
         **{"namespaced": True, "shortNames": ["deploy"]},
     }
     tables = {name: await page.view("list", resource=name) for name in kinds}
-    assert tables["pods"]["columns"] == ["Ready", "Status", "Restarts", "Node"]
+    assert tables["pods"]["columns"] == ["Ready", "Status", "Restarts", "Node", "CPU", "Memory"]
     assert tables["events"]["columns"] == ["Type", "Reason", "Object", "Message"]
     assert names(tables["nodes"]) == names(tables["nodes.metrics.k8s.io"]) == ["node-1"]
     with pytest.raises(errors.NotFound, match='resource type "nothings"'):
@@ -141,7 +141,9 @@ async def test_a_view_opened_before_its_pod_exists_gets_details_events_and_usage
     details = await view.next_value(lambda value: ["Status", "Running"] in value["facts"])
     assert dict(details["facts"])["Node"] == "node-1"
     await page.view("list", lambda value: "busy" in names(value), resource="pods", search="node-1")
-    assert (details["containers"], details["actions"]) == (["main"], ["edit", "delete"])
+    assert details["actions"] == ["edit", "delete"]
+    [container] = details["containers"]
+    assert (container["name"], container["limits"]) == ("main", ["cpu 500m", "memory 256Mi"])
     assert (details["hasUsage"], details["replicas"]) == (True, None)
     assert "managedFields" not in yaml.safe_load(details["yaml"])["metadata"]
     events = await page.open("events", **ref("pods", "busy"))
@@ -154,8 +156,30 @@ async def test_a_view_opened_before_its_pod_exists_gets_details_events_and_usage
     assert 1 << 20 < usage["samples"][0][2] < 256 << 20
     node = await page.view("usage", lambda value: value["samples"], **ref("nodes", "node-1", ""))
     assert 0 < node["samples"][0][2] < node["memoryLimit"]
+    await page.view(
+        "list",
+        lambda value: any(row["cells"][-1].endswith("Mi") for row in value["rows"]),
+        **{"resource": "pods", "namespace": "default", "search": "busy"},
+    )
     await page.call("delete", **ref("pods", "busy"))
     await view.next_value(lambda value: not value["exists"])
+
+
+async def test_events_are_of_one_uid_and_listed_newest_first_with_links(cluster, page) -> None:
+    def event(name: str, uid: str, year: int) -> dict:
+        about = {"apiVersion": "apps/v1", "kind": "Deployment", "namespace": "default"}
+        about |= {"name": "reborn", "uid": uid}
+        time = f"{year}-01-01T00:00:00Z"
+        return core("Event", name, involvedObject=about, reason=uid, lastTimestamp=time)
+
+    apply(cluster, event("reborn-a", "first", 2020), event("reborn-b", "second", 2021))
+    table = await page.view(
+        "list", lambda value: value["matched"] == 2, resource="events", search="reborn"
+    )
+    deployment = ref("deployments.apps", "reborn")
+    assert (names(table), table["rows"][0]["subject"]) == (["reborn-b", "reborn-a"], deployment)
+    value = await page.view("events", lambda value: value["events"], **deployment, uid="second")
+    assert [each["reason"] for each in value["events"]] == ["second"]
 
 
 async def test_a_secret_is_revealed_only_on_request(cluster, page) -> None:

@@ -1,6 +1,7 @@
 """`pybernetes why` on one real cluster: first healthy, then with every fault planted."""
 
 import asyncio
+import base64
 import io
 import json
 import shlex
@@ -9,6 +10,8 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import redirect_stderr, redirect_stdout, suppress
+from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -22,11 +25,13 @@ from pybernetes.diagnosis import evidence
 from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.operations import faults
 from pybernetes.pytest import accounts
-from tests.support import shop
+from pybernetes.services.proxy.routes.certificates import self_signed
+from tests.support import custom_resources, shop
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.own_network import own_network
 from tests.support.paths import ROOT
 from tests.support.planted_faults import FAULTS, deploy_storefront, planted
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.needs("root", "ip", "nft", "kubectl"), pytest.mark.timeout(400)]
 
@@ -319,6 +324,73 @@ class TestBroken:
         before = causes(report())
         broken.kill("apiserver")
         assert causes(report()) == before
+
+
+def reasons(*arguments: str) -> list[str]:
+    return sorted(each["reason"] for each in report("-n", "edge", *arguments)["findings"])
+
+
+@pytest.fixture(scope="module")
+def kubectl_edge(cluster):
+    cluster.kubectl("create", "namespace", "edge")
+    kubectl = partial(cluster.kubectl, "-n", "edge")
+    kubectl("create", "service", "clusterip", "web", "--tcp=80:8080")
+    kubectl("create", "deployment", "web", "--image=none", "--replicas=0")
+    return kubectl
+
+
+class TestEdge:
+    def test_an_ingress_is_reported_until_it_is_repaired(self, kubectl_edge):
+        annotation = "nginx.ingress.kubernetes.io/auth-tls-secret"
+        rule = "--rule=edge.localhost/*=web:80,tls=cert"
+        kubectl_edge("create", "ingress", "front", rule, f"--annotation={annotation}=edge/ca")
+        expected = ["InvalidSecret", "NoReplicas", "UnsupportedAnnotation"]
+        until(lambda: reasons("ingress/front"), expected)
+        kubectl_edge("annotate", "ingress/front", f"{annotation}-")
+        pair = self_signed(datetime.now(UTC))
+        files = {"tls.crt": pair.chain, "tls.key": pair.key}
+        data = {name: base64.b64encode(each).decode() for name, each in files.items()}
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "cert"}}
+        secret |= {"type": "kubernetes.io/tls", "data": data}
+        kubectl_edge("create", "-f", "-", stdin=json.dumps(secret))
+        until(lambda: reasons("ingress/front"), ["NoReplicas"])
+
+    def test_a_route_is_reported_with_the_controllers_condition(self, kubectl_edge):
+        group = "gateway.networking.k8s.io"
+        version = custom_resources.version(subresources={"status": {}})
+        kinds = {"gatewayclasses": "GatewayClass", "gateways": "Gateway", "httproutes": "HTTPRoute"}
+        for plural, kind in kinds.items():
+            crd = custom_resources.definition(plural, version, group=group, kind=kind)
+            crd["metadata"]["annotations"] = {"api-approved.kubernetes.io": "unapproved"}
+            crd["spec"]["scope"] = "Cluster" if kind == "GatewayClass" else "Namespaced"
+            kubectl_edge("create", "-f", "-", stdin=json.dumps(crd))
+        kubectl_edge("wait", "crd", "--all", "--for=condition=Established", f"--timeout={WAIT_S}s")
+        new = partial(custom_resources.resource, group=group)
+        rules = [{"backendRefs": [{"name": "absent", "port": 80}]}]
+        route = new("HTTPRoute", "api", parentRefs=[{"name": "edge"}], rules=rules)
+        kubectl_edge("create", "-f", "-", stdin=json.dumps(route))
+        until(lambda: reasons("httproute/api"), ["GatewayNotFound"])
+        listeners = [{"name": "http", "port": 8081, "protocol": "HTTP"}]
+        gateway = new("Gateway", "edge", gatewayClassName="pybernetes", listeners=listeners)
+        kubectl_edge("create", "-f", "-", stdin=json.dumps(gateway))
+        until(lambda: reasons("httproute/api"), ["BackendNotFound"])
+        until(lambda: "BackendNotFound" in why())
+
+    def test_a_policy_that_blocks_dns_is_named(self, kubectl_edge):
+        kubectl_edge("run", "client", "--image=none", "--command", "--", "sleep", "900")
+        kubectl_edge("wait", "pod/client", "--for=condition=Ready", f"--timeout={WAIT_S}s")
+        connection = ("-n", "edge", "pod/client", "--to=svc/web")
+        assert "DNS" not in why(*connection)
+        policy = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy"}
+        spec = {
+            "podSelector": {},
+            "policyTypes": ["Egress"],
+            "egress": [{"ports": [{"port": 8080}]}],
+        }
+        policy |= {"metadata": {"name": "web-only"}, "spec": spec}
+        kubectl_edge("create", "-f", "-", stdin=json.dumps(policy))
+        until(lambda: "NetworkPolicy edge/web-only blocks DNS" in why(*connection))
+        until(lambda: reasons("pod/client"), ["NetworkPolicyBlocksDNS"])
 
 
 def test_a_cluster_that_is_down_is_an_error(cluster):

@@ -47,7 +47,8 @@ def test_an_ingress_is_linked_through_its_service_to_pods_and_nodes() -> None:
     pods = {"pods": [pod_entry | {"outdated": False}], "morePods": 0}
     assert map_of(model) == {
         "routes": [
-            card("ingresses.networking.k8s.io", "Ingress", "shop", "shop.test") | {"to": [0]}
+            card("ingresses.networking.k8s.io", "Ingress", "shop", "shop.test")
+            | {"to": [0], "urls": ["http://shop.test/"]}
         ],
         "services": [card("services", "Service", "web", "80/TCP") | {"to": [0]}],
         "workloads": [card("deployments.apps", "Deployment", "web", "1/1 ready") | pods],

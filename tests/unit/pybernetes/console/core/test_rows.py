@@ -58,3 +58,18 @@ def test_non_table_list_yields_rows_without_cells() -> None:
     for each in parse(b'{"items": [{"metadata": {"name": "a"}}]}', is_list=True).rows:
         rows.put(each)
     assert listed(rows, "") == ["a"]
+
+
+def test_pods_sort_by_their_latest_usage_with_unmeasured_ones_lowest() -> None:
+    rows = Rows("pods")
+    rows.set_columns((Column("Name", format="name"), Column("Status")))
+    rows.set_usage({("n", "a"): ("900m", "1Mi")})
+    for name in "abc":
+        rows.put(row("n", name, "Running"))
+    assert listed(rows, "CPU") == ["b", "c", "a"]
+    rows.set_usage({("n", "b"): ("20m", "1Mi"), ("n", "c"): ("3m", "2Mi")})
+    assert listed(rows, "CPU", "cells") == [
+        ("Running", "", ""),
+        ("Running", "3m", "2Mi"),
+        ("Running", "20m", "1Mi"),
+    ]

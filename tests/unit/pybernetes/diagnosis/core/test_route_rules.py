@@ -45,6 +45,21 @@ def test_an_ignored_annotation_is_reported_only_for_a_named_ingress(scene):
     assert brief(scene.explain(ingress)) == ["warning IgnoredAnnotation Ingress/front"]
 
 
+@pytest.mark.parametrize(
+    ("name", "ranges", "is_refused"),
+    [
+        ("whitelist", "10.0.0.0/8, ::1", True),
+        ("allowlist", "10.0.0.0/8,127.0.0.1", False),
+        ("denylist", "127.0.0.0/8", True),
+        ("denylist", "10.0.0.0/8", False),
+    ],
+)
+def test_a_source_range_that_refuses_localhost_is_named(scene, name, ranges, is_refused):
+    annotations = {f"{NGINX}{name}-source-range": ranges}
+    findings = scene.explain(scene.ingress("front", "web", meta={"annotations": annotations}))
+    assert ("SourceRefused" in [each.reason for each in findings]) == is_refused
+
+
 def test_the_annotations_of_another_controllers_ingress_are_not_judged(scene):
     scene.add("IngressClass", "nginx", spec={"controller": "k8s.io/ingress-nginx"})
     scene.ingress("front", "web", meta=CLIENT_CERTIFICATES, ingressClassName="nginx", tls=TLS)
