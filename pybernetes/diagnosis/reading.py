@@ -103,8 +103,8 @@ class Reader:
             pods += snapshot.list(Pod)
             work.append(self._get(Namespace, [GATEWAY.namespace]))
             work.append(self._cluster_dns())
-        if snapshot.list(Ingress):  # an older one may have the same host and path
-            work.append(self._list_everywhere(Ingress))
+        if snapshot.list(Ingress):  # it may conflict with another, or use an auth Service elsewhere
+            work += (self._list_everywhere(each) for each in (Ingress, Service))
         if snapshot.gateway_objects():
             work += (self._list_everywhere(x) for x in custom if x.resource.kind == "Gateway")
         work.append(self._nodes({each.spec.node_name for each in pods}))

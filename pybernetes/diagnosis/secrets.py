@@ -1,5 +1,6 @@
 """Reads the Secrets that Ingresses refer to, and checks them as the Ingress controller does."""
 
+import base64
 from typing import Final
 
 from pybernetes.api.core_v1 import Secret
@@ -7,7 +8,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.services.proxy.core.routes.references import TlsSecret
 
-from .core.snapshot import Snapshot
+from .core.snapshot import SecretContent, Snapshot
 from .evidence import Gap
 
 SECRETS_MAX: Final = 200
@@ -19,15 +20,17 @@ async def read_secrets(
     client: ObjectsClient, snapshot: Snapshot, keys: list[tuple[str, str]]
 ) -> list[Gap]:
     """Replace a snapshot's Secrets with those of these namespaces and names."""
-    secrets: dict[tuple[str, str], TlsSecret | str] = {}
+    secrets: dict[tuple[str, str], SecretContent] = {}
     gaps = set()
     if len(keys) > SECRETS_MAX:
         gaps.add(Gap("secrets", f"only the first {SECRETS_MAX} of Ingresses are read"))
     for namespace, name in keys[:SECRETS_MAX]:
         try:
-            secrets[namespace, name] = _checked(await client.get(Secret, name, namespace))
+            secret = await client.get(Secret, name, namespace)
+            data = {key: base64.b64decode(value) for key, value in secret.data.items()}
+            secrets[namespace, name] = SecretContent(_certificate(secret), data)
         except (errors.NotFound, errors.BadRequest):  # the latter for an impossible name
-            secrets[namespace, name] = f"Secret {namespace}/{name} does not exist"
+            secrets[namespace, name] = SecretContent(f"Secret {namespace}/{name} does not exist")
         except errors.ApiError as error:
             gaps.add(Gap.of("secrets", error))
             if not isinstance(error, errors.Forbidden):
@@ -36,7 +39,7 @@ async def read_secrets(
     return sorted(gaps)
 
 
-def _checked(secret: Secret) -> TlsSecret | str:
+def _certificate(secret: Secret) -> TlsSecret | str:
     from pybernetes.services.proxy.routes.certificates import parse_secret
 
     if secret.type != _TLS_TYPE:

@@ -6,6 +6,7 @@ import { number } from "./format.js";
 import { ageOf, note, options, searchBox, showFailureIn, table } from "./parts.js";
 import { currentRoute, namespace, objectUrl, remember, url } from "./urls.js";
 
+/** @import { Child } from "./dom.js" */
 /** @import { Kind, ListParams, Ref, Table } from "./protocol.js" */
 /** @typedef {(changes: Record<string, string>) => void} Change */
 
@@ -97,18 +98,22 @@ function pager({ rows, matched, total, complete }, { offset }, change) {
  */
 function content(data, params, change) {
   const hasNamespace = data.namespaced && !params.namespace;
-  const columns = [...(hasNamespace ? ["Namespace"] : []), "Name", ...data.columns, "Age"];
+  // As in kubectl, an Event's generated name is left out. Its age links to it.
+  const hasName = data.kind !== "Event";
+  const columns = [hasNamespace && "Namespace", hasName && "Name", ...data.columns, "Age"];
+  const link = (/** @type {Table["rows"][number]} */ row, /** @type {Child} */ label) =>
+    h("a", { href: objectUrl({ ...row, resource: params.resource }) }, label);
   const rows = data.rows.map((row) =>
     h(
       "tr",
       { "data-key": `${row.namespace}/${row.name}` },
       hasNamespace && h("td", {}, row.namespace),
-      h("td", {}, h("a", { href: objectUrl({ ...row, resource: params.resource }) }, row.name)),
+      hasName && h("td", {}, link(row, row.name)),
       row.cells.map((text, index) => cell(data.columns[index], text, row.subject)),
-      h("td", {}, ageOf(row.created)),
+      h("td", {}, hasName ? ageOf(row.created) : link(row, ageOf(row.created))),
     ),
   );
-  const head = columns.map((column) => header(column, params, change));
+  const head = columns.flatMap((column) => (column ? [header(column, params, change)] : []));
   return [
     rows.length
       ? h("div", { class: "panel flush" }, table(`${data.kind} objects`, head, rows))

@@ -13,13 +13,13 @@ from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
 from pybernetes.services.proxy.core.gateway.model import Certificate
 from pybernetes.services.proxy.core.routes import ingress as served
 from pybernetes.services.proxy.core.routes.objects import Object
-from pybernetes.services.proxy.core.routes.references import Problem, TlsSecret
+from pybernetes.services.proxy.core.routes.references import Invalid, Problem, TlsSecret
 
 from .inquiry import Inquiry
-from .snapshot import Snapshot
+from .snapshot import SecretContent, Snapshot
 
 _UNREAD: Final = "\0"
-"""The error for a Secret that has not been read; a problem that quotes it is not known to exist."""
+"""The error for an object that was not read; a problem that quotes it is not known to exist."""
 
 
 class _Cluster:
@@ -30,11 +30,20 @@ class _Cluster:
         self._snapshot = snapshot
 
     def service(self, namespace: str, name: str) -> Service | None:
-        return self._snapshot.get(Service, namespace, name)
+        service = self._snapshot.get(Service, namespace, name)
+        if service is None and not self._snapshot.has_read(Service, namespace):
+            raise Invalid(_UNREAD)
+        return service
 
     def tls_secret(self, namespace: str, name: str) -> TlsSecret | str:
         self.secrets_used.add((namespace, name))
-        return self._snapshot.secrets.get((namespace, name), _UNREAD)
+        return self._snapshot.secrets.get((namespace, name), SecretContent(_UNREAD)).certificate
+
+    def secret(self, namespace: str, name: str) -> Mapping[str, bytes] | None:
+        self.secrets_used.add((namespace, name))
+        if (content := self._snapshot.secrets.get((namespace, name))) is None:
+            raise Invalid(_UNREAD)
+        return content.data
 
     def namespace_labels(self, namespace: str) -> Mapping[str, str]:
         return {}  # only routes depend on them
@@ -56,7 +65,7 @@ def secrets_used(snapshot: Snapshot, namespace: str = "") -> list[tuple[str, str
     cluster = _Cluster(snapshot)
     for each in snapshot.list(Ingress, namespace):
         if is_builtin(snapshot, each):
-            served.compile_ingress(each, cluster)
+            served.compile_ingress(each, cluster, cluster.secret)
     return sorted(cluster.secrets_used)
 
 
@@ -69,7 +78,9 @@ def of(inquiry: Inquiry, ingress: Ingress) -> list[Problem]:
 def _of_all(snapshot: Snapshot) -> dict[tuple[str, str], list[Problem]]:
     cluster = _Cluster(snapshot)
     compiled = {
-        (each.metadata.namespace, each.metadata.name): served.compile_ingress(each, cluster)
+        (each.metadata.namespace, each.metadata.name): served.compile_ingress(
+            each, cluster, cluster.secret
+        )
         for each in snapshot.list(Ingress)
         if is_builtin(snapshot, each)
     }

@@ -63,9 +63,8 @@ def check(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         for cause in _backend(inquiry, ref, backend, is_builtin=is_builtin)
     ]
     is_missing = any(each.reason.endswith("NotFound") for each in causes)
-    hides_backends = is_missing or not snapshot.has_read(Service, ref.namespace)
     problems = _problems(inquiry, ingress) if is_builtin else ()
-    causes += (x for x in problems if not (hides_backends and x.reason == "InvalidBackend"))
+    causes += (x for x in problems if not (is_missing and x.reason == "InvalidBackend"))
     causes += _unread_secrets(inquiry, ingress)
     causes += _refuses_localhost(inquiry, ingress) if is_builtin else ()
     yield from (each._replace(due=max(due, each.due)) for each in causes)
@@ -84,7 +83,8 @@ def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     ref, ignored = Ref.of(ingress), list[str]()
     by_reason: dict[str, list[str]] = {}
     for reason, message in ingress_problems.of(inquiry, ingress):
-        (ignored if _NO_EFFECT in message else by_reason.setdefault(reason, [])).append(message)
+        is_harmless = reason == "UnsupportedAnnotation" and _NO_EFFECT in message
+        (ignored if is_harmless else by_reason.setdefault(reason, [])).append(message)
     for reason, messages in by_reason.items():
         problem, advice = _PROBLEMS.get(reason, _OTHER_PROBLEM)
         step, severity = (
@@ -118,7 +118,8 @@ def _refuses_localhost(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
 def _unread_secrets(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     """Yield the controller's event about a Secret that the caller may not read."""
     snapshot, ref = inquiry.snapshot, Ref.of(ingress)
-    names = [x.secret_name for x in ingress.spec.tls]
+    names = [each.secret_name for each in ingress.spec.tls]
+    names.append(ingress.metadata.annotations.get(NGINX + "auth-secret", "").rpartition("/")[2])
     unread = [
         f"Secret {ref.namespace}/{name} "
         for name in names

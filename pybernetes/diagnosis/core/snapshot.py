@@ -85,6 +85,15 @@ class SyncError(NamedTuple):
     time: datetime
 
 
+class SecretContent(NamedTuple):
+    """What the Ingress controller uses of a Secret."""
+
+    certificate: TlsSecret | str
+    """The certificate, or why the Secret cannot be used for TLS."""
+    data: Mapping[str, bytes] | None = None
+    """None if the Secret does not exist."""
+
+
 class Snapshot:
     """The objects that the caller has read.
 
@@ -96,8 +105,8 @@ class Snapshot:
         """Optional proxy route reports, keyed by the Service's `namespace/name`."""
         self.sync_errors: Sequence[SyncError] = ()
         """Optional sync errors reported by the controllers."""
-        self.secrets: Mapping[tuple[str, str], TlsSecret | str] = {}
-        """The Secrets of Ingresses that have been read, or why they cannot be used."""
+        self.secrets: Mapping[tuple[str, str], SecretContent] = {}
+        """The Secrets of Ingresses that have been read."""
         self.unread_secrets: Collection[tuple[str, str]] = set()
         """The Secrets of Ingresses that could not be read."""
         self.unreadable: set[str] = set()

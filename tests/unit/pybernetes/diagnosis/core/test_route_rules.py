@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from pybernetes.diagnosis.core import gateway_objects, ingress_problems
+from pybernetes.diagnosis.core.snapshot import SecretContent
 from pybernetes.machinery.ingress_annotations import NGINX
 from pybernetes.machinery.resource import Resource
 from pybernetes.services.proxy.core.gateway.model import Certificate
@@ -70,10 +71,29 @@ def test_a_tls_secret_is_reported_until_it_is_usable(scene):
     ingress = scene.ingress("front", "web", tls=TLS)
     scene.event(ingress, "InvalidSecret", "Secret shop/cert not found", count=1)
     assert ingress_problems.secrets_used(scene.snapshot) == [("shop", "cert")]
-    scene.snapshot.secrets = {("shop", "cert"): "Secret shop/cert does not exist"}
+    scene.snapshot.secrets = {("shop", "cert"): SecretContent("Secret shop/cert does not exist")}
     assert brief(scene.everything()) == ["error InvalidSecret Ingress/front"]
-    scene.snapshot.secrets = {("shop", "cert"): TlsSecret(Certificate(chain=b"c", key=b"k"))}
+    scene.snapshot.secrets = {
+        ("shop", "cert"): SecretContent(TlsSecret(Certificate(chain=b"c", key=b"k")))
+    }
     assert scene.everything() == []
+
+
+def test_the_secret_of_basic_auth_is_checked_once_it_is_read(scene):
+    annotations = {NGINX + "auth-type": "basic", NGINX + "auth-secret": "users"}
+    scene.ingress("front", "web", meta={"annotations": annotations})
+    assert ingress_problems.secrets_used(scene.snapshot) == [("shop", "users")]
+    assert scene.everything() == []
+    scene.snapshot.secrets = {("shop", "users"): SecretContent("", {"wrong-key": b""})}
+    assert brief(scene.everything()) == ["error InvalidSecret Ingress/front"]
+
+
+@pytest.mark.parametrize("unreadable", [(), ("Service",)])
+def test_the_service_of_external_auth_is_missing_only_if_services_were_read(unreadable):
+    scene = Scene(*unreadable)
+    scene.service("web", selector={})
+    scene.ingress("front", "web", meta={"annotations": {NGINX + "auth-url": "http://a.sso.svc/"}})
+    assert len(scene.everything()) == (0 if unreadable else 1)
 
 
 def test_only_the_event_tells_about_a_secret_that_cannot_be_read(scene):
