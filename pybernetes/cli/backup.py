@@ -53,13 +53,17 @@ def _backup(arguments: argparse.Namespace) -> int:
 
     spec = require_control_plane(existing(arguments))
     progress.refuse_half_restored(spec.data_dir)
-    location, name = archive_location(spec, arguments.destination or spec.backup_to or ".")
+    requested = arguments.destination or spec.backup_to or "."
+    location, name = archive_location(spec, requested)
     settings.default_to_saved_credentials(spec)
     target = destinations.destination(location, spec.data_dir)
+    replaced = saving.check_replaceable(target, name) if name in requested else ""
     is_down = run_dir.locked_by(spec.run) is None and not run_dir.running_pids(spec.run)
     state = saving.read_offline(spec).state if (is_down or spec.fenced_by) and spec.stores else None
     saved = saving.save(spec, target, name, state)
     print(f"Saved {target.url(name)}")
+    if replaced:
+        print(replaced)
     print(f"It has {saved.keys} keys at revision {saved.manifest.revision}", end="")
     print(f", in {saved.size_bytes / 1e6:.2f} MB. {NO_VOLUMES}")
     print("It has every Secret and the cluster's private keys: keep it private.")

@@ -72,6 +72,7 @@ def _probe(spec: ClusterSpec, saved: ClusterSpec | None, paths: Mapping[str, Pat
     async def count() -> int:
         tls = TlsFiles(*paths.values()) if paths else None
         async with etcd.connect(etcd.Servers(stores.servers(spec).addresses, tls)) as store:
+            await store.require_writable()
             return await store.count(etcd.REGISTRY)
 
     try:

@@ -50,8 +50,9 @@ def replay(directory: Path, name: str) -> Replayed:
     with TemporaryDirectory(".partial", f"{directory.name}.", directory.parent) as scratch:
         copy = Path(scratch)
         for each in (WAL, SNAPSHOTS):
-            if (directory / each).exists():
-                shutil.copytree(directory / each, copy / each)
+            (copy / each).mkdir()
+            for file in (directory / each).glob("*"):  # copytree would hide the errno
+                shutil.copy2(file, copy / each)
         written_s = max((file.stat().st_mtime for file in copy.glob("*/*")), default=0.0)
         try:
             loaded = SnapshotFiles(disk, copy / SNAPSHOTS).load()

@@ -6,6 +6,7 @@ that, and never uses a name from the archive as a path.
 """
 
 import gzip
+import io
 import os
 import tarfile
 import zlib
@@ -35,6 +36,8 @@ GZIP_MAGIC = b"\x1f\x8b"
 GZIP_LEVEL = 3
 """Higher levels take twice as long and save a tenth."""
 SNAPSHOT_MAGIC = b"pybernetes-store snapshot"
+HEAD_BYTES = 64 << 10
+"""The start of an archive that is sure to contain its manifest."""
 NUMBER_MAX = 2**62
 TTL_MAX_S = 9_000_000_000
 
@@ -69,6 +72,10 @@ class _Version(msgspec.Struct, frozen=True):
 
     format: int
     version: str
+
+
+class _Time(_Version, frozen=True):
+    time: str
 
 
 class _Invalid(Exception):
@@ -121,6 +128,17 @@ def read(file: IO[bytes], name: str) -> Backup:
     """Verify an archive, then load it. Raises ClusterError, prefixed with `name`."""
     verify(file, name)
     return _read(file, name, keeps_keys=True)
+
+
+def time_of(head: bytes) -> str | None:
+    """Return the time of the archive that starts with `head`; None for any other file."""
+    try:
+        if head.startswith(GZIP_MAGIC):
+            head = zlib.decompressobj(zlib.MAX_WBITS | 16).decompress(head, HEAD_BYTES)
+        time = _decode(MANIFEST, next(_files(io.BytesIO(head)))[1], _Time).time
+    except (_Invalid, EOFError, zlib.error):
+        return None
+    return time if time.isprintable() else None
 
 
 def _read(file: IO[bytes], name: str, *, keeps_keys: bool) -> Backup:

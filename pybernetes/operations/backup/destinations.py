@@ -30,6 +30,9 @@ class Destination(Protocol):
     def open(self, name: str) -> AbstractContextManager[IO[bytes]]:
         """Return an archive as a seekable file."""
 
+    def head(self, name: str, size_bytes: int) -> bytes | None:
+        """Return a file's first bytes: none if it is missing, and None if reading is denied."""
+
     def names(self, prefix: str) -> list[str]:
         """Return the names that start with a prefix, sorted."""
 
@@ -55,14 +58,15 @@ class Directory:
         self._path.mkdir(mode=0o700, parents=True, exist_ok=True)
         descriptor, partial = tempfile.mkstemp(PARTIAL, f"{name}.", self._path)
         try:
-            with open(descriptor, "w+b") as file:
+            with errors_at(path), open(descriptor, "w+b") as file:
                 yield file
                 file.flush()
                 os.fsync(descriptor)
             os.replace(partial, path)
         finally:
             Path(partial).unlink(missing_ok=True)
-        sync_directory(self._path)
+        with errors_at(path):
+            sync_directory(self._path)
 
     def open(self, name: str) -> IO[bytes]:
         path = self._path / name
@@ -70,12 +74,31 @@ class Directory:
             raise ClusterError(f"{path} is not a regular file; name one archive")
         return path.open("rb")
 
+    def head(self, name: str, size_bytes: int) -> bytes | None:
+        if not (path := self._path / name).is_file():
+            return b""
+        try:
+            with path.open("rb") as file:
+                return file.read(size_bytes)
+        except PermissionError:
+            return None
+
     def names(self, prefix: str) -> list[str]:
         """Return the names that start with a prefix, including files of interrupted backups."""
         return sorted(name for name in os.listdir(self._path) if name.startswith(prefix))
 
     def delete(self, name: str) -> None:
         (self._path / name).unlink(missing_ok=True)
+
+
+@contextmanager
+def errors_at(path: Path | str) -> Iterator[None]:
+    """Add a path to the errors of writes, which have none, so that they name the right disk."""
+    try:
+        yield
+    except OSError as error:
+        error.filename = error.filename or str(path)
+        raise
 
 
 def destination(location: str, scratch: Path | None = None) -> Destination:

@@ -20,7 +20,7 @@ from .archive import Leases
 ALL_KEYS = (b"\0", b"\0")
 REGISTRY = (b"/registry/", b"/registry0")
 """The API server's keys. An external etcd may have others, which are not the cluster's."""
-LOADING = b"/pybernetes/restore"
+LOADING = b"/registry/pybernetes-restore"
 """The key that holds the ID of the restore in progress, so that the same restore can be retried."""
 
 PROBE_S = 5.0
@@ -32,6 +32,7 @@ SHRINK = 8
 TXN_KEYS, TXN_BYTES = 100, 1 << 20
 """Transaction size limits, below etcd's defaults of 128 operations and 1.5 MiB."""
 TTL_MIN_S = 2
+RIGHTS = "the user of the client certificate needs a role that reads and writes /registry/"
 
 
 class Unavailable(ClusterError):
@@ -67,8 +68,8 @@ class Connection:
                     raise
                 limit = max(1, limit // SHRINK)
                 continue
-            if page.kvs:
-                yield page.kvs
+            if found := [each for each in page.kvs if each.key != LOADING]:
+                yield found
             if not page.more:
                 return
             start = page.kvs[-1].key + b"\0"
@@ -86,12 +87,27 @@ class Connection:
         request = pb.RangeRequest(key=keys[0], range_end=keys[1], count_only=True)
         return int((await self._kv.Range(request, timeout=CALL_S)).count)
 
+    async def require_writable(self) -> None:
+        """Check the right to write, without writing: etcd also authorizes the branch not taken."""
+        put = pb.RequestOp(request_put=pb.PutRequest(key=LOADING))
+        await self._kv.Txn(pb.TxnRequest(failure=[put]), timeout=CALL_S)
+
+    async def _visible_keys(self) -> tuple[bytes, bytes]:
+        """Return all keys, or only the API server's if this user may not read others."""
+        try:
+            await self.count(ALL_KEYS)
+        except grpc.RpcError as error:
+            if error.code() != grpc.StatusCode.PERMISSION_DENIED:
+                raise
+            return REGISTRY
+        return ALL_KEYS
+
     async def require_empty(self, restore_id: str) -> None:
         """Raise ClusterError if there are keys, unless the restore with this ID wrote them."""
         marker = await self._kv.Range(pb.RangeRequest(key=LOADING), timeout=CALL_S)
         if [each.value for each in marker.kvs] == [restore_id.encode()]:
             return
-        if count := await self.count(ALL_KEYS):
+        if count := await self.count(await self._visible_keys()):
             raise ClusterError(
                 f"--etcd-servers: this etcd is not empty (keys: {count}); a backup is restored only"
                 " into an empty one"
@@ -101,7 +117,8 @@ class Connection:
         """Write keys and leases into an empty etcd, or over an earlier attempt of this restore."""
         await self.require_empty(restore_id)
         await self._kv.Put(pb.PutRequest(key=LOADING, value=restore_id.encode()), timeout=CALL_S)
-        for start, end in ((b"\0", LOADING), (LOADING + b"\0", b"\0")):
+        first, last = await self._visible_keys()
+        for start, end in ((first, LOADING), (LOADING + b"\0", last)):
             request = pb.DeleteRangeRequest(key=start, range_end=end)
             await self._kv.DeleteRange(request, timeout=CALL_S)
         ordered = sorted(keys, key=lambda each: (each.lease, each.mod_revision))
@@ -144,14 +161,21 @@ async def connect(servers: Servers) -> AsyncIterator[Connection]:
                 request = pb.RangeRequest(key=REGISTRY[0])
                 response = await pb_grpc.KVStub(channel).Range(request, timeout=PROBE_S)
             except grpc.RpcError as error:
+                if error.code() == grpc.StatusCode.PERMISSION_DENIED:
+                    raise _refused(address, error) from None
                 failures.append(f"{address}: {error.details()}")
                 continue
             try:
                 yield Connection(channel, response.header.revision)
             except grpc.RpcError as error:
-                raise ClusterError(f"the store at {address}: {error.details()}") from None
+                raise _refused(address, error) from None
             return
     raise Unavailable(f"the store does not respond, or has no quorum: {'; '.join(failures)}")
+
+
+def _refused(address: str, error: grpc.RpcError) -> ClusterError:
+    advice = f"; {RIGHTS}" if error.code() == grpc.StatusCode.PERMISSION_DENIED else ""
+    return ClusterError(f"the store at {address}: {error.details()}{advice}")
 
 
 def has_quorum(servers: Servers) -> bool:

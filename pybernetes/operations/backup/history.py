@@ -56,12 +56,12 @@ def update(spec: ClusterSpec, **changes: Any) -> None:
         os.close(lock)
 
 
-def record_failure(spec: ClusterSpec, reason: str) -> None:
+def record_failure(spec: ClusterSpec, reason: str, **changes: Any) -> None:
     """Log why a scheduled backup failed, and record it if the disk has space."""
     print(f"backup to {spec.backup_to} failed: {reason}", flush=True)
     try:
         now = timestamps.format(SystemClock().now())
-        update(spec, failure_time=now, failure=reason, failing=True)
+        update(spec, failure_time=now, failure=reason, failing=True, **changes)
     except OSError as error:
         print(f"cannot write {FILE}: {error.strerror}", flush=True)
 

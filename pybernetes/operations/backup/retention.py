@@ -27,11 +27,19 @@ def back_up_on_schedule(spec: ClusterSpec) -> bool:
         name = saving.archive_name(prefix)
         time = saving.save(spec, target, name).manifest.time
         history.update(spec, time=time, destination=target.url(name))
-        for each in expired(target.names(prefix), prefix, name, spec.backup_keep):
-            target.delete(each)
-        history.update(spec, scheduled_time=time, scheduled_to=spec.backup_to, failing=False)
     except (ClusterError, OSError) as error:
         history.record_failure(spec, str(error))
+        return False
+    done = {"scheduled_time": time, "scheduled_to": spec.backup_to}
+    try:
+        for each in expired(target.names(prefix), prefix, name, spec.backup_keep):
+            target.delete(each)
+        history.update(spec, **done, failing=False)
+    except (ClusterError, OSError) as error:
+        # No early retry: each would add an archive that may be locked too.
+        history.record_failure(
+            spec, f"it was saved, but old ones were not deleted: {error}", **done
+        )
         return False
     return True
 

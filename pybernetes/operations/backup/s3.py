@@ -1,13 +1,16 @@
 """Archives in S3 or a compatible service. The only module that imports boto3, an optional extra."""
 
+import hashlib
 import tempfile
+from base64 import b64encode
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
-from typing import IO
+from typing import IO, Any
 
 from pybernetes.cluster.spec import ClusterError
 
+from .destinations import errors_at
 from .locations import MISSING_EXTRA, S3
 
 try:
@@ -28,6 +31,10 @@ CONFIG = Config(
     response_checksum_validation="when_required",
 )
 TRANSFER = TransferConfig(use_threads=False, preferred_transfer_client="classic")
+CHUNK_BYTES = 1 << 20
+EMPTY = ("NoSuchKey", "InvalidRange")
+UNREADABLE = ("AccessDenied", "InvalidObjectState")
+"""The error codes for write-only credentials, and for an object in cold storage."""
 
 
 class Bucket:
@@ -36,9 +43,11 @@ class Bucket:
     def __init__(self, location: str, scratch: Path | None) -> None:
         self._bucket, _, prefix = location.removeprefix(S3).partition("/")
         self._prefix = f"{prefix.rstrip('/')}/" if prefix.strip("/") else ""
-        self._scratch = scratch
+        self._scratch = scratch or tempfile.gettempdir()
         with self._errors(""):
             self._client = boto3.Session().client("s3", config=CONFIG)
+        for operation in ("PutObject", "UploadPart"):
+            self._client.meta.events.register(f"before-call.s3.{operation}", _add_md5)
 
     def url(self, name: str) -> str:
         return f"{S3}{self._bucket}/{self._prefix}{name}"
@@ -46,7 +55,7 @@ class Bucket:
     @contextmanager
     def create(self, name: str) -> Iterator[IO[bytes]]:
         """Write to a temporary file, and upload it once it is complete."""
-        with tempfile.TemporaryFile(dir=self._scratch) as file:
+        with errors_at(self._scratch), tempfile.TemporaryFile(dir=self._scratch) as file:
             yield file
             file.seek(0)
             with self._errors(name):
@@ -56,11 +65,23 @@ class Bucket:
     @contextmanager
     def open(self, name: str) -> Iterator[IO[bytes]]:
         """Download an archive to a temporary file."""
-        with tempfile.TemporaryFile(dir=self._scratch) as file:
+        with errors_at(self._scratch), tempfile.TemporaryFile(dir=self._scratch) as file:
             with self._errors(name):
                 key = self._prefix + name
                 self._client.download_fileobj(self._bucket, key, file, Config=TRANSFER)
             yield file
+
+    def head(self, name: str, size_bytes: int) -> bytes | None:
+        key, first = self._prefix + name, f"bytes=0-{size_bytes - 1}"
+        with self._errors(name):
+            try:
+                body = self._client.get_object(Bucket=self._bucket, Key=key, Range=first)["Body"]
+            except exceptions.ClientError as error:
+                if (code := error.response["Error"].get("Code")) not in (*EMPTY, *UNREADABLE):
+                    raise
+                return b"" if code in EMPTY else None
+            with closing(body):
+                return bytes(body.read(size_bytes))
 
     def names(self, prefix: str) -> list[str]:
         with self._errors(""):
@@ -90,3 +111,13 @@ class Bucket:
             ) from None
         except (exceptions.BotoCoreError, exceptions.ClientError, Boto3Error, ValueError) as error:
             raise ClusterError(f"{self.url(name)}: {error}") from None
+
+
+def _add_md5(params: dict[str, Any], **_: object) -> None:
+    """Object Lock refuses an upload without a checksum, and every service accepts this one."""
+    body, digest = params["body"], hashlib.md5(usedforsecurity=False)
+    start = body.tell()
+    while chunk := body.read(CHUNK_BYTES):
+        digest.update(chunk)
+    body.seek(start)
+    params["headers"]["Content-MD5"] = b64encode(digest.digest()).decode()

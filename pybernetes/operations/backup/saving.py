@@ -57,6 +57,21 @@ def save(spec: ClusterSpec, target: Destination, name: str, state: State | None 
         return Saved(content.manifest, content.keys, file.seek(0, os.SEEK_END))
 
 
+def check_replaceable(target: Destination, name: str) -> str:
+    """Return a note on what saving to `name` replaces. Raises ClusterError if it is no backup."""
+    head = target.head(name, archive.HEAD_BYTES)
+    if head is None:
+        return "An earlier file of that name could not be read; if there was one, it was replaced."
+    if not head:
+        return ""
+    if (time := archive.time_of(head)) is None:
+        raise ClusterError(
+            f"{target.url(name)} exists and is not an archive of `pybernetes backup`; delete it,"
+            " or choose another name"
+        )
+    return f"It replaces the backup of {time}; name a directory to keep earlier backups."
+
+
 def read_offline(spec: ClusterSpec, *, warns: bool = True) -> Replayed:
     """Return the state of this machine's member with the most recent log. Raises ClusterError."""
     replicas, problems = [], []

@@ -44,12 +44,12 @@ async def compact_regularly(etcd: Etcd, interval_s: float, forget: Callable[[int
     while True:
         await asyncio.sleep(interval_s)
         try:
-            if revision:
-                await etcd.compact(revision)
-                forget(revision)
-                log.info("compacted", revision=revision)
+            previous, revision = revision, await etcd.current_revision()
+            if previous:
+                forget(previous)  # also if this user may not compact
+                await etcd.compact(previous)
+                log.info("compacted", revision=previous)
                 if await etcd.disarm_no_space():
                     log.warning("cleared the store's NOSPACE alarm after compaction")
-            revision = await etcd.current_revision()
         except ApiError as error:
             log.warning("cannot compact the store", why=error.message)

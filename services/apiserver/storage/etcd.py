@@ -30,7 +30,7 @@ from pybernetes.machinery.errors import (
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 
-from . import etcd_txn
+from . import etcd_txn, paths
 from .etcd_timings import Timings, operation_of
 
 if TYPE_CHECKING:
@@ -165,8 +165,16 @@ class Member:
             call.cancel()
 
     async def version(self) -> tuple[int, ...]:
-        """Return the etcd version that the member reports. Raises AioRpcError."""
-        status = await self.maintenance.Status(pb.StatusRequest(), timeout=ATTEMPT_TIMEOUT_S)
+        """Return the etcd version that the member reports. Raises AioRpcError.
+
+        It is empty if it is unknown: etcd 3.6.0 to 3.6.11 tell only users with the root role.
+        """
+        try:
+            status = await self.maintenance.Status(pb.StatusRequest(), timeout=ATTEMPT_TIMEOUT_S)
+        except grpc.aio.AioRpcError as error:
+            if "permission denied" not in (error.details() or ""):
+                raise
+            return ()
         return tuple(int(part) for part in re.findall(r"[0-9]+", status.version)[:3])
 
 
@@ -266,7 +274,7 @@ class Etcd:
 
     async def current_revision(self, *, is_probe: bool = False) -> int:
         """Return a revision at least as new as every write acknowledged before the call."""
-        request = pb.RangeRequest(key=b"\0", count_only=True)
+        request = pb.RangeRequest(key=paths.ROOT.encode(), count_only=True)
         reply = await self._call(
             lambda member: member.kv.Range, request, ("revision", ""), is_probe=is_probe
         )

@@ -14,7 +14,7 @@ from dataclasses import replace
 import pytest
 
 from pybernetes.cluster import run_dir
-from pybernetes.operations.backup import history
+from pybernetes.operations.backup import destinations, history
 from pybernetes.testing.ports import free_port
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run, running
 from tests.support.small_disk import small_disk
@@ -69,7 +69,9 @@ def test_a_restore_in_another_directory_has_objects_keys_and_settings(tmp_path, 
         cluster.kubectl("create", "secret", "generic", "s", "--from-literal=k=v")
         assert "data of volumes is not in a backup" in pybernetes(cluster, "backup", file)
         assert stat.S_IMODE(file.stat().st_mode) == 0o600
-        assert history.read(cluster.spec).destination == str(file)
+        first = history.read(cluster.spec)
+        assert first.destination == str(file)
+        assert f"replaces the backup of {first.time}" in pybernetes(cluster, "backup", file)
         cluster.kubectl("create", "configmap", "later")
         later_revision = revision(cluster, "later")
         assert "stop it with `pybernetes down`" in error_of(cluster, "restore", file)
@@ -102,6 +104,10 @@ def test_a_restore_that_fills_the_disk_blocks_startup_until_repeated(tmp_path):
             (large := tmp_path / "large").write_bytes(os.urandom(1_000_000))
             cluster.kubectl("create", "configmap", "kept", f"--from-file={large}")
         pybernetes(cluster, "backup", file := tmp_path / "b.tar.gz")
+        with small_disk(tmp_path / "full", 1) as full:
+            (full / "filler").write_bytes(bytes(500_000))
+            refusal = error_of(cluster, "backup", full / "b.tar.gz")
+            assert f"{full}/b.tar.gz: No space left on device" in refusal
         (filler := disk / "filler").write_bytes(bytes(shutil.disk_usage(disk).free - 1_500_000))
         assert "No space left on device" in error_of(cluster, "restore", file)
         for command in ("up", "supervise", "backup", "recover"):
@@ -137,7 +143,7 @@ def test_recovery_preserves_pods_and_the_surviving_members_last_write(tmp_path):
 
 @contextmanager
 def minio(directory):
-    """Yield the AWS_* variables of a MinIO server, and a client."""
+    """Yield the AWS_* variables of a MinIO server whose bucket has Object Lock, and a client."""
     import boto3
 
     address, secret = f"127.0.0.1:{free_port()}", "s3cr3t-of-the-test"
@@ -155,7 +161,11 @@ def minio(directory):
         )
         ready = ("curl", "-sf", "--noproxy", "*", f"{url}/minio/health/cluster")
         until(lambda: subprocess.run(ready, check=False).returncode == 0)
-        client.create_bucket(Bucket="bucket")
+        client.create_bucket(Bucket="bucket", ObjectLockEnabledForBucket=True)
+        rule = {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}
+        client.put_object_lock_configuration(
+            Bucket="bucket", ObjectLockConfiguration={"ObjectLockEnabled": "Enabled", "Rule": rule}
+        )
         yield (
             {
                 "AWS_ENDPOINT_URL": url,
@@ -169,6 +179,30 @@ def minio(directory):
     finally:
         server.kill()
         server.wait()
+
+
+@pytest.mark.needs("minio", "curl", "boto3")
+def test_every_s3_upload_has_the_checksum_that_object_lock_needs(tmp_path, monkeypatch):
+    """Unlike AWS, MinIO accepts an upload without a checksum; it refuses a wrong one."""
+    with minio(tmp_path) as (variables, _):
+        for name, value in variables.items():
+            monkeypatch.setenv(name, value)
+        bucket, has_md5 = destinations.destination("s3://bucket/a", tmp_path), []
+
+        def record(request, **_):
+            if request.method == "PUT":
+                has_md5.append("Content-MD5" in request.headers)
+
+        bucket._client.meta.events.register("before-send.s3", record)
+        for name, content in {"empty": b"", "small": b"x", "large": os.urandom(9 << 20)}.items():
+            assert bucket.head(name, 4) == b""
+            with bucket.create(name) as file:
+                file.write(content)
+            with bucket.open(name) as file:
+                file.seek(0)
+                assert (file.read() == content, bucket.head(name, 4)) == (True, content[:4])
+            bucket.delete(name)
+        assert (has_md5, bucket.names("")) == ([True] * 4, [])
 
 
 @pytest.mark.needs("minio", "curl", "boto3")

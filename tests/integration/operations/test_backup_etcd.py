@@ -48,13 +48,14 @@ async def test_keys_are_loaded_into_an_empty_etcd_and_read_at_one_revision(tmp_p
 
 @contextmanager
 def etcd_with_tls(directory):
-    """Run etcd with TLS and yield its URL.
+    """Run etcd with TLS and yield its URL. The client may use only the keys under /registry/.
 
     The client certificate files are named as in docs/backup.md.
     """
     ca = issuer.make_ca(directory / "ca")
     shutil.copy(ca.file, directory / "etcd-ca.crt")
     client = issuer.issue(ca, "etcd-client", (), (), directory)
+    issuer.issue(ca, "reader", (), (), directory)
     files = issuer.issue(ca, "etcd", (), ("127.0.0.1",), directory)
     url = f"https://127.0.0.1:{free_port()}"
     flags = (
@@ -65,7 +66,23 @@ def etcd_with_tls(directory):
     with subprocess.Popen(("etcd", *flags), cwd=directory, stderr=subprocess.DEVNULL) as process:
         try:
             tls = (f"--cacert={ca.file}", f"--cert={client.cert}", f"--key={client.key}")
-            run("etcdctl", f"--endpoints={url}", *tls, "--command-timeout=60s", "get", "any")
+            for command in (
+                "put /others/key value",
+                "user add root --no-password",
+                "user grant-role root root",
+                "role add pybernetes",
+                "role grant-permission pybernetes --prefix readwrite /registry/",
+                "user add etcd-client --no-password",
+                "user grant-role etcd-client pybernetes",
+                "role add reader",
+                "role grant-permission reader --prefix read /registry/",
+                "user add reader --no-password",
+                "user grant-role reader reader",
+                "auth enable",
+            ):
+                run(
+                    "etcdctl", f"--endpoints={url}", *tls, "--command-timeout=60s", *command.split()
+                )
             yield url
         finally:
             process.kill()
@@ -81,6 +98,11 @@ def test_the_documented_migration_to_etcd_and_back_works(tmp_path):
     ):
         data_dir_flag = f"--data-dir={cluster.data_dir}"
         cluster.kubectl("create", "configmap", "before")
+        as_reader = (
+            *(f"--etcd-servers={url}", f"--etcd-cafile={tmp_path}/etcd-ca.crt"),
+            *(f"--etcd-certfile={tmp_path}/reader.crt", f"--etcd-keyfile={tmp_path}/reader.key"),
+        )
+        assert etcd.RIGHTS in failing("up", f"--data-dir={tmp_path / 'other'}", *as_reader)
         env = {
             **os.environ,
             "ETCD_SERVERS": url,
