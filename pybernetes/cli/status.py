@@ -10,7 +10,7 @@ from pybernetes.cluster.pki import renewal
 from pybernetes.operations import status
 from pybernetes.operations.machines import local
 
-from .arguments import Commands, existing, require_control_plane
+from .arguments import Commands, existing, require_control_plane, run_async
 
 
 def add_command(commands: Commands) -> None:
@@ -41,7 +41,7 @@ def _status(arguments: argparse.Namespace) -> int:
     if spec.machine:
         from pybernetes.operations.machines import listing
 
-        machines = listing.observe(spec)
+        machines = run_async(listing.observe(spec))
     if arguments.json:
         more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport, "urls": urls}
         more |= {"backup": asdict(backups), "rotation": phases.summary(rotation)}

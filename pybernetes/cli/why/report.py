@@ -9,7 +9,7 @@ from pathlib import Path
 import orjson
 from google.protobuf.json_format import MessageToDict
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.connection import Connection, connection_to, open_connection
 from pybernetes.client.kubeconfig import Access, KubeconfigError
 from pybernetes.client.resources import UnknownResource
@@ -17,7 +17,7 @@ from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import LOOPBACK, ClusterError, ClusterSpec
 from pybernetes.component.tls import TlsFiles
 from pybernetes.diagnosis import evidence, report
-from pybernetes.diagnosis.core.findings import Ref, printable, to_json
+from pybernetes.diagnosis.core.findings import ERROR, Finding, Ref, printable, to_json
 from pybernetes.diagnosis.evidence import Addresses, Gap
 from pybernetes.diagnosis.report import Report
 from pybernetes.machinery import errors
@@ -84,10 +84,12 @@ async def _run(arguments: argparse.Namespace, kind: str, name: str) -> str:
                 return await reporter.pod_on(arguments.node)
             return await (reporter.pod() if kind == "pods" else reporter.other(kind))
         except _UNREACHABLE as error:
-            raise ClusterError(printable(await _unreachable(connection, error))) from error
+            raise ClusterError(printable(await _unreachable(connection, spec, error))) from error
 
 
-async def _unreachable(connection: Connection, error: errors.ApiError) -> str:
+async def _unreachable(
+    connection: Connection, spec: ClusterSpec | None, error: errors.ApiError
+) -> str:
     """Return the cause of a connection failure; gRPC waits for a connection and reports only a
     timeout.
     """
@@ -97,7 +99,34 @@ async def _unreachable(connection: Connection, error: errors.ApiError) -> str:
         return f"cannot reach the API server: {cause}"
     except errors.ApiError as cause:
         error = error if isinstance(cause, errors.Forbidden) else cause
-    return f"the API server at {connection.access.url} is not available: {error}"
+    is_store = error.message == errors.NO_QUORUM or "[-]etcd failed" in error.message
+    reason = "it cannot reach a quorum of the store" if is_store else error
+    findings, gaps = await _of_machines(spec)
+    causes = [*(each.summary for each in findings), *(each.reason for each in gaps)]
+    return " ".join(
+        [f"the API server at {connection.access.url} is not available: {reason}.", *causes]
+    )
+
+
+async def _of_machines(spec: ClusterSpec | None) -> Report:
+    """Return the control-plane machines that are out of service, if this is one of several."""
+    if spec is None or not spec.machine:
+        return Report([], [])
+    from pybernetes.operations.machines import listing
+
+    machines = await listing.observe(spec)
+    findings = [
+        Finding(
+            ERROR,
+            "ControlPlaneDown",
+            problem,
+            (Ref.to(Node.resource, "", name),),
+            next=listing.ADVICE,
+        )
+        for name, problem in listing.problems(machines).items()
+    ]
+    error = machines.get("machines_error")
+    return Report(findings, [Gap("machines", error)] if error else [])
 
 
 async def _connect(
@@ -140,8 +169,9 @@ class _Reporter:
         connection, addresses, namespace = self._connection, self._addresses, self._namespace
         if not kind:
             diagnosis = await report.of_cluster(connection, addresses, namespace)
-            subject = f"namespace {namespace}" if namespace else "the cluster"
-            return await self._output(diagnosis, subject)
+            if namespace:
+                return await self._output(diagnosis, f"namespace {namespace}")
+            return await self._output(await self._with_machines(diagnosis), "the cluster")
         resource = await connection.resources.resolve(kind)
         if resource == Pod.resource:
             return await self.pod()
@@ -152,7 +182,14 @@ class _Reporter:
             )
         except errors.NotFound as error:
             raise _not_found(ref) from error
+        if resource == Node.resource:
+            diagnosis = await self._with_machines(diagnosis, ref)
         return await self._output(diagnosis, str(ref))
+
+    async def _with_machines(self, diagnosis: Report, node: Ref | None = None) -> Report:
+        findings, gaps = await _of_machines(self._spec)
+        findings = [each for each in findings if node in (None, each.chain[0])]
+        return Report(findings + diagnosis.findings, diagnosis.gaps + gaps)
 
     async def pod(self) -> str:
         """Return the findings and the scheduler's explanation, which works without the API

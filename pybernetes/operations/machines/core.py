@@ -50,6 +50,8 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The epoch in which the machine last joined."""
     unfenced: str = ""
     """The address of the machine's Machines service, until it acknowledges a higher epoch."""
+    awaits_node: bool = False
+    """It has joined, and its Node has not been seen yet."""
 
     @property
     def role(self) -> str:
@@ -169,12 +171,37 @@ def admit(
         )
     used_subnets = [subnet for name, subnet in nodes.items() if name != requested.name]
     subnet = free_subnet(requested.subnet, others, used_subnets)
-    return replace(requested, state=JOINING, subnet=subnet)
+    return replace(requested, state=JOINING, subnet=subnet, awaits_node=True)
+
+
+def replaced_by(machines: Machines, requested: Machine, nodes: Container[str]) -> list[str]:
+    """Return the IDs of the machines whose name or address a new one may take.
+
+    Their Nodes have been deleted, so `nodes` must be newer than `machines`. A worker's token never
+    removes a control-plane machine.
+    """
+    return [
+        id
+        for id, each in present(machines).items()
+        if _collides(requested, each)
+        and (requested.is_control_plane or not each.is_control_plane)
+        and not (each.awaits_node or each.state == JOINING)
+        and not any(name in nodes for name in each.node_names)
+    ]
+
+
+def node_seen(machines: Machines, id: str) -> Changes:
+    """Return the change after a machine has registered its Node."""
+    return {id: replace(machines[id], awaits_node=False)} if id in machines else {}
+
+
+def _collides(requested: Machine, other: Machine) -> bool:
+    return requested.name in other.node_names or other.report.address == requested.report.address
 
 
 def _require_unique(requested: Machine, others: Iterable[Machine]) -> None:
     for other in others:
-        if requested.name in other.node_names or other.report.address == requested.report.address:
+        if _collides(requested, other):
             raise Conflict(
                 f"the cluster already has the machine {other.name} at {other.report.address}; if"
                 f" this one replaces it, first run `pybernetes remove {other.name}` on a"

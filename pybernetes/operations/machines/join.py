@@ -8,7 +8,10 @@ import asyncio
 import http.client
 import shutil
 import ssl
+from contextlib import suppress
 from dataclasses import replace
+from datetime import UTC, datetime
+from email.utils import parsedate_to_datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -18,8 +21,10 @@ import orjson
 from pybernetes.cluster import launch, plan, store_data
 from pybernetes.cluster.pki import issuer, renewal
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
+from pybernetes.component.clock import SystemClock
 from pybernetes.component.files import replace_file
 from pybernetes.component.trust import TlsFiles
+from pybernetes.machinery import timestamps
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
@@ -61,8 +66,16 @@ def join(spec: ClusterSpec, options: JoinOptions, explicit_fields: frozenset[str
     target = options.target
     with TemporaryDirectory(prefix="pybernetes-join-") as scratch:
         ca, cluster_id = spec.pki / calls.CA, ""
+        bundle, server_time = b"", None
+        try:
+            bundle, server_time = _download_ca(options)
+        except RefusedError:
+            if options.token is not None:  # a rejoin has the CA, and waits for the server
+                raise
+        if server_time and (problem := clock_problem(SystemClock().now(), server_time, target)):
+            raise RefusedError(problem)
         if options.token is not None:
-            pinned = _pinned_ca(options, options.token)
+            pinned = _pinned_ca(bundle, options.token, target)
             if _is_new(spec):  # so that `leave` can undo an interrupted join
                 replace_file(ca, pinned, 0o644)
                 replace_file(local.servers_file(spec), f"{target}\n".encode())
@@ -91,8 +104,20 @@ def _tls(spec: ClusterSpec, options: JoinOptions, ca: Path) -> TlsFiles | Path:
     return TlsFiles(ca, node, node.with_suffix(".key")) if is_valid else ca
 
 
-def _pinned_ca(options: JoinOptions, token: Token) -> bytes:
-    """Download the CA without trusting the server; the token's fingerprint verifies it."""
+def clock_problem(now: datetime, server_time: datetime, target: str) -> str:
+    """Return an error if the clocks differ so much that new certificates are not valid yet."""
+    if (offset := abs(now - server_time)) <= issuer.BACKDATE:
+        return ""
+    return (
+        f"this machine's clock ({timestamps.format(now)}) is {offset.total_seconds() / 60:.0f}"
+        f" minutes {'ahead of' if now > server_time else 'behind'} that of {target}"
+        f" ({timestamps.format(server_time)}), and they may differ by at most"
+        f" {issuer.BACKDATE.seconds // 60}. Correct the wrong clock, and join again"
+    )
+
+
+def _download_ca(options: JoinOptions) -> tuple[bytes, datetime | None]:
+    """Return the CA bundle and the server's time, without trusting the server."""
     target = options.target
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -112,6 +137,13 @@ def _pinned_ca(options: JoinOptions, token: Token) -> bytes:
         raise RefusedError(
             f"{target} is not a cluster's join port (HTTP {response.status}); {hint}"
         )
+    with suppress(ValueError):  # a proxy in front of the server may drop the header
+        return bundle, parsedate_to_datetime(response.getheader("Date", "")).astimezone(UTC)
+    return bundle, None
+
+
+def _pinned_ca(bundle: bytes, token: Token, target: str) -> bytes:
+    """Return the CA in a bundle that has the token's fingerprint."""
     if (ca := token_text.by_fingerprint(bundle).get(token.fingerprint)) is None:
         raise RefusedError(
             f"the CA at {target} does not match the token's fingerprint: that is another cluster,"

@@ -1,42 +1,91 @@
-"""The machines in the output of `pybernetes status`."""
+"""The machines in the output of `pybernetes status` and `pybernetes why`."""
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
 
 from google.protobuf.json_format import MessageToDict
 
-from pybernetes.cluster.spec import ClusterSpec
-from pybernetes.machinery.errors import ApiError
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.machines import v1_pb2 as pb
 
 from ..table import table
 from . import client as calls
-from . import local
+from . import local, peers, roster
 from .core import MUST_REJOIN
 
 RETRY_S = 2.0
+ADVICE = (
+    "Start or reconnect it before you stop another control-plane machine; see"
+    ' "A machine is down or cut off" in docs/runbook.md.'
+)
 HEAD = ("MACHINE", "ROLE", "STATE", "ADDRESS", "VERSION", "CERTIFICATES EXPIRE", "LAST BACKUP")
 
 
-def observe(spec: ClusterSpec) -> Json:
+async def observe(spec: ClusterSpec) -> Json:
     """Return `machines`, or `machines_error` if the control plane does not list them."""
-
-    async def list_machines() -> pb.ListMachinesReply:
-        async with calls.connect(calls.all_servers(spec), spec.pki / calls.CA) as client:
-            request = pb.ListMachinesRequest(secret=local.secret(spec))
-            return await client.call(client.stub.List, request, RETRY_S)
-
     if spec.fenced_by:
         return {"machines_error": local.fenced_text(spec), "fenced_by": spec.fenced_by}
     try:
-        reply = asyncio.run(list_machines())
+        reply = await _list(spec)
+    except (Unavailable, Timeout) as error:
+        return {"machines_error": f"Cannot list the machines: {await _outage(spec) or error}"}
     except (ApiError, OSError) as error:
         return {"machines_error": f"Cannot list the machines: {error}"}
     tree = MessageToDict(
         reply, always_print_fields_with_no_presence=True, preserving_proto_field_name=True
     )
     return {"machines": [{**each.pop("report"), **each} for each in tree["machines"]]}
+
+
+async def _list(spec: ClusterSpec) -> pb.ListMachinesReply:
+    """Ask the usual server, and soon the others too: one that is cut off is slow to fail.
+
+    Raises ApiError, OSError.
+    """
+    request = pb.ListMachinesRequest(secret=local.secret(spec))
+    failures: list[ApiError | OSError] = []
+
+    async def ask(target: str, after_s: float) -> pb.ListMachinesReply | None:
+        await asyncio.sleep(after_s)
+        try:
+            async with calls.connect(target, spec.pki / calls.CA) as client:
+                return await client.call(client.stub.List, request, RETRY_S)
+        except (ApiError, OSError) as error:
+            failures.append(error)
+            return None
+
+    others = local.read_servers(local.servers_file(spec))[1:]
+    async with asyncio.TaskGroup() as tasks:
+        asked = [tasks.create_task(ask(calls.all_servers(spec), 0))]
+        asked += [tasks.create_task(ask(server, RETRY_S)) for server in others]
+        for each in asyncio.as_completed(asked):
+            if (reply := await each) is not None:
+                for task in asked:
+                    task.cancel()
+                return reply
+    raise failures[0]
+
+
+async def _outage(spec: ClusterSpec) -> str:
+    """Return which control-plane machines this one cannot reach; empty if it reaches all."""
+    servers = dict.fromkeys(local.read_servers(local.servers_file(spec)), "control plane")
+    with suppress(ClusterError, OSError):  # the addresses are enough without the names
+        servers |= peers.servers(spec, roster.saved_copy(spec))
+    if not spec.worker:
+        servers.pop(local.own_server(spec), None)
+    if not (silent := await peers.silent(servers)):
+        return ""
+    return f"{spec.machine} is cut off from the store, and cannot reach {peers.describe(silent)}."
+
+
+def problems(listing: Json) -> dict[str, str]:
+    """Return what is wrong with the control planes in the result of `observe`, by machine."""
+    return {
+        each["name"]: each["problem"] for each in listing.get("machines", ()) if each["problem"]
+    }
 
 
 def is_healthy(listing: Json) -> bool:
@@ -61,6 +110,8 @@ def lines(listing: Json) -> Iterator[str]:
         for each in listing["machines"]
     )
     yield from table(HEAD, rows)
+    for problem in problems(listing).values():
+        yield from (problem, ADVICE)
     former = [each for each in listing["machines"] if each["state"] == MUST_REJOIN]
     current = [each for each in listing["machines"] if each not in former]
     for server in [each for each in current if each["port"]][: bool(former)]:

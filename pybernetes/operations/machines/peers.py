@@ -1,4 +1,4 @@
-"""Probes a cluster's other control-plane machines before a restore, recovery or restart."""
+"""Probes a cluster's other control-plane machines."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
@@ -34,18 +34,24 @@ def responding(servers: Mapping[str, str]) -> dict[str, str]:
 
     No TLS: their CA may be newer than the backup's.
     """
+    return asyncio.run(_matching(servers, _responds))
 
-    async def responds(server: str) -> bool:
-        host, _, port = server.partition(":")
-        try:
-            async with asyncio.timeout(CONNECT_TIMEOUT_S):
-                _, writer = await asyncio.open_connection(host, int(port))
-        except OSError:  # also a timeout
-            return False
-        writer.close()
-        return True
 
-    return asyncio.run(_matching(servers, responds))
+async def silent(servers: Mapping[str, str]) -> dict[str, str]:
+    """Return the servers that accept no connection."""
+    live = await _matching(servers, _responds)
+    return {server: name for server, name in servers.items() if server not in live}
+
+
+async def _responds(server: str) -> bool:
+    host, _, port = server.partition(":")
+    try:
+        async with asyncio.timeout(CONNECT_TIMEOUT_S):
+            _, writer = await asyncio.open_connection(host, int(port))
+    except OSError:  # also a timeout
+        return False
+    writer.close()
+    return True
 
 
 def with_quorum(spec: ClusterSpec, servers: Mapping[str, str]) -> dict[str, str]:

@@ -12,7 +12,7 @@ from pybernetes.machinery.errors import Conflict, NotFound
 
 from ..joining import PROXY_LABEL
 from ..resizing import delete_nodes
-from . import core, roster
+from . import core, peers, roster
 from .store_members import StoreMembers
 
 
@@ -22,18 +22,28 @@ async def begin(client: ObjectsClient, store: StoreMembers | None, id: str) -> c
     A live member must still run: with two members, the removal needs its vote. If the store
     refuses, the machine stays in service.
     """
-    machine = (await roster.change(client, lambda found: core.begin_leaving(found, id)))[id]
+    machines = await roster.change(client, lambda found: core.begin_leaving(found, id))
+    machine = machines[id]
     if machine.state != core.REMOVED:  # otherwise its name may be another machine's by now
         if store is not None and machine.peer:
             try:
                 await store.remove(machine.peer)
             except Conflict:
                 await roster.change(client, lambda found: core.cancel_leaving(found, id))
-                raise
+                raise await _quorum_error(machines) from None
         for name in machine.node_names:
             with suppress(NotFound):
                 await client.patch(Node, name, {"spec": {"unschedulable": True}})
     return machine
+
+
+async def _quorum_error(machines: core.Machines) -> Conflict:
+    silent = await peers.silent({each.peer: each.name for each in core.servers(machines)})
+    names = peers.describe(silent) or "another control-plane machine"
+    return Conflict(
+        f"the store would lose its quorum, because it cannot reach its member on {names}; start or"
+        " reconnect that machine, or remove the dead machine first with `pybernetes remove NAME`"
+    )
 
 
 async def complete(client: ObjectsClient, store: StoreMembers | None, id: str) -> None:

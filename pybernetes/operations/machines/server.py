@@ -59,6 +59,7 @@ async def start(
     tasks.create_task(_label_node(client, spec.machine), name="label")
     tasks.create_task(_register(service, rpc), name="register")
     tasks.create_task(service.keep_fencing(), name="fencing")
+    tasks.create_task(service.record_new_nodes(), name="new-nodes")
 
     def keys_installed() -> None:
         service.wake()

@@ -2,6 +2,7 @@
 
 import asyncio
 import ipaddress
+import random
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -23,7 +24,7 @@ from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
 from .. import control_plane_files, joining
 from ..nodes import is_ready
 from . import client as calls
-from . import core, fencing, local, removal, roster, tokens
+from . import core, fencing, health, local, removal, roster, tokens
 from .core import Machine, Machines
 from .store_members import StoreMembers
 
@@ -99,6 +100,36 @@ class Service(MachinesServicer):
             with suppress(TimeoutError):
                 await asyncio.wait_for(changed.wait(), fencing.INTERVAL_S)
 
+    async def record_new_nodes(self) -> None:
+        """Record when joined machines register their Nodes, forever; see `core.replaced_by`."""
+        while True:
+            changed = self._changed
+            async with asyncio.TaskGroup() as tasks:
+                waits = [
+                    tasks.create_task(self._record_node(id, each.name))
+                    for id, each in self._machines.items()
+                    if each.awaits_node
+                ]
+                await changed.wait()
+                for wait in waits:
+                    wait.cancel()
+
+    async def _record_node(self, id: str, name: str) -> None:
+        selector, exists = f"metadata.name={name}", asyncio.Event()
+        nodes = Informer(self._client, Node, field_selector=selector, rng=random.Random())
+        nodes.add_handler(lambda _old, _new: exists.set())
+        async with asyncio.TaskGroup() as tasks:
+            watch = tasks.create_task(nodes.run())
+            await exists.wait()
+            watch.cancel()
+        while True:
+            try:
+                await roster.change(self._client, partial(core.node_seen, id=id))
+                return
+            except ApiError as error:
+                log.warning("cannot record a new Node", name=name, error=error.message)
+                await asyncio.sleep(calls.RETRY_MAX_S)
+
     async def Fence(self, request: pb.FenceRequest, context: Context) -> pb.FenceReply:
         """Exchange epochs."""
         return self._fence.respond(request, context)
@@ -143,14 +174,10 @@ class Service(MachinesServicer):
             report=report if self._store else msgspec.structs.replace(report, peer_port=0),
             epoch=spec.epoch,
         )
-        node_list = await client.list(Node)
-        nodes = {each.metadata.name: _subnet(spec, each.spec.pod_cidr) for each in node_list.items}
         is_node = peer_identity(context) == Identity(
             f"system:node:{requested.name}", ("system:nodes",)
         )
-        machines = await roster.change(
-            client, lambda current: {id: core.admit(current, id, requested, nodes, is_node=is_node)}
-        )
+        machines = await self._admit(id, requested, is_node=is_node)
         machine = machines[id]
         log.info("machine joins", name=machine.name, role=machine.role, address=report.address)
         reply = pb.JoinReply(subnet=machine.subnet, servers=self._servers_of(machines))
@@ -167,6 +194,24 @@ class Service(MachinesServicer):
             reply.store_peers.extend(await self._store.add_learner(machine.peer))
         reply.settings = orjson.dumps(settings)
         return reply
+
+    async def _admit(self, id: str, requested: Machine, *, is_node: bool) -> Machines:
+        """Record a machine, after removing those that it replaces; return the new roster."""
+        spec, client = self._spec, self._client
+        before = await roster.read(client)
+        node_list = await client.list(Node)
+        nodes = {each.metadata.name: _subnet(spec, each.spec.pod_cidr) for each in node_list.items}
+
+        def admit(current: Machines) -> core.Changes:
+            return {id: core.admit(current, id, requested, nodes, is_node=is_node)}
+
+        if id not in before and (replaced := core.replaced_by(before, requested, nodes)):
+            # A join that is refused for another reason must remove nothing.
+            admit({other: each for other, each in before.items() if other not in replaced})
+            for other in replaced:
+                log.info("removing a machine whose Node was deleted", name=before[other].name)
+                await removal.complete(client, self._store, other)
+        return await roster.change(client, admit)
 
     async def Sync(self, request: pb.SyncRequest, context: Context) -> pb.SyncReply:
         """Record a report, and wait until there is an update for the machine."""
@@ -221,9 +266,10 @@ class Service(MachinesServicer):
         nodes = (await self._client.list(Node)).items
         ready = {each.metadata.name for each in nodes if is_ready(each)}
         leader = await self._store.leader() if self._store else ""
+        problems = await health.problems(self._spec, self._client, machines)
         reply = pb.ListMachinesReply()
         for each in machines.values():
-            readiness = "Ready" if each.name in ready else "NotReady"
+            readiness = "Ready" if each.name in ready and each.name not in problems else "NotReady"
             reply.machines.add(
                 name=each.name,
                 role=each.role,
@@ -231,6 +277,7 @@ class Service(MachinesServicer):
                 is_leader=bool(leader) and each.peer == leader,
                 report=pb.Report(**msgspec.structs.asdict(each.report)),
                 is_unfenced=bool(each.unfenced),
+                problem=problems.get(each.name, ""),
             )
         return reply
 

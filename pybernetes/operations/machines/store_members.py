@@ -59,10 +59,7 @@ class StoreMembers:
         except Unavailable as error:
             if not error.message.endswith(UNHEALTHY):
                 raise
-            raise Conflict(
-                "the store would lose its quorum, because another control-plane machine is down;"
-                " start it, or remove the dead machine first with `pybernetes remove NAME`"
-            ) from None
+            raise Conflict(error.message) from None
 
     async def advertise(self, peer: str) -> None:
         """Set the address of this machine's member, which was on loopback in a local cluster."""

@@ -436,17 +436,20 @@ class Machine(_message.Message):
     IS_LEADER_FIELD_NUMBER: _builtins.int
     REPORT_FIELD_NUMBER: _builtins.int
     IS_UNFENCED_FIELD_NUMBER: _builtins.int
+    PROBLEM_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     role: _builtins.str
     """control-plane or worker."""
     state: _builtins.str
-    """Ready or NotReady, as its Node; Joining or Leaving if that has not completed; MustRejoin
-    if its control plane is from before a restore.
+    """Ready if its Node is and it has no problem, else NotReady; Joining or Leaving if that has not
+    completed; MustRejoin if its control plane is from before a restore.
     """
     is_leader: _builtins.bool
     """Whether its store member is the Raft leader."""
     is_unfenced: _builtins.bool
     """It has not been told of a restore yet, so its old control plane may still run."""
+    problem: _builtins.str
+    """Why its control plane is out of service, as a sentence; empty if it serves."""
     @_builtins.property
     def report(self) -> Global___Report: ...
     def __init__(
@@ -458,10 +461,11 @@ class Machine(_message.Message):
         is_leader: _builtins.bool = ...,
         report: Global___Report | None = ...,
         is_unfenced: _builtins.bool = ...,
+        problem: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["report", b"report"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_leader", b"is_leader", "is_unfenced", b"is_unfenced", "name", b"name", "report", b"report", "role", b"role", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_leader", b"is_leader", "is_unfenced", b"is_unfenced", "name", b"name", "problem", b"problem", "report", b"report", "role", b"role", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

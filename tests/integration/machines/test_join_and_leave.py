@@ -2,9 +2,11 @@
 
 import asyncio
 import json
+import shutil
 import signal
 import subprocess
 import time
+from functools import partial
 
 import pytest
 import yaml
@@ -12,7 +14,7 @@ import yaml
 from pybernetes.cluster.pki import issuer
 from pybernetes.machinery.errors import ApiError
 from pybernetes.operations.machines import client as calls
-from pybernetes.operations.machines import local
+from pybernetes.operations.machines import local, roster
 from pybernetes.rpc.machines import v1_pb2 as pb
 from tests.support.machines.clusters import RUNTIME, form_cluster, join, wait_until_ready
 from tests.support.waiting import until
@@ -158,6 +160,42 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
     assert server.kubectl("get", "clusterrolebindings", "-l=pybernetes.io/proxy", "-o=name") == ""
 
 
+def test_a_reinstalled_worker_joins_once_its_node_is_deleted(lab):
+    server, worker = lab.add("server"), lab.add("worker")
+    form_cluster([server], [worker])
+    until(
+        lambda: [each.awaits_node for each in roster.saved_copy(server.spec).values()], [False] * 2
+    )
+    old_secret = local.secret(worker.spec)
+    worker.power_off()
+    shutil.rmtree(worker.data_dir)
+    worker.boot()
+    token = server.pybernetes("token", "create").strip()
+    command = ("join", server.address, f"--token={token}", RUNTIME)
+    assert "already has the machine worker" in error_of(worker, *command)
+    server.kubectl("delete", "node/worker")
+    worker.pybernetes(*command)
+    wait_until_ready(server, worker)
+    request = pb.ListMachinesRequest(secret=old_secret)
+    assert call(worker, server, "List", request) == "Unauthorized"
+
+
+def assert_a_cut_off_machine_is_named(cut_off, server, worker):
+    def reports(machine, command, text):
+        result = machine.attempt("pybernetes", command)
+        return result.returncode, text in result.stdout + result.stderr
+
+    problem = f"{cut_off.name} is down or cut off from the store"
+    checks = [
+        (cut_off, "status", f"{cut_off.name} is cut off from the store, and cannot reach", 1),
+        (worker, "status", problem, 1),
+        (server, "why", problem, 0),
+    ]
+    for machine, command, text, code in checks:
+        until(partial(reports, machine, command, text), (code, True))
+
+
+@pytest.mark.timeout(480)
 def test_invalid_join_and_leave_commands_change_neither_cluster(lab):
     one, two, three, other = (lab.add(name) for name in ("one", "two", "three", "other"))
     form_cluster([one, two, three])
@@ -186,9 +224,13 @@ def test_invalid_join_and_leave_commands_change_neither_cluster(lab):
     assert other.pybernetes("images").split() == ["NAME", "ID", "SIZE"]
     assert [each["api"] for each in json.loads(other.pybernetes("list", "--json"))] == [""]
 
+    lab.isolate(three)
+    assert_a_cut_off_machine_is_named(three, one, other)
     three.pybernetes("down")
     assert "run `pybernetes leave`" in error_of(three, "up", "--api-address=192.0.2.99")
-    assert "remove the dead machine first" in error_of(two, "leave")
+    refusal = error_of(two, "leave")
+    assert "remove the dead machine first" in refusal
+    assert f"three ({three.address})" in refusal
     machines = json.loads(one.attempt("pybernetes", "status", "--json").stdout)["machines"]
     assert [each["state"] for each in machines if each["name"] == "two"] == ["Ready"]
     assert not one.kubectl_json("get", "node/two")["spec"].get("unschedulable")

@@ -1,6 +1,7 @@
 """The rules for admitting and removing machines, tokens, and the plan of each role."""
 
 from dataclasses import replace as changed
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ from pybernetes.cluster import plan, ports
 from pybernetes.cluster.spec import NODES_MAX, ClusterError, ClusterSpec, load, save
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery.errors import BadRequest, Conflict, Forbidden
-from pybernetes.operations.machines import core, local, token_text
+from pybernetes.operations.machines import core, join, local, token_text
 from pybernetes.operations.machines.core import Machine, Report
 
 
@@ -29,7 +30,7 @@ CLUSTER = {"a": server("a", 1, subnet=1, nodes=2), "w": worker("w", 2, subnet=4)
 
 def test_new_machine_gets_the_lowest_free_subnet():
     admitted = core.admit(CLUSTER, "n", worker("n", 9), {"old": 3})
-    assert admitted == worker("n", 9, state=core.JOINING, subnet=5)
+    assert admitted == worker("n", 9, state=core.JOINING, subnet=5, awaits_node=True)
     assert core.admit(CLUSTER, "n", worker("n", 9, subnet=7), {}).subnet == 7
     assert core.admit(CLUSTER, "n", worker("n", 9, subnet=4), {}).subnet == 3
 
@@ -63,6 +64,40 @@ def test_joining_again_keeps_the_subnet_and_the_state():
 def test_invalid_join_request_is_rejected(id, wanted, error, message):
     with pytest.raises(error, match=message):
         core.admit(CLUSTER, id, wanted, {"old": 3})
+
+
+@pytest.mark.parametrize(
+    ("requested", "nodes", "replaced"),
+    [
+        (worker("w", 9), {"a"}, ["w"]),
+        (worker("renamed", 2), {"a"}, ["w"]),
+        (worker("w", 2), {"a", "w"}, []),
+        (worker("n", 9), set(), []),
+        (server("a", 9), set(), ["a"]),
+        (server("a", 9), {"node-2"}, []),
+        (worker("a", 1), set(), []),
+    ],
+)
+def test_a_new_machine_replaces_only_one_whose_nodes_were_deleted(requested, nodes, replaced):
+    assert core.replaced_by(CLUSTER, requested, nodes) == replaced
+
+
+def test_a_machine_cannot_be_replaced_before_it_has_registered_its_node():
+    machines = {"n": core.admit({}, "n", worker("n", 9), {})}
+    machines |= core.reported(machines, "n", machines["n"].report)
+    assert core.replaced_by(machines, worker("n", 8), set()) == []
+    assert core.replaced_by(core.node_seen(machines, "n"), worker("n", 8), set()) == ["n"]
+
+
+def test_a_clock_may_differ_by_five_minutes():
+    now = datetime(2026, 1, 1, 12, tzinfo=UTC)
+    late, fine, early = (
+        join.clock_problem(now + timedelta(minutes=minutes), now, "a:6445")
+        for minutes in (-6, 5, 10)
+    )
+    assert fine == ""
+    assert "(2026-01-01T11:54:00Z) is 6 minutes behind that of a:6445" in late
+    assert "is 10 minutes ahead of that of a:6445 (2026-01-01T12:00:00Z)" in early
 
 
 def test_a_cluster_is_limited_to_200_machines():
