@@ -11,7 +11,7 @@ from typing import IO, Protocol
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component.files import sync_directory
 
-from .locations import S3
+from .locations import S3, errors_at
 
 SUFFIX = ".tar.gz"
 SUFFIXES = (SUFFIX, ".tgz")
@@ -89,16 +89,6 @@ class Directory:
 
     def delete(self, name: str) -> None:
         (self._path / name).unlink(missing_ok=True)
-
-
-@contextmanager
-def errors_at(path: Path | str) -> Iterator[None]:
-    """Add a path to the errors of writes, which have none, so that they name the right disk."""
-    try:
-        yield
-    except OSError as error:
-        error.filename = error.filename or str(path)
-        raise
 
 
 def destination(location: str, scratch: Path | None = None) -> Destination:

@@ -1,6 +1,8 @@
 """Backup locations as text: an absolute path or an s3:// URL."""
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from pybernetes.cluster import data_dirs
 from pybernetes.cluster.spec import ClusterError
@@ -29,3 +31,13 @@ def split(location: str) -> tuple[str, str]:
         prefix, _, name = key.rpartition("/")
         return f"{S3}{bucket}/{prefix}", name
     return os.path.split(location)
+
+
+@contextmanager
+def errors_at(path: os.PathLike[str] | str) -> Iterator[None]:
+    """Add a path to the errors of writes, which have none, so that they name the right disk."""
+    try:
+        yield
+    except OSError as error:
+        error.filename = error.filename or str(path)
+        raise

@@ -10,8 +10,7 @@ from typing import IO, Any
 
 from pybernetes.cluster.spec import ClusterError
 
-from .destinations import errors_at
-from .locations import MISSING_EXTRA, S3
+from .locations import MISSING_EXTRA, S3, errors_at
 
 try:
     import boto3
