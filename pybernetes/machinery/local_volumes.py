@@ -1,7 +1,8 @@
 """Local PersistentVolumes (PVs), which are node directories; shared by binder and agents.
 
 The binder provisions a PV under the root path in the node's annotation. The node agent creates and
-removes the directory.
+removes the directory. A clone, a snapshot and a restored snapshot are each a PV whose directory the
+agent copies from another PV of its node.
 """
 
 from typing import Final
@@ -16,3 +17,15 @@ FINALIZER: Final = "external-provisioner.volume.kubernetes.io/finalizer"
 """Finalizer on PVs whose directory may exist."""
 PROTECTION: Final = "kubernetes.io/pv-protection"
 """Finalizer on PVs that a PVC may still use."""
+COPY_FROM: Final = "pybernetes.io/copy-from"
+"""PV annotation: the name of the PV to copy. The node agent removes it when it has done so."""
+COPY_ERROR: Final = "pybernetes.io/copy-error"
+"""PV annotation: why the node agent's last attempt to copy failed."""
+SNAPSHOTS: Final = "pybernetes.io/volume-snapshots"
+"""Annotation of every PV that stores a snapshot: namespace/name of the VolumeSnapshots that PVCs
+can restore from it, separated by commas.
+"""
+SNAPSHOT_GROUP: Final = "snapshot.storage.k8s.io"
+CLAIM_SOURCE: Final = ("", "PersistentVolumeClaim")
+SNAPSHOT_SOURCE: Final = (SNAPSHOT_GROUP, "VolumeSnapshot")
+"""API group and kind of the two data sources that the provisioner can copy."""

@@ -10,7 +10,7 @@ from decimal import Decimal
 from typing import Any, Final, TypeVar
 from zlib import crc32
 
-from . import labels, quantity
+from . import labels, local_volumes, quantity
 
 BOUND_BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
 """Annotation of PVs and PVCs: the controller chose the binding, not a user."""
@@ -79,6 +79,33 @@ def capacity(volume: Any) -> Decimal:
 def is_bound(claim: Any) -> bool:
     """Whether a PVC is fully bound, so that pods may use it."""
     return bool(claim.spec.volume_name) and BIND_COMPLETED in claim.metadata.annotations
+
+
+def source_kind(claim: Any) -> tuple[str, str] | None:
+    """Return the API group and kind of a PVC's data source, if it has one."""
+    ref = claim.spec.data_source_ref
+    return None if ref is None else (ref.api_group or "", ref.kind)
+
+
+def is_local_copy(claim: Any, storage_class: Any) -> bool:
+    """Whether the built-in provisioner fills a PVC from another PVC or from a snapshot."""
+    return (
+        storage_class is not None
+        and storage_class.provisioner == local_volumes.PROVISIONER
+        and source_kind(claim) in (local_volumes.CLAIM_SOURCE, local_volumes.SNAPSHOT_SOURCE)
+    )
+
+
+def waits_for_consumer(claim: Any, storage_class: Any) -> bool:
+    """Whether a PVC is bound only after the scheduler has selected a node for its first pod.
+
+    Differs: a local copy does not wait, because it can only be on the node of its source.
+    """
+    return (
+        storage_class is not None
+        and storage_class.volume_binding_mode == WAIT_FOR_FIRST_CONSUMER
+        and not is_local_copy(claim, storage_class)
+    )
 
 
 def is_for(volume: Any, claim: Any) -> bool:

@@ -35,6 +35,7 @@ ACCOUNTS: Final[Mapping[str, str | None]] = {
     "persistentvolume-protection": "pv-protection-controller",
     "volumeattributesclass-protection": "volumeattributesclass-protection-controller",
     "ephemeral-volume": "ephemeral-volume-controller",
+    "local-snapshot": "local-snapshot-controller",
     "resourceclaim": "resource-claim-controller",
     "device-taint-eviction": "device-taint-eviction-controller",
     "horizontal-pod-autoscaler": "horizontal-pod-autoscaler",

@@ -1,4 +1,4 @@
-"""The PVCs of simulated pods: no directories are created, so their PVs can be deleted at once."""
+"""The PVCs of simulated pods: no directories are created, so PVs are copied and deleted at once."""
 
 from collections.abc import Iterator
 
@@ -8,7 +8,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.workqueue import WorkQueue
 from pybernetes.machinery import local_volumes
 
-from ..volumes.local import awaits_cleanup, remove_finalizer
+from ..volumes.local import awaits_cleanup, remove_finalizer, report_copy, source_of
 from .nodes import Nodes
 from .workers import work
 
@@ -27,20 +27,22 @@ class Volumes:
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Yield the PVs that are waiting for deletion."""
+        """Yield the PVs that are waiting to be copied or deleted."""
         return self._queue.left()
 
     async def run(self) -> None:
-        """Delete released PVs until cancelled."""
+        """Complete copies and delete released PVs until cancelled."""
         await work(self._queue, self._sync)
 
     def _changed(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        if new is not None and awaits_cleanup(new):
+        if new is not None and (awaits_cleanup(new) or source_of(new)):
             self._queue.add(new.metadata.name)
 
     async def _sync(self, name: str) -> None:
         volume = self._cache.get("", name)
-        if volume is None or not awaits_cleanup(volume):
+        if volume is None or self._nodes.block(volume.metadata.labels[local_volumes.NODE]) is None:
             return
-        if self._nodes.block(volume.metadata.labels[local_volumes.NODE]) is not None:
+        if awaits_cleanup(volume):
             await remove_finalizer(self._client, volume)
+        elif source_of(volume):
+            await report_copy(self._client, volume)

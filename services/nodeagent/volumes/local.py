@@ -1,11 +1,13 @@
-"""Local PVs, which are directories on this node: removed if their reclaim policy is Delete.
+"""Local PVs, which are directories on this node: copies them, and removes deleted ones.
 
 A directory is created when a pod first mounts it (`paths.py`). A finalizer keeps the PV until its
-directory is removed, so an agent that was down still sees the deletion.
+directory is removed, so an agent that was down still sees the deletion. A PV that is being copied
+is removed only afterwards.
 """
 
 import asyncio
 import shutil
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,6 +19,13 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors, local_volumes
 
 from ..config import Config
+from ..core.volumes.kinds import Local
+from ..uninterrupted import finish
+from . import paths
+
+WORKERS = 4
+"""How many directories are copied or removed at once."""
+COPY_RETRY_S = 30.0
 
 log = get_logger("local-volumes")
 
@@ -27,59 +36,152 @@ def root_of(data_dir: Path) -> Path:
 
 
 class LocalVolumes:
-    """Watches this node's local PVs and cleans up deleted ones."""
+    """Watches this node's local PVs, fills those that are copies, and cleans up deleted ones."""
 
     name = "local-volumes"
 
     def __init__(self, client: ObjectsClient, informers: Informers, config: Config) -> None:
         self._client = client
+        self._node = config.node_name
         self._root = root_of(config.data_dir)
         selector = f"{local_volumes.NODE}={config.node_name}"
         self._volumes = informers.of(PersistentVolume, label_selector=selector)
         self._queue: WorkQueue[str] = WorkQueue(moved=client.progress.moved)
+        self._running: dict[str, asyncio.StreamWriter] = {}
+        """The standard input of each running `directories.py`, by PV name. EOF ends it."""
+        self._volumes.add_index("source", lambda volume: (source_of(volume),))
         self._volumes.add_handler(self._changed)
         client.progress.add(self)
 
     def left(self) -> Iterator[str]:
-        """Yield the PVs whose directories are waiting for removal."""
+        """Yield the PVs whose directories are waiting to be copied or removed."""
         yield from self._queue.left()
 
     async def run(self) -> None:
-        """Remove the directories of deleted PVs until cancelled."""
+        """Copy and remove directories until cancelled."""
         try:
-            while True:
-                name = await self._queue.get()
-                try:
-                    await self._remove(name)
-                except (errors.ApiError, OSError) as error:
-                    log.warning("cannot remove the volume", volume=name, why=str(error))
-                    self._queue.retry(name, error)
-                else:
-                    self._queue.forget(name)
-                finally:
-                    self._queue.done(name)
+            async with asyncio.TaskGroup() as tasks:
+                for _ in range(WORKERS):
+                    tasks.create_task(self._work())
         finally:
             self._queue.drop_timers()
 
+    async def _work(self) -> None:
+        while True:
+            name = await self._queue.get()
+            try:
+                volume = self._volumes.get("", name)
+                if volume is not None and awaits_cleanup(volume):
+                    await self._remove(volume)
+                elif volume is not None and source_of(volume):
+                    await self._fill(volume)
+            except (errors.ApiError, OSError) as error:
+                log.warning("cannot update the volume", volume=name, why=str(error))
+                self._queue.retry(name, error)
+            else:
+                self._queue.forget(name)
+            finally:
+                self._queue.done(name)
+
     def _changed(self, old: PersistentVolume | None, new: PersistentVolume | None) -> None:
-        if new is not None and awaits_cleanup(new):
+        old_source, new_source = (source_of(each) if each else "" for each in (old, new))
+        if old is not None and old_source and not new_source:
+            self._queue.add(old_source)  # its removal may have waited for this copy
+            if (stdin := self._running.get(old.metadata.name)) is not None:
+                stdin.close()
+        if new is not None and (awaits_cleanup(new) or (new_source and not old_source)):
             self._queue.add(new.metadata.name)
 
-    async def _remove(self, name: str) -> None:
-        volume = self._volumes.get("", name)
-        if volume is None or not awaits_cleanup(volume):
+    async def _fill(self, volume: PersistentVolume) -> None:
+        """Copy a PV's source, and report the result in its annotations."""
+        name, failure = volume.metadata.name, ""
+        try:
+            await self._copy(source_of(volume), volume)
+        except OSError as error:
+            subject = f'volume "{source_of(volume)}" on node "{self._node}"'
+            failure = f"failed to copy {subject}: {error}"
+            log.warning("cannot copy the volume", volume=name, why=failure)
+            self._queue.recheck_after(name, COPY_RETRY_S)
+        await report_copy(self._client, volume, failure)
+
+    async def _copy(self, source_name: str, volume: PersistentVolume) -> None:
+        """Create a PV's directory as a copy, unless it exists. Raises OSError."""
+        source, target = self._volumes.get("", source_name), self._root / volume.metadata.name
+        if target.exists():
             return
-        source = volume.spec.local
+        if source is None:
+            raise OSError("it no longer exists")
+        if not (self._is_managed(source) and self._is_managed(volume)):
+            raise OSError(f"it is not in {self._root}")
+        if (self._root / source_name).exists():
+            await self._run(target.name, "copy", self._root / source_name, _partial(target), target)
+            log.info("directory copied", volume=target.name, source=source_name)
+        elif awaits_cleanup(source) or local_volumes.SNAPSHOTS in source.metadata.annotations:
+            raise OSError("its directory no longer exists")
+        else:  # no pod has mounted the source yet
+            paths.local(Local(target.name, str(target), may_create=True))
+
+    async def _remove(self, volume: PersistentVolume) -> None:
+        name = volume.metadata.name
+        if self._volumes.by_index("source", name):
+            return
         path = self._root / name
-        is_managed = source is not None and Path(source.path) == path
-        if (
-            is_managed
-            and volume.spec.persistent_volume_reclaim_policy == "Delete"
-            and path.exists()
-        ):
-            await asyncio.to_thread(shutil.rmtree, path)
+        partial = _partial(path)
+        is_deleted = volume.spec.persistent_volume_reclaim_policy == "Delete"
+        if is_deleted and self._is_managed(volume) and path.exists():
+            path.rename(partial)  # so that no copy starts from a half-removed directory
+        if partial.exists():
+            try:
+                await asyncio.to_thread(shutil.rmtree, partial)
+            except PermissionError:  # files of a rootless container's other users
+                await self._run(name, "remove", partial)
             log.info("directory removed", volume=name)
         await remove_finalizer(self._client, volume)
+
+    def _is_managed(self, volume: PersistentVolume) -> bool:
+        source = volume.spec.local
+        return source is not None and Path(source.path) == self._root / volume.metadata.name
+
+    async def _run(self, name: str, *arguments: str | Path) -> None:
+        """Run `directories.py`; its duration depends on the volume's size. Raises OSError."""
+        process = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-P", "-m", f"{__package__}.directories", *arguments),
+            stdin=asyncio.subprocess.PIPE,
+            stdout=asyncio.subprocess.DEVNULL,
+            stderr=asyncio.subprocess.PIPE,
+        )
+        assert process.stdin is not None
+        assert process.stderr is not None
+        self._running[name] = process.stdin
+        try:
+            output = (await process.stderr.read()).decode(errors="replace").strip()
+            status = await process.wait()
+        finally:
+            self._running.pop(name, None)
+            process.stdin.close()
+            await finish(process.wait())
+        if status:
+            raise OSError(output.rpartition("\n")[2] or f"exit status {status}")
+
+
+def _partial(path: Path) -> Path:
+    """Return where a PV's directory is while it is being filled or emptied."""
+    return path.with_name(f".{path.name}")
+
+
+def source_of(volume: PersistentVolume) -> str:
+    """Return the name of the PV that must still be copied into this one; empty if none."""
+    source = volume.metadata.annotations.get(local_volumes.COPY_FROM, "")
+    return "" if awaits_cleanup(volume) else source
+
+
+async def report_copy(client: ObjectsClient, volume: PersistentVolume, failure: str = "") -> None:
+    """Record on a PV that its copy is complete, or why it failed. Raises ApiError."""
+    annotations = {local_volumes.COPY_ERROR: failure or None}
+    if not failure:
+        annotations[local_volumes.COPY_FROM] = None
+    patch = {"metadata": {"uid": volume.metadata.uid, "annotations": annotations}}
+    await client.patch(PersistentVolume, volume.metadata.name, patch)
 
 
 async def remove_finalizer(client: ObjectsClient, volume: PersistentVolume) -> None:

@@ -225,11 +225,7 @@ class Volumes:
     def _is_delayed(self, pvc: PersistentVolumeClaim) -> bool:
         """Whether an unbound PVC has the binding mode WaitForFirstConsumer."""
         storage_class = self.classes.get(volumes.class_of(pvc))
-        is_delayed = (
-            storage_class is not None
-            and storage_class.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
-        )
-        return is_delayed and not pvc.spec.volume_name
+        return volumes.waits_for_consumer(pvc, storage_class) and not pvc.spec.volume_name
 
     def _node_of(self, pvc: PersistentVolumeClaim) -> str:
         """Return a PVC's selected node, which may have been chosen for another pod."""

@@ -1,7 +1,8 @@
 """The controllers' RBAC roles and the namespaced Roles, in the format of `default_roles.py`.
 
-Differs: the vertical autoscaler is one of them, and the node controller may read Leases. The
-certificate controller may approve kubelet-serving renewals, and approve and sign for proxies.
+Differs: the vertical autoscaler and the local snapshot controller are among them, and the node
+controller may read Leases. The certificate controller may approve kubelet-serving renewals, and
+approve and sign for proxies.
 
 Source: Kubernetes plugin/pkg/auth/authorizer/rbac/bootstrappolicy/{controller,namespace}_policy.go.
 """
@@ -120,6 +121,13 @@ system:controller:job-controller
 system:controller:legacy-service-account-token-cleaner
   get core configmaps kube-apiserver-legacy-service-account-token-tracking
   patch,delete core secrets
+system:controller:local-snapshot-controller
+  list,watch,update snapshot.storage.k8s.io volumesnapshots
+  read,create,update,delete snapshot.storage.k8s.io volumesnapshotcontents
+  update snapshot.storage.k8s.io volumesnapshots/status,volumesnapshotcontents/status
+  list,watch,create snapshot.storage.k8s.io volumesnapshotclasses
+  create,update,delete core persistentvolumes
+  create,update,patch core,events.k8s.io events
 system:controller:namespace-controller
   read,delete core namespaces
   update core namespaces/finalize,namespaces/status

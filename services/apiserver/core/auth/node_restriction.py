@@ -126,11 +126,16 @@ def pvc_status(write: NodeWrite) -> str | None:
 
 
 def volume(write: NodeWrite) -> str | None:
-    """Allow a node only to remove the local volume finalizer, after it deleted the directory."""
-    trimmed = [_without_finalizer(tree) for tree in (write.new, write.old)]
-    if trimmed[0] == trimmed[1]:
+    """Allow a node only to report that it has copied or deleted a local volume's directory."""
+    new, old = (_without_directory_state(tree) for tree in (write.new, write.old))
+    new_source, old_source = (
+        trees.members(tree or {}, "metadata.annotations").get(local_volumes.COPY_FROM)
+        for tree in (write.new, write.old)
+    )
+    if new == old and new_source in (None, old_source):
         return None
-    return f'node "{write.node}" may only remove the finalizer {local_volumes.FINALIZER}'
+    text = f"remove the finalizer {local_volumes.FINALIZER}, and report the result of a copy"
+    return f'node "{write.node}" may only {text}'
 
 
 def token(write: NodeWrite) -> str | None:
@@ -265,10 +270,13 @@ def _without_resize_status(pvc: Json | None) -> Any:
     return {**pvc, "metadata": metadata, "status": status}
 
 
-def _without_finalizer(obj: Json | None) -> Any:
+def _without_directory_state(obj: Json | None) -> Any:
     obj = obj or {}
     metadata = trees.without(obj.get("metadata") or {}, "managedFields", "resourceVersion")
     finalizers = [
         each for each in metadata.get("finalizers") or () if each != local_volumes.FINALIZER
     ]
-    return {**obj, "metadata": {**metadata, "finalizers": finalizers}}
+    annotations = trees.without(
+        metadata.get("annotations") or {}, local_volumes.COPY_FROM, local_volumes.COPY_ERROR
+    )
+    return {**obj, "metadata": {**metadata, "finalizers": finalizers, "annotations": annotations}}

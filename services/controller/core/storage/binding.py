@@ -8,14 +8,21 @@ Source: Kubernetes pkg/controller/volume/persistentvolume/pv_controller.go (bind
 from collections.abc import Iterator
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
-from pybernetes.machinery import volumes
+from pybernetes.machinery import local_volumes, volumes
 from pybernetes.machinery.resource import Json
 
-from ..actions import Action, Patch
+from ..actions import Action, Patch, RecordEvent
 
 
 def bind(volume: PersistentVolume, claim: PersistentVolumeClaim) -> Iterator[Action]:
-    """Write the missing parts of a PV-PVC binding; nothing if it is complete."""
+    """Write the missing parts of a PV-PVC binding; nothing if it is complete.
+
+    A PV is not bound while its node is copying data into it.
+    """
+    if local_volumes.COPY_FROM in volume.metadata.annotations:
+        if error := volume.metadata.annotations.get(local_volumes.COPY_ERROR):
+            yield RecordEvent(claim, "Warning", "ProvisioningFailed", error)
+        return
     ref, meta = volume.spec.claim_ref, claim.metadata
     if ref is None or ref.uid != meta.uid:
         change: Json = {"spec": {"claimRef": reference(claim)}}

@@ -29,9 +29,11 @@ class Observed:
     default_class: str = ""
     """The name of the default StorageClass; empty if there is none."""
     nodes: tuple[Node, ...] = ()
-    """Candidate nodes for provisioning: the selected node, or all if none is to be selected."""
+    """Candidate nodes for provisioning: the source's node, the selected node, or all."""
     waiting: tuple[str, ...] = ()
     """The names of unscheduled pods that use the PVC."""
+    source: PersistentVolumeClaim | PersistentVolume | None = None
+    """The PVC's data source: the PV that stores it, or else a source PVC that has no usable PV."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -80,11 +82,9 @@ def _bind_named(observed: Observed) -> Iterator[Action]:
 
 def _sync_unbound(observed: Observed) -> Iterator[Action]:
     pvc = observed.claim
-    is_delayed = (
-        observed.storage_class is not None
-        and observed.storage_class.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
-    )
-    pv = volumes.best_match(pvc, observed.candidates, only_reserved=is_delayed)
+    is_delayed = volumes.waits_for_consumer(pvc, observed.storage_class)
+    is_copy = volumes.is_local_copy(pvc, observed.storage_class)
+    pv = volumes.best_match(pvc, observed.candidates, only_reserved=is_delayed or is_copy)
     if pv is not None:
         yield from bind(pv, pvc)
     elif observed.default_class and not volumes.has_explicit_class(pvc):
@@ -92,7 +92,7 @@ def _sync_unbound(observed: Observed) -> Iterator[Action]:
     elif is_delayed and volumes.SELECTED_NODE not in pvc.metadata.annotations:
         yield _wait_for_consumer(observed)
     elif volumes.class_of(pvc):
-        yield from provision(pvc, observed.storage_class, observed.nodes)
+        yield from provision(pvc, observed.storage_class, observed.nodes, observed.source)
     else:
         text = "no persistent volumes available for this claim and no storage class is set"
         yield RecordEvent(pvc, "Normal", "FailedBinding", text)

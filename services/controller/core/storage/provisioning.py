@@ -17,6 +17,7 @@ from pybernetes.machinery import local_volumes, volumes
 from pybernetes.machinery.resource import Json
 
 from ..actions import Action, Create, Patch, RecordEvent, WriteEvents
+from . import sources
 from .binding import reference
 
 _PROVISIONER = (
@@ -29,7 +30,10 @@ _FAILED = "ProvisioningFailed"
 
 
 def provision(
-    claim: PersistentVolumeClaim, storage_class: StorageClass | None, nodes: Sequence[Node]
+    claim: PersistentVolumeClaim,
+    storage_class: StorageClass | None,
+    nodes: Sequence[Node],
+    source: PersistentVolumeClaim | PersistentVolume | None,
 ) -> Iterator[Action]:
     """Create a PV, hand the PVC to an external provisioner, or record a failure Event."""
     if storage_class is None:
@@ -46,9 +50,11 @@ def provision(
         yield Patch(claim, {"metadata": {"annotations": dict.fromkeys(_PROVISIONER, provisioner)}})
     if provisioner != local_volumes.PROVISIONER:
         yield _external_provisioning_event(claim, provisioner)
-    elif reason := _unsupported_reason(claim, storage_class):
+    elif reason := _unsupported_reason(claim, storage_class) or sources.error(claim, source):
         text = f'failed to provision volume with StorageClass "{storage_class.metadata.name}"'
         yield RecordEvent(claim, "Warning", _FAILED, f"{text}: {reason}")
+    elif isinstance(source, PersistentVolume):
+        yield _provision_copy(claim, storage_class, nodes, source)
     else:
         yield from _provision_local(claim, storage_class, nodes)
 
@@ -57,12 +63,7 @@ def _provision_local(
     claim: PersistentVolumeClaim, storage_class: StorageClass, nodes: Sequence[Node]
 ) -> Iterator[Action]:
     """Create a PV on one of the nodes; if none is usable, have the scheduler select again."""
-    usable = [
-        node
-        for node in nodes
-        if local_volumes.ROOT in node.metadata.annotations
-        and volumes.is_allowed(storage_class.allowed_topologies, node.metadata.labels)
-    ]
+    usable = _usable(nodes, storage_class)
     if not usable:
         selected = claim.metadata.annotations.get(volumes.SELECTED_NODE)
         text = (
@@ -78,9 +79,38 @@ def _provision_local(
     tree = _volume(claim, storage_class, node)
     name, provisioner = tree["metadata"]["name"], storage_class.provisioner
     done = f"Successfully provisioned volume {name} using {provisioner}"
+    yield _create(claim, tree, "ProvisioningSucceeded", done)
+
+
+def _provision_copy(
+    claim: PersistentVolumeClaim,
+    storage_class: StorageClass,
+    nodes: Sequence[Node],
+    source: PersistentVolume,
+) -> Action:
+    """Create a PV on the source's node, whose agent copies the data."""
+    node = source.metadata.labels[local_volumes.NODE]
+    if not (usable := _usable(nodes, storage_class)):
+        text = f'the data source is on node "{node}", which is missing or not in allowedTopologies'
+        return RecordEvent(claim, "Warning", _FAILED, f"failed to provision volume: {text}")
+    tree = _volume(claim, storage_class, usable[0])
+    tree["metadata"]["annotations"][local_volumes.COPY_FROM] = source.metadata.name
+    text = f"Copying volume {source.metadata.name} to {{name}} on node {node}"
+    return _create(claim, tree, "Provisioning", text)
+
+
+def _usable(nodes: Sequence[Node], storage_class: StorageClass) -> list[Node]:
+    return [
+        node
+        for node in nodes
+        if local_volumes.ROOT in node.metadata.annotations
+        and volumes.is_allowed(storage_class.allowed_topologies, node.metadata.labels)
+    ]
+
+
+def _create(claim: PersistentVolumeClaim, tree: Json, reason: str, message: str) -> Create:
     failed = f"Error creating provisioned PV object for claim {_key(claim)}: {{error}}"
-    events = WriteEvents(claim, "ProvisioningSucceeded", done, _FAILED, failed)
-    yield Create(PersistentVolume, tree, events)
+    return Create(PersistentVolume, tree, WriteEvents(claim, reason, message, _FAILED, failed))
 
 
 def _volume(claim: PersistentVolumeClaim, storage_class: StorageClass, node: Node) -> Json:
@@ -116,8 +146,6 @@ def _unsupported_reason(claim: PersistentVolumeClaim, storage_class: StorageClas
     """Return why a local directory cannot satisfy the PVC; empty if it can."""
     if claim.spec.volume_mode == "Block":
         return "block volumes are not supported by the provisioner"
-    if claim.spec.data_source is not None or claim.spec.data_source_ref is not None:
-        return "data sources are not supported by the provisioner"
     if claim.spec.selector is not None:
         return "claim Selector is not supported"
     if storage_class.mount_options:

@@ -3,7 +3,7 @@
 PVCs and PVs share one queue: a PV's key has no namespace, a PVC's always has one.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
@@ -13,7 +13,7 @@ from pybernetes.machinery import volumes
 from ...config import Config
 from ...core import pods
 from ...core.actions import Action
-from ...core.storage import claims, consumers, reclaiming
+from ...core.storage import claims, consumers, reclaiming, sources
 from ...shell import Controller
 from ..parts import ControllerContext, Loop
 from .observing import NO_CLASS, Observation, Observer
@@ -77,12 +77,34 @@ def binder(context: ControllerContext, _: Config) -> Loop:
             for volume in observer.volumes.by_index("node", old.metadata.name):
                 controller.queue.add(key_of(volume))
 
+    _follow_sources(observer, controller.queue.add)
     observer.claims.add_handler(claim_changed)
     observer.volumes.add_handler(volume_changed)
     observer.classes.add_handler(class_changed)
     caches.pods.add_handler(pod_changed)
     caches.nodes.add_handler(node_changed)
     return controller
+
+
+def _follow_sources(observer: Observer, enqueue: Callable[[Key], None]) -> None:
+    """Enqueue the PVCs whose data source has changed."""
+
+    def source_changed(key: str) -> None:
+        for pvc in observer.claims.by_index("source", key):
+            enqueue(key_of(pvc))
+
+    def claim_changed(_: PersistentVolumeClaim | None, new: PersistentVolumeClaim | None) -> None:
+        if new is not None:
+            source_changed("/".join(("PersistentVolumeClaim", *key_of(new))))
+
+    def volume_changed(_: PersistentVolume | None, new: PersistentVolume | None) -> None:
+        if new is not None and (ref := new.spec.claim_ref) is not None:
+            source_changed(f"PersistentVolumeClaim/{ref.namespace}/{ref.name}")
+            for key in sources.snapshots_in(new):
+                source_changed(f"VolumeSnapshot/{key}")
+
+    observer.claims.add_handler(claim_changed)
+    observer.volumes.add_handler(volume_changed)
 
 
 def _reconcile(observed: Observation) -> Iterator[Action]:

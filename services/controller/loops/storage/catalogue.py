@@ -6,6 +6,7 @@ from .binder import binder
 from .ephemeral import ephemeral_volumes
 from .expansion import expander
 from .protection import attributes_protection, claim_protection, volume_protection
+from .snapshot_trigger import SnapshotTrigger
 
 LOOPS: ControllerFactories = {
     "persistentvolume-binder": binder,
@@ -15,4 +16,5 @@ LOOPS: ControllerFactories = {
     "persistentvolume-protection": volume_protection,
     "volumeattributesclass-protection": attributes_protection,
     "ephemeral-volume": ephemeral_volumes,
+    "local-snapshot": lambda context, _: SnapshotTrigger(context),
 }

@@ -8,7 +8,7 @@ from pybernetes.client.kinds import Key, T, key_of
 from pybernetes.machinery import errors, local_volumes, volumes
 
 from ...core import pods
-from ...core.storage import claims, reclaiming
+from ...core.storage import claims, reclaiming, sources
 from ..parts import ControllerContext
 
 Observation = claims.Observed | reclaiming.Observed
@@ -28,6 +28,8 @@ class Observer:
         self.classes = context.caches.of(StorageClass)
         self.claims.add_index("pending", _pending_keys)
         self.claims.add_index("volume", lambda pvc: (pvc.spec.volume_name,))
+        self.claims.add_index("source", sources.pending_source)
+        self.volumes.add_index("snapshot", sources.snapshots_in)
         self.volumes.add_index("free", _free_keys)
         self.volumes.add_index("claim", _claim_keys)
         self.volumes.add_index("node", lambda v: (v.metadata.labels.get(local_volumes.NODE, ""),))
@@ -54,12 +56,14 @@ class Observer:
         class_name, key = volumes.class_of(pvc), "/".join(key_of(pvc))
         storage_class = self.classes.get("", class_name)
         reserved = self.volumes.by_index("claim", key)
+        source = self._source(pvc) if volumes.is_local_copy(pvc, storage_class) else None
         return claims.Observed(
             pvc,
+            source=source,
             candidates=(*reserved, *self.volumes.by_index("free", class_name)),
             storage_class=storage_class,
             default_class=self._default_class(),
-            nodes=tuple(self._nodes(pvc, storage_class)),
+            nodes=tuple(self._nodes(pvc, storage_class, source)),
             waiting=tuple(
                 sorted(
                     pod.metadata.name
@@ -71,12 +75,13 @@ class Observer:
 
     async def _volume(self, volume: PersistentVolume) -> reclaiming.Observed:
         ref = volume.spec.claim_ref
+        node = volume.metadata.labels.get(local_volumes.NODE)
+        has_node = node is None or self._caches.nodes.get("", node) is not None
         if ref is None or not ref.uid:
-            return reclaiming.Observed(volume)
+            return reclaiming.Observed(volume, has_node=has_node)
         pvc = self.claims.get(ref.namespace, ref.name)
         if pvc is None or pvc.metadata.uid != ref.uid:
             pvc = await self._live(PersistentVolumeClaim, ref.name, ref.namespace)
-        node = volume.metadata.labels.get(local_volumes.NODE)
         return reclaiming.Observed(
             volume,
             pvc,
@@ -86,8 +91,18 @@ class Observer:
                 if not pods.is_terminal(pod)
             ),
             recycler=self._caches.pods.get(*reclaiming.recycler_key(volume)),
-            has_node=node is None or self._caches.nodes.get("", node) is not None,
+            has_node=has_node,
         )
+
+    def _source(
+        self, pvc: PersistentVolumeClaim
+    ) -> PersistentVolumeClaim | PersistentVolume | None:
+        ref, namespace = pvc.spec.data_source_ref, pvc.metadata.namespace
+        assert ref is not None
+        if volumes.source_kind(pvc) == local_volumes.SNAPSHOT_SOURCE:
+            return next(iter(self.volumes.by_index("snapshot", f"{namespace}/{ref.name}")), None)
+        source = self.claims.get(namespace, ref.name)
+        return sources.stored_in(source, source and self.volumes.get("", source.spec.volume_name))
 
     async def _live(self, kind: type[T], name: str, namespace: str = "") -> T | None:
         """Read from the API server: acting on a stale cache miss could lose data."""
@@ -104,16 +119,18 @@ class Observer:
         )
 
     def _nodes(
-        self, pvc: PersistentVolumeClaim, storage_class: StorageClass | None
+        self,
+        pvc: PersistentVolumeClaim,
+        storage_class: StorageClass | None,
+        source: PersistentVolumeClaim | PersistentVolume | None,
     ) -> Iterator[Node]:
         """Yield the candidate nodes for provisioning a local directory."""
         if storage_class is None or storage_class.provisioner != local_volumes.PROVISIONER:
             return
         selected = pvc.metadata.annotations.get(volumes.SELECTED_NODE)
-        if (
-            selected is None
-            and storage_class.volume_binding_mode != volumes.WAIT_FOR_FIRST_CONSUMER
-        ):
+        if source is not None:
+            selected = source.metadata.labels.get(local_volumes.NODE, "")
+        if selected is None and not volumes.waits_for_consumer(pvc, storage_class):
             yield from filter(_is_usable, self._caches.nodes.list())
         elif selected and (node := self._caches.nodes.get("", selected)) is not None:
             yield node

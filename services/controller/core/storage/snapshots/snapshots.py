@@ -1,0 +1,193 @@
+"""Binds a VolumeSnapshot of a local PV to its content, reports its status, and deletes it."""
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from decimal import Decimal
+from typing import Final
+
+from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim
+from pybernetes.machinery import local_volumes, quantity, timestamps
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+from ...actions import Action, Create, Delete, Patch, RecordEvent, WriteEvents
+from .. import sources
+from . import objects
+from .objects import VolumeSnapshot, VolumeSnapshotClass, VolumeSnapshotContent
+
+FINALIZER: Final = "pybernetes.io/local-snapshot"
+"""Also marks a snapshot as ours after its content, class and source have been deleted."""
+DEFAULT: Final = "snapshot.storage.kubernetes.io/is-default-class"
+FALLBACK_CLASS: Final = "pybernetes-local-path"
+"""The VolumeSnapshotClass that is created for the first snapshot that has no other."""
+_ERROR_PREFIX: Final = "cannot take the snapshot: "
+
+
+@dataclass(frozen=True, slots=True)
+class Observed:
+    """The inputs of one VolumeSnapshot's reconcile."""
+
+    snapshot: VolumeSnapshot
+    now: datetime
+    content: VolumeSnapshotContent | None = None
+    classes: tuple[VolumeSnapshotClass, ...] = ()
+    source: PersistentVolumeClaim | PersistentVolume | None = None
+    """The source PVC's PV, or else the PVC."""
+    provisioner: str = ""
+    """The provisioner of the source PVC's StorageClass."""
+    restores: tuple[str, ...] = ()
+    """The names of the PVCs that wait to be restored from the snapshot."""
+    is_listed: bool = False
+    """Whether a PV's annotation names the snapshot."""
+
+
+def reconcile(observed: Observed) -> Iterator[Action]:
+    """Take one step towards a ready or a deleted snapshot; ignore those of other drivers."""
+    snapshot, content = observed.snapshot, observed.content
+    if not _is_ours(observed):
+        return
+    if snapshot.metadata.deletion_timestamp is not None:
+        yield from _delete(observed)
+    elif content is None:
+        yield from _create_content(observed)
+    elif not content.is_for(snapshot):
+        yield from _fail(observed, f'its content "{content.metadata.name}" names another snapshot')
+    elif FINALIZER not in snapshot.metadata.finalizers:
+        yield objects.add_finalizer(snapshot, FINALIZER)
+    elif not content.spec.volume_snapshot_ref.uid:
+        yield Patch(content, {"spec": {"volumeSnapshotRef": {"uid": snapshot.metadata.uid}}})
+    elif observed.is_listed or not content.status.ready_to_use:  # ready means restorable
+        yield from _write_status(observed, content)
+
+
+def _is_ours(observed: Observed) -> bool:
+    """Decide by the content's driver, or else by the class and the source."""
+    snapshot, source = observed.snapshot, observed.source
+    if observed.content is not None:
+        return observed.content.spec.driver == local_volumes.PROVISIONER
+    snapshot_class = _named(observed, snapshot.spec.volume_snapshot_class_name)
+    if snapshot_class is not None and snapshot_class.driver == local_volumes.PROVISIONER:
+        return True
+    if FINALIZER in snapshot.metadata.finalizers:
+        return True
+    if source is None:  # no driver can take this snapshot, and the user must learn why
+        is_new = not snapshot.status.bound_volume_snapshot_content_name
+        has_claim = bool(snapshot.spec.source.persistent_volume_claim_name)
+        return is_new and has_claim and snapshot_class is None
+    if isinstance(source, PersistentVolume):
+        return sources.is_local(source)
+    return observed.provisioner == local_volumes.PROVISIONER
+
+
+def _create_content(observed: Observed) -> Iterator[Action]:
+    snapshot, source = observed.snapshot, observed.source
+    claim = snapshot.spec.source.persistent_volume_claim_name
+    class_name = snapshot.spec.volume_snapshot_class_name
+    snapshot_class = _named(observed, class_name)
+    if not claim or snapshot.status.bound_volume_snapshot_content_name:
+        yield from _fail(observed, f'its content "{snapshot.content_name}" does not exist')
+    elif reason := sources.copy_error(source):
+        yield from _fail(observed, f'PVC "{claim}" {reason}')
+    elif not class_name:
+        yield from _set_default_class(observed)
+    elif snapshot_class is None:
+        yield from _fail(observed, f'VolumeSnapshotClass "{class_name}" does not exist')
+    elif snapshot_class.driver != local_volumes.PROVISIONER or snapshot_class.parameters:
+        text = f"must have the driver {local_volumes.PROVISIONER} and no parameters"
+        yield from _fail(observed, f'VolumeSnapshotClass "{class_name}" {text}')
+    elif FINALIZER not in snapshot.metadata.finalizers:
+        yield objects.add_finalizer(snapshot, FINALIZER)
+    else:
+        assert source is not None
+        text = f'Copying PVC "{claim}" for VolumeSnapshotContent {{name}}'
+        events = WriteEvents(snapshot, "CreatingSnapshot", text)
+        tree = _content(snapshot, snapshot_class, source.metadata.name)
+        yield Create(VolumeSnapshotContent, tree, events)
+
+
+def _content(snapshot: VolumeSnapshot, snapshot_class: VolumeSnapshotClass, volume: str) -> Json:
+    meta, resource = snapshot.metadata, snapshot.resource
+    ref = {"apiVersion": resource.api_version, "kind": resource.kind}
+    spec = {
+        "driver": local_volumes.PROVISIONER,
+        "deletionPolicy": snapshot_class.deletion_policy,
+        "source": {"volumeHandle": volume},
+        "sourceVolumeMode": "Filesystem",
+        "volumeSnapshotClassName": snapshot_class.metadata.name,
+        "volumeSnapshotRef": ref
+        | {"namespace": meta.namespace, "name": meta.name, "uid": meta.uid},
+    }
+    return objects.new(VolumeSnapshotContent, snapshot.content_name, spec=spec)
+
+
+def _set_default_class(observed: Observed) -> Iterator[Action]:
+    """Set the driver's default class. Differs: without one, a class is created."""
+    defaults = sorted(
+        each.metadata.name
+        for each in observed.classes
+        if each.driver == local_volumes.PROVISIONER
+        and each.metadata.annotations.get(DEFAULT) == "true"
+    )
+    if len(defaults) > 1:
+        yield from _fail(observed, f"several classes are the default: {', '.join(defaults)}")
+    elif defaults or _named(observed, FALLBACK_CLASS):
+        name = defaults[0] if defaults else FALLBACK_CLASS
+        yield Patch(observed.snapshot, {"spec": {"volumeSnapshotClassName": name}})
+    else:
+        members = {"driver": local_volumes.PROVISIONER, "deletionPolicy": objects.DELETE}
+        yield Create(
+            VolumeSnapshotClass, objects.new(VolumeSnapshotClass, FALLBACK_CLASS, **members)
+        )
+
+
+def _write_status(observed: Observed, content: VolumeSnapshotContent) -> Iterator[Action]:
+    """Copy the content's status to the snapshot."""
+    snapshot = observed.snapshot
+    old, new = snapshot.status, content.status
+    change: Json = {}
+    if old.bound_volume_snapshot_content_name != content.metadata.name:
+        change["boundVolumeSnapshotContentName"] = content.metadata.name
+    if old.ready_to_use != bool(new.ready_to_use):
+        change["readyToUse"] = bool(new.ready_to_use)
+    if old.creation_time is None and new.creation_time is not None:
+        created = datetime.fromtimestamp(new.creation_time // objects.NS_PER_S, UTC)
+        change["creationTime"] = timestamps.format(created)
+    if old.restore_size is None and new.restore_size is not None:
+        change["restoreSize"] = quantity.format_like(Decimal(new.restore_size), "1Ki")
+    if old.error != new.error:
+        change["error"] = new.error and {"message": new.error.message, "time": new.error.time}
+    if change:
+        yield Patch(snapshot, {"status": change}, subresource="status")
+    if change.get("readyToUse"):
+        yield RecordEvent(snapshot, "Normal", "SnapshotReady", "The snapshot is ready to use")
+    elif change and new.error is not None:
+        yield RecordEvent(snapshot, "Warning", "SnapshotCreationFailed", new.error.message)
+
+
+def _delete(observed: Observed) -> Iterator[Action]:
+    """Wait for pending restores, then apply the content's deletionPolicy."""
+    snapshot, content = observed.snapshot, observed.content
+    if observed.is_listed:
+        if observed.restores:
+            text = f"The snapshot is needed to restore PVC {', '.join(observed.restores)}"
+            yield RecordEvent(snapshot, "Warning", "SnapshotDeletePending", text)
+    elif content and content.is_for(snapshot) and content.spec.deletion_policy == objects.DELETE:
+        if content.metadata.deletion_timestamp is None:
+            yield Delete(content, is_versioned=True)
+    else:
+        yield from objects.remove_finalizers(snapshot, FINALIZER)
+
+
+def _fail(observed: Observed, reason: str) -> Iterator[Action]:
+    """Report an error, but keep one of a snapshot-controller, which would write it again."""
+    snapshot, message = observed.snapshot, _ERROR_PREFIX + reason
+    old = snapshot.status.error
+    if old is None or (old.message != message and old.message.startswith(_ERROR_PREFIX)):
+        error = {"message": message, "time": timestamps.format(observed.now)}
+        status = {"readyToUse": False, "error": error}
+        yield Patch(snapshot, {"status": status}, subresource="status")
+    yield RecordEvent(snapshot, "Warning", "SnapshotContentCreationFailed", message)
+
+
+def _named(observed: Observed, name: str) -> VolumeSnapshotClass | None:
+    return next((each for each in observed.classes if each.metadata.name == name), None)

@@ -1,0 +1,158 @@
+"""A program that copies or removes the directory of a local PV.
+
+It is a process of its own so that the agent can stop it, and so that in a rootless cluster it can
+enter a user namespace, where it may read and own the files of every container user.
+
+Containers may change the source during a copy. Each entry is therefore opened once, relative to
+its directory and without following a symlink, and is then used only through that descriptor.
+"""
+
+import errno
+import os
+import shutil
+import stat
+import sys
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+from ..images import folders
+from ..runtime.process.shim import users
+from ..runtime.process.shim.system import StartError
+from . import usage
+
+DEPTH_MAX: Final = 256
+"""The deepest directory that is copied; each level costs a descriptor and stack frames."""
+_SELINUX_LABEL: Final = "security.selinux"
+"""The one extended attribute that is not copied, because the host assigns it."""
+
+
+def copy(source: Path, partial: Path, target: Path) -> None:
+    """Copy a tree to `partial`, and rename it to `target` when complete. Raises OSError."""
+    remove(partial)
+    needed, free = usage.of_directory(source).bytes, shutil.disk_usage(target.parent).free
+    if needed > free:  # do not fill the disk, which would evict pods, on every attempt
+        raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)}: the copy needs {needed} bytes")
+    try:
+        with _opened(source) as root:
+            _copy_entry(root, str(partial), {}, 0)
+        folders.sync(partial)
+    except OSError:
+        remove(partial)
+        raise
+    partial.rename(target)
+    folders.sync(target)
+
+
+def remove(path: Path) -> None:
+    """Remove a tree, if it exists. Raises OSError."""
+    if path.exists():
+        folders.remove(path)
+
+
+def _copy_entry(entry: int, target: str, linked: dict[tuple[int, int], str], depth: int) -> None:
+    """Copy the open `entry`; `linked` has the copies of files with hard links, by inode."""
+    info, source = os.fstat(entry), f"/proc/self/fd/{entry}"
+    if stat.S_ISDIR(info.st_mode):
+        if depth > DEPTH_MAX:
+            raise OSError(errno.ELOOP, f"directories are nested more than {DEPTH_MAX} deep")
+        os.mkdir(target, 0o700)
+        for name in os.listdir(source):
+            # a container may have removed the entry since it was listed
+            with suppress(_Vanished), _opened(name, entry) as child:
+                _copy_entry(child, f"{target}/{name}", linked, depth + 1)
+    elif (first := linked.get(inode := (info.st_dev, info.st_ino))) is not None:
+        os.link(first, target, follow_symlinks=False)
+        return
+    else:
+        if info.st_nlink > 1:
+            linked[inode] = target
+        if stat.S_ISLNK(info.st_mode):
+            os.symlink(os.readlink("", dir_fd=entry), target)
+        elif stat.S_ISREG(info.st_mode):
+            _copy_data(source, target, info.st_size)
+        else:
+            os.mknod(target, info.st_mode, info.st_rdev)
+    _copy_metadata(source, target, info)
+
+
+def _copy_data(source: str, target: str, size: int) -> None:
+    """Copy the first `size` bytes of a file, and keep its holes."""
+    with open(source, "rb", buffering=0) as reader, open(target, "xb", buffering=0) as writer:
+        offset = 0
+        while offset < size:
+            try:
+                offset = reader.seek(offset, os.SEEK_DATA)
+                end = min(size, reader.seek(offset, os.SEEK_HOLE))
+            except OSError as error:
+                if error.errno != errno.ENXIO:  # ENXIO: there is no more data
+                    raise
+                break
+            writer.seek(offset)
+            count = os.sendfile(writer.fileno(), reader.fileno(), offset, max(0, end - offset))
+            if not count:
+                break
+            offset += count
+        writer.truncate(size)
+
+
+def _copy_metadata(source: str, target: str, info: os.stat_result) -> None:
+    """Set the owner first, because that clears setuid bits and file capabilities."""
+    os.chown(target, info.st_uid, info.st_gid, follow_symlinks=False)
+    if not stat.S_ISLNK(info.st_mode):
+        for name in _attribute_names(source):
+            os.setxattr(target, name, os.getxattr(source, name))
+        os.chmod(target, stat.S_IMODE(info.st_mode))
+    os.utime(target, ns=(info.st_atime_ns, info.st_mtime_ns), follow_symlinks=False)
+
+
+def _attribute_names(path: str) -> list[str]:
+    try:
+        return [name for name in os.listxattr(path) if name != _SELINUX_LABEL]
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+        return []
+
+
+class _Vanished(FileNotFoundError):
+    """An entry of the source no longer exists."""
+
+
+@contextmanager
+def _opened(name: str | Path, directory: int | None = None) -> Iterator[int]:
+    try:
+        descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=directory)
+    except FileNotFoundError as error:
+        raise _Vanished(error.errno, error.strerror) from error
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def _exit_with_agent() -> None:
+    """Exit when standard input is closed, so that a restarted agent finds no copy running."""
+    os.read(sys.stdin.fileno(), 1)
+    os._exit(1)
+
+
+def main(command: str, *paths: str) -> None:
+    """Run `copy SOURCE PARTIAL TARGET` or `remove PATH`; exit with the cause of a failure."""
+    if os.geteuid() != 0:
+        with suppress(StartError):  # without user namespaces, this user owns every file
+            users.enter_own()
+    threading.Thread(target=_exit_with_agent, daemon=True).start()
+    try:
+        if command == "copy":
+            copy(*map(Path, paths))
+        else:
+            remove(*map(Path, paths))
+    except OSError as error:
+        sys.exit(error.strerror or str(error))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
