@@ -105,6 +105,7 @@ REQUIREMENTS = {
     "iptables": Requirement("iptables"),
     "nft": Requirement("nftables"),
     "libseccomp": Requirement("libseccomp2", check=lambda: bool(find_library("seccomp"))),
+    "mkfs.ext4": Requirement("e2fsprogs"),
     "newuidmap": Requirement("uidmap"),
     "openssl": Requirement("openssl"),
     "prometheus": Requirement("prometheus"),

@@ -104,13 +104,14 @@ class Registry:
         if stages.mutating:
             entries = self._preparer.begin(new, served, namespace, options, entries)
             await stages.admit(attrs)
+        dropped = object_warnings.of_dropped(resource, new)
         for attempt in range(GENERATED_TRIES if generates else 1):
             if attempt:
                 trees.ensure(new, "metadata").pop("name")
             await run_decision(
                 partial(self._preparer.new, new, served, namespace, options, entries)
             )
-            warnings = _warnings(served, new)
+            warnings = dropped + _warnings(served, new)
             with warn_on_error(warnings):
                 try:
                     outcome = await self._store_new(new, served, stages, attrs, version)

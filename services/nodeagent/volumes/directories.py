@@ -43,7 +43,11 @@ def copy(source: Path, partial: Path, target: Path) -> None:
         remove(partial)
         raise
     partial.rename(target)
-    folders.sync(target)
+    parent = os.open(target.parent, os.O_RDONLY)
+    try:
+        os.fsync(parent)
+    finally:
+        os.close(parent)
 
 
 def remove(path: Path) -> None:

@@ -184,7 +184,7 @@ def _empty(directory: Path, content: Empty, group: int | None) -> None:
 
 def _local(content: Local, group: int | None, policy: str) -> Path:
     path = paths.local(content)
-    if not content.is_device and not content.read_only:
+    if not content.read_only and not path.is_block_device():
         ownership.ensure(path, group, policy=policy)
     return path
 

@@ -15,7 +15,7 @@ from ..core.images.pull_credentials import logins_of
 from ..core.pods.environment import ConfigError, NotMounted, References, secret_data
 from ..core.pods.identity import fs_group, fs_group_policy
 from ..core.volumes.contents import contents
-from ..core.volumes.kinds import Content, Csi, Image, Remote, Written, label
+from ..core.volumes.kinds import Content, Csi, Image, Local, Remote, Written, label
 from ..core.volumes.mounts import devices, mounts
 from ..core.volumes.pvc import setup_error
 from ..runtime.protocol import BoundMount, ContainerConfig, ContainerRuntime, discard_event
@@ -24,6 +24,7 @@ from . import files, layers, mounting, ownership, remote
 from .csi.driver import Driver
 from .csi.mounter import CsiMounter
 from .csi.registry import Registry
+from .disks import Disks
 from .metrics import VolumeMetrics
 from .node_paths import NodePaths
 
@@ -52,6 +53,7 @@ class PodVolumes:
         self._node_paths = NodePaths(config)
         self.drivers = Registry(client, config)
         self._csi = CsiMounter(client, config, self.drivers)
+        self._disks = Disks()
         self.metrics = VolumeMetrics(lambda name: self.driver(name) is not None)
         self.on_change: Callable[[str], None] = lambda _uid: None
         """Called with the UID of a pod whose volumes have become available or need an update."""
@@ -160,6 +162,13 @@ class PodVolumes:
         volume_paths = await in_thread(
             files.prepare, root, resolved, group, policy=policy, counted=track_mount
         )
+        for volume in resolved:
+            if isinstance(volume, Local) and await in_thread(_is_disk, volume):
+                try:
+                    path = await self._disks.mount(volume, root / volume.name, group, policy)
+                except (ConfigError, OSError) as error:
+                    raise setup_error(label(volume), error) from error
+                volume_paths[volume.name] = path
         self._written[uid] = written
         if group is not None:
             self._fs_group_applied.add(uid)
@@ -217,3 +226,8 @@ class PodVolumes:
 
     def _root(self, pod: Pod) -> Path:
         return files.root_of(self._config.data_dir, pod.metadata.uid)
+
+
+def _is_disk(volume: Local) -> bool:
+    """Return whether a local PV is a block device whose file system the pod wants."""
+    return not volume.is_device and Path(volume.path).is_block_device()

@@ -16,12 +16,13 @@ TIMEOUT_S = 120.0
 
 async def mount(volume: Remote, target: Path) -> Path:
     """Mount a volume if necessary and return its path. Raises ConfigError or OSError."""
-    if not await in_thread(_is_mounted, target):
+    if not await in_thread(is_mounted, target):
         await finish(_mount(volume, target))
     return target
 
 
-def _is_mounted(target: Path) -> bool:
+def is_mounted(target: Path) -> bool:
+    """Return whether something is mounted at a path, which is created if it is missing."""
     target.mkdir(parents=True, exist_ok=True)
     return bool(mounting.below(target))
 
@@ -30,8 +31,17 @@ async def _mount(volume: Remote, target: Path) -> None:
     options = [*volume.options, *(["ro"] if volume.read_only else [])]
     arguments = ["-t", volume.type, *(["-o", ",".join(options)] if options else [])]
     arguments += [volume.source, str(target)]
+    status, output = await run("mount", *arguments, subject=volume.source)
+    if status:
+        text = f"mount failed: exit status {status}\nMounting command: mount\n"
+        raise ConfigError(f"{text}Mounting arguments: {' '.join(arguments)}\nOutput: {output}")
+
+
+async def run(program: str, *arguments: str, subject: str) -> tuple[int, str]:
+    """Return a program's exit status and output. Raises ConfigError or OSError."""
     process = await asyncio.create_subprocess_exec(
-        *("mount", *arguments),
+        program,
+        *arguments,
         stdin=asyncio.subprocess.DEVNULL,
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
@@ -42,8 +52,5 @@ async def _mount(volume: Remote, target: Path) -> None:
     except TimeoutError as error:
         process.kill()
         await process.wait()
-        raise ConfigError(f"mount failed: no response from {volume.source}") from error
-    if process.returncode:
-        text = f"mount failed: exit status {process.returncode}\nMounting command: mount\n"
-        output = stdout.decode(errors="replace")
-        raise ConfigError(f"{text}Mounting arguments: {' '.join(arguments)}\nOutput: {output}")
+        raise ConfigError(f"{program} failed: no response from {subject}") from error
+    return await process.wait(), stdout.decode(errors="replace")

@@ -269,3 +269,38 @@ def test_csi_volumes_are_mounted_expanded_and_unmounted(cluster: LocalCluster, d
     apply(cluster, pod("ends", "", {"inline": volumes["inline"]}, nodeName="node-1"))
     wait_for_logs(cluster, "ends")
     wait_unmounted(disks)  # another pod may need the volume before this one is deleted
+
+
+@pytest.fixture
+def empty_disk(tmp_path: Path) -> Iterator[str]:
+    """A loop device without a file system."""
+    with (tmp_path / "disk").open("wb") as file:
+        file.truncate(16 << 20)
+    command = ["losetup", "--find", "--show", str(tmp_path / "disk")]
+    losetup = subprocess.run(command, capture_output=True, text=True, check=False)
+    if losetup.returncode:
+        pytest.skip(f"no loop device: {losetup.stderr}")
+    yield losetup.stdout.strip()
+    subprocess.run(["losetup", "--detach", losetup.stdout.strip()], check=True)
+
+
+@pytest.mark.needs("mkfs.ext4")
+def test_local_pv_on_a_block_device_is_formatted_once_and_mounted(
+    cluster: LocalCluster, empty_disk: str
+) -> None:
+    linux = {"key": "kubernetes.io/os", "operator": "Exists"}
+    common = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
+    volume = {
+        "capacity": {"storage": "16Mi"},
+        "local": {"path": empty_disk},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [linux]}]}},
+    }
+    claim = {"volumeName": "block", "resources": {"requests": {"storage": "16Mi"}}}
+    apply(cluster, _storage("PersistentVolume", "block", common | volume))
+    apply(cluster, _storage("PersistentVolumeClaim", "block", common | claim))
+    program = "print(1, file=open('/v/disk/log', 'a')); print(open('/v/disk/log').read())"
+    volumes = {"disk": {"persistentVolumeClaim": {"claimName": "block"}}}
+    for name, lines in (("formats", ["1"]), ("mounts", ["1", "1"])):
+        apply(cluster, pod(name, program, volumes, securityContext={"runAsUser": 7, "fsGroup": 8}))
+        assert wait_for_logs(cluster, name).split() == lines
+    wait_unmounted(Path(f"{empty_disk} "))

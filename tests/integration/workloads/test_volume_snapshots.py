@@ -131,7 +131,11 @@ def test_snapshot_outlives_its_source_and_is_deleted_with_its_data(pyb: Pyb) -> 
 
 def test_retained_snapshot_can_be_bound_again(pyb: Pyb) -> None:
     source(pyb)
-    keep = {"apiVersion": f"{GROUP}/v1", "kind": "VolumeSnapshotClass", "metadata": {"name": "keep"}}
+    keep = {
+        "apiVersion": f"{GROUP}/v1",
+        "kind": "VolumeSnapshotClass",
+        "metadata": {"name": "keep"},
+    }
     keep |= {"driver": local_volumes.PROVISIONER, "deletionPolicy": "Retain"}
     pyb.apply(keep, snapshot("old", volumeSnapshotClassName="keep"))
     content = ready(pyb, "old")

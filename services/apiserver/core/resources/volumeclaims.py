@@ -147,10 +147,15 @@ def _validate_sources(spec: Json, field: str) -> Causes:
         yield checks.invalid(field, {}, "must match dataSourceRef")
 
 
+def is_dropped_source(source: Any) -> bool:
+    """Whether a new PVC's dataSource is of a kind that only dataSourceRef supports."""
+    return bool(source) and (source.get("apiGroup") or "", source.get("kind")) not in _OLD_SOURCES
+
+
 def _sync_data_sources(spec: Json, before: Any) -> None:
     """Sync dataSource and dataSourceRef. dataSource only supports PVCs and VolumeSnapshots."""
     old, new = spec.get("dataSource"), spec.get("dataSourceRef")
-    if old and before is None and (old.get("apiGroup") or "", old.get("kind")) not in _OLD_SOURCES:
+    if before is None and is_dropped_source(old):
         spec.pop("dataSource")
         old = None
     if old and not new:

@@ -13,7 +13,7 @@ from pybernetes.machinery.resource import Json, Resource
 
 from .. import trees
 from ..custom import formats
-from ..resources import ingresses, volume_columns
+from ..resources import ingresses, volume_columns, volumeclaims
 from ..resources.service_rules import HINTS, OLD_HINTS
 from ..rules import ips
 from . import pod_warnings
@@ -34,6 +34,18 @@ _DEPRECATED_PV_SOURCES: Final = (
 
 Warnings = Iterator[str]
 Rule = Callable[[Json], Warnings]
+
+
+def of_dropped(resource: Resource, obj: Json) -> list[str]:
+    """Return the warnings for what a create is about to drop. Differs: Kubernetes has none."""
+    if (resource.group, resource.plural) != ("", "persistentvolumeclaims"):
+        return []
+    if not volumeclaims.is_dropped_source(trees.at(obj, "spec.dataSource")):
+        return []
+    return [
+        "spec.dataSource: ignored, because it is neither a PersistentVolumeClaim nor a"
+        " VolumeSnapshot with apiGroup snapshot.storage.k8s.io; use dataSourceRef for other kinds"
+    ]
 
 
 def of_new(resource: Resource, obj: Json) -> list[str]:

@@ -63,6 +63,9 @@ class Local:
     is_device: bool = False
     """A raw block volume."""
     volume: str = ""
+    type: str = ""
+    """The file system type, if the path is a block device to mount; likewise the mount options."""
+    options: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -88,7 +88,8 @@ def _volume(
         provisioner = pv.metadata.annotations.get(volumes.PROVISIONED_BY)
         is_local_provisioner = provisioner == local_volumes.PROVISIONER
         may_make = is_local_provisioner and not is_device and pv.metadata.deletion_timestamp is None
-        return Local(volume.name, spec.local.path, read_only, may_make, is_device, name)
+        local = Local(volume.name, spec.local.path, read_only, may_make, is_device, name)
+        return replace(local, type=spec.local.fs_type or "", options=spec.mount_options)
     if (nfs := spec.nfs) is not None:
         source = f"{nfs.server}:{nfs.path}"
         read_only = read_only or nfs.read_only

@@ -35,7 +35,7 @@ def test_every_binding_references_an_existing_role() -> None:
         if plural.endswith("bindings"):
             kind = f"{tree['roleRef']['kind'].lower()}s"
             assert (kind, namespace, tree["roleRef"]["name"]) in WANTED, name
-    assert Counter(plural for plural, _, _ in WANTED)["clusterrolebindings"] == 53
+    assert Counter(plural for plural, _, _ in WANTED)["clusterrolebindings"] == 54
 
 
 def test_only_the_control_plane_proxy_may_read_secrets() -> None:

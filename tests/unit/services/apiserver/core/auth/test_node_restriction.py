@@ -116,3 +116,15 @@ def test_node_can_request_tokens_only_for_its_own_pods() -> None:
     assert foreign_audience(NodeWrite("n1", "create", "", "a", request, None, pod)) is None
     request["spec"]["audiences"] = ["bank"]
     assert foreign_audience(NodeWrite("n1", "create", "", "a", request, None, pod)) == "bank"
+
+
+def test_node_can_report_a_copy_but_not_request_one() -> None:
+    def volume(**annotations: str) -> dict[str, Any]:
+        prefixed = {f"pybernetes.io/copy-{key}": value for key, value in annotations.items()}
+        return {"metadata": {"name": "pv", "annotations": prefixed}}
+
+    pending = volume(**{"from": "a"})
+    for new in (volume(), volume(error="full", **{"from": "a"})):
+        assert check_write("persistentvolumes", "update", new, pending) is None
+    for new in (volume(**{"from": "b"}), volume(other="x")):
+        assert "may only" in (check_write("persistentvolumes", "update", new, pending) or "")

@@ -231,3 +231,12 @@ def test_deprecated_pv_source_and_recycle_policy_get_warnings() -> None:
         "the recommended approach is to use dynamic provisioning.",
         "spec.rbd: deprecated in v1.28, non-functional in v1.31+",
     ]
+
+
+def test_data_source_that_is_dropped_gives_a_warning() -> None:
+    pvcs = resource({"apiVersion": "v1", "kind": "PersistentVolumeClaim"})
+    source = {"kind": "VolumeSnapshot", "name": "a"}
+    (warning,) = object_warnings.of_dropped(pvcs, {"spec": {"dataSource": source}})
+    assert warning.startswith("spec.dataSource: ignored")
+    source["apiGroup"] = "snapshot.storage.k8s.io"
+    assert object_warnings.of_dropped(pvcs, {"spec": {"dataSource": source}}) == []

@@ -1,0 +1,57 @@
+"""Local PVs on a block device with `volumeMode: Filesystem`: formats and mounts the device.
+
+Each pod has its own mount of the one file system, so the last pod's teardown releases the device.
+
+Source: Kubernetes pkg/volume/local (MountDevice), staging/src/k8s.io/mount-utils (FormatAndMount).
+"""
+
+import asyncio
+from pathlib import Path
+from typing import Final
+
+from ..core.pods.environment import ConfigError
+from ..core.volumes.kinds import Local, Remote
+from ..privileges import is_root
+from ..uninterrupted import finish, in_thread
+from . import ownership, remote
+
+DEFAULT_TYPE: Final = "ext4"
+_NO_SIGNATURE: Final = 2
+"""The exit status of blkid for a device without a file system or a partition table."""
+_MKFS_OPTIONS: Final = {"ext3": ("-F", "-m0"), "ext4": ("-F", "-m0"), "xfs": ("-f",)}
+
+
+class Disks:
+    """Mounts one device at a time, so that two pods never both format it."""
+
+    def __init__(self) -> None:
+        self._lock = asyncio.Lock()
+
+    async def mount(self, volume: Local, target: Path, group: int | None, policy: str) -> Path:
+        """Mount a device if necessary and return the path. Raises ConfigError or OSError."""
+        if not is_root():
+            raise ConfigError(f'mounting the block device "{volume.path}" needs root')
+        if not await in_thread(remote.is_mounted, target):
+            kind = volume.type or DEFAULT_TYPE
+            async with self._lock:
+                await finish(_format_if_empty(volume, kind))
+                # not `ro`, which would fail beside another pod's mount: containers get that flag
+                await remote.mount(Remote(volume.name, kind, volume.path, volume.options), target)
+        if not volume.read_only and "ro" not in volume.options:
+            await in_thread(ownership.ensure, target, group, policy=policy)
+        return target
+
+
+async def _format_if_empty(volume: Local, kind: str) -> None:
+    device = volume.path
+    status, output = await remote.run("blkid", "-p", device, subject=device)
+    if status == 0:
+        return
+    if status != _NO_SIGNATURE or output:  # with output, the device could not be read
+        raise ConfigError(f'failed to get the format of "{device}": {output.strip()}')
+    if volume.read_only or "ro" in volume.options:
+        raise ConfigError(f'cannot mount the unformatted disk "{device}" read-only')
+    options = _MKFS_OPTIONS.get(kind, ())
+    status, output = await remote.run(f"mkfs.{kind}", *options, device, subject=device)
+    if status:
+        raise ConfigError(f'failed to format "{device}" as {kind}: {output.strip()}')
