@@ -8,7 +8,7 @@ from typing import Final
 
 from ..gateway import passwords, variables
 from ..gateway.messages import HOP_BY_HOP
-from ..gateway.model import Access, BasicAuth, ExternalAuth, Headers, Target
+from ..gateway.model import Access, BasicAuth, ExternalAuth, Target
 from . import values
 from .destinations import Destinations
 from .matches import checked_header_name
@@ -47,8 +47,9 @@ def parse(
     read: Reader, namespace: str, destinations: Destinations, secrets: Secrets
 ) -> Access | None:
     """Return the restrictions of an Ingress, if it has any. Raises Invalid."""
-    allowed = read("allowlist-source-range", _ranges, read("whitelist-source-range", _ranges, ()))
-    denied = read("denylist-source-range", lambda text: _ranges(text) if text else (), ())
+    allowed = read("allowlist-source-range", _ranges, None)
+    allowed = allowed or read("whitelist-source-range", _ranges, None) or ()
+    denied = read("denylist-source-range", lambda x: _ranges(x) if x else None, None) or ()
     satisfies_any = read("satisfy", values.one_of("all", "any"), "all") == "any"
     external = _external(read, destinations)
     access = Access(allowed, denied, _basic(read, namespace, secrets), external, satisfies_any)
@@ -112,7 +113,7 @@ def _external(read: Reader, destinations: Destinations) -> ExternalAuth | None:
         auth,
         method=read("auth-method", values.matching("[A-Z]+", "an HTTP method"), "GET"),
         signin=signin,
-        request_headers=tuple((headers | dict(read("auth-snippet", _snippet, ()))).items()),
+        request_headers=tuple((headers | read("auth-snippet", _snippet, {})).items()),
         response_headers=read("auth-response-headers", _header_names, ()),
         always_sets_cookie=read("auth-always-set-cookie", values.boolean, False),
     )
@@ -152,13 +153,13 @@ def _header_name(text: str) -> str:
     return name
 
 
-def _snippet(text: str) -> Headers:
-    headers, at = [], 0
+def _snippet(text: str) -> dict[str, str]:
+    headers, at = {}, 0
     while at < len(text):
         if (match := _SET_HEADER.match(text, at)) is None:
             raise Invalid("only the directive proxy_set_header is supported")
         name, *quoted = match.groups("")
         if name:
-            headers.append((_header_name(name), values.template("".join(quoted))))
+            headers[_header_name(name)] = values.template("".join(quoted))
         at = match.end()
-    return tuple(headers)
+    return headers
