@@ -113,7 +113,7 @@ def _external(read: Reader, destinations: Destinations) -> ExternalAuth | None:
         auth,
         method=read("auth-method", values.matching("[A-Z]+", "an HTTP method"), "GET"),
         signin=signin,
-        request_headers=tuple((headers | read("auth-snippet", _snippet, {})).items()),
+        request_headers=tuple((headers | read("auth-snippet", _snippet, dict[str, str]())).items()),
         response_headers=read("auth-response-headers", _header_names, ()),
         always_sets_cookie=read("auth-always-set-cookie", values.boolean, False),
     )
