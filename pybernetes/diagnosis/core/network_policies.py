@@ -51,6 +51,9 @@ def of_service(inquiry: Inquiry, service: Service) -> Iterator[Cause]:
     """Yield the policy that blocks all clients on all ports of a Service."""
     if denial := _denial(inquiry, service, service.spec.ports, lambda _: True):
         cause, policy = denial
+        if causes := [*too_large(inquiry, inquiry.snapshot.find(policy))]:
+            yield causes[0].through(Ref.of(service))
+            return
         summary = f"{policy.title} blocks all traffic to {Ref.of(service).title}."
         step = f"Add an ingress rule for the clients and the target port: {kubectl('edit', policy)}"
         yield cause._replace(summary=summary, next=step)

@@ -203,6 +203,20 @@ async def test_views_share_one_model_that_stops_when_the_last_closes(cluster: Cl
     assert not first.users
 
 
+async def test_the_map_marks_an_ingress_while_its_secret_is_missing(
+    console: Console, pyb: AsyncPyb
+) -> None:
+    backend = {"service": {"name": "web", "port": {"number": 80}}}
+    spec = {"defaultBackend": backend, "tls": [{"secretName": "absent"}]}
+    ingress = manifest("networking.k8s.io/v1", "Ingress", spec=spec)
+    await pyb.apply(manifest("v1", "Service", spec={"ports": [{"port": 80}]}), ingress)
+    async with console.page() as page:
+        view = await page.open("map", namespace=pyb.namespace, search="")
+        await view.next_value(lambda data: states(data["routes"]) == [("Ingress", "error")])
+        await pyb.apply(ingress | {"spec": spec | {"tls": [{}]}})
+        await view.next_value(lambda data: states(data["routes"]) == [("Ingress", "ok")])
+
+
 async def test_custom_resources_appear_once_their_crds_exist(
     console: Console, pyb: AsyncPyb
 ) -> None:

@@ -197,6 +197,13 @@ def test_a_policy_that_denies_all_clients_or_the_gateway_is_reported(
     assert brief(scene.everything()) == expected * cuts_ingress
 
 
+def test_a_policy_that_is_too_large_is_one_finding_with_the_service_that_it_blocks():
+    ports = [{"port": each} for each in range(1, 3000, 2)]
+    peers = [{"podSelector": {"matchLabels": {"app": each}}} for each in "abc"]
+    scene = isolated([{"from": peers, "ports": ports}])
+    assert brief(scene.everything()) == ["error PolicyTooLarge Service/web NetworkPolicy/rules"]
+
+
 def test_an_egress_policy_does_not_block_a_service():
     assert isolated([], ["Egress"]).everything() == []
 
