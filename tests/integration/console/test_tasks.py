@@ -18,6 +18,7 @@ from tests.support.local_cluster import LocalCluster, run, running
 from tests.support.own_network import own_network
 from tests.support.paths import ROOT
 from tests.support.planted_faults import FAULTS, deploy_storefront, planted
+from tests.support.waiting import until
 
 PIP = (sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet")
 VIEWS = {
@@ -129,6 +130,14 @@ def test_a_view_is_accessible_and_fits_the_screen(page: Page, view: str, look: s
         page.screenshot(path=f"{directory}/{view}-{look}.png", full_page=True)
     assert accessibility_violations(page) == []
     assert page.evaluate("document.documentElement.scrollWidth") <= width
+
+
+def test_the_logs_of_replicas_are_merged_in_time_order(page: Page) -> None:
+    page.goto(VIEWS["logs"][0])
+    lines = page.get_by_role("log").locator("span")
+    until(lambda: len({each.split()[1] for each in lines.all_text_contents()}), 2)
+    times = [each.split()[0] for each in lines.all_text_contents()]
+    assert times == sorted(times)
 
 
 def test_user_can_diagnose_a_crashing_pod(page: Page) -> None:
