@@ -20,9 +20,9 @@ from pybernetes.services.proxy.core.gateway.passwords import is_supported, verif
     ],
 )
 def test_only_the_right_password_is_accepted(hashed: bytes) -> None:
-    attempts = (b"correct horse battery", b"correct horse", b"", b"\0" * 100, hashed)
+    attempts = (b"correct horse battery", b"correct horse", b"", b"\0", b"x" * 100, hashed)
     assert is_supported(hashed)
-    assert [verify(each, hashed) for each in attempts] == [True, False, False, False, False]
+    assert [verify(each, hashed) for each in attempts] == [True] + [False] * 5
 
 
 @pytest.mark.parametrize(
