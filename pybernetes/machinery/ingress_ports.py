@@ -1,6 +1,7 @@
 """The setting `--ingress`, which `pybernetes up` passes on to the proxy."""
 
 import re
+from collections.abc import Mapping
 from typing import Final
 
 from .names import PORT_MAX
@@ -13,6 +14,14 @@ LOCALHOST_PORTS: Final = "pybernetes.io/localhost-ports"
 """Annotation on Ingress and Gateway Services that maps each port to a localhost port:
 `80=64080,443=64443`.
 """
+LOCALHOST_HOSTS: Final = "pybernetes.io/localhost-hosts"
+"""Annotation on the same Services: the comma-separated hosts under `.localhost` that they serve."""
+
+
+def localhost_ports(annotations: Mapping[str, str]) -> dict[int, int]:
+    """Return the ports on 127.0.0.1 that a Service's annotations name."""
+    pairs = re.findall(r"\b([0-9]{1,5})=([0-9]{1,5})\b", annotations.get(LOCALHOST_PORTS, ""))
+    return {int(number): int(port) for number, port in pairs}
 
 
 def parse(text: str) -> dict[int, int]:

@@ -130,7 +130,7 @@ class Network:
         )
 
     def places(self, front: Front) -> list[Place]:
-        """Return the addresses to listen on for a frontend."""
+        """Return the addresses to listen on for a frontend; pods connect to the first."""
         return [Place(front.address, front.port)]
 
 

@@ -16,6 +16,7 @@ from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
 
 from . import wire
+from .localhost import LocalhostNames
 from .records import TTL_S, Answer, RecordSets, address_records, names_of, packed, pointers_of
 
 SCHEMA_VERSION = b"1.1.0"
@@ -55,6 +56,7 @@ class Zone:
         self._namespaces: Counter[str] = Counter()
         self._hosts: dict[bytes, dict[str, bool]] = {}
         """Address → its names, and whether it is the ClusterIP of that name."""
+        self._localhost = LocalhostNames()
         self._server = self._name("ns.dns")
         glue = address_records([packed(server_address)])
         version = bytes((len(SCHEMA_VERSION),)) + SCHEMA_VERSION
@@ -87,6 +89,8 @@ class Zone:
         """Return the records of a lower-case wire name."""
         labels, depth = wire.labels_of(name), len(self._apex_labels)
         if labels[-depth:] != self._apex_labels:
+            if address := self._localhost.address_of(labels):
+                return address_records([address])
             return self._reverse(labels)
         match labels[:-depth]:
             case [*_, service, namespace, "svc"]:
@@ -113,6 +117,7 @@ class Zone:
 
     def _add(self, key: Key, source: Source) -> None:
         self._sources[key] = source
+        self._localhost.add(key, source[0])
         self._namespaces[key[0]] += 1
         fqdn = self._fqdn(key)
         for address, host in pointers_of(*source, fqdn):
@@ -122,6 +127,7 @@ class Zone:
         if (source := self._sources.pop(key, None)) is None:
             return
         self._built.pop(key, None)
+        self._localhost.remove(key, source[0])
         self._namespaces[key[0]] -= 1
         if not self._namespaces[key[0]]:
             del self._namespaces[key[0]]

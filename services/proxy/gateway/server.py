@@ -151,7 +151,8 @@ class GatewayServer:
         site = self._sites[owner][address]
         previous_error, site.error = site.error, None
         try:
-            for place in self._network.places(Front(*address)):
+            places = self._network.places(Front(*address))
+            for place in places[:1] if site.router.port.is_for_pods else places:
                 if place not in site.sockets:
                     sock = site.sockets[place] = self._network.listen(place)
                     self._gateway.sites[place[:2]] = site

@@ -97,11 +97,12 @@ class Ingresses:
         The Service keeps its address.
         """
         with self._lookups.reading(PORTS):
+            metadata = addresses.ingress_metadata()
             if not self._ports:
                 self._publisher.withdraw(ingress.OWNER)
+                self._publisher.clear_hosts(metadata)
                 return Published()
             fixed = ingress_ports.parse(self._proxy.config.ingress)
-            metadata = addresses.ingress_metadata()
             return self._publisher.publish(ingress.OWNER, PORTS, metadata, self._ports, fixed)
 
     def _report(self, key: Key) -> None:

@@ -8,7 +8,7 @@ Event.
 import random
 import socket
 from collections.abc import Container, Iterator, Sequence
-from dataclasses import field
+from dataclasses import field, replace
 from functools import partial
 
 import orjson
@@ -108,8 +108,16 @@ class Publisher:
         owner.service, ips = service, addresses.addresses_of(service)
         owner.on_machine = self._machine_ports(name, owner, numbers if service else [])
         at_service, from_host = self._service_ports(ips, numbers)
+        hosts = addresses.localhost_hosts(ports)
+        # Pods resolve these hosts to the ClusterIP, and use the same ports as the browser.
+        on_host = owner.on_host if hosts and not self._machine else {}
+        for_pods = {x: y for x, y in on_host.items() if y not in at_service.values()}
         bound_ports = (
             *addresses.with_addresses(ports, ips, at_service, from_host),
+            *(
+                replace(each, is_for_pods=True)
+                for each in addresses.with_addresses(ports, ips[-1:], for_pods, {})
+            ),
             *addresses.with_addresses(ports, [LOOPBACK], owner.on_host, {}),
             *addresses.with_addresses(ports, [self._machine], {x: x for x in owner.on_machine}, {}),
         )
@@ -122,7 +130,9 @@ class Publisher:
         if (urls := tuple(addresses.urls(ports, bound))) != owner.urls:
             owner.urls = urls
             self._save_urls()
-        desired = addresses.service_for(metadata, numbers, None if self._machine else owner.on_host)
+        desired = addresses.service_for(
+            metadata, numbers, None if self._machine else owner.on_host, hosts
+        )
         self._writer.add(_service_key(metadata), partial(self._apply_service, owner, desired))
         address = ips[0] if ips else ""
         error = f"cannot write {subject}: {owner.error}" if owner.error else ""
@@ -146,6 +156,18 @@ class Publisher:
             self._machine_ports(name, owner, [])
             self.server.apply(name, ())
             self._save_urls()
+
+    def clear_hosts(self, metadata: Json) -> None:
+        """Remove the `.localhost` hosts from a Service that outlives its owner."""
+        namespace, name = metadata["namespace"], metadata["name"]
+        service = self._lookups.service(namespace, name)
+        if service is not None and ingress_ports.LOCALHOST_HOSTS in service.metadata.annotations:
+            change: Json = {"metadata": {"annotations": {ingress_ports.LOCALHOST_HOSTS: None}}}
+
+            async def clear() -> None:
+                await self._writer.client.patch(Service, name, change, namespace)
+
+            self._writer.add(_service_key(metadata), clear)
 
     def delete_service(self, namespace: str, name: str) -> None:
         """Delete a Service if this controller manages it."""

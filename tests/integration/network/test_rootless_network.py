@@ -13,15 +13,18 @@ from urllib.request import urlopen
 
 import pytest
 
+from pybernetes.api.core_v1 import Service
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import ClusterSpec, load
 from pybernetes.machinery.host_restrictions import NAMESPACE_LIMIT
-from pybernetes.operations import faults
-from pybernetes.pytest import Clusters, Pyb
+from pybernetes.machinery.ingress_ports import LOCALHOST_HOSTS
+from pybernetes.operations import faults, status
+from pybernetes.pytest import Clusters, CommandError, Pyb
 from pybernetes.services.proxy.firewall import is_bridge_filtered
 from tests.support.local_cluster import PYBERNETES, run
 from tests.support.routes import ingress
+from tests.support.waiting import until
 
 from ..machines.test_bootstrap_kubeconfig import CLOSED, PROBE_SCRIPT
 from ..node.test_rootless_runtime import NOBODY, as_non_root
@@ -197,6 +200,24 @@ def test_ingress_redirects_to_a_port_that_the_client_can_reach(rootless: Rootles
     client = (sys.executable, "-IS", "-c", program)
     assert rootless.pyb.exec("a", *client, f"http://{address}/") == f"https://{address}/\n"
     assert run(*client, f"http://{address}:64080/").strip() == f"https://{address}:64443/"
+
+
+def test_a_pod_reaches_a_localhost_url_of_the_browser(rootless: Rootless) -> None:
+    rootless.pyb.apply(ingress("auth", "auth.localhost"))
+    url = until(lambda: status.urls(rootless.spec).get("Ingress"))[0]
+    program = "import sys, urllib.request as u; print(u.urlopen(sys.argv[1]).status)"
+    client = (sys.executable, "-IS", "-c", program, url.replace("localhost", "auth.localhost"))
+    until(lambda: rootless.pyb.exec("a", *client), "200\n", ignoring=(CommandError,))
+
+    for each in rootless.pyb.list("ingresses"):
+        rootless.pyb.delete("ingresses", each["metadata"]["name"])
+    system = rootless.pyb.cluster.run(rootless.pyb.cluster.access()).client
+
+    def has_hosts() -> bool:
+        service = rootless.pyb.cluster.run(system.get(Service, "pybernetes-ingress", "kube-system"))
+        return LOCALHOST_HOSTS in service.metadata.annotations
+
+    until(has_hosts, False)
 
 
 @pytest.mark.needs("kubectl")

@@ -262,5 +262,7 @@ class Port:
     """The port that clients of the Service use."""
     addresses: tuple[tuple[str, int], ...]
     """The addresses to listen on."""
+    is_for_pods: bool = False
+    """Where pods have their own network namespace, do not listen in the host's as well."""
     is_tls: bool = False
     listeners: tuple[Listener, ...] = ()

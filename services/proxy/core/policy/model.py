@@ -19,7 +19,9 @@ from pybernetes.api.networking_v1 import (
 )
 from pybernetes.machinery import labels
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.ingress_ports import LOCALHOST_HOSTS, localhost_ports
 from pybernetes.machinery.labels import Requirement, Selector
+from pybernetes.machinery.names import PORT_MAX
 
 from ..machines import external_ip, node_ip
 from ..table import TCP, UDP, Front
@@ -131,7 +133,10 @@ def gateway_fronts(service: Service) -> tuple[Front, ...] | None:
         return None
     ips = (service.spec.cluster_ip, *(each.ip for each in service.status.load_balancer.ingress))
     addresses = dict.fromkeys(each for each in ips if "." in each and ":" not in each)
-    return tuple(Front(address, each.port) for address in addresses for each in service.spec.ports)
+    ports = [each.port for each in service.spec.ports]
+    if LOCALHOST_HOSTS in (annotations := service.metadata.annotations):
+        ports += (each for each in localhost_ports(annotations).values() if 0 < each <= PORT_MAX)
+    return tuple(Front(address, port) for address in addresses for port in dict.fromkeys(ports))
 
 
 class Ports(NamedTuple):

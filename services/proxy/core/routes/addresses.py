@@ -1,16 +1,15 @@
 """Where a Gateway or the Ingress controller listens: at its Service, and on the host's loopback."""
 
 import hashlib
-import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from functools import partial
 from typing import Final
 
 from pybernetes.api.core_v1 import Service
-from pybernetes.machinery import names
+from pybernetes.machinery import ingress_ports, names
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.ingress_ports import CONTROLLER_NAME, LOCALHOST_PORTS
+from pybernetes.machinery.ingress_ports import CONTROLLER_NAME, LOCALHOST_HOSTS, LOCALHOST_PORTS
 from pybernetes.machinery.resource import Json
 
 from ..gateway.model import Port, Rule, ValueMatch, VirtualHost
@@ -21,6 +20,8 @@ _GATEWAY_NAME_LABEL: Final = "gateway.networking.k8s.io/gateway-name"
 _SUFFIX: Final = "-pybernetes"
 _WELL_KNOWN_PORTS: Final = {"http": 80, "https": 443}
 _NAME_PREFIX_MAX: Final = 40
+LOCALHOST_HOSTS_MAX: Final = 500
+"""This many names of any length take half of the 256 KiB that annotations may have."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,10 +70,14 @@ def gateway_metadata(gateway: Object, api_version: str, infrastructure: Infrastr
     }
 
 
-def service_for(metadata: Json, numbers: Iterable[int], on_host: Mapping[int, int] | None) -> Json:
+def service_for(
+    metadata: Json, numbers: Iterable[int], on_host: Mapping[int, int] | None, hosts: Sequence[str]
+) -> Json:
     """Return the Service that provides an address. The gateway serves it, not the L4 proxy."""
     text = ",".join(f"{number}={port}" for number, port in sorted((on_host or {}).items()))
     annotations = {} if on_host is None else {LOCALHOST_PORTS: text}
+    if hosts:
+        annotations[LOCALHOST_HOSTS] = ",".join(hosts)
     return {
         "metadata": metadata
         | {
@@ -105,12 +110,20 @@ def is_up_to_date(service: Service, desired: Json) -> bool:
 
 def localhost_ports(service: Service | None) -> dict[int, int]:
     """Return the ports on 127.0.0.1 that a Service's annotation names."""
-    text = service.metadata.annotations.get(LOCALHOST_PORTS, "") if service else ""
-    return {int(a): int(b) for a, b in re.findall(r"\b([0-9]{1,5})=([0-9]{1,5})\b", text)}
+    return ingress_ports.localhost_ports(service.metadata.annotations) if service else {}
+
+
+def localhost_hosts(ports: Iterable[Port]) -> list[str]:
+    """Return the host names under `.localhost` that the ports serve."""
+    hosts: set[str] = set()
+    for listener in (each for port in ports for each in port.listeners):
+        hosts.update(host.hostname for host in listener.hosts)
+        hosts.update(name for name, _ in listener.passthrough)
+    return sorted(each for each in hosts if each.endswith(".localhost"))[:LOCALHOST_HOSTS_MAX]
 
 
 def addresses_of(service: Service | None) -> list[str]:
-    """Return a Service's IPv4 addresses; the first is the one to publish."""
+    """Return a Service's IPv4 addresses; the first is published, the last is the ClusterIP."""
     if service is None:
         return []
     ips = (*(each.ip for each in service.status.load_balancer.ingress), service.spec.cluster_ip)
