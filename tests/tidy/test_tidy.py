@@ -41,6 +41,7 @@ CATCH_ALL_ALLOWED = {
     "services/nodeagent/pods/counts.py": "counts the error, and raises it again",
     "services/nodeagent/volumes/metrics.py": "counts the error, and raises it again",
     "services/nodeagent/node/evictions.py": "one eviction check",
+    "services/nodeagent/servicers/sessions.py": "one session: its call fails, or it is logged",
     "services/nodeagent/pods/worker.py": "one pod's sync",
     "services/nodeagent/simulated/workers.py": "one node's sync, or one pod's",
     "services/nodeagent/runtime/process/shim/container.py": "a forked process's outermost frame",
