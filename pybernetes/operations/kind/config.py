@@ -119,9 +119,9 @@ def parse(text: bytes) -> Cluster:
     cluster = msgspec.structs.replace(cluster, nodes=cluster.nodes or DEFAULT.nodes)
     if all(node.role != CONTROL_PLANE for node in cluster.nodes):
         raise ValueError("must have at least one control-plane node")
-    for field, text, _ in _patch_texts(cluster):
+    for field, patch, _ in _patch_texts(cluster):
         try:
-            kubeadm.parse(text)
+            kubeadm.parse(patch)
         except ValueError as error:
             raise ValueError(f"{field}: {error}") from error
     for index in range(len(cluster.nodes)):
@@ -157,7 +157,7 @@ def node_names(name: str, cluster: Cluster) -> list[str]:
 
 def api_server_node(cluster: Cluster) -> int:
     """Return the index of the first control-plane node."""
-    return [node.role for node in cluster.nodes].index(CONTROL_PLANE)
+    return next(i for i, node in enumerate(cluster.nodes) if node.role == CONTROL_PLANE)
 
 
 def _patch_texts(cluster: Cluster) -> Iterator[tuple[str, str, int | None]]:
