@@ -431,8 +431,8 @@ def stop(spec: ClusterSpec, supervisor: int | None) -> None:
 
 def purge(directory: Path) -> None:
     """Delete a cluster's data directory, except for the named clusters below it."""
-    from pybernetes.services.nodeagent.images.folders import remove
     from pybernetes.services.nodeagent.node import private_dirs
+    from pybernetes.services.nodeagent.volumes.directories import remove
 
     systemd.remove(directory)
     for each in directory.iterdir():

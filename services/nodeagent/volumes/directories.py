@@ -1,4 +1,4 @@
-"""A program that copies or removes the directory of a local PV.
+"""A program that copies or removes the directory of a volume.
 
 It is a process of its own so that the agent can stop it, and so that in a rootless cluster it can
 enter a user namespace, where it may read and own the files of every container user.
@@ -11,6 +11,7 @@ import errno
 import os
 import shutil
 import stat
+import subprocess
 import sys
 import threading
 from collections.abc import Iterator
@@ -23,6 +24,7 @@ from ..runtime.process.shim import users
 from ..runtime.process.shim.system import StartError
 from . import usage
 
+PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.directories")
 DEPTH_MAX: Final = 256
 """The deepest directory that is copied; each level costs a descriptor and stack frames."""
 _SELINUX_LABEL: Final = "security.selinux"
@@ -51,9 +53,16 @@ def copy(source: Path, partial: Path, target: Path) -> None:
 
 
 def remove(path: Path) -> None:
-    """Remove a tree, if it exists. Raises OSError."""
-    if path.exists():
-        folders.remove(path)
+    """Remove a tree, if any, even files of a rootless container's users. Raises OSError."""
+    try:
+        if path.exists():
+            folders.remove(path)
+    except PermissionError:
+        if os.geteuid() == 0 or __name__ == "__main__":
+            raise
+        with subprocess.Popen((*PROGRAM, "remove", path), stdin=subprocess.PIPE) as process:
+            if process.wait():
+                raise
 
 
 def _copy_entry(entry: int, target: str, linked: dict[tuple[int, int], str], depth: int) -> None:

@@ -21,7 +21,7 @@ from ..core.volumes.mounts import Mount
 from ..core.volumes.pvc import setup_error
 from ..privileges import is_root
 from ..runtime.protocol import BoundMount
-from . import atomic, memory, mounting, ownership, paths, sub_paths
+from . import atomic, directories, memory, mounting, ownership, paths, sub_paths
 
 MOUNTS, MESSAGES = "..mounts", "termination_messages"
 """Reserved directory names, which are not valid volume names."""
@@ -159,7 +159,7 @@ def release(root: Path) -> None:
             if path.name == MESSAGES:
                 continue
             if path.is_dir() and not path.is_symlink():
-                shutil.rmtree(path)  # does not follow symlinks
+                directories.remove(path)  # does not follow symlinks
             else:
                 path.unlink()
     memory.remove(root.parents[1], root.name)

@@ -6,8 +6,6 @@ is removed only afterwards.
 """
 
 import asyncio
-import shutil
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -21,7 +19,7 @@ from pybernetes.machinery import errors, local_volumes
 from ..config import Config
 from ..core.volumes.kinds import Local
 from ..uninterrupted import finish
-from . import paths
+from . import directories, paths
 
 WORKERS = 4
 """How many directories are copied or removed at once."""
@@ -48,7 +46,7 @@ class LocalVolumes:
         self._volumes = informers.of(PersistentVolume, label_selector=selector)
         self._queue: WorkQueue[str] = WorkQueue(moved=client.progress.moved)
         self._running: dict[str, asyncio.StreamWriter] = {}
-        """The standard input of each running `directories.py`, by PV name. EOF ends it."""
+        """The standard input of each running copy, by PV name. EOF ends it."""
         self._volumes.add_index("source", lambda volume: (source_of(volume),))
         self._volumes.add_handler(self._changed)
         client.progress.add(self)
@@ -114,7 +112,7 @@ class LocalVolumes:
         if not (self._is_managed(source) and self._is_managed(volume)):
             raise OSError(f"it is not in {self._root}")
         if (self._root / source_name).exists():
-            await self._run(target.name, "copy", self._root / source_name, _partial(target), target)
+            await self._run_copy(self._root / source_name, target)
             log.info("directory copied", volume=target.name, source=source_name)
         elif awaits_cleanup(source) or local_volumes.SNAPSHOTS in source.metadata.annotations:
             raise OSError("its directory no longer exists")
@@ -131,10 +129,7 @@ class LocalVolumes:
         if is_deleted and self._is_managed(volume) and path.exists():
             path.rename(partial)  # so that no copy starts from a half-removed directory
         if partial.exists():
-            try:
-                await asyncio.to_thread(shutil.rmtree, partial)
-            except PermissionError:  # files of a rootless container's other users
-                await self._run(name, "remove", partial)
+            await asyncio.to_thread(directories.remove, partial)
             log.info("directory removed", volume=name)
         await remove_finalizer(self._client, volume)
 
@@ -142,22 +137,22 @@ class LocalVolumes:
         source = volume.spec.local
         return source is not None and Path(source.path) == self._root / volume.metadata.name
 
-    async def _run(self, name: str, *arguments: str | Path) -> None:
+    async def _run_copy(self, source: Path, target: Path) -> None:
         """Run `directories.py`; its duration depends on the volume's size. Raises OSError."""
         process = await asyncio.create_subprocess_exec(
-            *(sys.executable, "-P", "-m", f"{__package__}.directories", *arguments),
+            *(*directories.PROGRAM, "copy", source, _partial(target), target),
             stdin=asyncio.subprocess.PIPE,
             stdout=asyncio.subprocess.DEVNULL,
             stderr=asyncio.subprocess.PIPE,
         )
         assert process.stdin is not None
         assert process.stderr is not None
-        self._running[name] = process.stdin
+        self._running[target.name] = process.stdin
         try:
             output = (await process.stderr.read()).decode(errors="replace").strip()
             status = await process.wait()
         finally:
-            self._running.pop(name, None)
+            del self._running[target.name]
             process.stdin.close()
             await finish(process.wait())
         if status:
