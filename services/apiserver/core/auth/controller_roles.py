@@ -126,6 +126,7 @@ system:controller:local-snapshot-controller
   read,create,update,delete snapshot.storage.k8s.io volumesnapshotcontents
   update snapshot.storage.k8s.io volumesnapshots/status,volumesnapshotcontents/status
   list,watch,create snapshot.storage.k8s.io volumesnapshotclasses
+  list core persistentvolumeclaims
   create,update,delete core persistentvolumes
   create,update,patch core,events.k8s.io events
 system:controller:namespace-controller

@@ -102,7 +102,8 @@ class Observer:
         if volumes.source_kind(pvc) == local_volumes.SNAPSHOT_SOURCE:
             return next(iter(self.volumes.by_index("snapshot", f"{namespace}/{ref.name}")), None)
         source = self.claims.get(namespace, ref.name)
-        return sources.stored_in(source, source and self.volumes.get("", source.spec.volume_name))
+        volume = self.volumes.get("", source.spec.volume_name) if source else None
+        return sources.stored_in(source, volume)
 
     async def _live(self, kind: type[T], name: str, namespace: str = "") -> T | None:
         """Read from the API server: acting on a stale cache miss could lose data."""

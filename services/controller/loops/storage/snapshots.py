@@ -141,7 +141,7 @@ class Snapshots:
         if kind == VOLUME and volume is not None and contents.stores_snapshot(volume):
             stored = self._related(VolumeSnapshotContent, name)
             bound = filter(None, (self._bound_to(each) for each in stored if each.handle == name))
-            needs = tuple((each, bool(self._restores(each))) for each in bound)
+            needs = tuple([(each, bool(await self._restores(each))) for each in bound])
             return contents.ObservedVolume(volume, needs)
         return None
 
@@ -158,9 +158,11 @@ class Snapshots:
             self._clock.now(),
             content=content,
             classes=tuple(self._related(VolumeSnapshotClass, "all")),
-            source=sources.stored_in(pvc, pvc and self._volumes.get("", pvc.spec.volume_name)),
+            source=sources.stored_in(
+                pvc, self._volumes.get("", pvc.spec.volume_name if pvc else "")
+            ),
             provisioner=storage_class.provisioner if storage_class else "",
-            restores=self._restores(snapshot),
+            restores=await self._restores(snapshot),
             is_listed=bool(self._volumes.by_index("listed", snapshot.key)),
         )
 
@@ -169,8 +171,15 @@ class Snapshots:
         snapshot = self._get(VolumeSnapshot, ref.namespace, ref.name)
         return snapshot if snapshot is not None and content.is_for(snapshot) else None
 
-    def _restores(self, snapshot: VolumeSnapshot) -> tuple[str, ...]:
-        pvcs = self._claims.by_index("restore", f"VolumeSnapshot/{snapshot.key}")
+    async def _restores(self, snapshot: VolumeSnapshot) -> tuple[str, ...]:
+        """Return the PVCs that delay a snapshot's deletion; the cache may miss a new one."""
+        meta, key = snapshot.metadata, f"VolumeSnapshot/{snapshot.key}"
+        if meta.deletion_timestamp is None or not self._volumes.by_index("listed", snapshot.key):
+            return ()
+        pvcs = self._claims.by_index("restore", key)
+        if not pvcs:
+            live = await self._client.list(PersistentVolumeClaim, meta.namespace)
+            pvcs = [each for each in live.items if key in sources.pending_source(each)]
         return tuple(sorted(each.metadata.name for each in pvcs))
 
 

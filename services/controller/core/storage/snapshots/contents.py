@@ -38,7 +38,7 @@ class ObservedVolume:
 
     volume: PersistentVolume
     snapshots: tuple[tuple[VolumeSnapshot, bool], ...]
-    """The VolumeSnapshots bound to its contents, and whether a PVC waits to restore each."""
+    """The VolumeSnapshots bound to its contents, and whether a PVC delays their deletion."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:

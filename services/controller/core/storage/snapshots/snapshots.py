@@ -36,7 +36,7 @@ class Observed:
     provisioner: str = ""
     """The provisioner of the source PVC's StorageClass."""
     restores: tuple[str, ...] = ()
-    """The names of the PVCs that wait to be restored from the snapshot."""
+    """The names of the PVCs that wait to be restored from a snapshot that is being deleted."""
     is_listed: bool = False
     """Whether a PV's annotation names the snapshot."""
 
