@@ -208,6 +208,7 @@ class Follower:
             self._served_nodes = nodes
             infos = {k: NodeInfo(v) if isinstance(v, str) else v for k, v in nodes.nodes.items()}
             self._compiler.update_nodes(infos, nodes.host_ports, nodes.machine)
+            self._zone.update_nodes({name: info.address for name, info in infos.items()})
         for entry in update.entries:
             if entry.service is None and not entry.slices:
                 self._served.pop(entry.key, None)

@@ -8,7 +8,7 @@ names resolve in any namespace.
 
 import struct
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
 
@@ -57,6 +57,7 @@ class Zone:
         self._hosts: dict[bytes, dict[str, bool]] = {}
         """Address → its names, and whether it is the ClusterIP of that name."""
         self._localhost = LocalhostNames()
+        self._nodes: Mapping[str, str] = {}
         self._server = self._name("ns.dns")
         glue = address_records([packed(server_address)])
         version = bytes((len(SCHEMA_VERSION),)) + SCHEMA_VERSION
@@ -85,10 +86,17 @@ class Zone:
         self._fixed[self._apex][wire.SOA] = Answer((soa,))
         self.soa = self._apex + soa
 
+    def update_nodes(self, addresses: Mapping[str, str]) -> None:
+        """Replace the nodes' addresses. A name with dots is left to the upstream servers."""
+        self._nodes = addresses
+        self.responses.clear()
+
     def lookup(self, name: bytes) -> RecordSets | Missing:
         """Return the records of a lower-case wire name."""
         labels, depth = wire.labels_of(name), len(self._apex_labels)
         if labels[-depth:] != self._apex_labels:
+            if len(labels) == 1 and labels[0] in self._nodes:
+                return address_records([packed(self._nodes[labels[0]])])
             if address := self._localhost.address_of(labels):
                 return address_records([address])
             return self._reverse(labels)

@@ -445,3 +445,18 @@ def test_endpoint_cannot_override_the_ptr_record_of_a_cluster_ip() -> None:
         service("web"), headless("db"), endpoint_slice("db", ("10.96.0.20", None, True))
     )
     assert answers(dns_zone, "20.0.96.10.in-addr.arpa", "PTR") == ["web.shop.svc.cluster.local."]
+
+
+def test_node_names_without_dots_resolve_while_their_nodes_exist() -> None:
+    dns_zone = zone(service("web"))
+
+    def verdict(name: str) -> object:
+        query = bytes(dnslib.DNSRecord.question(name).pack())
+        return decide(dns_zone, query, by_tcp=False, rotation=0)
+
+    dns_zone.update_nodes({"node-1": "10.244.1.1", "example.com": "10.244.2.1"})
+    response = dnslib.DNSRecord.parse(verdict("Node-1"))
+    assert [str(each.rdata) for each in response.rr] == ["10.244.1.1"]
+    assert isinstance(verdict("example.com"), Forward)
+    dns_zone.update_nodes({})
+    assert isinstance(verdict("Node-1"), Forward)
