@@ -13,6 +13,7 @@ from pybernetes.cluster.spec import (
     CONTAINERD,
     ISOLATED,
     LOOPBACK,
+    NODE_SIZE,
     ClusterError,
     ClusterSpec,
     load,
@@ -30,7 +31,7 @@ SPEC_FIELDS = (
     *("pod_cidr", "service_cidr", "scheduler_config", "simulated_nodes", "simulated_config"),
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
     *("load_balancer", "load_balancer_cidr", "ingress", "vxlan", "tls_sans", "etcd_servers"),
-    *("cloud_provider", "provider_id", "controllers", *BACKUP_SCHEDULE),
+    *("cloud_provider", "provider_id", "controllers", *NODE_SIZE, *BACKUP_SCHEDULE),
 )
 
 IS_UP = "The cluster is up"
@@ -62,6 +63,7 @@ def add_command(commands: Commands) -> None:
     )
     up.add_argument("--base-image", metavar="IMAGE", help=help)
     _add_spec_flags(up)
+    _add_size_flags(up)
     add_schedule_flags(up)
     _add_machine_flags(up)
 
@@ -135,6 +137,15 @@ def _add_spec_flags(up: argparse.ArgumentParser) -> None:
     flag("--context", "NAME", "kubeconfig context name (default pybernetes, or pybernetes-NAME)")
     add_timeout(up)
     flag("--owner", "PID", "stop the cluster when this process exits", int)
+
+
+def _add_size_flags(up: argparse.ArgumentParser) -> None:
+    for flag, what in (
+        ("--node-cpu", "CPU capacity of each node, such as 2 or 500m"),
+        ("--node-memory", "memory capacity of each node, such as 4Gi"),
+    ):
+        help = f"{what}; can change while the cluster runs; '' unsets it (default: the machine's)"
+        up.add_argument(flag, metavar="QUANTITY", help=help)
 
 
 def _add_machine_flags(up: argparse.ArgumentParser) -> None:

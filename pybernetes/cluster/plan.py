@@ -459,6 +459,8 @@ def _nodes(spec: ClusterSpec) -> Iterator[Process]:
             f"--apiserver={_api_servers(spec)}",
             f"--listen={listen}",
             *_if_local(spec, f"--heartbeat-s={HEARTBEAT_S}"),
+            *((f"--node-cpu={spec.node_cpu}",) if spec.node_cpu else ()),
+            *((f"--node-memory={spec.node_memory}",) if spec.node_memory else ()),
             *((f"--cloud-provider={spec.cloud_provider}",) if spec.cloud_provider else ()),
             *((f"--provider-id={spec.provider_id}",) if spec.provider_id else ()),
             *((f"--external-ip={spec.api_address}",) if spec.api_address != LOOPBACK else ()),

@@ -39,8 +39,10 @@ IMAGES = ("auto", "always", "never")
 HOST, ISOLATED = ROOTLESS_NETWORKS = ("host", "isolated")
 
 BACKUP_SCHEDULE = ("backup_to", "backup_interval", "backup_keep")
+NODE_SIZE = ("node_cpu", "node_memory")
 CHANGEABLE = (
     *BACKUP_SCHEDULE,
+    *NODE_SIZE,
     *("nodes", "rootless_network", "runtime", "cri_socket", "images", "api_address", "api_port"),
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
     *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
@@ -62,6 +64,10 @@ class ClusterSpec:
     stores: int = 1
     """Store members on this machine: none on a worker, or with an external etcd."""
     nodes: int = 1
+    node_cpu: str = ""
+    """The CPU capacity of each node that is not simulated, as a quantity; empty: the machine's."""
+    node_memory: str = ""
+    """Likewise its memory capacity."""
     simulated_nodes: int | None = None
     """The number of simulated nodes, in addition to those in `simulated_config`.
 

@@ -33,6 +33,7 @@ ONE_MEMBER = (
 def validate(spec: ClusterSpec) -> None:
     """Raise ClusterError for the first invalid field or combination of fields."""
     _validate_counts(spec)
+    _validate_node_size(spec)
     _validate_choices(spec)
     _validate_cidrs(spec)
     _validate_api_access(spec)
@@ -67,6 +68,27 @@ def _validate_counts(spec: ClusterSpec) -> None:
         raise ClusterError(
             f"--simulated-nodes: Invalid value: {spec.simulated_nodes}: must be 0 to"
             f" {SIMULATED_MAX}"
+        )
+
+
+def _validate_node_size(spec: ClusterSpec) -> None:
+    if not (spec.node_cpu or spec.node_memory):
+        return
+    from pybernetes.machinery import node_size  # imports decimal
+
+    with _checking("--node-cpu", spec.node_cpu):
+        node_size.cpu_milli(spec.node_cpu)
+    with _checking("--node-memory", spec.node_memory):
+        node_size.memory_kib(spec.node_memory)
+    flag = "--node-cpu" if spec.node_cpu else "--node-memory"
+    if spec.machine:
+        raise ClusterError(
+            f"{flag}: in a multi-machine cluster, each node is a whole machine; {flag} '' unsets it"
+        )
+    if not spec.nodes:
+        raise ClusterError(
+            f"{flag} does not apply to simulated nodes, whose size is set in --simulated-config;"
+            f" {flag} '' unsets it"
         )
 
 

@@ -20,6 +20,8 @@ from pybernetes.cluster.spec import (
     ClusterSpec,
     load,
 )
+from pybernetes.component.config import checking
+from pybernetes.machinery import node_size
 from pybernetes.operations import faults
 
 from .background import Background
@@ -53,6 +55,8 @@ class Clusters:
         scheduler_config: Path | None = None,
         simulated_nodes: int | None = None,
         simulated_config: Path | None = None,
+        node_cpu: str | float = "",
+        node_memory: str | int = "",
     ) -> Cluster:
         """Return a new cluster, whose services are tasks of this process.
 
@@ -61,7 +65,8 @@ class Clusters:
         whatever its image, and does nothing. Containers run on the host's file system, unless
         `images` is `"always"` or `"auto"`, as with `pybernetes up`. `scheduler_config` is a
         KubeSchedulerConfiguration file. `simulated_config` is a file that configures the
-        `simulated_nodes` and their pods.
+        `simulated_nodes` and their pods. `node_cpu` and `node_memory` are the capacity of each of
+        the other `nodes`, such as `2` and `"4Gi"`.
         """
         _require_linux()
         if not 0 <= nodes <= NODES_MAX:
@@ -76,10 +81,19 @@ class Clusters:
             raise ValueError(
                 f'images: Unsupported value: "{images}": supported values: {supported}'
             )
+        for name, size, parse in (
+            ("node_cpu", node_cpu, node_size.cpu_milli),
+            ("node_memory", node_memory, node_size.memory_kib),
+        ):
+            with checking(name, str(size)):
+                if parse(str(size)) and not nodes:
+                    raise ValueError("does not apply to simulated nodes; see simulated_config")
         selection = controllers if isinstance(controllers, str) else ",".join(controllers)
         requested = ClusterSpec(
             self._next_directory(),
             nodes=nodes,
+            node_cpu=str(node_cpu),
+            node_memory=str(node_memory),
             controllers=selection,
             runtime=runtime,
             images=images,
@@ -125,6 +139,8 @@ class Clusters:
         simulated_nodes: int | None = None,
         keep: str = "",
         rootless_network: str = HOST,
+        node_cpu: str | float = "",
+        node_memory: str | int = "",
     ) -> Cluster:
         """Return a new cluster of separate processes, which exit when this process does.
 
@@ -141,6 +157,7 @@ class Clusters:
             flags += [f"--stores={stores}", f"--nodes={nodes}", f"--runtime={runtime}"]
             flags += [f"--images={images}", f"--context={CONTEXT}"]
             flags.append(f"--rootless-network={rootless_network}")
+            flags += [f"--node-cpu={node_cpu}", f"--node-memory={node_memory}"]
             if simulated_nodes is not None:
                 flags.append(f"--simulated-nodes={simulated_nodes}")
         faults.run("up", target, f"--timeout={UP_TIMEOUT_S}", *flags)

@@ -23,8 +23,9 @@ if TYPE_CHECKING:
 
 MARKER = (
     'pybernetes(isolation="namespace", nodes=1, controllers="*", runtime="process",'
-    ' images="never", simulated_nodes=None, simulated_config=None): configure the `pyb`'
-    ' fixture; isolation="cluster" or any other argument gives the test its own cluster'
+    ' images="never", simulated_nodes=None, simulated_config=None, node_cpu="", node_memory=""):'
+    " configure the `pyb` fixture;"
+    ' isolation="cluster" or any other argument gives the test its own cluster'
 )
 CLUSTER_OPTIONS = (
     "nodes",
@@ -33,6 +34,8 @@ CLUSTER_OPTIONS = (
     "images",
     "simulated_nodes",
     "simulated_config",
+    "node_cpu",
+    "node_memory",
 )
 NAME_MAX = 40
 """The longest namespace prefix, before the server adds its suffix."""

@@ -4,6 +4,7 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 from pybernetes.component.config import checking, option
+from pybernetes.machinery import node_size
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.metrics_targets import parse as parse_targets
 from pybernetes.transport import targets
@@ -23,6 +24,8 @@ class Config:
     vxlan: str = option(
         "auto", "when pod traffic to and from this host uses VXLAN: auto (across routers) or always"
     )
+    node_cpu: str = option("", "CPU capacity of the node, such as 2; if unset, the machine's")
+    node_memory: str = option("", "memory capacity, such as 4Gi; if unset, the machine's")
     register_node: bool = option(True, "create the Node if it does not exist")
     node_labels: tuple[str, ...] = option((), "labels to register the Node with, as key=value")
     register_with_taints: tuple[str, ...] = option(
@@ -123,6 +126,8 @@ class Config:
                 ' supported values: "external"'
             )
         for flag, text, parse in (
+            ("--node-cpu", self.node_cpu, node_size.cpu_milli),
+            ("--node-memory", self.node_memory, node_size.memory_kib),
             ("--node-ip", self.node_ip, IPv4Address),
             ("--external-ip", self.external_ip, IPv4Address),
             ("--dns-address", self.dns_address, IPv4Address),

@@ -66,7 +66,7 @@ class Evictions:
         self._workers = workers
         self._recorder = recorder
         self._clock = clock
-        self._allocatable = amounts(capacity_of(measure(config.data_dir), settings).allocatable)
+        self._allocatable = amounts(capacity_of(measure(config), settings).allocatable)
         self._pressure = Pressure()
         self._storage_check_at_s = 0.0
         self._reclaim_at_s = 0.0

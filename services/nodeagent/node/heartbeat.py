@@ -175,7 +175,7 @@ class Heartbeat:
     async def beat(self) -> None:
         """Update the Node and the Lease once. Raises ApiError."""
         node = await self._ensure_node()
-        machine = await asyncio.to_thread(measure, self._config.data_dir)
+        machine = await asyncio.to_thread(measure, self._config)
         now = self._clock.now()
         desired = await self._status(machine, node)
         faults = [each for each in (self._runtime.fault, self._fault) if each]

@@ -6,22 +6,25 @@ import shutil
 from pathlib import Path
 from typing import Final
 
+from pybernetes.machinery import node_size
+
+from ..config import Config
 from ..core.node.report import Machine, memory_of
 
 HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
 
 
-def measure(data_dir: Path) -> Machine:
-    """Read the host's capacity and identity. Blocks for under a millisecond.
+def measure(config: Config) -> Machine:
+    """Read the node's capacity and the host's identity. Blocks for under a millisecond.
 
-    The disk size is that of the file system of `data_dir`.
+    The disk size is that of the file system of the data directory.
     """
     memory = memory_of(Path("/proc/meminfo").read_text())
-    disk = shutil.disk_usage(data_dir if data_dir.exists() else "/")
+    disk = shutil.disk_usage(config.data_dir if config.data_dir.exists() else "/")
     machine_id = _read("/etc/machine-id")
     return Machine(
-        cpus=os.cpu_count() or 1,
-        memory_kib=memory.total_kib,
+        cpus=node_size.cpu_milli(config.node_cpu) / 1000 or os.cpu_count() or 1,
+        memory_kib=node_size.memory_kib(config.node_memory) or memory.total_kib,
         swap_kib=memory.swap_kib,
         disk_bytes=disk.total,
         kernel=platform.release(),

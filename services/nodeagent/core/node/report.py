@@ -31,9 +31,9 @@ IMAGE_NAMES_MAX: Final = 5
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Machine:
-    """Hardware and operating system facts of the host."""
+    """Hardware and operating system facts of the host, with the CPU and memory of the node."""
 
-    cpus: int
+    cpus: float
     memory_kib: int
     disk_bytes: int
     kernel: str
@@ -72,7 +72,7 @@ def memory_of(meminfo: str) -> Memory:
 def capacity_of(machine: Machine, settings: Settings) -> NodeCapacity:
     """Compute the node's capacity and allocatable."""
     capacity = {
-        "cpu": str(machine.cpus),
+        "cpu": quantity.canonical(machine.cpus),
         "memory": f"{machine.memory_kib}Ki",
         "ephemeral-storage": f"{machine.disk_bytes // 1024}Ki",
         "pods": str(settings.max_pods),
