@@ -135,7 +135,10 @@ class Performer:
         if action.is_versioned:
             preconditions["resourceVersion"] = meta.resource_version
         tree = {**action.tree, "metadata": {**action.tree.get("metadata", {}), **preconditions}}
-        written = await self._client.patch(
+        client = self._client
+        if action.manager:
+            client = client.with_options(field_manager=action.manager)
+        written = await client.patch(
             type(action.obj), meta.name, tree, meta.namespace, subresource=action.subresource
         )
         record_write(written, False)

@@ -75,6 +75,8 @@ class Patch:
     is_versioned: bool = True
     """Whether the resourceVersion is a precondition too; not needed for single-writer fields."""
     events: WriteEvents | None = None
+    manager: str = ""
+    """The field manager, if it is not the controller's."""
 
 
 @dataclass(frozen=True, slots=True)

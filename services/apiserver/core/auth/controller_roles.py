@@ -40,7 +40,7 @@ system:controller:cronjob-controller
   list,watch,delete core pods
   create,update,patch core,events.k8s.io events
 system:controller:daemon-set-controller
-  read apps,extensions daemonsets
+  read,update apps,extensions daemonsets
   update apps,extensions daemonsets/status
   update apps,extensions daemonsets/finalizers
   list,watch core nodes
@@ -216,7 +216,7 @@ system:controller:service-controller
   create,update,patch core,events.k8s.io events
 system:controller:statefulset-controller
   list,watch core pods
-  read apps statefulsets
+  read,update apps statefulsets
   update apps statefulsets/status
   update apps statefulsets/finalizers
   get,create,update,patch,delete core pods

@@ -9,12 +9,13 @@ from ..rules.checks import Causes
 from ..tables import columns as cols
 from . import workloads
 from .podspec import default_template
+from .rollbacks import Workloads
 
 _DEFAULT_PERCENT = "25%"
 _STRATEGY_TYPES = ("Recreate", "RollingUpdate")
 
 
-class Deployments(Strategy):
+class Deployments(Workloads):
     """apps/v1 Deployment."""
 
     skips_schema_validation = True

@@ -11,6 +11,7 @@ from ..resource import Context, Strategy, keep
 from ..rules import checks
 from ..rules.checks import Causes
 from ..tables import columns as cols
+from . import rollbacks
 
 FINALIZER = "kubernetes"
 NAME_LABEL = "kubernetes.io/metadata.name"
@@ -59,6 +60,9 @@ class Namespaces(Strategy):
             return
         super().prepare_for_update(new, old, ctx)
         keep(trees.ensure(new, "spec"), trees.members(old, "spec"), "finalizers")
+
+    def validate_metadata(self, obj: Json) -> Causes:
+        return rollbacks.validate_settings(obj)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Validate finalizer names, and that the phase matches the deletionTimestamp."""

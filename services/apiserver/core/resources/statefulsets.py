@@ -13,6 +13,7 @@ from ..rules.checks import Causes
 from ..tables import columns as cols
 from . import workloads
 from .podspec import default_template, validate_template
+from .rollbacks import Workloads
 from .volumeclaims import validate_claim_spec
 
 _STATEFUL_MUTABLE = (
@@ -42,7 +43,7 @@ _DAEMON_COUNTS = (
 )
 
 
-class StatefulSets(Strategy):
+class StatefulSets(Workloads):
     """apps/v1 StatefulSet."""
 
     name_rule = staticmethod(names.dns1123_label)
@@ -158,7 +159,7 @@ def _with_effective_template(obj: Json) -> Json:
     return {**obj, "spec": {**spec, "template": {**template, "spec": pod_spec}}}
 
 
-class DaemonSets(Strategy):
+class DaemonSets(Workloads):
     """apps/v1 DaemonSet."""
 
     skips_schema_validation = True

@@ -13,7 +13,7 @@ from pybernetes.machinery.resource import Json, Resource
 
 from .. import trees
 from ..custom import formats
-from ..resources import ingresses, volume_columns, volumeclaims
+from ..resources import ingresses, rollbacks, volume_columns, volumeclaims
 from ..resources.service_rules import HINTS, OLD_HINTS
 from ..rules import ips
 from . import pod_warnings
@@ -112,8 +112,13 @@ def _job_at(path: str) -> Rule:
     return rule
 
 
-def _stateful_set(obj: Json) -> Warnings:
+def _workload(obj: Json) -> Warnings:
     yield from _TEMPLATE(obj)
+    yield from rollbacks.warnings(obj)
+
+
+def _stateful_set(obj: Json) -> Warnings:
+    yield from _workload(obj)
     for path, pvc_template in trees.indexed(obj, "spec.volumeClaimTemplates"):
         yield from pod_warnings.of_claim(trees.members(pvc_template, "spec"), path)
     if trees.count(obj, "spec.revisionHistoryLimit") < 0:
@@ -258,8 +263,8 @@ _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("", "serviceaccounts"): _service_account,
     ("", "services"): _service,
     ("apiextensions.k8s.io", "customresourcedefinitions"): _crd,
-    ("apps", "daemonsets"): _TEMPLATE,
-    ("apps", "deployments"): _TEMPLATE,
+    ("apps", "daemonsets"): _workload,
+    ("apps", "deployments"): _workload,
     ("apps", "replicasets"): _TEMPLATE,
     ("apps", "statefulsets"): _stateful_set,
     ("batch", "cronjobs"): _job_at("spec.jobTemplate.spec"),

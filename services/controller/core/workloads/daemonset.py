@@ -12,6 +12,7 @@ from datetime import UTC, datetime
 
 from pybernetes.api.apps_v1 import ControllerRevision, DaemonSet
 from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.machinery import auto_rollback
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
@@ -137,7 +138,9 @@ def write_status(daemons: Daemons) -> Iterator[Action]:
         "numberReady": (status.number_ready, len(available_times)),
         "updatedNumberScheduled": (
             status.updated_number_scheduled,
-            sum(map(daemons.is_current, oldest)),
+            0
+            if auto_rollback.is_rejected(status.conditions)
+            else sum(map(daemons.is_current, oldest)),
         ),
         "numberAvailable": (status.number_available, available),
         "numberUnavailable": (status.number_unavailable, len(eligible) - available),

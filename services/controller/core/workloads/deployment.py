@@ -41,7 +41,7 @@ class Observed:
     colliding_set: ReplicaSet | None
     """An existing ReplicaSet with the name that a new one for this template would get."""
     pods: tuple[Pod, ...]
-    """The pods of the owned ReplicaSets; empty unless the strategy is Recreate."""
+    """The pods of the owned ReplicaSets; empty unless Recreate or automatic rollback needs them."""
     now: datetime
 
 

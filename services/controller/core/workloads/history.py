@@ -14,6 +14,7 @@ import msgspec
 
 from pybernetes.api.apps_v1 import ControllerRevision, DaemonSet, StatefulSet
 from pybernetes.api.core_v1 import PodTemplateSpec
+from pybernetes.machinery.auto_rollback import STATE
 from pybernetes.machinery.resource import Json
 
 from ..actions import Create, tree_of
@@ -70,7 +71,7 @@ def create_revision(owner: StatefulSet | DaemonSet, number: int) -> Create:
         "name": name_of(owner),
         "namespace": owner.metadata.namespace,
         "labels": labels,
-        "annotations": dict(owner.metadata.annotations),
+        "annotations": {k: v for k, v in owner.metadata.annotations.items() if k != STATE},
         "ownerReferences": [controller_reference(owner)],
     }
     tree = {"metadata": metadata, "data": {"spec": {"template": template}}, "revision": number}

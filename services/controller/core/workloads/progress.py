@@ -16,6 +16,7 @@ from pybernetes.api.apps_v1 import (
     DeploymentStatus,
     ReplicaSet,
 )
+from pybernetes.machinery.auto_rollback import ROLLED_BACK
 from pybernetes.machinery.dataclass import dataclass
 
 from ..actions import Patch, replacement_patch
@@ -73,6 +74,12 @@ def status(
     )
     if not deployment.spec.paused:
         conditions = _copy_replica_failure(conditions, (new, *all_sets) if new else all_sets)
+    rollback = _find(conditions, ROLLED_BACK)
+    if rollback is not None and rollback.status == "True":
+        # the only reason that makes `kubectl rollout status` fail
+        failed = ProgressUpdate("ProgressDeadlineExceeded", rollback.message, "False")
+        conditions = _set_condition(conditions, "Progressing", failed, timestamp)
+        return msgspec.structs.replace(new_status, conditions=conditions)
     if not _has_deadline(deployment):
         remaining = tuple(found for found in conditions if found.type != "Progressing")
         return msgspec.structs.replace(new_status, conditions=remaining)

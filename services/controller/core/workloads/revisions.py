@@ -6,6 +6,7 @@ Source: Kubernetes pkg/controller/deployment/util (SetNewReplicaSetAnnotations).
 from collections.abc import Iterable
 
 from pybernetes.api.apps_v1 import Deployment, ReplicaSet
+from pybernetes.machinery import auto_rollback
 
 from . import rollout
 
@@ -19,6 +20,7 @@ _NOT_COPIED = frozenset(
         "kubectl.kubernetes.io/last-applied-configuration",
         REVISION,
         HISTORY,
+        auto_rollback.STATE,
         rollout.DESIRED,
         rollout.MAXIMUM,
         "deprecated.deployment.rollback.to",

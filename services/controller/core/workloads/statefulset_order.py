@@ -7,7 +7,7 @@ policy, an ordinal gets a new pod only after the old one is removed.
 Source: Kubernetes pkg/controller/statefulset/stateful_set_control.go (updateStatefulSet).
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 
 from pybernetes.api.apps_v1 import StatefulSet
@@ -66,8 +66,21 @@ class Replicas:
         return sorted(self.pods.keys() - set(desired_ordinals(self.owner)), reverse=True)
 
 
-def next_steps(replicas: Replicas) -> Iterator[Action]:
-    """Yield the actions that podManagementPolicy allows now; later reconciles do the rest."""
+def next_steps(replicas: Replicas, rejected: Container[str] = ()) -> Iterator[Action]:
+    """Yield the actions that podManagementPolicy allows now; later reconciles do the rest.
+
+    Broken pods of `rejected` revisions go first, since waiting for them would never end.
+    """
+    if broken := [
+        ordinal
+        for ordinal, pod in replicas.pods.items()
+        if rejected
+        and version_of(pod) in rejected
+        and pods.is_active(pod)
+        and not pods.is_ready(pod)
+    ]:
+        yield from _delete_pods(replicas, broken)
+        return
     is_parallel = replicas.owner.spec.pod_management_policy == "Parallel"
     yield from (_parallel_steps if is_parallel else _ordered_steps)(replicas)
 

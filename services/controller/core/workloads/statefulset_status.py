@@ -8,6 +8,7 @@ from collections.abc import Iterator
 import msgspec
 
 from pybernetes.api.apps_v1 import StatefulSet, StatefulSetStatus
+from pybernetes.machinery import auto_rollback
 
 from ..actions import Patch, RecheckAt, replacement_patch
 from .statefulset_identity import available_at, desired_ordinals, is_terminating, version_of
@@ -24,6 +25,8 @@ def write_status(replicas: Replicas) -> Iterator[Patch | RecheckAt]:
             current_revision=status.update_revision,
             current_replicas=status.updated_replicas,
         )
+    if auto_rollback.is_rejected(status.conditions):  # no pod will get the spec's template
+        status = msgspec.structs.replace(status, updated_replicas=0)
     if status != owner.status:
         yield Patch(
             owner, {"status": _status_patch(status)}, subresource="status", is_versioned=False

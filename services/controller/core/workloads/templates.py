@@ -22,7 +22,7 @@ _FNV_PRIME = 0x01000193
 
 def equal_ignoring_hash(a: PodTemplateSpec, b: PodTemplateSpec) -> bool:
     """Whether two templates are equal, ignoring the pod-template-hash label."""
-    return _without_hash(a) == _without_hash(b)
+    return without_hash(a) == without_hash(b)
 
 
 def template_hash(template: PodTemplateSpec, collisions: int | None) -> str:
@@ -44,7 +44,8 @@ def with_hash_label(labels: Mapping[str, str], value: str) -> dict[str, str]:
     return {**labels, HASH_LABEL: value}
 
 
-def _without_hash(template: PodTemplateSpec) -> PodTemplateSpec:
+def without_hash(template: PodTemplateSpec) -> PodTemplateSpec:
+    """Return a ReplicaSet's template as it is in the Deployment."""
     labels = template.metadata.labels
     if HASH_LABEL not in labels:
         return template

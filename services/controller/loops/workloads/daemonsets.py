@@ -15,6 +15,7 @@ from ...core.workloads import daemonset, history
 from ...core.workloads.daemonset_failures import Failures
 from ...core.workloads.daemonset_nodes import Fit, NodeRequirements
 from ..parts import ControllerContext, Loop
+from .rollbacks import Rollbacks
 
 _OWNER = "daemonset"
 """Index of revisions: the uid of the DaemonSet, or the labels of an orphan."""
@@ -27,6 +28,7 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
     owners.add_index("selector", lambda ds: (selector_key(ds, ds.spec.selector),))
     revisions = caches.of(ControllerRevision)
     revisions.add_index(_OWNER, _owner_keys)
+    rollbacks = Rollbacks(context, owners, daemonset.reconcile)
     failures: dict[Key, Failures] = {}
 
     async def observe(key: Key) -> daemonset.Observed | None:
@@ -54,12 +56,12 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
     controller = context.controller(
         "daemonset",
         observe=observe,
-        reconcile=daemonset.reconcile,
+        reconcile=rollbacks.reconcile,
         keys=lambda: map(key_of, owners.list()),
-        needs=(owners, revisions, caches.pods, caches.nodes),
+        needs=(owners, revisions, caches.pods, caches.nodes, caches.namespaces),
         size=lambda observed: len(observed.pods) + len(observed.nodes),
     )
-
+    rollbacks.attach(controller)
     _add_handlers(caches, owners, revisions, controller.queue)
     return controller
 

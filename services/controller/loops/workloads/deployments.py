@@ -9,19 +9,25 @@ from ...config import Config
 from ...core import pods
 from ...core.workloads import deployment, rollout
 from ..parts import ControllerContext, Loop
+from .rollbacks import Rollbacks
 
 
 def deployments(context: ControllerContext, _: Config) -> Loop:
     """Roll out each Deployment's template."""
     caches = context.caches
+    rollbacks = Rollbacks(context, caches.deployments, deployment.reconcile)
+    watched: set[Key] = set()  # those with automatic rollback, which reads their pods
 
     async def observe(key: Key) -> deployment.Observed | None:
         owner = caches.deployments.get(*key)
+        watched.discard(key)
         if owner is None:
             return None
+        if rollbacks.is_enabled(owner):
+            watched.add(key)
         sets = candidates(caches.replicasets, owner, owner.spec.selector)
         running: tuple[Pod, ...] = ()
-        if not rollout.is_rolling(owner):
+        if key in watched or not rollout.is_rolling(owner):
             running = tuple(
                 pod for rs in sets for pod in caches.pods.by_index("controller", rs.metadata.uid)
             )
@@ -32,9 +38,16 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
     controller = context.controller(
         "deployment",
         observe=observe,
-        reconcile=deployment.reconcile,
+        reconcile=rollbacks.reconcile,
         keys=lambda: map(key_of, caches.deployments.list()),
-        needs=(caches.deployments, caches.replicasets, caches.pods),
+        needs=(
+            caches.deployments,
+            caches.replicasets,
+            caches.pods,
+            caches.nodes,
+            caches.namespaces,
+        ),
+        size=lambda observed: len(observed.pods),
     )
 
     def deployment_changed(old: Deployment | None, new: Deployment | None) -> None:
@@ -48,16 +61,16 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
                     controller.queue.add(key_of(owner))
 
     def pod_changed(old: Pod | None, new: Pod | None) -> None:
-        """With Recreate, enqueue the Deployment when an old pod terminates: the new pods wait for
-        it.
-        """
-        if old is None or (new is not None and not pods.is_terminal(new)):
+        """Enqueue a watched Deployment; with Recreate, any whose old pod has terminated."""
+        has_ended = new is None or pods.is_terminal(new)
+        if old is None or not (watched or has_ended):
             return
         for rs in owners_of(caches.replicasets, old):
             for owner in owners_of(caches.deployments, rs):
-                if not rollout.is_rolling(owner):
+                if key_of(owner) in watched or (has_ended and not rollout.is_rolling(owner)):
                     controller.queue.add(key_of(owner))
 
+    rollbacks.attach(controller)
     caches.deployments.add_handler(deployment_changed)
     caches.replicasets.add_handler(replicaset_changed)
     caches.pods.add_handler(pod_changed)

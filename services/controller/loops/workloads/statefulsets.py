@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator
 from pybernetes.api.apps_v1 import ControllerRevision, StatefulSet
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.client.kinds import Key, key_of
+from pybernetes.client.workqueue import WorkQueue
 
 from ...caches import Caches, candidates, label_keys, owners_of, selector_key
 from ...config import Config
@@ -12,6 +13,7 @@ from ...core.ownership import controller_of
 from ...core.workloads import history, statefulset, statefulset_claims
 from ...core.workloads.statefulset_identity import desired_ordinals, ordinal_of, pod_name
 from ..parts import ControllerContext, Loop
+from .rollbacks import Rollbacks
 
 _OWNER = "statefulset"
 """Index of revisions: the uid of the StatefulSet, or the labels of an orphan."""
@@ -25,6 +27,7 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
     revisions = caches.of(ControllerRevision)
     revisions.add_index(_OWNER, _owner_keys)
     pvcs = caches.of(PersistentVolumeClaim)
+    rollbacks = Rollbacks(context, sets, statefulset.reconcile)
 
     async def observe(key: Key) -> statefulset.Observed | None:
         owner = sets.get(*key)
@@ -50,15 +53,24 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
     controller = context.controller(
         "statefulset",
         observe=observe,
-        reconcile=statefulset.reconcile,
+        reconcile=rollbacks.reconcile,
         keys=lambda: map(key_of, sets.list()),
-        needs=(sets, revisions, pvcs, caches.pods),
+        needs=(sets, revisions, pvcs, caches.pods, caches.nodes, caches.namespaces),
         size=lambda observed: len(observed.pods),
     )
 
+    _add_handlers(caches, controller.queue)
+    rollbacks.attach(controller)
+    return controller
+
+
+def _add_handlers(caches: Caches, queue: WorkQueue[Key]) -> None:
+    """Register the event handlers that enqueue StatefulSets."""
+    sets = caches.of(StatefulSet)
+
     def set_changed(old: StatefulSet | None, new: StatefulSet | None) -> None:
         if new is not None:
-            controller.queue.add(key_of(new))
+            queue.add(key_of(new))
 
     def child_changed(
         old: Pod | ControllerRevision | None, new: Pod | ControllerRevision | None
@@ -66,7 +78,7 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
         for child in (old, new):
             if child is not None:
                 for owner in owners_of(sets, child):
-                    controller.queue.add(key_of(owner))
+                    queue.add(key_of(owner))
 
     def name_freed(old: Pod | None, new: Pod | None) -> None:
         if old is not None and new is None:
@@ -79,14 +91,13 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
 
     def enqueue(namespace: str, name: str) -> None:
         if sets.get(namespace, name) is not None:
-            controller.queue.add((namespace, name))
+            queue.add((namespace, name))
 
     sets.add_handler(set_changed)
-    revisions.add_handler(child_changed)
-    pvcs.add_handler(claim_changed)
+    caches.of(ControllerRevision).add_handler(child_changed)
+    caches.of(PersistentVolumeClaim).add_handler(claim_changed)
     for handler in (child_changed, name_freed):
         caches.pods.add_handler(handler)
-    return controller
 
 
 def _pods_of(owner: StatefulSet, caches: Caches) -> dict[str, Pod]:

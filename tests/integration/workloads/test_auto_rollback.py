@@ -1,0 +1,125 @@
+"""Automatic rollback of real pods, as Helm, kubectl and `why` see it."""
+
+import json
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
+from pybernetes.machinery import auto_rollback, conditions
+from pybernetes.pytest import Cluster, Clusters, Pyb
+from tests.support.waiting import until
+
+KINDS = ("Deployment", "StatefulSet", "DaemonSet")
+PROGRAM = 'test "$VERSION" != bad && exec sleep 3600; echo "no such database"; exit 3'
+
+pytestmark = pytest.mark.timeout(400)
+
+
+@pytest.fixture(scope="module")
+def cluster(pyb_factory: Clusters, kubectl: None) -> Iterator[Cluster]:
+    with pyb_factory.in_processes(nodes=1, runtime="process") as started:
+        yield started
+
+
+@pytest.fixture
+def pyb(cluster: Cluster) -> Iterator[Pyb]:
+    with cluster.namespace() as namespace:
+        yield namespace
+
+
+def workload(kind: str, version: str, *env: str) -> dict:
+    name = kind.lower()
+    container = {
+        "name": "main",
+        "image": "none",
+        "command": ["sh", "-c", PROGRAM],
+        "env": [{"name": "VERSION", "value": version}, *({"name": each} for each in env)],
+        "readinessProbe": {
+            "exec": {"command": ["test", version, "!=", "bad"]},
+            "periodSeconds": 1,
+            "timeoutSeconds": 60,
+        },
+    }
+    spec: dict = {
+        "revisionHistoryLimit": 0,
+        "selector": {"matchLabels": {"app": name}},
+        "template": {
+            "metadata": {"labels": {"app": name}},
+            "spec": {"containers": [container], "terminationGracePeriodSeconds": 0},
+        },
+    }
+    if kind == "StatefulSet":
+        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Mi"}}}
+        spec["volumeClaimTemplates"] = [{"metadata": {"name": "data"}, "spec": claim}]
+    return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+
+
+def run_helm(pyb: Pyb, *arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        ["helm", *arguments, "--wait", "--timeout=5m"],
+        env={**os.environ, "KUBECONFIG": str(pyb.kubeconfig)},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+
+
+def release(pyb: Pyb, chart: Path, version: str, *env: str) -> subprocess.CompletedProcess[str]:
+    (chart / "templates").mkdir(exist_ok=True)
+    (chart / "Chart.yaml").write_text("{apiVersion: v2, name: app, version: 1.0.0}")
+    for kind in KINDS:
+        (chart / "templates" / f"{kind}.yaml").write_text(json.dumps(workload(kind, version, *env)))
+    return run_helm(pyb, "upgrade", "--install", "app", str(chart))
+
+
+def environments(pyb: Pyb) -> list[dict[str, str]]:
+    return [{x.name: x.value for x in pod.spec.containers[0].env} for pod in pyb.list(Pod)]
+
+
+def stalled(pyb: Pyb) -> list[object]:
+    statuses = (pyb.get(kind, kind.lower())["status"] for kind in KINDS)
+    return [(conditions.get(x.get("conditions"), "Stalled") or {}).get("reason") for x in statuses]
+
+
+def rollbacks(pyb: Pyb) -> list[int]:
+    metadata = (pyb.get(kind, kind.lower())["metadata"] for kind in KINDS)
+    return [auto_rollback.state_of(each["annotations"]).rollbacks for each in metadata]
+
+
+def test_a_crashing_helm_release_is_rolled_back_once(pyb: Pyb, tmp_path: Path, helm: None) -> None:
+    good = [{"VERSION": "1", "OLD": ""}] * len(KINDS)
+    pyb.kubectl("annotate", "namespace", pyb.namespace, "pybernetes.io/auto-rollback=true")
+    pyb.settle()
+    assert release(pyb, tmp_path, "1", "OLD").returncode == 0
+    (claim,) = pyb.list(PersistentVolumeClaim)
+
+    failed = release(pyb, tmp_path, "bad")
+    assert failed.returncode == 1
+    assert "Failed" in failed.stderr, "it does not wait for its timeout"
+    until(lambda: stalled(pyb), ["RolledBack"] * len(KINDS))
+    until(lambda: environments(pyb), good)
+    assert [each.metadata.uid for each in pyb.list(PersistentVolumeClaim)] == [claim.metadata.uid]
+    with pytest.raises(Exception, match="exceeded its progress deadline"):
+        pyb.kubectl("rollout", "status", "deployment/deployment")
+    until(lambda: pyb.kubectl("get", "events").count("keeps exiting with code 3"), len(KINDS))
+
+    again = release(pyb, tmp_path, "bad")
+    assert again.returncode == 1
+    assert "this template was rolled back" in again.stderr
+    until(lambda: stalled(pyb), ["TemplateRejected"] * len(KINDS))
+    pyb.settle()
+    assert environments(pyb) == good
+
+    fixed = release(pyb, tmp_path, "2")
+    assert fixed.returncode == 0, fixed.stderr
+    until(lambda: environments(pyb), [{"VERSION": "2"}] * len(KINDS))
+    assert rollbacks(pyb) == [1] * len(KINDS)
+
+
+def test_an_invalid_setting_is_refused(pyb: Pyb) -> None:
+    with pytest.raises(Exception, match='Invalid value: "yes": must be "true" or "false"'):
+        pyb.kubectl("annotate", "namespace", pyb.namespace, "pybernetes.io/auto-rollback=yes")
