@@ -15,8 +15,8 @@ SIMULATED_MAX = 8_000
 CERTIFICATE_LIFETIME_MIN_S = 10
 CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
 """The lifetime of a CA."""
-MACHINE_NAME_MAX = 52
-"""The limit that lets `system:node:NAME` fit in a certificate's common name."""
+MACHINE_NAME_MAX = 63
+"""The limit of the value of the Node's label kubernetes.io/hostname."""
 RUNTIMES = ("auto", "process", "docker", "cri", "fake")
 NOT_ROOTLESS = (
     "needs root. A rootless cluster cannot become one, not even through a backup, because its pod"

@@ -1,9 +1,7 @@
 """The cluster's PKI: one certificate authority (CA), and one certificate for each identity."""
 
 import ipaddress
-import warnings
 from collections.abc import Sequence
-from contextlib import nullcontext
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -11,12 +9,13 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
-from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.files import replace_file
 from pybernetes.component.trust import TlsFiles
 from pybernetes.machinery import ca_keys
+from pybernetes.machinery.certificate_subjects import subject_in, subject_of
 from pybernetes.machinery.dataclass import dataclass
 
 from ..plan import CROSS_SIGNED
@@ -59,7 +58,7 @@ def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pyberne
             raise ValueError(f"{key_file}: not an elliptic-curve key")
         return Authority(certificate, key, cert_file, _chain(directory / CROSS_SIGNED, key))
     key = ec.generate_private_key(ec.SECP256R1())
-    subject = _name(name, ())
+    subject = subject_of(name)
     builder = _ca_builder(subject, subject, key, (clock or SystemClock()).now())
     certificate = builder.sign(key, hashes.SHA256())
     _write(key_file, _pem_of_key(key), 0o600)
@@ -69,7 +68,7 @@ def make_ca(directory: Path, clock: Clock | None = None, *, name: str = "pyberne
 
 def successor(old: Authority, name: str, now: datetime) -> tuple[bytes, bytes, bytes]:
     """Return a new CA in PEM: its key, its certificate, and that certificate signed by `old`."""
-    key, subject = ec.generate_private_key(ec.SECP256R1()), _name(name, ())
+    key, subject = ec.generate_private_key(ec.SECP256R1()), subject_of(name)
     self_signed = _ca_builder(subject, subject, key, now).sign(key, hashes.SHA256())
     issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(old.key.public_key())
     cross_signed = (
@@ -144,7 +143,7 @@ def issue(
     if files.cert.exists() and has_other_issuer(files.cert.read_bytes(), authority):
         keep_key = False
     key = old_key if keep_key and old_key else _new_key(is_rsa=is_rsa)
-    pem = _sign(authority, _name(name, organizations), sans, key.public_key(), now, lifetime)
+    pem = _sign(authority, subject_of(name, organizations), sans, key.public_key(), now, lifetime)
     if key is not old_key:
         _write(files.key, _pem_of_key(key), 0o600)
     _write(files.cert, pem, 0o644)
@@ -173,10 +172,10 @@ def reissue(
 
     None means that `pem` is such a certificate already, and is not due for renewal.
     """
-    now, subject = SystemClock().now(), _name(name, organizations)
+    now, subject = SystemClock().now(), subject_of(name, organizations)
     if b"CERTIFICATE" in pem:
         old = x509.load_pem_x509_certificates(pem)
-        if old[0].subject == subject and _is_current(old, authority, sans, now, lifetime):
+        if subject_in(old[0]) == subject and _is_current(old, authority, sans, now, lifetime):
             return None
         key: object = old[0].public_key()
     else:
@@ -316,15 +315,6 @@ def _builder(
         .not_valid_before(now - BACKDATE)
         .not_valid_after(now + validity)
     )
-
-
-def _name(common: str, organizations: Sequence[str]) -> x509.Name:
-    # RFC 5280 allows 64 characters. Kubernetes ignores that, and its user names can be longer.
-    is_long = len(common) > 64
-    with warnings.catch_warnings(action="ignore") if is_long else nullcontext():
-        user = x509.NameAttribute(NameOID.COMMON_NAME, common, _validate=not is_long)
-    groups = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, each) for each in organizations]
-    return x509.Name([*groups, user])
 
 
 def _general_name(san: str) -> x509.GeneralName:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from pybernetes.component.files import replace_file
+from pybernetes.machinery.certificate_subjects import subject_of
 from pybernetes.transport.subjects import validity_of
 
 from ..core.node.certificates import Purpose
@@ -54,10 +55,9 @@ class KeyFiles:
         from cryptography import x509
         from cryptography.hazmat.primitives import hashes, serialization
         from cryptography.hazmat.primitives.asymmetric import ec
-        from cryptography.x509.oid import NameOID
 
         key = ec.generate_private_key(ec.SECP256R1())
-        name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, f"{hosts[0]}@self-signed")])
+        name = subject_of(f"{hosts[0]}@self-signed")
         certificate = (
             x509.CertificateBuilder()
             .subject_name(name)

@@ -7,6 +7,8 @@ block are less detailed than those of Go's parser.
 import re
 from typing import Final
 
+from pybernetes.machinery.certificate_subjects import subject_in
+
 REQUEST: Final = "CERTIFICATE REQUEST"
 CERTIFICATE: Final = "CERTIFICATE"
 
@@ -51,7 +53,7 @@ def organizations(pem: bytes) -> list[str]:
     """Return the subject organizations (O) of an already validated CSR."""
     from cryptography import x509
 
-    subject = x509.load_pem_x509_csr(pem).subject
+    subject = subject_in(x509.load_pem_x509_csr(pem))
     return [
         str(each.value) for each in subject.get_attributes_for_oid(x509.NameOID.ORGANIZATION_NAME)
     ]

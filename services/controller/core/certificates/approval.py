@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.machinery import signers, timestamps
+from pybernetes.machinery.certificate_subjects import subject_in
 from pybernetes.machinery.dataclass import dataclass
 
 from ..actions import Action, Patch, RecheckAt, tree_of
@@ -103,4 +104,4 @@ def _was_issued_before(request: CertificateSigningRequest, ca: bytes) -> bool:
         return False
     csr = requests.parse(request)
     requested = set(requests.subject_alt_names(csr) or ())
-    return previous.subject == csr.subject and requested <= set(issued_names)
+    return subject_in(previous) == subject_in(csr) and requested <= set(issued_names)

@@ -12,6 +12,7 @@ from pybernetes.api.certificates_v1 import (
     CertificateSigningRequestCondition,
 )
 from pybernetes.machinery import signers
+from pybernetes.machinery.certificate_subjects import subject_in
 from pybernetes.machinery.dataclass import dataclass
 
 if TYPE_CHECKING:
@@ -55,8 +56,9 @@ def names_of(csr: "X509Request") -> Names:
     from cryptography import x509
     from cryptography.x509.oid import NameOID
 
-    common = [str(each.value) for each in csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-    organizations = csr.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
+    subject = subject_in(csr)
+    common = [str(each.value) for each in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+    organizations = subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
     others = subject_alt_names(csr) or ()
 
     def of(kind: type["x509.GeneralName"]) -> tuple[str, ...]:

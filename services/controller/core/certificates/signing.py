@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
 from pybernetes.machinery import ca_keys, timestamps
+from pybernetes.machinery.certificate_subjects import subject_in
 from pybernetes.machinery.dataclass import dataclass
 
 from ..actions import Action, Patch, tree_of
@@ -118,7 +119,7 @@ def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest")
     not_before, not_after = _validity(observed, issuer.not_valid_after_utc)
     builder = (
         x509.CertificateBuilder()
-        .subject_name(csr.subject)
+        .subject_name(subject_in(csr))
         .issuer_name(issuer.subject)
         .public_key(csr.public_key())
         .serial_number(observed.serial)
@@ -131,7 +132,7 @@ def issue_certificate(observed: Observed, csr: "x509.CertificateSigningRequest")
     key_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())
     builder = builder.add_extension(key_id, critical=False)
     if names := requests.subject_alt_names(csr):
-        builder = builder.add_extension(names, critical=not list(csr.subject))
+        builder = builder.add_extension(names, critical=not list(subject_in(csr)))
     return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
 
 

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Final
 
+from pybernetes.machinery.certificate_subjects import subject_of
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
@@ -54,13 +55,9 @@ def request_tree(
     """
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
-    from cryptography.x509.oid import NameOID
 
-    subject = [
-        x509.NameAttribute(NameOID.ORGANIZATION_NAME, NODES),
-        x509.NameAttribute(NameOID.COMMON_NAME, f"{NODE}{node}"),
-    ]
-    builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name(subject))
+    subject = subject_of(f"{NODE}{node}", [NODES])
+    builder = x509.CertificateSigningRequestBuilder().subject_name(subject)
     if hosts:
         names = x509.SubjectAlternativeName([_general_name(host) for host in hosts])
         builder = builder.add_extension(names, critical=False)

@@ -47,7 +47,7 @@ def test_joining_again_keeps_the_subnet_and_the_state():
         ("n", worker("node-2", 9), Conflict, "already has the machine a"),
         ("n", worker("old", 9), Conflict, "already has a Node named old"),
         ("n", worker("No/pe", 9), BadRequest, "--machine-name"),
-        ("n", worker("n" * 53, 9), BadRequest, "no more than 52"),
+        ("n", worker("n" * 64, 9), BadRequest, "no more than 63"),
         ("n", worker("n", 9, report=Report(address="127.0.0.1")), BadRequest, "cannot reach"),
         ("n", worker("n", 9, is_control_plane=True), BadRequest, "ports"),
         (

@@ -7,6 +7,7 @@ from pathlib import Path
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from pybernetes.machinery.certificate_subjects import subject_in
 from pybernetes.services.nodeagent.core.node.certificates import (
     CLIENT,
     SERVING,
@@ -31,6 +32,16 @@ def test_csr_names_the_node_and_has_a_deterministic_name() -> None:
     assert [str(each.value) for each in names] == list(hosts)
     assert request_tree(CLIENT, "node-9", (), key)["metadata"] == client["metadata"]
     assert serving["metadata"] != client["metadata"]
+
+
+def test_a_node_name_may_be_too_long_for_a_standard_common_name(tmp_path: Path) -> None:
+    name = "n" * 63
+    tree = request_tree(CLIENT, name, (), ec.generate_private_key(ec.SECP256R1()))
+    csr = x509.load_pem_x509_csr(base64.b64decode(tree["spec"]["request"]))
+    assert subject_in(csr).rfc4514_string() == f"CN=system:node:{name},O=system:nodes"
+    files = KeyFiles(tmp_path / "pki", SERVING)
+    files.self_sign((name,), NOW)
+    assert files.validity() == (NOW, NOW + timedelta(days=365))
 
 
 def test_certificate_is_rotated_at_70_to_90_percent_of_its_lifetime() -> None:
