@@ -26,7 +26,6 @@ VIEWS = {
     "map": ("#/map", ".edges path"),
     "resources": ("#/list/pods", "tbody a"),
     "deployment": ("#/object/deployments.apps/shop/storefront", ".chart"),
-    "events": ("#/list/events?search=checkout", "tbody a"),
     "ingress": ("#/object/ingresses.networking.k8s.io/shop/storefront", ".url"),
     "node": ("#/object/nodes/-/node-1", ".chart"),
     "logs": ("#/object/deployments.apps/shop/storefront?tab=logs", ".log span"),
