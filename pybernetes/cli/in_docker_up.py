@@ -41,7 +41,7 @@ SPEC_FIELDS = (
 """The fields of ClusterSpec that `up` passes to the container."""
 HANDLED = (
     *("command", "name", "data_dir", "in_docker", "base_image", "full", "timeout", "archive"),
-    "copy",
+    *("copy", "force"),
 )
 """All other arguments are rejected rather than silently ignored."""
 FLAG_NAMES = {"machine": "--machine-name", **external_etcd.FLAGS}
@@ -98,7 +98,8 @@ def up(container: Container, arguments: argparse.Namespace) -> None:
         overrides.pop("ingress", None)
     with _starting(container, was_down=was_down):
         overrides |= _copy_files(container, saved, overrides)
-        _run(container, ["up", f"--timeout={arguments.timeout}", *flags(overrides)])
+        options = [f"--timeout={arguments.timeout}", *["--force"] * arguments.force]
+        _run(container, ["up", *options, *flags(overrides)])
         replace(container, ingress=ingress).save()
         spec = _forward(container, has_changed=bool(overrides.keys() & {"api_port", "context"}))
     announce(spec, started_s)

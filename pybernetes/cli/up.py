@@ -157,7 +157,10 @@ def _add_machine_flags(up: argparse.ArgumentParser) -> None:
     add("--multi-machine", action="store_true", help=help)
     help = "with --multi-machine: name of this machine and its Node (default: the host name)"
     add("--machine-name", metavar="NAME", help=help)
-    help = "restart this machine's services even if the store loses its quorum meanwhile"
+    help = (
+        "shrink nodes even below their pods' requests; restart this machine's services even if the"
+        " store loses its quorum meanwhile"
+    )
     add("--force", action="store_true", help=help)
     help = "extra name or IP in the API server's certificate; repeatable; '' unsets it"
     add("--tls-san", dest="tls_sans", metavar="NAME", action=CommaSeparated, help=help)
@@ -229,6 +232,11 @@ def _up(arguments: argparse.Namespace) -> int:
         warn_about_missing_images(spec, before.images)
     for note in startup.notes(spec):
         print(note)
+    if spec.node_cpu or spec.node_memory:
+        from pybernetes.operations import node_sizes
+
+        for warning in node_sizes.warnings(spec):
+            print(warning)
     if spec.worker:
         print(f"The worker {spec.machine} is up ({time.monotonic() - started_s:.2f} s).")
         return 0

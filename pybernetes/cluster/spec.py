@@ -49,7 +49,7 @@ CHANGEABLE = (
     *("ingress", "vxlan", "machine", "tls_sans", "etcd_servers", "cloud_provider", "provider_id"),
     "controllers",
 )
-"""The fields that `up` may change later; while the cluster is up, only `nodes` and backups."""
+"""The fields that `up` may change later; while it is up, only `nodes`, their size and backups."""
 
 
 class ClusterError(Exception):

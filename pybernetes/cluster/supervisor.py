@@ -359,6 +359,9 @@ class Supervisor:
         changed = [
             each for name, each in children.items() if desired.get(name, each.plan) != each.plan
         ]
+        for child in changed:
+            if child.pid and child.plan.name.startswith("node-"):
+                os.kill(child.pid, signal.SIGKILL)  # on SIGTERM an agent may stop its pods
         self._stop(changed)
         for name in (child.plan.name for child in changed):
             children[name] = Child(desired[name])

@@ -23,5 +23,8 @@ TOKENS_REFRESHED: Final = "pybernetes.io/tokens-refreshed"
 CA: Final = "pybernetes.io/ca"
 """On a node that joined with a bootstrap kubeconfig: the name of the CA in that kubeconfig."""
 
+SIZE_NOT_ENFORCED: Final = "pybernetes.io/size-not-enforced"
+"""Why cgroups do not hold the node's pods to its --node-cpu or --node-memory."""
+
 RELAYED_METRICS: Final = "pybernetes.io/relayed-metrics"
 """Comma-separated jobs on the node's machine, which its agent serves at /metrics/relay/JOB."""

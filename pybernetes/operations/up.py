@@ -34,6 +34,7 @@ from pybernetes.cluster.spec import (
     CHANGEABLE,
     CLUSTERS,
     LOOPBACK,
+    NODE_SIZE,
     ClusterError,
     ClusterSpec,
     load,
@@ -77,7 +78,8 @@ def bring_up(
 
     `overrides` are the ClusterSpec fields that flags set. A newly started cluster stops when the
     process `owner` exits. `etcd_files` replace those in `ClusterSpec.etcd_pki`. `force` restarts
-    services even if that loses quorum. Raises ClusterError.
+    services even if that loses quorum, and shrinks nodes below their pods' requests. Raises
+    ClusterError.
     """
     started_s = time.monotonic()
     if owner is not None and not 0 < owner < 2**31:
@@ -92,7 +94,15 @@ def bring_up(
     is_restart = supervisor is None or launch.read(spec).code != launch.code_version()
     if saved and is_restart and not force:
         require_spare_member(saved)
+    size = {key: overrides[key] for key in NODE_SIZE if key in overrides}
+    is_resized = bool(saved and size and spec.nodes and not spec.machine)
+    if is_resized:
+        from . import node_sizes  # imports the client
     if supervisor is None or saved is None:
+        if saved and is_resized and not force and node_sizes.is_smaller(spec, saved):
+            others = {key: value for key, value in overrides.items() if key not in size}
+            bring_up(directory, name, others, timeout_s, owner, etcd_files)  # to read the pods
+            return bring_up(directory, name, size, timeout_s)
         was_down = not (launch.exists(spec) or run_dir.running_pids(spec.run))
         spec, supervisor = _start(spec, saved, overrides, owner, etcd_content)
         _wait_ready(spec, timeout_s, started_s, supervisor if was_down else None)
@@ -101,11 +111,10 @@ def bring_up(
     _refuse_live_changes(spec, saved)
     launch.refuse_other_settings(spec, os.environ)
     store_data.check(spec)
+    if is_resized and not force:
+        node_sizes.require_fit(spec)
     if overrides.keys() & BACKUP_SCHEDULE:
-        saved = replace(saved, **{name: getattr(spec, name) for name in BACKUP_SCHEDULE})
-        _save_backup_credentials(saved, overrides)
-        save(saved)
-        os.kill(supervisor, signal.SIGUSR1)
+        saved = _change_backups(saved, overrides, supervisor)
     external_etcd.install(spec, etcd_content)
     if is_restart:
         _kill_outdated(saved, supervisor)
@@ -114,11 +123,24 @@ def bring_up(
     if spec.transport != Pair.H2:  # for the calls of resizing
         os.environ[VARIABLE] = spec.transport
     running = control.nodes(spec, timeout_s)
-    if spec.nodes != running:
+    if spec.nodes != running or size:
         spec = resizing.resize(spec, running, supervisor)
+    if is_resized:
+        node_sizes.wait_resized(spec, timeout_s)
     _wait_ready(spec, timeout_s, started_s)
     resizing.remove_nodes(spec, range(spec.nodes + 1, running + 1))
     return spec
+
+
+def _change_backups(
+    saved: ClusterSpec, overrides: Mapping[str, Any], supervisor: int
+) -> ClusterSpec:
+    """Change the backup schedule of a running cluster; return the saved spec."""
+    saved = replace(saved, **{name: overrides[name] for name in overrides.keys() & BACKUP_SCHEDULE})
+    _save_backup_credentials(saved, overrides)
+    save(saved)
+    os.kill(supervisor, signal.SIGUSR1)
+    return saved
 
 
 def _network_mode(spec: ClusterSpec) -> tuple[bool, ...]:
@@ -165,7 +187,7 @@ def _refuse_live_changes(spec: ClusterSpec, saved: ClusterSpec) -> None:
     for name in CHANGEABLE:
         old, new = getattr(saved, name), getattr(spec, name)
         is_ignored = name == "rootless_network" and spec.privileged
-        if name not in ("nodes", *BACKUP_SCHEDULE) and new != old and not is_ignored:
+        if name not in ("nodes", *NODE_SIZE, *BACKUP_SCHEDULE) and new != old and not is_ignored:
             raise ClusterError(
                 f"{flag_of(name)}: Invalid value: {new}: this cluster is running with"
                 f" {old or 'none'}; run `pybernetes down`, then `up` with this flag"

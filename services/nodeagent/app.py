@@ -30,9 +30,11 @@ from .node.evictions import Evictions
 from .node.heartbeat import Heartbeat
 from .node.host_ports import HostPorts
 from .node.image_gc import ImageGarbageCollector
+from .node.machine import allocatable_of
 from .node.plugins import Plugins
 from .node.settings import overlaid, read
 from .node.shutdown import Shutdown
+from .node.size import enforce_size
 from .node.statistics import Statistics
 from .pods.actions import PodActions
 from .pods.manager import PodManager
@@ -61,22 +63,21 @@ async def start(
     config = (credentials := await credentials_of(config, clock)).applied(config)
     channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
-    config = overlaid(config, settings := read(config.config))
+    config, name = overlaid(config, settings := read(config.config)), config.node_name
     resources.callback((groups := open_groups(config, settings)).release)
     runtime = await choose(config, clock, settings, groups)
     resources.push_async_callback(runtime.close)
-    recorder = EventRecorder(
-        client, component="kubelet", clock=clock, ids=ids, host=config.node_name
-    )
+    recorder = EventRecorder(client, component="kubelet", clock=clock, ids=ids, host=name)
     informers = Informers(client, tasks, managed_fields=False)
-    pods = informers.of(Pod, field_selector=f"spec.nodeName={config.node_name}")
+    pods = informers.of(Pod, field_selector=f"spec.nodeName={name}")
     services, local_volumes = informers.of(Service), LocalVolumes(client, informers, config)
     addresses, sources = AddressPool(config.pod_cidr), Sources(informers)
+    tokens, allocatable = Tokens(client, clock), allocatable_of(config, settings)
     actions = PodActions(
         config=config,
         runtime=runtime,
         prober=NoProber(runtime) if runtime.name == "fake" else Prober(runtime),
-        references=ReferenceReader(client, services, tokens := Tokens(client, clock), sources),
+        references=ReferenceReader(client, services, tokens, sources, allocatable),
         volumes=PodVolumes(config, client, runtime, recorder),
         devices=PodDevices(client, config),
         recorder=recorder,
@@ -91,6 +92,7 @@ async def start(
     sources.on_change = volumes.on_change = devices.on_change = manager.on_dependency_change
     plugins = Plugins(config, {csi.TYPE: volumes.drivers, dra.TYPE: devices.drivers})
     await runtime.start(manager.on_change)
+    annotations = {**credentials.annotations(), **await enforce_size(groups, runtime)}
     serve_progress(progress, server := RpcServer(config.listen, credentials.serving))
     statistics = Statistics(config, runtime, groups, manager.pods, clock, manager.observed)
     images = ImageGarbageCollector(config, settings, runtime, clock)
@@ -113,7 +115,7 @@ async def start(
         host_ports.fixed = extension.host_ports
         tasks.create_task(extension.run(pods, MirrorReporter(actions, client)), name="extension")
     heartbeat = Heartbeat(client, config, settings, runtime, clock, recorder, host_ports, evictions)
-    _connect(heartbeat, manager, devices, gate, tokens, credentials.annotations())
+    _connect(heartbeat, manager, devices, gate, tokens, annotations)
     tasks.create_task(evictions.run(), name="evictions")
     tasks.create_task(groups.run(manager.pods), name="cgroups")
     tasks.create_task(heartbeat.run(), name="heartbeat")
@@ -127,7 +129,7 @@ def _connect(
     devices: PodDevices,
     gate: PolicyGate,
     tokens: Tokens,
-    annotations: dict[str, str],
+    annotations: dict[str, str | None],
 ) -> None:
     def refresh_tokens(node: Node) -> None:
         for uid in tokens.follow(node, manager.running):

@@ -21,6 +21,7 @@ from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node.settings import Settings
 from pybernetes.services.nodeagent.devices.pods import PodDevices
 from pybernetes.services.nodeagent.node.addresses import AddressPool
+from pybernetes.services.nodeagent.node.machine import allocatable_of
 from pybernetes.services.nodeagent.pods.actions import PodActions
 from pybernetes.services.nodeagent.pods.prober import Prober
 from pybernetes.services.nodeagent.pods.references import ReferenceReader
@@ -65,12 +66,13 @@ def actions(settings: Config, runtime: ContainerRuntime) -> PodActions:
     client = ObjectsClient(dial(UNUSED_APISERVER, None), field_manager="test")
     informers = Informers(client, None)  # type: ignore[arg-type]
     recorder = EventRecorder(client, component="test", clock=clock, ids=SystemIds())
+    allocatable = allocatable_of(settings, Settings())
     return PodActions(
         config=settings,
         runtime=runtime,
         prober=Prober(runtime),
         references=ReferenceReader(
-            client, informers.of(Service), Tokens(client, clock), Sources(informers)
+            client, informers.of(Service), Tokens(client, clock), Sources(informers), allocatable
         ),
         volumes=PodVolumes(settings, client, runtime, recorder),
         devices=PodDevices(client, settings),

@@ -45,6 +45,7 @@ def restored_spec(
         # the cluster became multi-machine after the backup
         if old.machine and not original.machine:
             spec = replace(spec, machine=old.machine, images=old.images, cluster_id=old.cluster_id)
+            spec = replace(spec, node_cpu="", node_memory="")
     if "machine" in overrides and not spec.machine:
         raise ClusterError("--machine-name: the backup is of a single-machine cluster")
     if spec.machine and stores:

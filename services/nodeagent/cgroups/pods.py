@@ -16,7 +16,7 @@ from typing import Any, Final
 from pybernetes.api.core_v1 import Pod
 from pybernetes.component.logs import get_logger
 from pybernetes.component.metrics import DEFAULT_BUCKETS_S, Timings
-from pybernetes.machinery import host_restrictions
+from pybernetes.machinery import host_restrictions, node_size
 
 from ..config import Config
 from ..core.node.report import memory_of
@@ -36,13 +36,15 @@ from ..core.resources.groups import (
     container_values,
     pod_path,
     pod_values,
+    quota_of,
+    resources_of,
     shares_of,
 )
 from ..core.resources.psi import Stalls
 from ..privileges import is_root
 from ..uninterrupted import in_thread
 from . import delegation, leftovers
-from .hierarchy import V2, Hierarchy, Mount, Unavailable, find
+from .hierarchy import V1, V2, Hierarchy, Mount, Unavailable, find
 
 MOUNTS: Final = Path("/proc/self/mountinfo")
 MEMINFO: Final = Path("/proc/meminfo")
@@ -52,6 +54,7 @@ CLASSES: Final = (PODS, f"{PODS}/{BURSTABLE}", f"{PODS}/{BEST_EFFORT}")
 _POD: Final = "pod"
 _MICROS: Final = 1_000_000
 _DEFAULTS: Final = Settings()
+_WHOLE_MACHINE: Final = Limits()
 
 log = get_logger("cgroups")
 
@@ -66,6 +69,7 @@ class PodGroups:
         settings: Settings = _DEFAULTS,
         disabled_reason: str = "",
         lock_fd: int | None = None,
+        size: Limits = _WHOLE_MACHINE,
     ) -> None:
         """`lock_fd` holds the lock that stops other agents from removing the root cgroup."""
         self._hierarchy = hierarchy
@@ -77,8 +81,15 @@ class PodGroups:
         self._synced: dict[str, tuple[int, bool]] = {}
         """By pod UID: the generation last applied, and whether a resize was pending."""
         self._settings = settings
-        self.machine_bytes = memory_of(MEMINFO.read_text()).total_kib * KIB
-        self.memory_bytes = self.machine_bytes - int(reserved("memory", settings))
+        self._pending: list[Values] = []
+        """Limits of all pods together that the kernel has not accepted yet."""
+        self._quota_max_us = 0
+        """Under cgroup v1, the CPU quota of all pods together, which none may exceed."""
+        self.is_v1 = isinstance(hierarchy, V1) and not disabled_reason
+        self.size = size
+        """The node's --node-cpu and --node-memory; zero means the whole machine."""
+        self.capacity_bytes = size.memory_bytes or memory_of(MEMINFO.read_text()).total_kib * KIB
+        self.memory_bytes = self.capacity_bytes - int(reserved("memory", settings))
         """Memory available to all pods together."""
         self.timings = Timings(DEFAULT_BUCKETS_S)
         """Durations of operations on the cgroups of pods and QoS classes."""
@@ -87,29 +98,67 @@ class PodGroups:
 
     def not_enforced(self, pod_group: str, limits: Limits) -> str:
         """Describe which of a container's limits are not enforced; empty if all are."""
-        amounts = {"cpu": limits.cpu_milli, "memory": limits.memory_bytes}
-        ignored = [name for name, amount in amounts.items() if amount]
-        reason = self.disabled_reason or "the pod has no cgroup"
-        if ignored and pod_group and self._hierarchy is not None and not self.disabled_reason:
-            ignored = sorted(self._hierarchy.missing_controllers().intersection(ignored))
-            reason = str(host_restrictions.NO_CONTROLLERS)
-            if delegation.own_scope():
-                reason = str(host_restrictions.NOT_DELEGATED)
+        ignored, reason = resources_of(limits), self.disabled_reason or "the pod has no cgroup"
+        if pod_group and self._hierarchy is not None:
+            ignored, reason = self.unenforced(ignored)
         return f"{' and '.join(ignored)} limits are not enforced: {reason}" if ignored else ""
 
-    def enforce_allocatable(self) -> None:
-        """Enforce node allocatable: keep pods out of the reserved resources."""
+    def unenforced(self, resources: list[str]) -> tuple[list[str], str]:
+        """Return those of the resources that this node's cgroups cannot limit, and why."""
+        if not resources or self._hierarchy is None or self.disabled_reason:
+            return resources, self.disabled_reason
+        missing = sorted(self._hierarchy.missing_controllers().intersection(resources))
+        if delegation.own_scope():
+            return missing, str(host_restrictions.NOT_DELEGATED)
+        return missing, str(host_restrictions.NO_CONTROLLERS)
+
+    def enforce_allocatable(self, *, has_quota: bool) -> None:
+        """Keep pods within the node's size, and out of the reserved resources."""
+        capacity_milli = self.size.cpu_milli or (os.cpu_count() or 1) * MILLI
+        milli = max(1, capacity_milli - int(reserved("cpu", self._settings) * MILLI))
+        quota_us = quota_of(milli, self._period_us) if self.size.cpu_milli and has_quota else 0
+        self._quota_max_us = quota_us if self.is_v1 else 0
+        is_limited = self.size.memory_bytes or self.memory_bytes < self.capacity_bytes
+        self._pending = [
+            Values(shares=shares_of(milli), quota_us=quota_us, period_us=self._period_us),
+            Values(memory_bytes=max(0, self.memory_bytes) if is_limited else 0),
+        ]
+        self._apply_pending()
+        if self._pending:
+            log.warning("cannot enforce the node's allocatable resources yet")
+
+    def _apply_pending(self) -> None:
+        self._pending = [each for each in self._pending if not self._limit_all(each)]
+
+    def _limit_all(self, values: Values) -> bool:
+        """Limit the cgroup of all pods; return False if that must be tried again."""
         if self._hierarchy is None or self.disabled_reason:
-            return
-        milli = (os.cpu_count() or 1) * MILLI - int(reserved("cpu", self._settings) * MILLI)
-        has_reserve = reserved("memory", self._settings) > 0
-        values = Values(
-            shares=shares_of(milli), memory_bytes=self.memory_bytes if has_reserve else 0
-        )
+            return True
+        usage = self.usage_of_all() if values.memory_bytes else None
+        if usage and (values.memory_bytes or 0) <= usage.working_set_bytes:
+            return False  # cgroup v2 would kill any container; eviction chooses better
         try:
             self._hierarchy.make(f"{self._root}/{PODS}", values)
-        except OSError as error:  # pod usage already exceeds the limit; eviction will reduce it
-            log.warning("cannot enforce reserved resources yet", why=str(error))
+        except OSError as error:  # cgroup v1: a pod still has a larger quota
+            log.debug("cannot limit the cgroup of all pods", why=str(error))
+            return False
+        return True
+
+    def _fitted(self, values: Values) -> Values:
+        """Drop a CPU quota that cgroup v1 would reject; the node's smaller one applies."""
+        is_too_large = 0 < self._quota_max_us < (values.quota_us or 0)
+        return replace(values, quota_us=0) if is_too_large else values
+
+    def fit_quota(self, run: ContainerRun) -> None:
+        """Drop or restore the CPU quota of a container that may predate the node's size."""
+        group = self._group_of(run)
+        if self._hierarchy is not None and group and run.limits and run.limits.cpu_milli:
+            quota_us = quota_of(run.limits.cpu_milli, self._period_us)
+            values = self._fitted(Values(quota_us=quota_us, period_us=self._period_us))
+            try:
+                self._hierarchy.change(group, values)
+            except OSError as error:
+                log.warning("cannot set a container's CPU quota", cgroup=group, why=str(error))
 
     def make(self, pod: Pod) -> str:
         """Create or update a pod's cgroup; return its path, or "" without cgroups."""
@@ -117,7 +166,7 @@ class PodGroups:
             return ""
         group = f"{self._root}/{pod_path(pod)}"
         with self.timings.timed("create"):
-            self._hierarchy.make(group, pod_values(pod, self._pids, self._period_us))
+            self._hierarchy.make(group, self._fitted(pod_values(pod, self._pids, self._period_us)))
         return group
 
     def follow(self, pod: Pod) -> None:
@@ -127,7 +176,7 @@ class PodGroups:
         """
         if self._hierarchy is None or self.disabled_reason:
             return
-        values = pod_values(pod, self._pids, self._period_us)
+        values = self._fitted(pod_values(pod, self._pids, self._period_us))
         usage = self.usage_of_pod(pod) if values.memory_bytes else None
         if usage and (values.memory_bytes or 0) <= usage.working_set_bytes:
             values = replace(values, memory_bytes=None)  # cgroup v2 would kill the containers
@@ -186,6 +235,8 @@ class PodGroups:
         """Keep the pods' cgroups up to date until cancelled."""
         while not self.disabled_reason and self._hierarchy is not None:
             await in_thread(self._sync_all, [each for each in pods() if not is_terminal(each)])
+            if self._pending:
+                await in_thread(self._apply_pending)
             await asyncio.sleep(SYNC_INTERVAL_S)
 
     def _sync_all(self, pods: Sequence[Pod]) -> None:
@@ -220,7 +271,7 @@ class PodGroups:
             return {}
         group = f"{pod_group}/{container}"
         self._hierarchy.remove(group)
-        self._hierarchy.make(group, container_values(limits, self._period_us))
+        self._hierarchy.make(group, self._fitted(container_values(limits, self._period_us)))
         return {
             "cgroups": self._hierarchy.procs_files(group),
             "oom": self._hierarchy.oom_kill_file(group),
@@ -230,7 +281,7 @@ class PodGroups:
     def resize(self, pod_group: str, container: str, limits: Limits) -> None:
         """Update the limits of a running container."""
         if self._hierarchy is not None:
-            values = container_values(limits, self._period_us)
+            values = self._fitted(container_values(limits, self._period_us))
             self._hierarchy.change(f"{pod_group}/{container}", values)
 
     def usage(self, run: ContainerRun) -> Usage | None:
@@ -265,8 +316,12 @@ def open_groups(config: Config, settings: Settings) -> PodGroups:
     """Set up this node's cgroups; log the reason if they are unavailable."""
     root = settings.cgroup_root.rstrip("/") or _default_root(config)
     hierarchy, disabled_reason, lock_fd = None, "", None
+    size = Limits(
+        cpu_milli=node_size.cpu_milli(config.node_cpu),
+        memory_bytes=node_size.memory_kib(config.node_memory) * KIB,
+    )
     if config.runtime == "fake":
-        return PodGroups()
+        return PodGroups(size=size)
     try:
         hierarchy = _scope() if config.node_ip.startswith("127.") else find(MOUNTS.read_text())
         lock_fd = leftovers.hold(hierarchy, root)
@@ -275,9 +330,7 @@ def open_groups(config: Config, settings: Settings) -> PodGroups:
         is_read_only = isinstance(error, OSError) and error.errno == errno.EROFS
         disabled_reason = str(host_restrictions.CGROUPS_READ_ONLY if is_read_only else error)
         log.warning("pod resource limits are not enforced on this node", why=disabled_reason)
-    groups = PodGroups(hierarchy, root, settings, disabled_reason, lock_fd)
-    groups.enforce_allocatable()
-    return groups
+    return PodGroups(hierarchy, root, settings, disabled_reason, lock_fd, size)
 
 
 def _scope() -> Hierarchy:

@@ -17,7 +17,6 @@ from pybernetes.component.logs import get_logger
 from pybernetes.machinery.pod_resources import amounts
 
 from ..config import Config
-from ..core.node.report import capacity_of
 from ..core.node.settings import Settings
 from ..core.pods.admission import Host, is_terminal
 from ..core.pods.plan import PodFailure
@@ -26,7 +25,7 @@ from ..core.resources.eviction import Eviction
 from ..core.resources.pressure import Availability, Pressure
 from ..pods.worker import PodWorker
 from .image_gc import ImageGarbageCollector
-from .machine import measure
+from .machine import allocatable_of
 from .statistics import Statistics
 
 CHECK_INTERVAL_S: Final = 2.0
@@ -66,7 +65,7 @@ class Evictions:
         self._workers = workers
         self._recorder = recorder
         self._clock = clock
-        self._allocatable = amounts(capacity_of(measure(config), settings).allocatable)
+        self._allocatable = amounts(allocatable_of(config, settings))
         self._pressure = Pressure()
         self._storage_check_at_s = 0.0
         self._reclaim_at_s = 0.0

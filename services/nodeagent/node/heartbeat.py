@@ -101,8 +101,8 @@ class Heartbeat:
         """Called with the Node at each heartbeat."""
         self.devices: Callable[[], Mapping[str, tuple[int, int]]] = dict
         """Returns capacity and allocatable of the resources of device plugins."""
-        self.annotations: Callable[[], Mapping[str, str]] = dict
-        """Returns additional annotations for the Node."""
+        self.annotations: Callable[[], Mapping[str, str | None]] = dict
+        """Returns additional annotations for the Node; None removes one."""
         self._poked = asyncio.Event()
         self._revision = 0
         client.progress.add(self)
@@ -247,7 +247,8 @@ class Heartbeat:
             if not self._config.register_node:
                 raise
             tree = self._registration.tree()
-            tree["metadata"]["annotations"] |= {**self.annotations(), **neighbors}
+            present = {key: value for key, value in self.annotations().items() if value is not None}
+            tree["metadata"]["annotations"] |= present | neighbors
             try:
                 node = await self._client.create(Node, tree)
                 log.info("node registered", node=name)

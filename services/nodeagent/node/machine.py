@@ -3,13 +3,15 @@
 import os
 import platform
 import shutil
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
 from pybernetes.machinery import node_size
 
 from ..config import Config
-from ..core.node.report import Machine, memory_of
+from ..core.node.report import Machine, capacity_of, memory_of
+from ..core.node.settings import Settings
 
 HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
 
@@ -40,6 +42,11 @@ def measure(config: Config) -> Machine:
             for each in sorted(HUGE_PAGES.glob("hugepages-*"))
         },
     )
+
+
+def allocatable_of(config: Config, settings: Settings) -> Mapping[str, str]:
+    """Return the node's allocatable resources, without devices."""
+    return capacity_of(measure(config), settings).allocatable
 
 
 def _os_release() -> dict[str, str]:

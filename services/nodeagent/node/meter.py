@@ -1,7 +1,8 @@
 """Measures the resource usage of the node and its containers on demand.
 
 Usage comes from each container's cgroup. Without cgroups it is summed over the process tree, which
-misses commands started by `exec`.
+misses commands started by `exec`. The usage of a node with a size is that of its pods, and of any
+other node that of the machine.
 """
 
 import asyncio
@@ -19,7 +20,7 @@ from ..cgroups.pods import PodGroups
 from ..core.node import usage
 from ..core.node.usage import NANOS, Process, Reading, Readings, Run
 from ..core.pods.observed import ContainerRun, Observed
-from ..core.resources.files import Usage
+from ..core.resources.files import Usage, total
 from ..runtime.protocol import ContainerRuntime
 
 PROC: Final = Path("/proc")
@@ -81,6 +82,7 @@ class Meter:
         self._groups = groups or PodGroups()
         self._readings = Readings()
         self._measuring = asyncio.Lock()
+        self._latest = Reading(0.0, 0.0, {})
 
     async def measure(self, uids: AbstractSet[str]) -> Measurement:
         """Measure the node and these pods."""
@@ -93,11 +95,10 @@ class Meter:
                 await asyncio.sleep(wait_s)
             snapshot = await self._read()
         now = snapshot.reading
-        node = MeasuredUsage(
-            usage.nanocores(now, previous),
-            usage.node_memory_bytes((PROC / "meminfo").read_text()),
-            now.node_cpu_s,
-        )
+        memory_bytes = usage.node_memory_bytes((PROC / "meminfo").read_text())
+        if self._groups.size.memory_bytes:
+            memory_bytes = await asyncio.to_thread(self._memory_of_pods, snapshot)
+        node = MeasuredUsage(usage.nanocores(now, previous), memory_bytes, now.node_cpu_s)
         trees = {run: pids for run, pids in snapshot.process_trees.items() if run.uid in uids}
         cgroup_usage = {
             run: run_usage for run, run_usage in snapshot.cgroup_usage.items() if run.uid in uids
@@ -111,6 +112,21 @@ class Meter:
         }
         pids = {run: snapshot.runs[run].pid for run in cgroup_usage}
         return Measurement(now.at_s - previous.at_s, node, runs, pids, cgroup_usage)
+
+    def cgroup_usage(self) -> Usage | None:
+        """Return the usage of the cgroup of all pods; None if they are not in one."""
+        return self._groups.usage_of_all() if self._runtime.uses_pod_cgroups else None
+
+    def _memory_of_pods(self, snapshot: _Snapshot) -> int:
+        trees = _usage_of(snapshot.process_trees, snapshot.reading.cpu_s)
+        pods = self.cgroup_usage() or total({**snapshot.cgroup_usage, **trees}.values())
+        return pods.working_set_bytes
+
+    def _node_cpu_s(self, cpu_s: Mapping[Run, float]) -> float:
+        if not self._groups.size.cpu_milli:
+            return usage.node_cpu_ticks((PROC / "stat").read_text()) / TICKS_PER_S
+        pods = self.cgroup_usage()
+        return pods.cpu_ns / NANOS if pods else usage.accumulated_cpu_s(self._latest, cpu_s)
 
     async def _read(self) -> _Snapshot:
         """Read the counters of the node and all containers."""
@@ -137,9 +153,8 @@ class Meter:
                 if runs[run].pid in processes:
                     pids = process_trees[run] = list(usage.process_tree(runs[run].pid, children))
                     cpu_s[run] = sum(processes[pid].ticks for pid in pids) / TICKS_PER_S
-        node_cpu_s = usage.node_cpu_ticks((PROC / "stat").read_text()) / TICKS_PER_S
-        reading = Reading(self._clock.monotonic_s(), node_cpu_s, cpu_s)
-        return _Snapshot(reading, runs, cgroup_usage, process_trees)
+        self._latest = Reading(self._clock.monotonic_s(), self._node_cpu_s(cpu_s), cpu_s)
+        return _Snapshot(self._latest, runs, cgroup_usage, process_trees)
 
 
 def _usage_of(

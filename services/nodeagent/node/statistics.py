@@ -67,8 +67,11 @@ class Statistics:
         """Return the node's statistics; cheap enough to poll."""
         used = None
         # Without reserved memory, the machine runs out of memory before the pods reach their limit.
-        has_reserve = self._groups.memory_bytes < self._groups.machine_bytes
-        if has_reserve and not self._runtime.uses_pod_cgroups:
+        has_reserve = self._groups.memory_bytes < self._groups.capacity_bytes
+        if self._groups.size.memory_bytes and await in_thread(self.meter.cgroup_usage) is None:
+            measurement = await self.meter.measure({each.metadata.uid for each in self._pods()})
+            used = total(measurement.usage.values())
+        elif has_reserve and not self._runtime.uses_pod_cgroups:
             observed = filter(None, (self._cached(each.metadata.uid) for each in self._pods()))
             runs = [run for each in observed for run in each.running()]
             used = await in_thread(total, filter(None, map(self._groups.usage, runs)))
@@ -165,6 +168,8 @@ class Statistics:
         stat = numbers((PROC / "stat").read_text())
         meminfo = (PROC / "meminfo").read_text().splitlines()
         data_dir, runtime_dir = self._config.data_dir, self._runtime.folder
+        size_bytes = self._groups.size.memory_bytes
+        is_summed = size_bytes or not self._runtime.uses_pod_cgroups
         return Node(
             name=self._config.node_name,
             booted_at=datetime.fromtimestamp(stat["btime"], UTC),
@@ -173,7 +178,8 @@ class Statistics:
             pids_max=int((PROC / "sys/kernel/pid_max").read_text()),
             disk=disk_of(data_dir),
             image_disk=disk_of(runtime_dir) if runtime_dir else None,
-            pods=self._groups.usage_of_all() if self._runtime.uses_pod_cgroups else containers,
+            pods=self.meter.cgroup_usage() or (containers if is_summed else None),
+            size_bytes=size_bytes,
             pods_memory_bytes=self._groups.memory_bytes,
         )
 

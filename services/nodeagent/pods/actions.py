@@ -201,7 +201,7 @@ class PodActions:
             stdin_once=container.stdin_once,
             target=target_of(pod, container.name),
             limits=limits_of(effective, _container(effective, container.name)),
-            oom_score=oom_score(pod, container, self.groups.machine_bytes),
+            oom_score=oom_score(pod, container, self.groups.capacity_bytes),
             security=security_of(pod, container, seccomp_default=self.seccomp_default),
             stop_signal=(container.lifecycle.stop_signal or "") if container.lifecycle else "",
             logins=logins_of(self._pull_secrets(pod, references)),

@@ -5,7 +5,6 @@ from typing import TypeVar
 
 from pybernetes.api.core_v1 import (
     ConfigMap,
-    Node,
     PersistentVolume,
     PersistentVolumeClaim,
     Pod,
@@ -19,7 +18,7 @@ from pybernetes.machinery import volumes
 from pybernetes.machinery.errors import NotFound
 
 from ..core.pods.environment import References
-from ..core.pods.references import has_resource_field_ref, referenced_names
+from ..core.pods.references import referenced_names
 from ..volumes.sources import Key, Source, Sources
 from .tokens import Tokens
 
@@ -30,12 +29,18 @@ class ReferenceReader:
     """Fetches the objects that a pod references; Services come from an informer."""
 
     def __init__(
-        self, client: ObjectsClient, services: Informer[Service], tokens: Tokens, sources: Sources
+        self,
+        client: ObjectsClient,
+        services: Informer[Service],
+        tokens: Tokens,
+        sources: Sources,
+        allocatable: Mapping[str, str],
     ) -> None:
         self._client = client
         self._services = services
         self._tokens = tokens
         self._sources = sources
+        self._allocatable = allocatable
 
     async def read(self, pod: Pod, *, fresh: bool = True) -> References:
         """Return the objects that `pod` references. Raises ApiError if a request fails.
@@ -57,7 +62,7 @@ class ReferenceReader:
             tokens=await self._tokens.of(pod),
             claims=pvcs,
             persistent_volumes=await self._fetch(PersistentVolume, bound, ""),
-            allocatable=await self._allocatable(pod),
+            allocatable=self._allocatable,
             services=(
                 *self._services.list(namespace),
                 *(self._services.list("default") if namespace != "default" else ()),
@@ -75,11 +80,6 @@ class ReferenceReader:
         """Drop the tokens and watches of a removed pod."""
         self._tokens.forget(uid)
         self._sources.forget(uid)
-
-    async def _allocatable(self, pod: Pod) -> Mapping[str, str]:
-        if not has_resource_field_ref(pod):
-            return {}
-        return (await self._client.get(Node, pod.spec.node_name)).status.allocatable
 
     async def _follow(
         self, kind: type[Source], names: Iterable[str], namespace: str, *, fresh: bool

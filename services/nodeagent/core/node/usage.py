@@ -105,6 +105,12 @@ def nanocores(current: Reading, previous: Reading, run: Run | None = None) -> in
     return max(0, round(used_s / (current.at_s - previous.at_s) * NANOS))
 
 
+def accumulated_cpu_s(previous: Reading, cpu_s: Mapping[Run, float]) -> float:
+    """Return the CPU time of all runs so far; it does not fall when one ends."""
+    increases = (used_s - previous.cpu_s.get(run, 0.0) for run, used_s in cpu_s.items())
+    return previous.node_cpu_s + sum(max(0.0, each) for each in increases)
+
+
 def node_cpu_ticks(stat: str) -> int:
     """Return the total busy CPU ticks from /proc/stat."""
     user, nice, system, _idle, _iowait, *rest = map(int, stat.splitlines()[0].split()[1:9])

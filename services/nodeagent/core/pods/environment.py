@@ -71,7 +71,7 @@ class References:
     files: Mapping[tuple[str, str], str] = field(default_factory=dict)
     """Contents of env files, by volume and path."""
     allocatable: Mapping[str, str] = field(default_factory=dict)
-    """The node's allocatable; set only if the pod has a resourceFieldRef."""
+    """The node's allocatable resources."""
 
 
 def environment(

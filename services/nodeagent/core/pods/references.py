@@ -1,25 +1,8 @@
 """The API objects that a pod references and requires. Pure."""
 
-from pybernetes.api.core_v1 import DownwardAPIVolumeFile, Pod
+from pybernetes.api.core_v1 import Pod
 
 from ..volumes.ephemeral import all_containers
-
-
-def has_resource_field_ref(pod: Pod) -> bool:
-    """Return whether a pod has a resourceFieldRef in its environment or volumes."""
-    sources = [
-        each.value_from
-        for container in all_containers(pod)
-        for each in container.env
-        if each.value_from is not None
-    ]
-    items: list[DownwardAPIVolumeFile] = []
-    for volume in pod.spec.volumes:
-        items += volume.downward_api.items if volume.downward_api else ()
-        for each in volume.projected.sources if volume.projected else ():
-            items += each.downward_api.items if each.downward_api else ()
-    refs = [each.resource_field_ref for each in sources]
-    return any([*refs, *(each.resource_field_ref for each in items)])
 
 
 def referenced_names(pod: Pod) -> tuple[set[str], set[str]]:

@@ -59,6 +59,12 @@ def quota_of(milli: int, period_us: int = PERIOD_US) -> int:
     return max(milli * period_us // MILLI, QUOTA_MIN_US) if milli else 0
 
 
+def resources_of(limits: Limits) -> list[str]:
+    """Return which of cpu and memory are limited."""
+    amounts = {CPU: limits.cpu_milli, MEMORY: limits.memory_bytes}
+    return [name for name, amount in amounts.items() if amount]
+
+
 def pod_path(pod: Pod) -> str:
     """Return a pod's cgroup path relative to the node's root cgroup."""
     parts = {"Burstable": (BURSTABLE,), "BestEffort": (BEST_EFFORT,)}.get(qos_class(pod), ())

@@ -80,6 +80,8 @@ class Node:
     """The total usage of all pods."""
     pods_memory_bytes: int = 0
     """The memory limit of all pods together."""
+    size_bytes: int = 0
+    """The node's --node-memory; 0 means the whole machine."""
 
 
 def node_stats(
@@ -94,16 +96,6 @@ def node_stats(
 ) -> NodeStats:
     """Build the node's part of the Summary."""
     kib, psi = node.meminfo, stalls or {}
-    size, free = kib["MemTotal"], kib.get("MemFree", 0)
-    available = kib.get("MemAvailable", free)
-    memory = MemoryStats(
-        time=at,
-        available_bytes=available * KIB,
-        usage_bytes=(size - free) * KIB,
-        working_set_bytes=(size - available) * KIB,
-        rss_bytes=kib.get("AnonPages", 0) * KIB,
-        psi=psi.get("memory"),
-    )
     swap = kib.get("SwapTotal", 0), kib.get("SwapFree", 0)
     images = _fs(node.image_disk or node.disk, at, image_bytes)
     return NodeStats(
@@ -117,7 +109,7 @@ def node_stats(
             psi=psi.get("cpu"),
         ),
         io=_io(psi, at),
-        memory=memory,
+        memory=msgspec.structs.replace(_node_memory(node, at), psi=psi.get("memory")),
         network=network,
         fs=_fs(node.disk, at, node.disk.size_bytes - node.disk.free_bytes),
         runtime=RuntimeStats(image_fs=images, container_fs=images),
@@ -125,6 +117,24 @@ def node_stats(
         swap=SwapStats(
             time=at, swap_available_bytes=swap[1] * KIB, swap_usage_bytes=(swap[0] - swap[1]) * KIB
         ),
+    )
+
+
+def _node_memory(node: Node, at: datetime) -> MemoryStats:
+    """Return the machine's memory, or for a node with a size, that of its pods."""
+    kib = node.meminfo
+    size, free = kib["MemTotal"], kib.get("MemFree", 0)
+    available = kib.get("MemAvailable", free)
+    if node.size_bytes and node.pods is not None:
+        # The sizes of a machine's nodes may add up to more than it has.
+        limit_bytes = min(node.size_bytes, node.pods.working_set_bytes + available * KIB)
+        return _memory(node.pods, at, limit_bytes)
+    return MemoryStats(
+        time=at,
+        available_bytes=available * KIB,
+        usage_bytes=(size - free) * KIB,
+        working_set_bytes=(size - available) * KIB,
+        rss_bytes=kib.get("AnonPages", 0) * KIB,
     )
 
 

@@ -1,0 +1,129 @@
+"""Changes the CPU and memory of a running cluster's nodes. Their agents restart; pods do not."""
+
+import asyncio
+import os
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from decimal import Decimal
+from pathlib import Path
+
+from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.client import KubeconfigError
+from pybernetes.client.connect import connect
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.machinery import node_size, quantity
+from pybernetes.machinery.errors import ApiError, NotFound
+from pybernetes.machinery.node_agents import SIZE_NOT_ENFORCED
+from pybernetes.machinery.pod_resources import CPU, MEMORY, Amounts, amounts, requested
+from pybernetes.services.nodeagent.core.node.report import memory_of
+
+PODS_NAMED_MAX = 20
+"""How many of a node's pods an error names, the largest first."""
+POLL_INTERVAL_S = 0.05
+ACTIVE = "status.phase!=Succeeded,status.phase!=Failed"
+
+
+def capacity_of(spec: ClusterSpec) -> Amounts:
+    """Return the CPU and memory capacity of each node that is not simulated."""
+    machine_kib = memory_of(Path("/proc/meminfo").read_text()).total_kib
+    return {
+        CPU: node_size.cpu_milli(spec.node_cpu) or (os.cpu_count() or 1) * 1000,
+        MEMORY: (node_size.memory_kib(spec.node_memory) or machine_kib) << 10,
+    }
+
+
+def is_smaller(spec: ClusterSpec, saved: ClusterSpec) -> bool:
+    """Return whether the nodes lose CPU or memory."""
+    before = capacity_of(saved)
+    return any(amount < before[name] for name, amount in capacity_of(spec).items())
+
+
+def shortages(node: Node, pods: Iterable[Pod], capacity: Mapping[str, int]) -> Iterator[str]:
+    """Describe each resource that would shrink below the requests of a node's pods."""
+    old, allocatable = amounts(node.status.capacity), amounts(node.status.allocatable)
+    requests = {f"{p.metadata.namespace}/{p.metadata.name}": requested(p.spec) for p in pods}
+    for name, amount in capacity.items():
+        loss = old.get(name, 0) - amount
+        left = max(0, allocatable.get(name, 0) - loss)
+        by_pod = {pod: each[name] for pod, each in requests.items() if each.get(name)}
+        if loss > 0 and sum(by_pod.values()) > left:
+            largest = sorted(by_pod, key=lambda pod: (-by_pod[pod], pod))
+            named = [f"{pod} ({_text(name, by_pod[pod])})" for pod in largest[:PODS_NAMED_MAX]]
+            if more := largest[PODS_NAMED_MAX:]:
+                named.append(f"and {len(more)} more")
+            yield (
+                f"{node.metadata.name} would have {_text(name, left)} allocatable {name}, but its"
+                f" pods request {_text(name, sum(by_pod.values()))}: {', '.join(named)}"
+            )
+
+
+def _text(resource: str, amount: int) -> str:
+    if resource == CPU:
+        return quantity.canonical(f"{amount}m")
+    return quantity.format_like(Decimal(amount), "1Ki")
+
+
+def require_fit(spec: ClusterSpec) -> None:
+    """Raise ClusterError if the spec's size would shrink a node below its pods' requests."""
+
+    async def find() -> list[str]:
+        found: list[str] = []
+        async with _connected(spec) as client:
+            for node in await _nodes(client, spec):
+                selector = f"spec.nodeName={node.metadata.name},{ACTIVE}"
+                pods = await client.list(Pod, field_selector=selector)
+                found += shortages(node, pods.items, capacity_of(spec))
+        return found
+
+    if problems := asyncio.run(find()):
+        advice = "Delete or shrink these pods, or use --force, which leaves them running."
+        raise ClusterError("\n  ".join(["the nodes keep their size:", *problems]) + f"\n{advice}")
+
+
+def wait_resized(spec: ClusterSpec, timeout_s: float) -> None:
+    """Wait until no Node reports a size other than the spec's. Raises ClusterError."""
+    capacity = capacity_of(spec).items()
+
+    async def wait() -> None:
+        async with _connected(spec) as client, asyncio.timeout(timeout_s):
+            while True:
+                nodes = await _nodes(client, spec)
+                if all(capacity <= amounts(each.status.capacity).items() for each in nodes):
+                    return
+                await asyncio.sleep(POLL_INTERVAL_S)
+
+    try:
+        asyncio.run(wait())
+    except TimeoutError as error:
+        raise ClusterError(
+            f"the nodes do not report their size after {timeout_s:.0f} s; logs are in {spec.logs}"
+        ) from error
+
+
+def warnings(spec: ClusterSpec) -> list[str]:
+    """Return why the nodes' size is not enforced. Raises ClusterError."""
+
+    async def read() -> list[Node]:
+        async with _connected(spec) as client:
+            return await _nodes(client, spec)
+
+    reasons = {each.metadata.annotations.get(SIZE_NOT_ENFORCED) for each in asyncio.run(read())}
+    return sorted(f"Warning: {each}" for each in reasons if each)
+
+
+async def _nodes(client: ObjectsClient, spec: ClusterSpec) -> list[Node]:
+    nodes = []
+    for number in range(1, spec.nodes + 1):
+        with suppress(NotFound):  # it is about to be added
+            nodes.append(await client.get(Node, spec.node_name(number)))
+    return nodes
+
+
+@asynccontextmanager
+async def _connected(spec: ClusterSpec) -> AsyncIterator[ObjectsClient]:
+    try:
+        async with connect(spec.kubeconfig) as client:
+            yield client
+    except (ApiError, KubeconfigError) as error:
+        raise ClusterError(f"cannot read the nodes and their pods: {error}") from error
