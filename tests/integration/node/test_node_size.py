@@ -1,6 +1,8 @@
 """Nodes with a size: capacity, usage, enforcement by cgroups, and resizing."""
 
 import json
+import os
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -13,7 +15,9 @@ from pybernetes.machinery.node_agents import SIZE_NOT_ENFORCED
 from pybernetes.operations import faults
 from pybernetes.pytest import Clusters, Pyb
 from pybernetes.services.nodeagent.cgroups.hierarchy import V1, find
-from tests.support.local_cluster import LocalCluster
+from tests.support.document_steps import steps
+from tests.support.local_cluster import PYBERNETES, LocalCluster
+from tests.support.paths import ROOT
 from tests.support.requirements import require
 from tests.support.waiting import until
 
@@ -105,14 +109,22 @@ def test_resizing_changes_capacity_limits_and_defaults_under_a_running_pod(clust
     assert (container["containerID"], container["restartCount"]) == (first, 0)
 
 
-def test_shrinking_below_requests_is_refused_and_if_forced_keeps_the_pods(cluster):
-    start(cluster, pod("web", "sleep", "1000", requests={"cpu": "800m"}))
-    with pytest.raises(ClusterError, match=r"its pods request 800m: default/web \(800m\)"):
-        up(cluster, "--node-cpu=500m")
-    assert (size(cluster)[0], cluster.spec.node_cpu) == ("1", "1")
-    up(cluster, "--node-cpu=500m", "--force")
-    until(lambda: limits_of(cluster, "web"), (500, 1024))
-    assert status(cluster, "web")["containerStatuses"][0]["restartCount"] == 0
+def test_documented_example_refuses_to_shrink_unless_forced(cluster, tmp_path):
+    text = (ROOT / "docs/nodes.md").read_text()
+    (tmp_path / "web.yaml").write_text(text.partition("# web.yaml\n")[2].partition("```")[0])
+    environment = cluster.environment | {
+        "PATH": f"{PYBERNETES.parent}{os.pathsep}{os.environ['PATH']}",
+        "PYBERNETES_DATA_DIR": str(cluster.data_dir),
+    }
+    for step in steps(text, "size"):
+        command = ["bash", "-c", f"exec 2>&1; {step.command}"]
+        result = subprocess.run(
+            command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
+        )
+        if step.wanted:
+            step.check(result.stdout.splitlines())
+        else:
+            assert result.returncode == 0, result.stdout
 
 
 def test_size_survives_down_and_shrinking_a_stopped_cluster_is_checked_too(cluster):
@@ -120,7 +132,7 @@ def test_size_survives_down_and_shrinking_a_stopped_cluster_is_checked_too(clust
     cluster.down()
     with pytest.raises(ClusterError, match="would have 412Mi allocatable memory"):
         up(cluster, "--node-memory=512Mi")
-    assert size(cluster) == ("1", "1Gi")
+    assert size(cluster) == (cluster.spec.node_cpu, cluster.spec.node_memory) == ("1", "1Gi")
 
 
 def test_usage_is_that_of_the_pods_and_shrinking_below_it_evicts_the_largest(cluster):

@@ -63,6 +63,22 @@ def test_an_invalid_spec_is_refused(changes: dict[str, object], message: str) ->
     assert message in str(error.value)
 
 
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"node_cpu": "0"}, "--node-cpu: Invalid value: '0': must be a quantity from 10m to 4096"),
+        ({"node_cpu": "2Gi"}, "--node-cpu: Invalid value: '2Gi'"),
+        ({"node_memory": "4"}, "--node-memory: Invalid value: '4': must be a quantity from 128Mi"),
+        ({"node_memory": "4GB"}, "--node-memory: Invalid value: '4GB'.* such as 4Gi"),
+        ({"node_cpu": "2", "machine": "one"}, "--node-cpu: in a multi-machine cluster"),
+        ({"node_cpu": "2", "nodes": 0, "simulated_nodes": 1}, "does not apply to simulated nodes"),
+    ],
+)
+def test_an_unusable_node_size_is_refused(changes: dict[str, object], message: str) -> None:
+    with pytest.raises(ClusterError, match=message):
+        validate(spec(**changes))
+
+
 def test_nodes_may_change_between_starts_but_stores_may_not() -> None:
     saved = spec(stores=3, nodes=1)
     assert reconcile(saved, spec(nodes=2), frozenset({"nodes"})).nodes == 2

@@ -70,3 +70,9 @@ def test_node_cpu_and_memory_and_process_memory_are_parsed() -> None:
     assert usage.node_memory_bytes(meminfo) == 600 * 1024
     assert usage.proportional_bytes("55d-7ff [rollup]\nRss: 90 kB\nPss:  12 kB\n") == 12 * 1024
     assert usage.resident_bytes("Name:\tpython\nVmRSS:\t  90 kB\n") == 90 * 1024
+
+
+def test_accumulated_cpu_time_keeps_that_of_ended_runs() -> None:
+    ended, new = Run("uid", "ended", 0), Run("uid", "new", 0)
+    previous = Reading(0.0, 10.0, {RUN: 3.0, ended: 7.0})
+    assert usage.accumulated_cpu_s(previous, {RUN: 4.0, new: 0.5}) == 11.5
