@@ -67,6 +67,7 @@ def test_in_docker_data_directory_is_not_mistaken_for_a_native_one(tmp_path):
 
 def test_flags_are_passed_to_the_container_unchanged():
     flags = ["--nodes=2", "--tls-san=a,b", "--no-load-balancer", "--scheduler-config="]
+    flags += ["--node-cpu=2", "--node-memory="]
     fields = in_docker_up.given_fields(
         main.build_parser().parse_args(["up", "--in-docker", *flags])
     )
