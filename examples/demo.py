@@ -1,14 +1,16 @@
-"""Deploy the guestbook on a running cluster, sign it, delete pods, and check that no data is lost.
+"""Deploy the guestbook on a cluster, delete pods, release a broken version, and lose nothing.
 
 Needs only this Python environment: it calls the REST API as kubectl would.
 """
 
 import asyncio
+import copy
 import json
 import os
 import ssl
 import sys
 import tempfile
+import uuid
 from base64 import b64decode
 from collections import Counter
 from pathlib import Path
@@ -23,7 +25,7 @@ from pybernetes.machinery.host_restrictions import Restriction
 MANIFEST = Path(__file__).with_name("guestbook.yaml")
 PORT = 30080
 NAMESPACE = "default"
-TIMEOUT_S = 120
+TIMEOUT_S = 180
 LOCALHOST_PORTS = "pybernetes.io/localhost-ports"
 
 
@@ -83,9 +85,23 @@ class Api:
                 event = json.loads(line)["object"]
                 spec, status = event["spec"], event.get("status", {})
                 is_observed = status.get("observedGeneration") == event["metadata"]["generation"]
-                counts = {status.get(key) for key in ("updatedReplicas", "availableReplicas")}
+                counts = {
+                    status.get(x) for x in ("replicas", "updatedReplicas", "availableReplicas")
+                }
                 if is_observed and counts == {spec["replicas"]}:
                     return
+
+    async def rolled_back(self, name: str) -> str:
+        """Return the reason once a Deployment's template has been restored."""
+        path = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments"
+        query = {"watch": "true", "fieldSelector": f"metadata.name={name}"}
+        no_timeout = aiohttp.ClientTimeout(total=None)
+        async with self.http.get(path, params=query, timeout=no_timeout) as response:
+            async for line in response.content:
+                for condition in json.loads(line)["object"]["status"]["conditions"]:
+                    if (condition["type"], condition["reason"]) == ("Stalled", "RolledBack"):
+                        return str(condition["message"])
+        raise SystemExit("the watch ended before the rollback")
 
     async def replace_pod(self, name: str) -> None:
         """Delete a StatefulSet's pod, and return once its successor is ready."""
@@ -181,10 +197,30 @@ async def ask(url: str, times: int) -> Counter[str]:
     return pods
 
 
+async def release_broken_version(api: Api, url: str, deployment: dict[str, Any]) -> None:
+    """Release a version that crashes, and send requests until it has been rolled back."""
+    broken = copy.deepcopy(deployment)
+    broken["metadata"]["annotations"] = {"pybernetes.io/auto-rollback": "true"}
+    # a template that was rolled back is not rolled out again, so each run has its own
+    program = f"raise SystemExit('release {uuid.uuid4().hex[:8]} is broken')"
+    broken["spec"]["template"]["spec"]["containers"][0]["command"] = ["python3", "-c", program]
+    print("releasing a version that crashes, with automatic rollback, while requests run ...")
+    await api.apply(broken)
+    async with asyncio.TaskGroup() as tasks:
+        rollback, answered = tasks.create_task(api.rolled_back("guestbook")), 0
+        while not rollback.done():
+            answered += (await ask(url, 5)).total()
+            await asyncio.wait([rollback], timeout=0.25)
+    print(f"{rollback.result()}\n{answered} requests meanwhile, none failed")
+    await api.apply(deployment)  # until the next write, its status reports the failed release
+    await api.rolled_out("deployment", "guestbook")
+
+
 async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
     """Run the demo."""
     async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
-        for each in yaml.safe_load_all(MANIFEST.read_text()):
+        manifests = list(yaml.safe_load_all(MANIFEST.read_text()))
+        for each in manifests:
             obj = without_volumes(each) if restriction else each
             print(f"{obj['kind'].lower()}/{obj['metadata']['name']} {await api.apply(obj)}")
         for kind, name in (("statefulset", "guestbook-db"), ("deployment", "guestbook")):
@@ -202,6 +238,7 @@ async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
         print("60 more, none failed:", dict(await ask(url, 60)))
         await api.rolled_out("deployment", "guestbook")
         print("three replicas are available again:", dict(await ask(url, 60)))
+        await release_broken_version(api, url, manifests[-1])
         if restriction:
             print(f"the database has no volume, and would lose its entries, because {restriction}")
         else:

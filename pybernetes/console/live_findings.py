@@ -145,9 +145,12 @@ class LogTails:
 
     def _lines(self, request: LogRequest) -> tuple[str, ...]:
         pod = self._snapshot.get(Pod, request.namespace, request.pod)
-        if pod is None:
+        if request.sealed:
+            key, run = (request.sealed, f"{request.namespace}/{request.pod}"), (0, True)
+        elif pod is None:
             return ()
-        key, run = (pod.metadata.uid, request.container), _run(pod, request)
+        else:
+            key, run = (pod.metadata.uid, request.container), _run(pod, request)
         tail = self._tails.get(key)
         is_due = tail is None or tail.run != run or tail.expires_s <= time.monotonic()
         if is_due and key not in self._reading and len(self._reading) < evidence.LOGS_MAX:

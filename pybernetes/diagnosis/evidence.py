@@ -85,6 +85,8 @@ async def log_tail(rest: Rest, request: LogRequest) -> tuple[str, ...]:
         "tailLines": str(LOG_LINES),
         "limitBytes": str(LOG_BYTES_MAX),
     }
+    if request.sealed:
+        query = {"sealed": request.sealed}
     path = path_of(Pod.resource, request.namespace, request.pod, "log")
     body = (await rest.request("GET", path, query, timeout_s=TIMEOUT_S)).body
     lines = (each.decode(errors="replace") for each in body.splitlines()[-LOG_LINES:])

@@ -20,7 +20,7 @@ STATE: Final = "pybernetes.io/auto-rollback-state"
 
 DEFAULTS: Final = {WINDOW: timedelta(minutes=5), DEADLINE: timedelta(minutes=10)}
 MANAGER: Final = "pybernetes-auto-rollback"
-"""The field manager of the write that restores a template."""
+"""The field manager of the writes that reject and restore a template."""
 ROLLED_BACK: Final = "RolledBack"
 """The type of the condition, and the reason of the event."""
 STALLED: Final = "Stalled"
@@ -49,6 +49,8 @@ class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
     """The generation that failed; the template is restored only in this one."""
     acknowledged: bool = False
     """Whether a client has written the workload since. The API server sets it."""
+    log: str = ""
+    """The end of the failed container's log, which the API server adds and encrypts."""
 
 
 class State(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -73,7 +75,7 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
 def state_of(annotations: Mapping[str, str]) -> State:
     """Return a workload's state; an empty one if it is missing or malformed."""
     try:
-        return msgspec.json.decode(annotations.get(STATE, "{}"), type=State)
+        return msgspec.json.decode(str(annotations.get(STATE, "{}")), type=State)
     except msgspec.DecodeError:
         return State()
 

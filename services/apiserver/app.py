@@ -59,6 +59,7 @@ from .http.server import BODY_BYTES_MAX, HttpServer
 from .http.streams import Streams
 from .metrics import ApiServerMetrics
 from .nodes.agents import Nodes
+from .nodes.sealed_logs import SealedLogs
 from .operations import Operations
 from .reading.component_statuses import Components
 from .reading.computed import Computed
@@ -314,6 +315,7 @@ def _operations(
         reviews=Reviews(identity.authenticators, identity.authorizers, clock),
         tokens=identity.tokens,
         unsafe=UnsafeDeletions(etcd, caches, identity.authorizers),
+        sealed_logs=SealedLogs(nodes, identity.signer),
         clock=clock,
     )
 

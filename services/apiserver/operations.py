@@ -3,10 +3,12 @@
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 
 import orjson
 
 from pybernetes.component.clock import Clock
+from pybernetes.machinery import auto_rollback
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Invalid, MethodNotAllowed
 from pybernetes.machinery.resource import Json
@@ -23,6 +25,7 @@ from .core.resources import pods
 from .core.watching.entry import Entry
 from .core.watching.selection import Selection
 from .core.writing import deletion, meta, scale
+from .nodes.sealed_logs import SealedLogs
 from .reading.computed import Computed
 from .reading.reader import Listed, ListOptions, Reader
 from .reading.selecting import selection
@@ -102,9 +105,11 @@ class Operations:
         reviews: Reviews,
         tokens: TokenRequests,
         unsafe: UnsafeDeletions,
+        sealed_logs: SealedLogs,
         clock: Clock,
     ) -> None:
         self.resources = resources
+        self.sealed_logs = sealed_logs
         self._registry = registry
         self._templates = templates
         self._reader = reader
@@ -270,6 +275,10 @@ class Operations:
                 return normalised(patched, kind, options.validation).tree
 
             return await self._scale(target, change, options)
+        if options.manager == auto_rollback.MANAGER and target.subresource == "status":
+            pod = partial(Target, self.resources.find("", "v1", "pods"), target.namespace)
+            body = await self.sealed_logs.added_to(request.body, lambda name: self.get(pod(name)))
+            request = replace(request, body=body)
         return await self._registry.patch(
             target.served,
             target.namespace,

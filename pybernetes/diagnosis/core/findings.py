@@ -67,6 +67,8 @@ class LogRequest(NamedTuple):
     container: str
     previous: bool
     """Whether it is the log of the container's previous run."""
+    sealed: str = ""
+    """A deleted pod's log, which the API server decrypts for a caller who may read it."""
 
 
 @dataclass(frozen=True, slots=True)

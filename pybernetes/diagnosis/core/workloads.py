@@ -7,7 +7,7 @@ from typing import Any, Final
 from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
 from pybernetes.api.core_v1 import Pod
 
-from . import admission, pods
+from . import admission, pods, rollbacks
 from .findings import WARNING, Object, Ref, kubectl
 from .inquiry import (
     EVENT_LIFETIME,
@@ -28,15 +28,16 @@ FAILED_POD_LIFETIME: Final = timedelta(minutes=1)
 
 def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause]:
     """Yield the faults of a Deployment itself."""
+    yield from rollbacks.check(deployment)
     desired, status = _desired_replicas(deployment), deployment.status
     is_done = status.replicas == status.updated_replicas == status.available_replicas == desired
     if is_done and _is_observed(deployment):
         return
     ref = Ref.of(deployment)
-    progress, failure = (
-        condition(deployment, "Progressing"),
-        condition(deployment, "ReplicaFailure"),
+    progress = (
+        None if rollbacks.is_rolled_back(deployment) else condition(deployment, "Progressing")
     )
+    failure = condition(deployment, "ReplicaFailure")
     counts = _counts(desired, status.updated_replicas, status.available_replicas)
     if failure is not None and failure.status == "True" and failure.reason == "FailedCreate":
         yield admission.refusal(ref, ref, failure.message, last_transition(failure))._replace(
@@ -77,6 +78,7 @@ def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
 
 def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[Cause]:
     """Yield the faults of a StatefulSet itself."""
+    yield from rollbacks.check(stateful_set)
     desired, spec, status = _desired_replicas(stateful_set), stateful_set.spec, stateful_set.status
     can_create_next = (
         spec.pod_management_policy == "Parallel" or status.ready_replicas >= status.replicas
@@ -97,6 +99,7 @@ def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[
 
 def check_daemon_set(inquiry: Inquiry, daemon_set: DaemonSet) -> Iterator[Cause]:
     """Yield the faults of a DaemonSet itself."""
+    yield from rollbacks.check(daemon_set)
     status = daemon_set.status
     desired, updated = status.desired_number_scheduled, status.updated_number_scheduled
     if status.current_number_scheduled < desired:

@@ -29,7 +29,7 @@ from ..core.streams.proxying import ProxyName, parse_name, split_target
 from ..nodes.agents import Nodes
 from ..operations import Operations, Target
 from . import logs
-from .messages import Answer, Request, Upgrade
+from .messages import TEXT_TYPE, Answer, Request, Response, Upgrade
 
 if TYPE_CHECKING:
     from .extensions import Extension
@@ -72,6 +72,10 @@ class Streams:
                 target, partial(_connect_options, request.query, request.path)
             )
             return await self._proxy(target, request)
+        is_log = target.subresource == "log" and request.method == "GET"
+        if is_log and (sealed := request.query.text("sealed")):  # the pod need not exist any more
+            log = self._operations.sealed_logs.open(target.namespace, target.name, sealed)
+            return Response(200, log, TEXT_TYPE)
         pod = await self.pod(target, request.query)
         if target.subresource == "log":
             return await logs.respond(pod, request, self._nodes)

@@ -91,7 +91,7 @@ class Ownership:
                 self._now(),
                 convert=partial(versions.to_version, served),
             )
-        if manager == auto_rollback.MANAGER:
+        if manager == auto_rollback.MANAGER and not subresource:
             managers = rollbacks.hand_over(managers, key)
         return entries.write(managers)
 

@@ -10,6 +10,7 @@ import pytest
 
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.machinery import auto_rollback, conditions
+from pybernetes.operations.faults import PYBERNETES
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from tests.support.waiting import until
 
@@ -80,6 +81,12 @@ def environments(pyb: Pyb) -> list[dict[str, str]]:
     return [{x.name: x.value for x in pod.spec.containers[0].env} for pod in pyb.list(Pod)]
 
 
+def why(kubeconfig: Path, pyb: Pyb, kind: str) -> str:
+    target = f"{kind.lower()}/{kind.lower()}"
+    command = [*PYBERNETES, "why", target, f"--kubeconfig={kubeconfig}", "-n", pyb.namespace]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout
+
+
 def stalled(pyb: Pyb) -> list[object]:
     statuses = (pyb.get(kind, kind.lower())["status"] for kind in KINDS)
     return [(conditions.get(x.get("conditions"), "Stalled") or {}).get("reason") for x in statuses]
@@ -106,6 +113,21 @@ def test_a_crashing_helm_release_is_rolled_back_once(pyb: Pyb, tmp_path: Path, h
     with pytest.raises(Exception, match="exceeded its progress deadline"):
         pyb.kubectl("rollout", "status", "deployment/deployment")
     until(lambda: pyb.kubectl("get", "events").count("keeps exiting with code 3"), len(KINDS))
+
+    log_line = "    | no such database\n"
+    assert log_line in why(pyb.kubeconfig, pyb, "StatefulSet")
+    assert "no such" not in pyb.kubectl("get", "events", "-o=yaml")
+    pyb.kubectl("create", "role", "viewer", "--verb=get,list", "--resource=deployments,pods")
+    account = f"--serviceaccount={pyb.namespace}:viewer"
+    pyb.kubectl("create", "rolebinding", "viewer", "--role=viewer", account)
+    viewer = pyb.kubeconfig_of("viewer")
+    report = until(lambda: "WARNING RolledBack" in (text := why(viewer, pyb, KINDS[0])) and text)
+    assert "pods/log" in report
+    assert log_line not in report
+
+    reverted = run_helm(pyb, "rollback", "app", "1")
+    assert reverted.returncode == 0, reverted.stderr
+    assert stalled(pyb) == [None] * len(KINDS)
 
     again = release(pyb, tmp_path, "bad")
     assert again.returncode == 1

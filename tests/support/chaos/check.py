@@ -4,10 +4,11 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from itertools import pairwise
 
+from pybernetes.machinery import auto_rollback, conditions
 from pybernetes.machinery.resource import Json
 
 from .history import History, State
-from .workload import NEVER_READY
+from .workload import NEVER_READY, RELEASED, applies, release_of
 
 TERMINAL = ("Succeeded", "Failed")
 INDEX = "batch.kubernetes.io/job-completion-index"
@@ -136,6 +137,38 @@ def down_leaves_nothing(history: History) -> Iterator[str]:
     yield from (f"left after down: {each[:200]!r}" for each in history.leftovers)
 
 
+def bad_releases_are_rolled_back_once(history: History) -> Iterator[str]:
+    """Check I14: a bad release is rolled back exactly once; I8 reports one that is not at all."""
+    states = [
+        each
+        for log in history.deployments
+        for each in (*log.listed, *log.events)
+        if each["metadata"]["name"] == RELEASED
+    ]
+    changes = pairwise(map(release_of, states))
+    for release, count in Counter(old for old, new in changes if old and not new).items():
+        if count > 1:
+            yield f"the template of release {release} was replaced {count} times"
+    for each in states:
+        if (surplus := _surplus_rollbacks(each)) > 0:
+            yield f"{surplus} more rollbacks than bad releases after {applies(each)} applies"
+            return
+
+
+def _surplus_rollbacks(released: Json) -> int:
+    state = auto_rollback.state_of(released["metadata"]["annotations"])
+    return state.rollbacks - (applies(released) + 1) // 2
+
+
+def _is_rolled_back(released: Json) -> bool:
+    """Return whether the last apply is rejected and, if it was its release's first, replaced."""
+    if not applies(released):
+        return True
+    is_reported = conditions.is_true(released["status"].get("conditions"), "RolledBack")
+    is_pending = applies(released) % 2 == 1 and release_of(released)
+    return is_reported and not is_pending and _surplus_rollbacks(released) >= 0
+
+
 CHECKERS: dict[str, Callable[[History], Iterator[str]]] = {
     "I1": acknowledged_writes_stay,
     "I2": watches_are_complete,
@@ -150,6 +183,7 @@ CHECKERS: dict[str, Callable[[History], Iterator[str]]] = {
     "I11": work_succeeds_once,
     "I12": terminal_phases_are_final,
     "I13": down_leaves_nothing,
+    "I14": bad_releases_are_rolled_back_once,
 }
 EVENTUAL = ("I7", "I8", "I10")
 """These invariants may be violated until the cluster has converged."""
@@ -171,6 +205,8 @@ def is_settled(obj: Json) -> bool:
         return "Complete" in true_conditions
     if obj["kind"] not in ("Deployment", "StatefulSet"):
         return True
+    if obj["metadata"]["name"] == RELEASED and not _is_rolled_back(obj):
+        return False
     counts = ["replicas", "updatedReplicas"]
     if obj["metadata"]["name"] != NEVER_READY:
         counts.append("availableReplicas")

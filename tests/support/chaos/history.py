@@ -72,6 +72,7 @@ class History:
     """The versions of the guestbook pods that responded through the Service."""
     configmaps: list[WatchLog] = field(default_factory=list)
     pods: list[WatchLog] = field(default_factory=list)
+    deployments: list[WatchLog] = field(default_factory=list)
     leaders: dict[int, set[int]] = field(default_factory=dict)
     """The members reported as leader, keyed by Raft term."""
     witnessed: list[tuple[str, str]] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""The load of a chaos run: API writes, guestbook requests, Jobs and rollouts."""
+"""The load of a chaos run: API writes, guestbook requests, Jobs, rollouts and bad releases."""
 
 import asyncio
 import socket
@@ -53,14 +53,17 @@ class Load:
         """The number of completed Jobs."""
         self.rollouts = {"guestbook": 0, workload.STATEFULSET: 0}
         """The number of completed rollouts per workload."""
+        self.applies = 0
+        """The number of bad releases that were applied and dealt with, repeats included."""
         self.warmed_up = asyncio.Event()
-        """Set once a Job and a rollout of each workload have completed."""
+        """Set once a Job, a rollout of each workload and a repeated bad release have completed."""
 
     def loops(self) -> list[Coroutine[Any, Any, None]]:
-        """Return the loops that make requests, and keep a Job and two rollouts in progress."""
+        """Return the loops that make requests, and keep a Job and three rollouts in progress."""
         history = self._history
         changes = (
             self._next_job,
+            self._next_bad_release,
             lambda: self._next_rollout(Deployment.resource, "guestbook"),
             lambda: self._next_rollout(StatefulSet.resource, workload.STATEFULSET),
         )
@@ -110,11 +113,18 @@ class Load:
                     Job.resource, name, NAMESPACE, propagation="Background"
                 )
                 self.jobs += 1
-        if self.jobs and all(self.rollouts.values()):
+        if self.jobs and self.applies > 1 and all(self.rollouts.values()):
             self.warmed_up.set()
         if not jobs:
             job = workload.job(f"job-{next(self._numbers)}", self._witness)
             await self._client.create_raw(Job.resource, job, NAMESPACE)
+
+    async def _next_bad_release(self) -> None:
+        resource, name = Deployment.resource, workload.RELEASED
+        obj = await self._client.get_raw(resource, name, NAMESPACE)
+        if is_settled({**obj, "kind": resource.kind}):
+            self.applies = workload.applies(obj)
+            await self._client.patch_raw(resource, name, workload.bad_release(obj), NAMESPACE)
 
     async def _next_rollout(self, resource: Resource, name: str) -> None:
         obj = await self._client.get_raw(resource, name, NAMESPACE)

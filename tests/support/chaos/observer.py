@@ -63,6 +63,7 @@ class Observer:
         return [
             self._watch(ConfigMap.resource, self._history.configmaps),
             self._watch(Pod.resource, self._history.pods),
+            self._watch(Deployment.resource, self._history.deployments),
             *map(self._record_leaders, self._stores.values()),
         ]
 

@@ -11,6 +11,8 @@ from inspect import iscoroutinefunction
 from itertools import count
 from typing import Any
 
+from msgspec.structs import replace
+
 from pybernetes.cli import main as cli
 from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 
@@ -87,8 +89,9 @@ def collect_nothing(_reconcile: Function, _observed: Any) -> Any:
 
 @bug("I8", "services.controller.core.workloads.deployment:reconcile")
 def stop_rolling_out(reconcile: Function, observed: Any) -> Any:
-    """The Deployment controller ignores all changes after the first."""
-    return reconcile(observed) if observed.owner.metadata.generation <= 2 else iter(())
+    """The Deployment controller ignores all changes of the guestbook after the first."""
+    meta = observed.owner.metadata
+    return iter(()) if meta.name == "guestbook" and meta.generation > 2 else reconcile(observed)
 
 
 @bug("I9", "services.proxy.core.endpoints:is_ready")
@@ -124,6 +127,14 @@ def revive_pods(put: Function, self: Any, key: bytes, value: bytes, lease: int =
 @bug("I13", "cluster.cleanup:clean")
 def leave_pods_running(_clean: Function, *_arguments: Any) -> None:
     """Make `down` stop only the services and leave the pods running."""
+
+
+@bug("I14", "services.controller.core.workloads.rollback:_advance")
+def forget_rejected_templates(advance: Function, observed: Any, state: Any) -> Any:
+    """A template that was rolled back is rolled out again when it is applied again."""
+    if state.last is not None and state.last.generation != observed.owner.metadata.generation:
+        state = replace(state, rejected=())
+    return advance(observed, state)
 
 
 def plant(invariant: str) -> None:

@@ -76,6 +76,7 @@ class Result:
     """The convergence time in seconds after the last fault; None on timeout."""
     jobs: int = 0
     rollouts: int = 0
+    bad_releases: int = 0
 
 
 def run(plan: Plan, directory: Path, echo: Callable[[str], None]) -> Result:
@@ -137,6 +138,7 @@ async def _drive(
         _cancel(observing)
     result.outcomes = injector.outcomes
     result.jobs, result.rollouts = load.jobs, sum(load.rollouts.values())
+    result.bad_releases = (load.applies + 1) // 2
     return True
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import yaml
 
+from pybernetes.machinery import auto_rollback
 from pybernetes.machinery.resource import Json
 from tests.support.paths import ROOT
 from tests.support.python_image import IMAGE
@@ -19,6 +20,8 @@ GUESTBOOK = ROOT / "examples" / "guestbook.yaml"
 NEVER_READY = "never-ready"
 """The name of a Deployment behind the guestbook's Service, and the version that it reports."""
 STATEFULSET = "members"
+RELEASED = "released"
+"""The name of a Deployment that gets only bad releases, each applied twice as GitOps tools do."""
 JOB_INDEXES = 6
 
 WITNESS = """
@@ -62,7 +65,45 @@ def manifests(witness: Path) -> list[Json]:
             "template": _template(witness, STATEFULSET, "Always"),
         },
     }
-    return [*guestbook, _never_ready(web), members]
+    return [*guestbook, _never_ready(web), members, _released()]
+
+
+def bad_release(released: Json) -> Json:
+    """Return the conditional patch of the next apply; its pods never become ready."""
+    count = applies(released) + 1
+    version = released["metadata"]["resourceVersion"]
+    template = {
+        "metadata": {"annotations": {"release": str((count + 1) // 2)}},
+        "spec": {"readinessGates": [{"conditionType": "example.com/never"}]},
+    }
+    metadata = {"resourceVersion": version, "annotations": {"applies": str(count)}}
+    return {"metadata": metadata, "spec": {"template": template}}
+
+
+def applies(released: Json) -> int:
+    """Return how many times a bad release was applied."""
+    return int(released["metadata"]["annotations"].get("applies", 0))
+
+
+def release_of(released: Json) -> str:
+    """Return the number of the bad release in the spec; "" for the good one."""
+    return str(released["spec"]["template"]["metadata"].get("annotations", {}).get("release", ""))
+
+
+def _released() -> Json:
+    container = {"name": "main", "image": IMAGE, "command": ["sleep", "3600"]}
+    spec = {
+        "replicas": 1,
+        "progressDeadlineSeconds": 1,
+        "revisionHistoryLimit": 0,
+        "selector": {"matchLabels": {"app": RELEASED}},
+        "template": {
+            "metadata": {"labels": {"app": RELEASED}},
+            "spec": {"terminationGracePeriodSeconds": 1, "containers": [container]},
+        },
+    }
+    metadata = {"name": RELEASED, "annotations": {auto_rollback.ENABLED: "true"}}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec}
 
 
 def job(name: str, witness: Path) -> Json:

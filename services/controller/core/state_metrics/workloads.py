@@ -1,9 +1,10 @@
 """The metric families of Deployments, ReplicaSets, StatefulSets, DaemonSets and Jobs."""
 
-from typing import Final
+from typing import Any, Final
 
 from pybernetes.api.apps_v1 import DaemonSet, Deployment, ReplicaSet, StatefulSet
 from pybernetes.api.batch_v1 import Job
+from pybernetes.machinery import auto_rollback
 
 from .exposition import Family, Samples, Table
 from .samples import OWNER_LABELS, condition, number, owners, statuses
@@ -32,6 +33,15 @@ def _deployment_conditions(deployment: Deployment) -> Samples:
         reason = each.reason if each.reason in _DEPLOYMENT_REASONS else "unknown"
         samples.update(statuses(each, reason, each.type))
     return samples
+
+
+def _rollbacks(kind: str) -> Family[Any]:
+    def count(workload: Any) -> int | None:
+        annotations = workload.metadata.annotations
+        is_enabled = auto_rollback.STATE in annotations
+        return auto_rollback.state_of(annotations).rollbacks if is_enabled else None
+
+    return number(f"pybernetes_{kind}_rollbacks_total", "Automatic rollbacks.", count)
 
 
 DEPLOYMENTS: Final = Table[Deployment](
@@ -65,6 +75,7 @@ DEPLOYMENTS: Final = Table[Deployment](
             ("reason", "condition", "status"),
             _deployment_conditions,
         ),
+        _rollbacks("deployment"),
     ),
 )
 
@@ -111,6 +122,7 @@ STATEFULSETS: Final = Table[StatefulSet](
             ("revision",),
             lambda s: {(s.status.update_revision,): 1},
         ),
+        _rollbacks("statefulset"),
     ),
 )
 
@@ -143,6 +155,7 @@ DAEMONSETS: Final = Table[DaemonSet](
             "Nodes that run the pod, but should not.",
             lambda d: d.status.number_misscheduled,
         ),
+        _rollbacks("daemonset"),
     ),
 )
 

@@ -29,6 +29,8 @@ from .rollback_evidence import Revision, Rollout, first_failure, statuses
 
 REJECTED_MAX: Final = 10
 """How many rejected templates a workload remembers."""
+RECHECK: Final = timedelta(seconds=10)
+"""Changes of nodes and refused pods do not requeue a rollout, so it is checked this often."""
 
 Workload: TypeAlias = Deployment | StatefulSet | DaemonSet
 
@@ -58,8 +60,9 @@ def reconcile(observed: Observed, roll: Callable[[Any], Iterator[Action]]) -> It
     state, recheck = _advance(observed, before)
     wanted = _conditions(observed, state)
     if state != before or wanted != _stored_conditions(owner):
-        yield _write(observed, state, wanted)
-        if state.rollbacks > before.rollbacks:
+        is_rollback = state.rollbacks > before.rollbacks
+        yield _write(observed, state, wanted, auto_rollback.MANAGER if is_rollback else "")
+        if is_rollback:
             yield RecordEvent(owner, "Warning", ROLLED_BACK, _message(state))
         return  # the write triggers another reconcile
     restore = None
@@ -120,7 +123,7 @@ def _judge(observed: Observed, state: State) -> tuple[State, datetime | None]:
                 last=Rollback(state.candidate, due.failure, owner.metadata.generation),
                 rollbacks=state.rollbacks + 1,
             ), None
-        times += [due.at] if due else []
+        times.append(min(due.at, now + RECHECK) if due else now + RECHECK)
     if state.completed is not None:
         end = state.completed + auto_rollback.duration(observed.settings, auto_rollback.WINDOW)
         if end <= now:
@@ -197,10 +200,10 @@ def _stored_conditions(owner: Workload) -> list[Json]:
     return [tree_of(each) for each in owner.status.conditions]
 
 
-def _write(observed: Observed, state: State | None, wanted: list[Json]) -> Patch:
+def _write(observed: Observed, state: State | None, wanted: list[Json], manager: str = "") -> Patch:
     annotations = {STATE: None if state is None else state.encode()}
     tree = {"metadata": {"annotations": annotations}, "status": {"conditions": wanted or None}}
-    return Patch(observed.owner, tree, "status")
+    return Patch(observed.owner, tree, "status", manager=manager)
 
 
 def _with_template(owner: Any, template: PodTemplateSpec) -> Any:

@@ -9,7 +9,6 @@ import termios
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
-from typing import BinaryIO
 
 from .files import KILLED
 from .shims import Connection
@@ -37,12 +36,21 @@ class Output:
         self.transport = transport
 
     @staticmethod
-    async def of(file: BinaryIO) -> "Output":
-        """Wrap a pipe or PTY, taking ownership of the file."""
-        reader = asyncio.StreamReader()
-        transport, _ = await asyncio.get_running_loop().connect_read_pipe(
-            lambda: asyncio.StreamReaderProtocol(reader), file
+    async def of(descriptor: int) -> "Output":
+        """Read from a duplicate of a pipe or PTY, which only the transport closes."""
+        reader, file = asyncio.StreamReader(), os.fdopen(os.dup(descriptor), "rb", 0)
+        connecting = asyncio.ensure_future(
+            asyncio.get_running_loop().connect_read_pipe(
+                lambda: asyncio.StreamReaderProtocol(reader), file
+            )
         )
+        try:  # when cancelled, uvloop would close the descriptor behind the file's back
+            transport, _ = await asyncio.shield(connecting)
+        except asyncio.CancelledError:
+            connecting.add_done_callback(
+                lambda done: None if done.cancelled() else done.result()[0].close()
+            )
+            raise
         return Output(reader, transport)
 
 
@@ -149,14 +157,13 @@ async def _with_pipes(start: Start, stdin: bool) -> ProcessExec:
     source = os.pipe() if stdin else (os.open(os.devnull, os.O_RDONLY), None)
     child_fds = (source[0], out[1], err[1])
     with ExitStack() as unused, ExitStack() as child_ends:
-        for descriptor in child_fds:
+        for descriptor in (*child_fds, out[0], err[0]):
             child_ends.callback(os.close, descriptor)
         if source[1] is not None:
             unused.callback(os.close, source[1])
-        files = [unused.enter_context(os.fdopen(each[0], "rb", 0)) for each in (out, err)]
         outputs = {}
-        for name, file in zip(("stdout", "stderr"), files, strict=True):
-            outputs[name] = await Output.of(file)
+        for name, pipe in ("stdout", out), ("stderr", err):
+            outputs[name] = await Output.of(pipe[0])
             unused.callback(outputs[name].transport.close)
         shim = await start(descriptors=child_fds)
         unused.pop_all()
@@ -168,7 +175,7 @@ async def _with_terminal(start: Start, terminals: Path) -> ProcessExec:
     with ExitStack() as unused, ExitStack() as child_ends:
         child_ends.callback(os.close, peer)
         unused.callback(os.close, master)
-        output = await Output.of(unused.enter_context(os.fdopen(os.dup(master), "rb", 0)))
+        output = await Output.of(master)
         unused.callback(output.transport.close)
         shim = await start(descriptors=(peer, peer, peer))
         unused.pop_all()

@@ -326,8 +326,16 @@ def test_output_is_chunked_even_for_metric_families_without_series() -> None:
 
 
 def test_documentation_lists_every_metric_family() -> None:
-    rows = re.findall(r"^\| `(kube_\w*)` \| (.*) \|$", DOCUMENT.read_text(), re.MULTILINE)
+    rows = re.findall(
+        r"^\| `(kube_\w*|pybernetes_)` \| (.*) \|$", DOCUMENT.read_text(), re.MULTILINE
+    )
     documented = [prefix + name for prefix, names in rows for name in re.findall(r"`(\w+)`", names)]
     assert sorted(documented) == sorted(
         family.name for table in TABLES for family in table.families
     )
+
+
+def test_rollbacks_are_counted_from_the_workloads_state() -> None:
+    annotations = {"pybernetes.io/auto-rollback-state": '{"rollbacks": 2}'}
+    text = text_of("DaemonSet", metadata={**NAMED, "annotations": annotations})
+    assert 'pybernetes_daemonset_rollbacks_total{namespace="shop",daemonset="a"} 2\n' in text

@@ -1,0 +1,59 @@
+"""The API server validates the settings of automatic rollback, and guards its state."""
+
+import copy
+from datetime import UTC, datetime
+
+import pytest
+
+from pybernetes.machinery.auto_rollback import (
+    DEADLINE,
+    ENABLED,
+    STATE,
+    WINDOW,
+    Failure,
+    Rollback,
+    State,
+    state_of,
+)
+from pybernetes.services.apiserver.core.resource import Context
+from pybernetes.services.apiserver.core.resources.rollbacks import validate_settings
+from pybernetes.services.apiserver.core.resources.statefulsets import StatefulSets
+
+RESTORED = State(good="a", last=Rollback("b", Failure("OOMKilled", ""), generation=2), rollbacks=1)
+
+
+def updated(annotations: dict[str, str], replicas: int = 1, generation: int = 3) -> tuple:
+    metadata = {"generation": generation, "annotations": {STATE: RESTORED.encode()}}
+    old = {"metadata": metadata, "spec": {"replicas": 1}}
+    new = copy.deepcopy(old) | {"spec": {"replicas": replicas}}
+    new["metadata"]["annotations"] = annotations
+    StatefulSets().prepare_for_update(new, old, Context(now=datetime(2026, 1, 1, tzinfo=UTC)))
+    state = state_of(new["metadata"]["annotations"])
+    return state.good, state.last and state.last.acknowledged, new["metadata"]["generation"]
+
+
+@pytest.mark.parametrize("annotations", [{}, {STATE: '{"good": "forged"}'}])
+def test_a_write_keeps_the_state_and_acknowledges_the_rollback(annotations):
+    assert updated(annotations) == ("a", True, 4)
+
+
+def test_scaling_and_the_restore_itself_acknowledge_nothing():
+    assert updated({}, replicas=2) == ("a", False, 4)
+    assert updated({}, generation=2) == ("a", False, 2)
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "errors"),
+    [
+        (ENABLED, "false", 0),
+        (ENABLED, "True", 1),
+        (ENABLED, "", 1),
+        (WINDOW, "0s", 0),
+        (WINDOW, "300", 1),
+        (WINDOW, "-1s", 1),
+        (DEADLINE, "1m30s", 0),
+        (DEADLINE, "0s", 1),
+    ],
+)
+def test_settings_are_validated(key, value, errors):
+    assert len([*validate_settings({"metadata": {"annotations": {key: value}}})]) == errors
