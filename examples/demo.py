@@ -10,7 +10,6 @@ import os
 import ssl
 import sys
 import tempfile
-import uuid
 from base64 import b64decode
 from collections import Counter
 from pathlib import Path
@@ -202,7 +201,7 @@ async def release_broken_version(api: Api, url: str, deployment: dict[str, Any])
     broken = copy.deepcopy(deployment)
     broken["metadata"]["annotations"] = {"pybernetes.io/auto-rollback": "true"}
     # a template that was rolled back is not rolled out again, so each run has its own
-    program = f"raise SystemExit('release {uuid.uuid4().hex[:8]} is broken')"
+    program = f"raise SystemExit('release {os.urandom(4).hex()} is broken')"
     broken["spec"]["template"]["spec"]["containers"][0]["command"] = ["python3", "-c", program]
     print("releasing a version that crashes, with automatic rollback, while requests run ...")
     await api.apply(broken)

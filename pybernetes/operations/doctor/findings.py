@@ -58,7 +58,7 @@ async def with_hint(spec: ClusterSpec, client: ObjectsClient, finding: Finding) 
     elif not spec.privileged and not spec.has_rootless_network and _NETWORK_ERROR.search(log):
         cause = f"Without --full, {NO_DNS}."
     elif spec.images == "auto" and finding.wants_log and _FILE_ERROR.search(log):
-        namespace, name, container, _ = finding.wants_log
+        namespace, name, container, *_ = finding.wants_log
         with suppress(errors.NotFound, errors.Forbidden):  # the finding is right without a hint
             if image := _unused_image(await client.get(Pod, name, namespace), container):
                 cause = f'Without --full, it runs on the host\'s files, not on image "{image}".'
