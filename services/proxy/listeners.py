@@ -138,6 +138,10 @@ class Listeners:
             self._backends.update(route.backends)
         else:
             self.on_release(front)
+        steering = self._engine.network.steering
+        if steering is not None and front.protocol != UDP and steering.covers(front.address):
+            is_refused = route is not None and not route.needs_listener
+            steering.set_refused(front.address, front.port, is_refused=is_refused)
         for backend in () if old is None else old.backends:
             self._backends[backend] -= 1
             if not self._backends[backend]:

@@ -3,7 +3,8 @@
 Service addresses are local, so a socket bound to 10.96.0.20:80 would conflict with any server of
 the host, or any hostNetwork pod, on 0.0.0.0:80. Instead, each listener is bound to an address that
 no packet has, and an eBPF `sk_lookup` program selects it by destination address and port. The
-kernel removes a closed socket from the map, and the program when this process exits.
+kernel removes a closed socket from the map, and the program when this process exits. It also
+refuses the connections to a Service without endpoints, which such a server would otherwise get.
 
 TCP only: a UDP socket would reply from the port that it is bound to.
 Source: linux/bpf.h; Documentation/bpf/prog_sk_lookup.rst (Linux 5.9).
@@ -25,7 +26,8 @@ from pybernetes.component.logs import get_logger
 from .sockets import listening_socket
 
 SYS_BPF: Final = {"x86_64": 321, "aarch64": 280}
-MAP_CREATE, MAP_UPDATE, PROG_LOAD, LINK_CREATE = 0, 2, 5, 28
+MAP_CREATE, MAP_UPDATE, MAP_DELETE, PROG_LOAD, LINK_CREATE = 0, 2, 3, 5, 28
+MAP_HASH, NO_PREALLOC = 1, 1
 MAP_SOCKHASH, PROG_SK_LOOKUP, ATTACH_SK_LOOKUP, NOEXIST = 18, 30, 36, 1
 KEY: Final = struct.Struct("=4sI")
 LISTENERS_MAX: Final = 32_768
@@ -39,9 +41,10 @@ log = get_logger("steering")
 class Steering:
     """The listeners of the Service network."""
 
-    def __init__(self, services: IPv4Network, table: int, port: int) -> None:
+    def __init__(self, services: IPv4Network, table: int, refused: int, port: int) -> None:
         self._services = services
         self._table = table
+        self._refused = refused
         self._port = port
         self._numbers = itertools.count(1)
 
@@ -55,8 +58,7 @@ class Steering:
         `sock` is the previous proxy's. Its program and ours then select the same socket.
         """
         sock = sock or listening_socket(str(UNROUTED + next(self._numbers)), self._port)
-        key = ctypes.create_string_buffer(KEY.pack(socket.inet_aton(address), port))
-        value = ctypes.c_uint64(sock.fileno())
+        key, value = _key(address, port), ctypes.c_uint64(sock.fileno())
         try:
             _bpf(MAP_UPDATE, "I4xQQQ", self._table, *map(ctypes.addressof, (key, value)), NOEXIST)
         except OSError as error:
@@ -67,6 +69,22 @@ class Steering:
                 raise OSError(errno.EADDRINUSE, os.strerror(errno.EADDRINUSE)) from error
             raise
         return sock
+
+    def set_refused(self, address: str, port: int, *, is_refused: bool) -> None:
+        """Start or stop refusing the connections to an address that has no listener of ours."""
+        key, value = _key(address, port), ctypes.c_uint8()
+        try:
+            if is_refused:
+                _bpf(MAP_UPDATE, "I4xQQ", self._refused, *map(ctypes.addressof, (key, value)))
+            else:
+                _bpf(MAP_DELETE, "I4xQ", self._refused, ctypes.addressof(key))
+        except OSError as error:
+            if error.errno != errno.ENOENT:
+                log.warning("cannot refuse connections", address=address, error=str(error))
+
+
+def _key(address: str, port: int) -> ctypes.Array[ctypes.c_char]:
+    return ctypes.create_string_buffer(KEY.pack(socket.inet_aton(address), port))
 
 
 @contextmanager
@@ -81,11 +99,13 @@ def attached(services: IPv4Network) -> Iterator[Steering | None]:
         steering = None
         try:
             table = hold(_bpf(MAP_CREATE, "4I", MAP_SOCKHASH, KEY.size, 8, LISTENERS_MAX))
-            program = hold(_load(_program(table)))
+            fields = MAP_HASH, KEY.size, 1, LISTENERS_MAX, NO_PREALLOC
+            refused = hold(_bpf(MAP_CREATE, "5I", *fields))
+            program = hold(_load(_program(table, refused)))
             namespace = hold(os.open("/proc/thread-self/ns/net", os.O_RDONLY))
             hold(_bpf(LINK_CREATE, "3I", program, namespace, ATTACH_SK_LOOKUP))
             reserved = cleanup.enter_context(listening_socket(str(UNROUTED), 0))
-            steering = Steering(services, table, reserved.getsockname()[1])
+            steering = Steering(services, table, refused, reserved.getsockname()[1])
         except OSError as error:
             log.warning(
                 "a Service's port will conflict with host servers that listen on all addresses",
@@ -95,35 +115,41 @@ def attached(services: IPv4Network) -> Iterator[Steering | None]:
         yield steering
 
 
-def _program(table: int) -> bytes:
-    """Return eBPF code that assigns an IPv4 connection to its destination's socket in the table."""
+def _program(table: int, refused: int) -> bytes:
+    """Return eBPF code that assigns a TCP connection to its destination's socket, or refuses it."""
     move, move_value, add, load, store, load_wide = 0xBF, 0xB7, 0x07, 0x61, 0x63, 0x18
     skip_if_equal, skip_unless_equal, call, leave = 0x15, 0x55, 0x85, 0x95
-    context, stack, family, local_ip4, local_port = 6, 10, 8, 40, 60
-    map_lookup, sk_assign, sk_release, map_descriptor, sk_pass = 1, 124, 86, 1, 1
+    context, stack, family, protocol, local_ip4, local_port = 6, 10, 8, 12, 40, 60
+    map_lookup, sk_assign, sk_release, map_descriptor, sk_drop, sk_pass = 1, 124, 86, 1, 0, 1
 
     def op(code: int, to: int = 0, source: int = 0, offset: int = 0, value: int = 0) -> bytes:
         return struct.pack("<BBhi", code, to | source << 4, offset, value)
 
+    def if_equal(field: int, value: int, body: list[bytes]) -> list[bytes]:
+        return [op(load, 2, context, field), op(skip_unless_equal, 2, 0, len(body), value), *body]
+
+    def if_listed(descriptor: int, body: list[bytes]) -> list[bytes]:
+        return [
+            *(op(load_wide, 1, map_descriptor, value=descriptor), op(0)),
+            *(op(move, 2, stack), op(add, 2, value=-8), op(call, value=map_lookup)),
+            *(op(skip_if_equal, 0, offset=len(body)), *body),
+        ]
+
+    def result(value: int) -> list[bytes]:
+        return [op(move_value, 0, value=value), op(leave)]
+
     assign = [
         *(op(move, 7, 0), op(move, 1, context), op(move, 2, 7), op(move_value, 3)),
-        op(call, value=sk_assign),  # fails for UDP, which then uses the normal lookup
-        *(op(move, 1, 7), op(call, value=sk_release)),
+        *(op(call, value=sk_assign), op(move, 1, 7), op(call, value=sk_release)),
     ]
     look_up = [
         *(op(load, 2, context, local_ip4), op(store, stack, 2, -8)),
         *(op(load, 2, context, local_port), op(store, stack, 2, -4)),
-        *(op(load_wide, 1, map_descriptor, value=table), op(0)),
-        *(op(move, 2, stack), op(add, 2, value=-8), op(call, value=map_lookup)),
-        *(op(skip_if_equal, 0, offset=len(assign)), *assign),
+        *if_listed(table, assign + result(sk_pass)),
+        *if_listed(refused, result(sk_drop)),
     ]
-    return b"".join(
-        (
-            *(op(move, context, 1), op(load, 2, context, family)),
-            *(op(skip_unless_equal, 2, offset=len(look_up), value=socket.AF_INET), *look_up),
-            *(op(move_value, 0, value=sk_pass), op(leave)),
-        )
-    )
+    if_tcp = if_equal(family, socket.AF_INET, if_equal(protocol, socket.IPPROTO_TCP, look_up))
+    return b"".join((op(move, context, 1), *if_tcp, *result(sk_pass)))
 
 
 def _load(code: bytes) -> int:

@@ -52,3 +52,15 @@ def test_address_has_at_most_one_listener_at_a_time(steering: Steering) -> None:
         socket.create_connection((WEB, 80))
     with steering.listen(WEB, 80) as service:
         assert_reaches(service, WEB)
+
+
+def test_service_without_endpoints_does_not_lead_to_a_host_server(steering: Steering) -> None:
+    with socket.create_server(("", 80)) as host:
+        steering.set_refused(WEB, 80, is_refused=True)
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((WEB, 80))
+        assert_reaches(host, "127.0.0.1")
+        with steering.listen(WEB, 80) as service:
+            assert_reaches(service, WEB)
+        steering.set_refused(WEB, 80, is_refused=False)
+        assert_reaches(host, WEB)
