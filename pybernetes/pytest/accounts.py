@@ -16,7 +16,9 @@ _ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=T
 
 def in_namespace(kubeconfig: Path, directory: Path, namespace: str) -> Path:
     """Return a copy of a kubeconfig with another current namespace."""
-    return _derive_kubeconfig(kubeconfig, directory / f"{namespace}.kubeconfig", namespace, None)
+    if (path := directory / f"{namespace}.kubeconfig").exists():
+        return path
+    return _derive_kubeconfig(kubeconfig, path, namespace, None)
 
 
 async def of_service_account(
@@ -60,8 +62,6 @@ def _certificate_user(ca_dir: Path, directory: Path, name: str, namespace: str) 
 
 
 def _derive_kubeconfig(kubeconfig: Path, path: Path, namespace: str, user: Json | None) -> Path:
-    if path.exists():
-        return path
     tree: Any = yaml_text.read(kubeconfig, strict=False)
     (context,) = (each for each in tree["contexts"] if each["name"] == tree["current-context"])
     context["context"]["namespace"] = namespace
