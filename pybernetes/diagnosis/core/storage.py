@@ -1,11 +1,13 @@
 """PVCs that are missing, unbound or lost."""
 
+import json
+import shlex
 from collections.abc import Iterator
 from typing import Final
 
 from pybernetes.api.core_v1 import PersistentVolume, PersistentVolumeClaim, Pod
 from pybernetes.api.storage_v1 import StorageClass
-from pybernetes.machinery import volumes
+from pybernetes.machinery import local_volumes, volumes
 
 from .findings import Ref, command, kubectl
 from .inquiry import APPLY_GRACE, CONTROLLER_GRACE, Cause, Inquiry, abbreviate, created, message_of
@@ -52,10 +54,23 @@ def _unbound(inquiry: Inquiry, pvc: PersistentVolumeClaim) -> Iterator[Cause]:
         class_names = abbreviate(each.metadata.name for each in snapshot.list(StorageClass))
         evidence = [f"Existing StorageClasses: {class_names}."] * bool(class_names)
         summary = f'StorageClass "{class_name}" does not exist.'
-        step = "Create the StorageClass, or recreate the PVC with another storageClassName."
+        step = "Recreate the PVC with another storageClassName, or create the class"
+        step += f", for example with local volumes: {_create_class(class_name)}"
         yield Cause("StorageClassNotFound", summary, chain, evidence, step, due=due)
     else:
         yield from _pending(inquiry, pvc, snapshot.get(StorageClass, "", class_name))
+
+
+def _create_class(name: str) -> str:
+    """Return a command that creates a StorageClass of the built-in provisioner."""
+    manifest = {
+        "apiVersion": "storage.k8s.io/v1",
+        "kind": "StorageClass",
+        "metadata": {"name": name},
+        "provisioner": local_volumes.PROVISIONER,
+        "volumeBindingMode": volumes.WAIT_FOR_FIRST_CONSUMER,
+    }
+    return f"echo {shlex.quote(json.dumps(manifest))} | kubectl create -f -"
 
 
 def _lacks_class(inquiry: Inquiry, pvc: PersistentVolumeClaim, name: str) -> bool:
@@ -71,10 +86,7 @@ def _pending(
     ref, class_name, since = Ref.of(pvc), volumes.class_of(pvc), created(pvc)
     failures = [message_of(each) for each in inquiry.warnings(pvc, *_FAILURES)]
     failures = [each for each in failures if not each.startswith("storageclass.")][:1]
-    may_wait = (
-        storage_class is None
-        or storage_class.volume_binding_mode == volumes.WAIT_FOR_FIRST_CONSUMER
-    )
+    may_wait = storage_class is None or volumes.waits_for_consumer(pvc, storage_class)
     if class_name and may_wait and not pvc.spec.volume_name:
         users = inquiry.snapshot.pods_using(ref.namespace, ref.name)
         if not (volumes.SELECTED_NODE in pvc.metadata.annotations or (failures and users)):

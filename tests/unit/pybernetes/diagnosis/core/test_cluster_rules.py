@@ -9,6 +9,7 @@ import pytest
 from pybernetes.api.core_v1 import Pod
 from pybernetes.diagnosis.core import diagnose, findings
 from pybernetes.diagnosis.core.findings import Ref
+from pybernetes.machinery.local_volumes import PROVISIONER
 from tests.support.scenes import NOW, Scene, ago, brief, condition, crashing, exited, running
 
 UNSCHEDULABLE = condition("PodScheduled", "False", "Unschedulable", "0/1 nodes are available: x.")
@@ -57,6 +58,27 @@ def test_a_pvc_that_waits_for_its_first_consumer_is_healthy():
     assert scene.everything() == scene.explain(pvc) == []
     scene.pending("db", UNSCHEDULABLE, spec=MOUNTS)
     assert brief(scene.everything()) == ["error Unschedulable Pod/db"]
+
+
+def test_a_failed_clone_is_reported_without_a_pod():
+    scene, mode = Scene(), "WaitForFirstConsumer"
+    scene.add("StorageClass", "local", volumeBindingMode=mode, provisioner=PROVISIONER)
+    source = {"kind": "PersistentVolumeClaim", "name": "old"}
+    spec = {"storageClassName": "local", "dataSourceRef": source}
+    scene.event(scene.add("PersistentVolumeClaim", "data", spec=spec), "ProvisioningFailed", "No.")
+    assert brief(scene.everything()) == [
+        "error UnboundPersistentVolumeClaim PersistentVolumeClaim/data"
+    ]
+
+
+def test_a_missing_storage_class_comes_with_the_command_that_creates_it():
+    scene = Scene()
+    scene.add("PersistentVolumeClaim", "data", spec={"storageClassName": "local-path"})
+    [finding] = scene.everything()
+    manifest, *rest = shlex.split(finding.next.partition(": echo ")[2])
+    created = json.loads(manifest)
+    assert (created["metadata"], created["provisioner"]) == ({"name": "local-path"}, PROVISIONER)
+    assert rest == ["|", "kubectl", "create", "-f", "-"]
 
 
 def test_a_missing_storage_class_is_found_from_events_if_unreadable():
