@@ -4,6 +4,7 @@ Source: kubelet, pkg/kubelet/pluginmanager.
 """
 
 import asyncio
+import os
 import stat
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -21,6 +22,7 @@ from pybernetes.rpc.csi import registration_pb2_grpc as pb_grpc
 
 from ..config import Config
 from ..core.pods.environment import ConfigError
+from ..core.volumes import kubelet_dir
 from ..inotify import DirectoryWatcher, short_path
 
 TIMEOUT_S: Final = 10.0
@@ -46,7 +48,10 @@ class PluginHandler(Protocol):
     """The handler for plugins of one type."""
 
     async def connect(self, info: pb.PluginInfo, endpoint: str) -> Plugin:
-        """Validate a plugin and connect to it. Raises ConfigError to reject it."""
+        """Validate a plugin and connect to it. Raises ConfigError to reject it.
+
+        `endpoint` differs from the plugin's own if that is empty or in the node's /var/lib/kubelet.
+        """
         ...
 
     async def changed(self, plugins: Sequence[Any]) -> None:
@@ -67,12 +72,16 @@ class Plugins:
         self._config = config
         self._kinds = kinds
         self._registered: dict[Socket, tuple[str, Plugin] | None] = {}
-        self._short_dir = ""
-        """A short alias of the directory, for socket paths."""
+        self._data_dir = config.data_dir.absolute()
+        self._short_dir = self._short_data_dir = ""
+        """Short aliases of the plugin directory and the data directory, for socket paths."""
 
     async def run(self) -> None:
         """Watch the directory until cancelled."""
-        with short_path(registry_dir(self._config)) as self._short_dir:
+        with (
+            short_path(registry_dir(self._config)) as self._short_dir,
+            short_path(self._data_dir) as self._short_data_dir,
+        ):
             await self._follow()
 
     async def _follow(self) -> None:
@@ -128,11 +137,9 @@ class Plugins:
             if (kind := self._kinds.get(info.type)) is None:
                 message = f"no handler registered for plugin type: {info.type} at socket {path}"
             else:
+                endpoint = self._locate(info.endpoint) or short_socket
                 try:
-                    registration = (
-                        info.type,
-                        await kind.connect(info, info.endpoint or short_socket),
-                    )
+                    registration = (info.type, await kind.connect(info, endpoint))
                 except ConfigError as error:
                     message = str(error)
             status = pb.RegistrationStatus(plugin_registered=not message, error=message)
@@ -144,6 +151,13 @@ class Plugins:
                 raise
         log.info("plugin registration", name=info.name, type=info.type, refused=message)
         return registration
+
+    def _locate(self, endpoint: str) -> str:
+        """Return the socket for a reported endpoint; a plugin outside a pod means the host's."""
+        path = kubelet_dir.on_host(Path(endpoint), self._data_dir)
+        if path == Path(endpoint) or not os.path.exists(path):
+            return endpoint
+        return f"{self._short_data_dir}/{path.relative_to(self._data_dir)}"
 
 
 def _sockets(paths: Iterable[Path]) -> Iterator[Socket]:

@@ -4,18 +4,21 @@
 - `memory/UID/NAME`: a volume with secret files that the agent writes (memory.py)
 - `volumes/UID/..mounts/`: bind mounts for subPaths and recursive read-only mounts
 - `volumes/UID/termination_messages/`: termination messages (pods/termination.py)
-- `csi/`: staged CSI volumes (csi/mounter.py)
+- `csi/`, `plugins/kubernetes.io/csi/`: staged CSI volumes (csi/mounter.py)
 """
 
 import errno
 import os
+import shlex
 import shutil
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext
+from dataclasses import replace
 from pathlib import Path
 
 from .. import log_links
 from ..core.pods.environment import ConfigError
+from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Content, Empty, Host, Local, Written, label
 from ..core.volumes.mounts import Mount
 from ..core.volumes.pvc import setup_error
@@ -25,8 +28,8 @@ from . import atomic, directories, memory, mounting, ownership, paths, sub_paths
 
 MOUNTS, MESSAGES = "..mounts", "termination_messages"
 """Reserved directory names, which are not valid volume names."""
-STAGED = "csi"
-"""The directory of CSI staging paths."""
+STAGED, KUBELET_STAGED = "csi", "plugins/kubernetes.io/csi"
+"""The directories of CSI staging paths; the second is for drivers that use /var/lib/kubelet."""
 NOT_SUPPORTED = (errno.ENOSYS, errno.EINVAL)
 
 
@@ -79,15 +82,17 @@ def _prepare(
 
 
 def bind(
-    root: Path, container: str, mounts: Iterable[Mount], volume_paths: Mapping[str, Path]
+    root: Path,
+    container: str,
+    mounts: Iterable[Mount],
+    volume_paths: Mapping[str, Path],
+    warn: Callable[[str], None] = lambda _message: None,
 ) -> list[BoundMount]:
-    """Return a container's bind mounts. Raises ConfigError."""
+    """Return a container's bind mounts; `warn` is told of lost propagation. Raises ConfigError."""
     bind_mounts, nested = [], []
-    for number, mount in enumerate(mounts):
-        if mount.volume not in volume_paths:
-            text = f'cannot find volume "{mount.volume}" to mount into container "{container}"'
-            raise ConfigError(text)
-        source = volume_paths[mount.volume]
+    sources = _sources(root.parents[1], container, [*mounts], volume_paths)
+    for number, (mount, volume_path) in enumerate(sources):
+        source = volume_path
         mount_point = root / MOUNTS / container / str(number)
         if source == log_links.root_of(root.parents[1]):
             host_entries = {each.name: each for each in paths.host_logs(source)}
@@ -98,8 +103,7 @@ def bind(
                     BoundMount(str(path), f"{mount.target}/{name}", mount.read_only)
                     for name, path in host_entries.items()
                 ]
-        if mount.propagation:
-            _share(source, within=root)
+        propagation = mount.propagation and _propagation(source, mount, root, warn)
         if mount.sub_path:
             source = _sub_path(source, mount, container, mount_point)
         if mount.recursive_read_only and is_root():
@@ -110,11 +114,32 @@ def bind(
                 target=mount.target,
                 read_only=mount.read_only,
                 recursive_read_only=mount.recursive_read_only and not is_root(),
-                propagation=mount.propagation,
+                propagation=propagation,
             )
         )
     targets = {each.target for each in bind_mounts}
     return bind_mounts + [each for each in nested if each.target not in targets]
+
+
+def _sources(
+    data_dir: Path, container: str, mounts: list[Mount], volume_paths: Mapping[str, Path]
+) -> Iterator[tuple[Mount, Path]]:
+    """Yield each mount with its volume's path; /var/lib/kubelet consists of several directories."""
+    for mount in mounts:
+        if mount.volume not in volume_paths:
+            text = f'cannot find volume "{mount.volume}" to mount into container "{container}"'
+            raise ConfigError(text)
+        source, (first, _, rest) = volume_paths[mount.volume], mount.sub_path.partition("/")
+        if source != data_dir / kubelet_dir.REST or first not in ("", *kubelet_dir.ENTRIES):
+            yield mount, source
+        elif first:
+            yield replace(mount, sub_path=rest), data_dir / kubelet_dir.ENTRIES[first]
+        else:
+            yield replace(mount, propagation=""), source  # or its entries would reach the host
+            for name, own in kubelet_dir.ENTRIES.items():
+                target = Path(mount.target, name)
+                if all(Path(each.target) != target for each in mounts):
+                    yield replace(mount, target=str(target)), data_dir / own
 
 
 def root_of(data_dir: Path, uid: str) -> Path:
@@ -135,6 +160,7 @@ def remove_all(data_dir: Path) -> None:
         remove(root_of(data_dir, uid))
     memory.remove(data_dir, "")
     mounting.unmount_below(data_dir / STAGED)
+    mounting.unmount_below(data_dir / KUBELET_STAGED)
 
 
 def unbind(root: Path) -> None:
@@ -226,14 +252,24 @@ def _recursive_read_only(source: Path, mount: Mount, mount_point: Path) -> Path:
     return mount_point
 
 
-def _share(source: Path, *, within: Path) -> None:
-    """Make a volume a shared mount, for mount propagation. Raises ConfigError."""
-    holder = mounting.mount_of(source)
+def _propagation(source: Path, mount: Mount, root: Path, warn: Callable[[str], None]) -> str:
+    """Return a mount's propagation, after sharing a volume of the pod's own. Raises ConfigError.
+
+    Differs: HostToContainer on a private mount of the host is a warning, not an error.
+    """
+    holder, only_receives = mounting.mount_of(source), mount.propagation == "HostToContainer"
     if holder.is_shared:
-        return
-    if not (source.is_relative_to(within) and is_root()):
+        return mount.propagation
+    if not (source.is_relative_to(root) and is_root()):
+        if only_receives and holder.is_slave:
+            return mount.propagation
         text = f"path {source} is mounted on {holder.path} but it is not a shared mount"
-        raise ConfigError(text)
+        fix = shlex.join(["mount", "--make-rshared", str(holder.path)])
+        if not only_receives:
+            raise ConfigError(f"{text}; on the host, run `{fix}`")
+        warn(f"{text}, so later mounts will not appear in {mount.target}; on the host, run `{fix}`")
+        return ""
     if holder.path != Path(os.path.realpath(source)):
         mounting.mount(str(source), source, flags=mounting.MS_BIND | mounting.MS_REC)
     mounting.mount("none", source, flags=mounting.MS_SHARED)
+    return mount.propagation

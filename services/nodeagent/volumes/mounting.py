@@ -42,6 +42,8 @@ class Mounted:
     type: str
     is_shared: bool
     """Whether the mount has shared propagation."""
+    is_slave: bool
+    """Whether it receives the mounts of another one."""
 
 
 def mount(source: str, target: Path, kind: str = "", flags: int = 0, options: str = "") -> None:
@@ -118,7 +120,9 @@ def _mounts(mark: bytes) -> list[Mounted]:
             fields = left.split(b" ")
             text = fields[4].decode("unicode_escape").encode("latin-1")
             is_shared = any(each.startswith(b"shared:") for each in fields[6:])
-            mounts.append(Mounted(Path(os.fsdecode(text)), right.split()[0].decode(), is_shared))
+            is_slave = any(each.startswith(b"master:") for each in fields[6:])
+            path, type_ = Path(os.fsdecode(text)), right.split()[0].decode()
+            mounts.append(Mounted(path, type_, is_shared, is_slave))
     return mounts
 
 

@@ -10,11 +10,11 @@ from typing import Final
 
 from .. import log_links
 from ..core.pods.environment import ConfigError
+from ..core.volumes import kubelet_dir
 from ..core.volumes.kinds import Host, Local
 
 FILE_MODE, DIRECTORY_MODE = 0o644, 0o755
 LOGS: Final = Path("/var/log")
-DEVICE_PLUGINS: Final = Path("/var/lib/kubelet/device-plugins")
 OWN_LOGS: Final = (log_links.PODS, log_links.CONTAINERS)
 
 
@@ -54,8 +54,11 @@ def redirect(path: Path, data_dir: Path) -> Path:
 
     Differs: nodes share a host, so some paths are redirected to the data directory.
     """
-    if path.is_relative_to(DEVICE_PLUGINS):
-        return data_dir / path.relative_to(DEVICE_PLUGINS.parent)
+    if (moved := kubelet_dir.on_host(path, data_dir)) != path:
+        for name, own in kubelet_dir.ENTRIES.items():
+            (data_dir / kubelet_dir.REST / name).mkdir(parents=True, exist_ok=True)  # a mount point
+            (data_dir / own).mkdir(exist_ok=True, mode=0o700 if name == "pods" else DIRECTORY_MODE)
+        return moved
     if path == LOGS or any(path.is_relative_to(LOGS / name) for name in OWN_LOGS):
         for name in OWN_LOGS:
             (log_links.root_of(data_dir) / name).mkdir(parents=True, exist_ok=True)

@@ -96,9 +96,12 @@ class PodVolumes:
         if self._config.runtime == "fake":
             return ContainerVolumes()
         container_mounts = mounts(container, variables, resolved)
+        root, warnings = self._root(pod), list[str]()
         bound = await in_thread(
-            files.bind, self._root(pod), container.name, container_mounts, volume_paths
+            files.bind, root, container.name, container_mounts, volume_paths, warnings.append
         )
+        for text in warnings:
+            self._recorder.event(pod, "Warning", "NoMountPropagation", text)
         if self._node_paths.is_used:
             bound = await in_thread(self._node_paths.add_nested, bound, container_mounts, declared)
         return ContainerVolumes(bound, devices(container, volume_paths))

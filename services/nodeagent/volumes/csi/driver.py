@@ -19,8 +19,10 @@ T = TypeVar("T")
 class Driver:
     """The client of a driver's Node service. Calls are idempotent and raise ConfigError."""
 
-    def __init__(self, name: str, endpoint: str) -> None:
+    def __init__(self, name: str, endpoint: str, *, uses_kubelet_dir: bool) -> None:
         self.name = name
+        self.uses_kubelet_dir = uses_kubelet_dir
+        """Whether it knows the node's directories by their paths in /var/lib/kubelet."""
         self._channel = dial(f"unix:{endpoint}", None)
         self._stub = pb_grpc.NodeStub(self._channel)
         self._features: frozenset[int] | None = None

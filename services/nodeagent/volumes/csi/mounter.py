@@ -30,7 +30,7 @@ from pybernetes.rpc.csi import v1_pb2 as pb
 from ...config import Config
 from ...core.pods.environment import ConfigError, TokenKey
 from ...core.pods.identity import fs_group, fs_group_policy
-from ...core.volumes import csi
+from ...core.volumes import csi, kubelet_dir
 from ...core.volumes.kinds import Csi
 from ...core.volumes.written import TOKEN_LIFETIME_S
 from ...pods.tokens import request
@@ -86,7 +86,7 @@ class CsiMounter:
         publish_request = pb.NodePublishVolumeRequest(
             volume_id=volume.handle,
             publish_context=await self._publish_context(volume, csi_driver),
-            target_path=str(target),
+            target_path=self._path_for(driver, target),
             volume_capability=capability(volume, features, group),
             readonly=volume.read_only,
             secrets=secrets,
@@ -118,13 +118,13 @@ class CsiMounter:
         features = await driver.features()
         if Feature.EXPAND_VOLUME not in features:
             return False
-        staging = self._staging(volume.driver, volume.handle)
+        staging = self._path_for(driver, self._staging(driver, volume.handle))
         size = pb.CapacityRange(required_bytes=int(quantity.parse(volume.grown_to)))
         expand_request = pb.NodeExpandVolumeRequest(
             volume_id=volume.handle,
-            volume_path=str(root / volume.name),
+            volume_path=self._path_for(driver, root / volume.name),
             capacity_range=size,
-            staging_target_path=str(staging) if Feature.STAGE_UNSTAGE_VOLUME in features else "",
+            staging_target_path=staging if Feature.STAGE_UNSTAGE_VOLUME in features else "",
             volume_capability=capability(volume, features, fs_group(pod)),
             secrets=await self._secret(volume.expand_secret),
         )
@@ -143,18 +143,18 @@ class CsiMounter:
         self, driver: Driver, volume: Csi, published: pb.NodePublishVolumeRequest
     ) -> str:
         """Stage a volume and return its staging path."""
-        staging = self._staging(volume.driver, volume.handle)
+        staging = self._staging(driver, volume.handle)
         await in_thread(partial(staging.mkdir, parents=True, exist_ok=True, mode=0o750))
         stage_request = pb.NodeStageVolumeRequest(
             volume_id=volume.handle,
             publish_context=published.publish_context,
-            staging_target_path=str(staging),
+            staging_target_path=self._path_for(driver, staging),
             volume_capability=published.volume_capability,
             secrets=await self._secret(volume.stage_secret),
             volume_context=volume.attributes,
         )
         await driver.stage(stage_request)
-        return str(staging)
+        return stage_request.staging_target_path
 
     async def _tokens(self, pod: Pod, csi_driver: CSIDriver | None) -> dict[str, str]:
         """Return the service account tokens in the CSIDriver's `tokenRequests`."""
@@ -179,10 +179,10 @@ class CsiMounter:
             try:
                 driver = self._driver(record.driver)
                 async with self._lock(record.driver, record.handle):
-                    await driver.unpublish(record.handle, str(root / path.stem))
-                    staging = self._staging(record.driver, record.handle)
+                    await driver.unpublish(record.handle, self._path_for(driver, root / path.stem))
+                    staging = self._staging(driver, record.handle)
                     if staging.exists() and not self._is_used(path, record):
-                        await driver.unstage(record.handle, str(staging))
+                        await driver.unstage(record.handle, self._path_for(driver, staging))
                         mounting.unmount_below(staging)
                         staging.rmdir()
                         staging.parent.rmdir()
@@ -241,9 +241,15 @@ class CsiMounter:
     def _lock(self, driver: str, handle: str) -> asyncio.Lock:
         return self._locks.setdefault((driver, handle), asyncio.Lock())
 
-    def _staging(self, driver: str, handle: str) -> Path:
+    def _staging(self, driver: Driver, handle: str) -> Path:
         digest = hashlib.sha256(handle.encode()).hexdigest()
-        return staging_root(self._config.data_dir) / driver / digest / "globalmount"
+        top = files.KUBELET_STAGED if driver.uses_kubelet_dir else files.STAGED
+        return self._config.data_dir.absolute() / top / driver.name / digest / "globalmount"
+
+    def _path_for(self, driver: Driver, path: Path) -> str:
+        """Return a path of the data directory as a driver sees it."""
+        data_dir = self._config.data_dir.absolute()
+        return str(kubelet_dir.on_node(path, data_dir) if driver.uses_kubelet_dir else path)
 
     def _is_used(self, path: Path, record: _VolumeRecord) -> bool:
         """Return whether another pod volume on this node refers to the same CSI volume."""
@@ -253,11 +259,6 @@ class CsiMounter:
             other_path != path and (each.driver, each.handle) == (record.driver, record.handle)
             for other_path, each in others
         )
-
-
-def staging_root(data_dir: Path) -> Path:
-    """Return the parent directory of all staging paths."""
-    return data_dir.absolute() / files.STAGED
 
 
 def in_use(data_dir: Path) -> list[str]:

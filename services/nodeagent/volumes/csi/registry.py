@@ -86,7 +86,7 @@ class Registry:
         if "1" not in versions:
             text = f"none of the versions {list(info.supported_versions)} is supported"
             raise ConfigError(text)
-        driver = Driver(info.name, endpoint)
+        driver = Driver(info.name, endpoint, uses_kubelet_dir=info.endpoint not in ("", endpoint))
         try:
             self._node_info[driver] = await driver.info()
         except ConfigError:

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from pybernetes.services.nodeagent.core.pods.environment import (
     TokenKey,
 )
 from pybernetes.services.nodeagent.core.pods.identity import Identity, fs_group, identity_of
+from pybernetes.services.nodeagent.core.volumes import kubelet_dir
 from pybernetes.services.nodeagent.core.volumes.contents import contents
 from pybernetes.services.nodeagent.core.volumes.kinds import (
     Content,
@@ -409,3 +411,43 @@ def test_sub_path_of_a_memory_volume_inherits_the_fs_group(root: Path) -> None:
     )
     for path in (volume_paths["memory"], Path(bound.source)):
         assert (path.stat().st_gid, path.stat().st_mode & 0o7777) == (123, 0o3777)
+
+
+@needs_root
+def test_propagation_from_a_private_mount_warns_unless_it_is_bidirectional(
+    root: Path, tmp_path: Path
+) -> None:
+    (disk := tmp_path / "disk").mkdir()
+    mounting.mount_memory(disk, "size=4096")
+    try:
+        mounting.mount("none", disk, flags=mounting.MS_PRIVATE)
+        mount, warnings = Mount("v", "/v", "", False, propagation="HostToContainer"), list[str]()
+        assert files.bind(root, "main", [mount], {"v": disk}, warnings.append) == [
+            BoundMount(str(disk), "/v")
+        ]
+        assert [each.split("`")[1] for each in warnings] == [f"mount --make-rshared {disk}"]
+        assert not mounting.mount_of(disk).is_shared
+        with pytest.raises(ConfigError, match="not a shared mount; on the host, run"):
+            files.bind(root, "main", [replace(mount, propagation="Bidirectional")], {"v": disk})
+    finally:
+        mounting.unmount(disk)
+
+
+def test_kubelet_directory_consists_of_the_nodes_directories(root: Path, tmp_path: Path) -> None:
+    def bound(*mounted: dict[str, str]) -> dict[str, str]:
+        volumes = [{"name": "k", "hostPath": {"path": "/var/lib/kubelet", "type": "Directory"}}]
+        subject = pod({"volumeMounts": [{"name": "k", **x} for x in mounted]}, volumes=volumes)
+        return {x.target: os.path.relpath(x.source, tmp_path) for x in bind(root, subject)}
+
+    assert bound({"mountPath": "/k"}, {"mountPath": "/k/plugins", "subPath": "pods"}) == {
+        "/k": "kubelet",
+        "/k/device-plugins": "device-plugins",
+        "/k/plugins": "volumes",
+        "/k/plugins_registry": "plugins_registry",
+        "/k/pods": "volumes",
+    }
+
+
+def test_a_data_directory_in_the_kubelet_directory_is_not_mapped_again() -> None:
+    path = kubelet_dir.PATH / "volumes"
+    assert kubelet_dir.on_host(path, kubelet_dir.PATH) == path

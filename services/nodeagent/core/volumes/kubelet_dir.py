@@ -1,0 +1,31 @@
+"""Maps /var/lib/kubelet, which plugins' manifests name, into a node's data directory. Pure."""
+
+from pathlib import Path
+from typing import Final
+
+PATH: Final = Path("/var/lib/kubelet")
+ENTRIES: Final = {
+    "device-plugins": "device-plugins",
+    "plugins": "plugins",
+    "plugins_registry": "plugins_registry",
+    "pods": "volumes",
+}
+"""The subdirectories that the node agent uses, and their names in the data directory."""
+REST: Final = "kubelet"
+"""The subdirectory of the data directory with everything else."""
+
+
+def on_host(path: Path, data_dir: Path) -> Path:
+    """Return where a node's path is on the host."""
+    if not path.is_relative_to(PATH) or path.is_relative_to(data_dir):
+        return path
+    parts = path.relative_to(PATH).parts
+    if parts and parts[0] in ENTRIES:
+        return data_dir.joinpath(ENTRIES[parts[0]], *parts[1:])
+    return data_dir.joinpath(REST, *parts)
+
+
+def on_node(path: Path, data_dir: Path) -> Path:
+    """Undo `on_host` for a path in one of the `ENTRIES`."""
+    first, *rest = path.relative_to(data_dir).parts
+    return PATH.joinpath(next(name for name, own in ENTRIES.items() if own == first), *rest)
