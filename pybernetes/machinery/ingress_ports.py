@@ -10,6 +10,8 @@ CONTROLLER_NAME: Final = "pybernetes-gateway"
 """The `service.kubernetes.io/service-proxy-name` label value of the built-in gateway's Services."""
 URLS_FILE: Final = "urls.json"
 """In the proxy's data directory: the localhost URLs of the Ingress controller and each Gateway."""
+SERVICE: Final = ("kube-system", "pybernetes-ingress")
+"""The namespace and name of the Ingress controller's Service."""
 LOCALHOST_PORTS: Final = "pybernetes.io/localhost-ports"
 """Annotation on Ingress and Gateway Services that maps each port to a localhost port:
 `80=64080,443=64443`.

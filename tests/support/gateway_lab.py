@@ -182,7 +182,9 @@ class Lab:
                 self._objects.remove(EndpointSlice, each.metadata.name, "default")
         await eventually(lambda: self._slices.revision >= self._objects.store.revision)
 
-    async def backend(self, service: str = "web", *, tls_name: str = "") -> ScriptedBackend:
+    async def backend(
+        self, service: str = "web", *, tls_name: str = "", host: str = HOST
+    ) -> ScriptedBackend:
         """Start a backend; it becomes the only endpoint of `service`, if that is not empty."""
         backend, context = ScriptedBackend(), None
         if tls_name:
@@ -196,7 +198,7 @@ class Lab:
             if not backend.server.is_serving():
                 writer.transport.abort()
 
-        backend.server = await asyncio.start_server(accept, HOST, 0, ssl=context)
+        backend.server = await asyncio.start_server(accept, host, 0, ssl=context)
         backend.port = backend.server.sockets[0].getsockname()[1]
         self._servers.append(backend.server)
         if service:

@@ -85,7 +85,7 @@ class Authentication:
             self._serve(self._router, request, client)
             return
         if isinstance(target.service, ExternalRef):
-            await gateway.endpoints.resolve(target.service)
+            await gateway.resolve(target.service, self._rule.owner)
             for each in gateway.endpoints.backends(target.service):
                 if (site := gateway.sites.get(each)) is not None:
                     self._serve(site.router, request, client)

@@ -112,7 +112,7 @@ class Held:
 
     async def _resolve(self, target: Target) -> None:
         if isinstance(target.service, ExternalRef):
-            await self._gateway.endpoints.resolve(target.service)
+            await self._gateway.resolve(target.service, self._rule.owner)
 
     def _forward(self, rule: Rule) -> None:
         client, (request, origin, path, query) = self._client, self._routed

@@ -89,6 +89,10 @@ class GatewayServer:
         self._is_serving = True
         tasks.create_task(self._run(), name="gateway")
 
+    def on_forbidden(self, report: Callable[[str, str], None]) -> None:
+        """Call `report` with a rule's owner and a message when its external name is refused."""
+        self._gateway.on_forbidden = report
+
     def apply(self, owner: str, ports: Sequence[Port]) -> None:
         """Replace an owner's ports. Open connections use the new rules from their next request."""
         if not self._is_serving:

@@ -2,10 +2,13 @@
 
 import random
 import socket
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
 from pybernetes.machinery.cached import cached_property
 
+from ..core.gateway.endpoints import ForbiddenAddress
+from ..core.gateway.model import ExternalRef
 from ..core.gateway.routing import Router
 from ..sockets import Place
 from .endpoints import Endpoints
@@ -38,6 +41,15 @@ class Gateway:
         """How many of the exchanges go to mirrors and auth servers."""
         self.sites: dict[tuple[str, int], Site] = {}
         """The sites by the addresses that they are bound to."""
+        self.on_forbidden: Callable[[str, str], None] = lambda _owner, _message: None
+
+    async def resolve(self, name: ExternalRef, owner: str) -> None:
+        """Resolve an external name for the rule of `owner`. Raises HttpError."""
+        try:
+            await self.endpoints.resolve(name)
+        except ForbiddenAddress as error:
+            self.on_forbidden(owner, error.reason)
+            raise
 
     @cached_property
     def verifier(self) -> "Verifier":

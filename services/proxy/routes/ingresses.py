@@ -1,6 +1,8 @@
 """The Ingress controller: serves its Ingresses, and writes their status and Events."""
 
 from functools import partial
+from math import inf
+from time import monotonic
 
 from pybernetes.api.networking_v1 import Ingress, IngressClass
 from pybernetes.client.informer import Informers
@@ -22,6 +24,8 @@ from .writer import Writer
 PORTS: Key = ("Ingress ports", "", "")
 """The key that is marked dirty when the Ingress ports must be republished."""
 SERVING = "Serving"
+REPEAT_S = 300.0
+"""The shortest interval between two Events about the requests of one Ingress."""
 
 
 class Ingresses:
@@ -37,6 +41,7 @@ class Ingresses:
         self._compiled: dict[Key, ingress.Compiled] = {}
         self._conflicts: dict[tuple[str, str], list[Problem]] = {}
         self._reported: dict[Key, tuple[str, set[Problem]]] = {}
+        self._warned_s: dict[Key, float] = {}
         self._default: Certificate | None = None
         self._ports: tuple[Port, ...] = ()
         self._published = Published()
@@ -48,6 +53,8 @@ class Ingresses:
         lookups.follow(self._classes, self._class_changed)
         with_managers.start()
         self._class_changed(("IngressClass", "", CLASS))
+        lookups.mark(PORTS)
+        publisher.server.on_forbidden(self._warn_forbidden)
 
     def sync(self) -> None:
         if not self._lookups.is_synced(self._ingresses, self._classes):
@@ -77,6 +84,7 @@ class Ingresses:
 
     def _compile(self, key: Key) -> bool:
         """Recompile one Ingress; return whether the result differs."""
+        self._warned_s.pop(key, None)
         old, obj = self._compiled.pop(key, None), self._ingresses.get(*key[1:])
         with self._lookups.reading(key):
             if obj is not None and ingress.is_managed(obj, self._classes.list()):
@@ -125,6 +133,14 @@ class Ingresses:
                 type_ = "Normal" if note.reason == SERVING else "Warning"
                 self._proxy.events.event(obj, type_, *note, component=CONTROLLER_NAME)
         self._reported[key] = (obj.metadata.uid, set(notes))
+
+    def _warn_forbidden(self, owner: str, message: str) -> None:
+        namespace, _, name = owner.removeprefix("Ingress ").partition("/")
+        key, obj = ("Ingress", namespace, name), self._ingresses.get(namespace, name)
+        if obj is not None and monotonic() >= self._warned_s.get(key, -inf) + REPEAT_S:
+            self._warned_s[key] = monotonic()
+            reason = "ForbiddenAddress"
+            self._proxy.events.event(obj, "Warning", reason, message, component=CONTROLLER_NAME)
 
     async def _write_status(self, key: Key) -> None:
         obj = self._ingresses.get(*key[1:])

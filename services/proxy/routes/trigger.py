@@ -5,10 +5,11 @@ from collections.abc import Awaitable, Container, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from pybernetes.api.core_v1 import Service
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import T
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.ingress_ports import URLS_FILE
+from pybernetes.machinery.ingress_ports import LOCALHOST_HOSTS, SERVICE, URLS_FILE
 
 from ..config import serves_ingress
 from ..core.table import Front, Route
@@ -79,17 +80,24 @@ class Trigger:
             yield from self._controller.publisher.server.metrics()
 
     async def _ingresses(self) -> None:
-        if controller := await self._load_controller(self._proxy.informers.of(IngressMetadata)):
+        ingresses = self._proxy.informers.of(IngressMetadata)
+        services = self._proxy.informers.of(Service)
+        await services.synced.wait()
+        # The controller also has work if the last Ingress was deleted while the proxy was down.
+        service = services.get(*SERVICE)
+        if service is None or LOCALHOST_HOSTS not in service.metadata.annotations:
+            await first_object(ingresses)
+        if controller := self._load_controller(ingresses):
             controller.serve_ingresses()
 
     async def _gateways(self) -> None:
         crds = self._proxy.informers.of(CrdMetadata, field_selector=GATEWAY_CRD)
-        if controller := await self._load_controller(crds):
+        await first_object(crds)
+        if controller := self._load_controller(crds):
             controller.serve_gateways()
 
-    async def _load_controller(self, informer: Informer[T]) -> "Controller | None":
-        """Return the controller once the informer has an object; None if it cannot be imported."""
-        await first_object(informer)
+    def _load_controller(self, informer: Informer[T]) -> "Controller | None":
+        """Return the controller, which replaces the informer; None if it cannot be imported."""
         try:
             from .controller import Controller
         except ImportError as error:  # `--transport grpcio` must work without ngh2

@@ -186,6 +186,15 @@ def test_basic_auth_follows_its_secret(shop: Pyb) -> None:
     until(lambda: status() == 503)
 
 
+def test_a_name_that_resolves_to_a_forbidden_address_is_reported(shop: Pyb) -> None:
+    url = f"http://127.1:{shop.get('endpoints', 'web')['subsets'][0]['ports'][0]['port']}/"
+    shop.apply(ingress("far", "far", nginx={"auth-url": url}))
+    port = localhost_ports(controller_service(shop))[80]
+    until(lambda: get(port, "far")[0], 500)
+    message = "127.1 is a loopback, link-local or multicast address"
+    until(lambda: events(shop, "far").get("ForbiddenAddress"), message)
+
+
 def test_ingress_claimed_by_another_controller_is_released(shop: Pyb) -> None:
     shop.apply(*(ingress(each, each) for each in ("claimed", "moved", "kept")))
     port = localhost_ports(controller_service(shop))[80]

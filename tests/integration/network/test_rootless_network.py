@@ -202,15 +202,22 @@ def test_ingress_redirects_to_a_port_that_the_client_can_reach(rootless: Rootles
     assert run(*client, f"http://{address}:64080/").strip() == f"https://{address}:64443/"
 
 
-def test_a_pod_reaches_a_localhost_url_of_the_browser(rootless: Rootless) -> None:
+@pytest.mark.parametrize("is_missed", [False, True])
+def test_a_pod_reaches_a_localhost_url_until_its_ingress_is_deleted(
+    rootless: Rootless, is_missed: bool
+) -> None:
     rootless.pyb.apply(ingress("auth", "auth.localhost"))
     url = until(lambda: status.urls(rootless.spec).get("Ingress"))[0]
     program = "import sys, urllib.request as u; print(u.urlopen(sys.argv[1]).status)"
     client = (sys.executable, "-IS", "-c", program, url.replace("localhost", "auth.localhost"))
     until(lambda: rootless.pyb.exec("a", *client), "200\n", ignoring=(CommandError,))
 
+    if is_missed:
+        faults.pause(rootless.spec, "proxy")
     for each in rootless.pyb.list("ingresses"):
         rootless.pyb.delete("ingresses", each["metadata"]["name"])
+    if is_missed:
+        faults.kill(rootless.spec, "proxy")
     system = rootless.pyb.cluster.run(rootless.pyb.cluster.access()).client
 
     def has_hosts() -> bool:

@@ -14,6 +14,10 @@ from .messages import HttpError
 from .model import ExternalRef
 
 
+class ForbiddenAddress(HttpError):
+    """An external name has resolved to an address that it may not lead to."""
+
+
 def backends_of(slices: Iterable[EndpointSlice], port_name: str) -> tuple[Backend, ...]:
     """Return the ready endpoints; if there is none, the terminating ones that still serve."""
     ready: set[Backend] = set()
@@ -41,7 +45,7 @@ def external_backends(name: ExternalRef, addresses: Iterable[str]) -> tuple[Back
     """Return the endpoints for the addresses that a name resolved to. Raises HttpError."""
     backends = tuple(sorted({Backend(each, name.port) for each in addresses}))
     if any(is_forbidden(IPv4Address(each.address)) for each in backends):
-        raise HttpError(502, f"{name.host} is a loopback, link-local or multicast address")
+        raise ForbiddenAddress(502, f"{name.host} is a loopback, link-local or multicast address")
     return backends
 
 

@@ -45,7 +45,8 @@ class Published:
 
 def ingress_metadata() -> Json:
     """Return the metadata of the Ingress controller's Service."""
-    return {"namespace": "kube-system", "name": "pybernetes-ingress"}
+    namespace, name = ingress_ports.SERVICE
+    return {"namespace": namespace, "name": name}
 
 
 def service_name(gateway: str) -> str:

@@ -1,5 +1,6 @@
 """Ingress annotations that need work for each request, from the Ingress to the backend."""
 
+import asyncio
 import base64
 
 import msgspec
@@ -10,6 +11,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.proxy.core.gateway import model
 from pybernetes.services.proxy.core.routes.ingress import compile_ingress, merge
 from tests.support.gateway_lab import OK, Lab, ScriptedBackend, Wire, certificate, rule
+from tests.support.local_cluster import run
+from tests.support.own_network import own_network
 from tests.support.routes import FakeCluster, ingress, ingress_path
 
 USERS = {"auth": b"ann:$apr1$r31.abc/$YyudBzeVXRB6u62N81Mq60"}
@@ -141,6 +144,24 @@ async def test_external_names_do_not_reach_the_loopback_interface(lab: Lab) -> N
     serve(lab, {"auth-url": f"http://127.1:{server.port}/"})
     assert b"127.1 is a loopback" in (await (await lab.client(message())).message())[1]
     assert server.accepted.empty()
+
+
+@pytest.mark.needs("root", "ip")
+async def test_an_external_name_is_forwarded_to_with_the_clients_host_header(lab: Lab) -> None:
+    address = "192.0.2.1"
+    # Start the resolver's threads here, or they would stay in the namespace.
+    await asyncio.get_running_loop().getaddrinfo(address, 80)
+    lab.server.apply("test", [])
+    with own_network():
+        run("ip", "link", "set", "lo", "up")
+        run("ip", "address", "add", address, "dev", "lo")
+        server = await lab.backend("", host=address)
+        target = model.Target(service=model.ExternalRef(address, server.port))
+        lab.serve(rule(targets=(target,), policy=model.Policy()))
+        client = await lab.client(message())
+        head = await reply(server, 201)
+        assert (head[0], "Host: shop" in head) == ("GET /a?b=c HTTP/1.1", True)
+        assert await client.status() == 201
 
 
 async def test_cors_preflight_needs_no_login_and_errors_have_the_headers(lab: Lab) -> None:
