@@ -218,6 +218,7 @@ def test_a_pod_reaches_a_localhost_url_until_its_ingress_is_deleted(
         rootless.pyb.delete("ingresses", each["metadata"]["name"])
     if is_missed:
         faults.kill(rootless.spec, "proxy")
+        faults.thaw(rootless.spec, "proxy")
     system = rootless.pyb.cluster.run(rootless.pyb.cluster.access()).client
 
     def has_hosts() -> bool:
@@ -225,6 +226,7 @@ def test_a_pod_reaches_a_localhost_url_until_its_ingress_is_deleted(
         return LOCALHOST_HOSTS in service.metadata.annotations
 
     until(has_hosts, False)
+    rootless.run("up")  # waits until the proxy is ready
 
 
 @pytest.mark.needs("kubectl")
