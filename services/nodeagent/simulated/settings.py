@@ -31,6 +31,7 @@ async def changes(
     file: Path, count: int | None, current: Settings
 ) -> AsyncGenerator[Settings, None]:
     """Yield the settings whenever the file changes; an invalid file is logged and skipped."""
+    has_autoscaler = current.is_autoscaled
     watcher = DirectoryWatcher(file.parent)
     try:
         while True:
@@ -40,7 +41,10 @@ async def changes(
             except ConfigError as error:
                 log.error("keeping the previous settings", why=str(error))
                 continue
-            if settings != current:
+            if settings.is_autoscaled and not has_autoscaler:
+                why = "the first group with `max` needs `pybernetes down` and `up`"
+                log.error("keeping the previous settings", why=why)
+            elif settings != current:
                 current = settings
                 yield settings
     finally:

@@ -65,19 +65,29 @@ def name_of(group: Group, index: int) -> str:
 
 def new(group: Group, index: int, addresses: NodeAddresses, now: datetime) -> Json:
     """Return the Node to create, including its status, so that one write suffices."""
+    name, tree = name_of(group, index), requested(group, index)
+    tree["metadata"]["annotations"] = _annotations(addresses)
+    tree["spec"] |= {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}
+    node_status, node_conditions = _status(Node(), name, group.full_capacity, addresses, now)
+    return {**tree, "status": {**node_status, "conditions": node_conditions}}
+
+
+def requested(group: Group, index: int) -> Json:
+    """Return a Node as the autoscaler creates it; the agent adds addresses and conditions."""
     name = name_of(group, index)
     zone = {ZONE: group.zones[(index - 1) % len(group.zones)]} if group.zones else {}
     registration = Registration(
         name=name,
         architecture=_MACHINE.architecture,
-        pod_cidr=addresses.cidr,
+        pod_cidr="",
         provider_id=f"{_PROVIDER}{name}",
         labels={LABEL: group.name, **zone, **group.labels},
         taints=taints(group.taints),
-        annotations=_annotations(addresses),
+        annotations={},
     )
-    node_status, node_conditions = _status(Node(), name, group.full_capacity, addresses, now)
-    return {**registration.tree(), "status": {**node_status, "conditions": node_conditions}}
+    tree, capacity = registration.tree(), group.full_capacity
+    del tree["spec"]["podCIDR"], tree["spec"]["podCIDRs"]
+    return {**tree, "status": {"capacity": capacity, "allocatable": capacity}}
 
 
 def is_surplus(node: Node, settings: Settings) -> bool:
@@ -87,7 +97,7 @@ def is_surplus(node: Node, settings: Settings) -> bool:
     if node.spec.provider_id != f"{_PROVIDER}{name}" or not index.isdecimal():
         return False
     group = settings.group(prefix)
-    return group is None or int(index) > (group.count or 0)
+    return group is None or (group.max is None and int(index) > (group.count or 0))
 
 
 def repair_patches(

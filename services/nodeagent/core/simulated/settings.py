@@ -27,6 +27,9 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The prefix of the node names."""
     count: int | None = None
     """The number of nodes; None takes the count from the command line."""
+    min: int = 0
+    max: int | None = None
+    """With a `max`, the node autoscaler adds nodes to the first `min`."""
     capacity: Mapping[str, str | int | float] = {}
     zones: tuple[str, ...] = ("zone-a", "zone-b", "zone-c")
     """The zones to spread the nodes over."""
@@ -39,6 +42,14 @@ class Group(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
             raise ValueError(f"name: Invalid value: {self.name!r}: {'; '.join(faults)}")
         if self.count is not None and not 0 <= self.count <= NODES_MAX:
             raise ValueError(f"count: Invalid value: {self.count}: must be 0 to {NODES_MAX}")
+        if self.max is None and self.min:
+            raise ValueError("max: Required value: a group with `min` needs it")
+        if self.max is not None and self.count is not None:
+            raise ValueError("count: Forbidden: a group with `max` starts with `min` nodes")
+        if self.max is not None and not 0 <= self.min <= self.max:
+            raise ValueError(f"min: Invalid value: {self.min}: must be 0 to `max` ({self.max})")
+        if self.max is not None and self.name == "node":
+            raise ValueError('name: Invalid value: "node": the group of the real nodes has it')
         for key, value in self.labels.items():
             if errors := (*names.qualified_name(key), *names.label_value(value)):
                 raise ValueError(f"labels: Invalid value: {key}={value}: {'; '.join(errors)}")
@@ -69,6 +80,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     def silence_s(self) -> int:
         return int(self.silence[0])
 
+    @property
+    def is_autoscaled(self) -> bool:
+        return any(group.max is not None for group in self.nodes)
+
     def group(self, name: str) -> Group | None:
         return next((group for group in self.nodes if group.name == name), None)
 
@@ -84,14 +99,14 @@ def settings_of(tree: Any, count: int | None) -> Settings:
     groups = _with_count(settings.nodes, count)
     if len({group.name for group in groups}) < len(groups):
         raise ValueError("nodes: group names must be unique")
-    if sum(group.count or 0 for group in groups) > NODES_MAX:
+    if sum(group.max or group.count or 0 for group in groups) > NODES_MAX:
         raise ValueError(f"nodes: the total count must be {NODES_MAX} or less")
     return msgspec.structs.replace(settings, nodes=groups)
 
 
 def _with_count(groups: tuple[Group, ...], count: int | None) -> tuple[Group, ...]:
     """Assign `count` to the group that has no count, or else to a new group."""
-    uncounted = [index for index, group in enumerate(groups) if group.count is None]
+    uncounted = [index for index, group in enumerate(groups) if _is_uncounted(group)]
     if len(uncounted) > 1:
         raise ValueError(f"nodes[{uncounted[1]}].count: Required value: only one group may omit it")
     if uncounted and count is None:
@@ -99,6 +114,10 @@ def _with_count(groups: tuple[Group, ...], count: int | None) -> tuple[Group, ..
     if not uncounted:
         return (*groups, Group(count=count)) if count else groups
     return tuple(
-        msgspec.structs.replace(group, count=count) if group.count is None else group
+        msgspec.structs.replace(group, count=count) if _is_uncounted(group) else group
         for group in groups
     )
+
+
+def _is_uncounted(group: Group) -> bool:
+    return group.count is None and group.max is None

@@ -1,0 +1,176 @@
+"""The autoscaler's loop: simulate, then add, drain and remove nodes."""
+
+import asyncio
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+from typing import Final, Protocol
+
+from pybernetes.api.core_v1 import Node
+from pybernetes.component.clock import Clock
+from pybernetes.component.logs import get_logger
+from pybernetes.component.progress import Progress
+from pybernetes.services.scheduler.core.autoscaling import scale_down, scale_up
+from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
+from pybernetes.services.scheduler.core.autoscaling.scale_down import Policy, ScaleDown
+from pybernetes.services.scheduler.core.autoscaling.scale_up import ScaleUp
+from pybernetes.services.scheduler.core.autoscaling.simulation import Simulation
+from pybernetes.services.scheduler.core.framework import PluginError
+
+from .observed import Observed
+from .writer import Writer, write_all
+
+SCAN_S: Final = 10.0
+"""The longest time between two searches for unneeded nodes."""
+DRAIN_SCAN_S: Final = 0.5
+"""The shortest such time, which applies during a drain."""
+PAUSE_MIN_S: Final = 0.05
+PAUSE_FACTOR: Final = 4
+"""After a simulation the loop rests this many times as long, which batches the changes."""
+START_MAX: Final = timedelta(minutes=2)
+"""Pending pods stop counting on a node that is not Ready after this time."""
+NOT_READY: Final = "node.kubernetes.io/not-ready"
+
+log = get_logger("autoscaler")
+
+
+class Provider(Protocol):
+    """Creates and removes the nodes of some groups."""
+
+    def groups(self) -> Sequence[NodeGroup]:
+        """Return the groups, reflecting every `add` and `remove` that has returned."""
+
+    async def add(self, group: str, number: int) -> None:
+        """Begin to start a node. Raises ApiError, OSError."""
+
+    async def remove(self, group: str, number: int) -> None:
+        """Begin to remove a drained node. Raises ApiError, OSError."""
+
+    async def run(self) -> None:
+        """Do the background work until cancelled."""
+
+
+class Autoscaler:
+    """Keeps only timers in memory: a restart delays a scale-down, and loses nothing else."""
+
+    name = "autoscaler"
+
+    def __init__(
+        self,
+        observed: Observed,
+        providers: Sequence[Provider],
+        writer: Writer,
+        policy: Policy,
+        clock: Clock,
+        progress: Progress,
+    ) -> None:
+        self._observed = observed
+        self._providers = providers
+        self._writer = writer
+        self._policy = policy
+        self._clock = clock
+        self._progress = progress
+        self._unneeded_since: dict[str, datetime] = {}
+        self._starting_since: dict[str, datetime] = {}
+        self._scan_due_s = 0.0
+        self._is_busy = True
+        progress.add(self)
+
+    def left(self) -> Iterator[str]:
+        """Yield the pending work; the delay before a scale-down is none."""
+        if self._is_busy or self._observed.changed.is_set():
+            yield "pending pods"
+        now = self._clock.now()
+        yield from (name for name, since in self._starting_since.items() if now < since + START_MAX)
+
+    async def run(self) -> None:
+        """Scale until cancelled."""
+        changed = self._observed.changed
+        while True:
+            changed.clear()
+            self._is_busy = True
+            spent_s = await self._step()
+            self._is_busy = False
+            self._progress.moved()
+            await asyncio.sleep(min(SCAN_S, max(PAUSE_MIN_S, spent_s * PAUSE_FACTOR)))
+            wait_s = self._scan_due_s - self._clock.monotonic_s()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(DRAIN_SCAN_S if self._starting_since else wait_s):
+                    await changed.wait()
+
+    async def _step(self) -> float:
+        """Decide and act once; return the CPU time of the decision."""
+        providers = {group.name: each for each in self._providers for group in each.groups()}
+        groups = [group for each in self._providers for group in each.groups()]
+        now, started_s = self._clock.now(), time.thread_time()
+        try:
+            up, down = self._decide(groups, now)
+        except PluginError as error:
+            log.error("cannot simulate scheduling", why=str(error))
+            return SCAN_S
+        spent_s = time.thread_time() - started_s
+        if up.added:
+            self._observed.changed.set()  # to follow the new nodes, or to retry
+        await write_all(
+            partial(providers[group].add, group, number)
+            for group, numbers in up.added.items()
+            for number in sorted(numbers)
+        )
+        self._writer.report(up, groups, now)
+        if down is not None:
+            await self._writer.drain(down, self._observed.nodes, now)
+            await write_all(partial(self._remove, providers, node) for node in down.remove)
+        return spent_s
+
+    def _decide(
+        self, groups: Sequence[NodeGroup], now: datetime
+    ) -> tuple[ScaleUp, ScaleDown | None]:
+        observed, now_s = self._observed, self._clock.monotonic_s()
+        simulation = Simulation(observed.cluster, observed.profiles)
+        try:
+            starting = self._add_starting(simulation, groups, now)
+            up = scale_up.plan(simulation, observed.pending.values(), groups, observed.daemon_pods)
+            if now_s < self._scan_due_s:
+                return up, None
+            down = scale_down.plan(
+                simulation,
+                groups,
+                observed.pdbs,
+                self._policy,
+                awaited=up.awaited | starting,
+                unneeded_since=self._unneeded_since,
+                now=now,
+            )
+        finally:
+            simulation.undo()
+        self._unneeded_since = down.unneeded_since
+        is_draining = scale_down.DRAINING in down.statuses.values()
+        interval_s = 0 if is_draining else min(SCAN_S, self._policy.delay_s / 4)
+        self._scan_due_s = now_s + max(DRAIN_SCAN_S, interval_s)
+        return up, down
+
+    def _add_starting(
+        self, simulation: Simulation, groups: Sequence[NodeGroup], now: datetime
+    ) -> set[str]:
+        """Simulate the starting nodes as ready, so that no pod gets two; return their names."""
+        before, self._starting_since, starting = self._starting_since, {}, set()
+        for group in groups:
+            for number in group.members:
+                name = group.node_name(number)
+                node = self._observed.nodes.get("", name)
+                if node is None or any(each.key == NOT_READY for each in node.spec.taints):
+                    created = node.metadata.creation_timestamp if node else None
+                    since = created or before.get(name, now)
+                    if node is None or now < since + START_MAX:
+                        self._starting_since[name] = since
+                    if now < since + START_MAX:
+                        simulation.add_node(group.template(number), self._observed.daemon_pods)
+                        starting.add(name)
+        return starting
+
+    async def _remove(self, providers: dict[str, Provider], node: Node) -> None:
+        group, _, number = node.metadata.name.rpartition("-")
+        await providers[group].remove(group, int(number))
+        log.info("removing node", node=node.metadata.name)

@@ -1,0 +1,99 @@
+"""The autoscaler's copy of the scheduler cache, and the pods that wait for a node."""
+
+import asyncio
+from collections.abc import Iterator
+from pathlib import Path
+
+from pybernetes.api.apps_v1 import DaemonSet
+from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.meta_v1 import ObjectMeta, OwnerReference
+from pybernetes.api.policy_v1 import PodDisruptionBudget
+from pybernetes.client.informer import Informers
+from pybernetes.services.controller.core.workloads import daemonset_nodes
+from pybernetes.services.scheduler import settings
+from pybernetes.services.scheduler.config import Config
+from pybernetes.services.scheduler.core.autoscaling.simulation import is_daemon
+from pybernetes.services.scheduler.core.cluster import Cluster
+from pybernetes.services.scheduler.core.disruption_budgets import PdbIndex
+from pybernetes.services.scheduler.core.framework import Change, PodInfo, scheduler_of
+from pybernetes.services.scheduler.follow.attachments import follow_attachments
+from pybernetes.services.scheduler.follow.devices import follow_devices
+from pybernetes.services.scheduler.follow.nodes import follow_nodes
+from pybernetes.services.scheduler.follow.owners import follow_owners
+from pybernetes.services.scheduler.follow.volumes import follow_volumes
+from pybernetes.services.scheduler.loop import FINISHED
+from pybernetes.services.scheduler.profiles import profiles_of
+from msgspec.structs import replace
+
+
+class Observed:
+    """Follows the cluster as the scheduler does, with the same profiles."""
+
+    def __init__(self, informers: Informers, scheduler_config: str) -> None:
+        """Raises ConfigError."""
+        self.cluster = cluster = Cluster()
+        file = Path(scheduler_config) if scheduler_config else None
+        profiles = profiles_of(Config(config=file), settings.read(file), cluster)
+        self.profiles = {each.name: each for each in profiles}
+        self.pending: dict[str, PodInfo] = {}
+        self.pdbs = PdbIndex()
+        self.changed = asyncio.Event()
+        """Set by every change that may call for a new node."""
+        self.nodes = informers.of(Node)
+        self._informers = informers
+        self._daemon_sets = informers.of(DaemonSet)
+        informers.of(Pod).add_handler(self._on_pod)
+        informers.of(PodDisruptionBudget).add_handler(self._on_pdb)
+        follow_nodes(informers, cluster, self._wake)
+        follow_volumes(informers, cluster.volumes, lambda _name: None, self._wake)
+        follow_devices(informers, cluster.devices, lambda pod: self._on_pod(pod, pod), self._wake)
+        follow_owners(informers, cluster.owners, self._wake)
+        follow_attachments(informers, cluster.attachments, self._wake)
+
+    async def start(self) -> None:
+        """Start the informers, and wait until they hold the whole cluster."""
+        self._informers.start()
+        await self._informers.wait_synced(None)
+
+    def daemon_pods(self, node: Node) -> Iterator[Pod]:
+        """Yield the DaemonSet pods that a new node would get."""
+        for each in self._daemon_sets.list():
+            if daemonset_nodes.NodeRequirements(each).of(node) is daemonset_nodes.Fit.ELIGIBLE:
+                uid, template = each.metadata.uid, each.spec.template
+                metadata = ObjectMeta(
+                    namespace=each.metadata.namespace,
+                    uid=f"{uid}/{node.metadata.name}",
+                    labels=template.metadata.labels,
+                    owner_references=(OwnerReference(kind="DaemonSet", uid=uid, controller=True),),
+                )
+                containers = tuple(  # the API server defaults this in pods, not in templates
+                    replace(one, resources=replace(r, requests={**r.limits, **r.requests}))
+                    for one in template.spec.containers
+                    for r in (one.resources,)
+                )
+                tolerations = daemonset_nodes.tolerations(template.spec)
+                spec = replace(template.spec, containers=containers, tolerations=tolerations)
+                yield Pod(metadata=metadata, spec=spec)
+
+    def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
+        uid = (new or old or Pod()).metadata.uid
+        self.pending.pop(uid, None)
+        if new is None or new.status.phase in FINISHED:
+            self._wake(self.cluster.remove_pod(uid))
+        elif new.spec.node_name:
+            self._wake(self.cluster.set_pod(new))
+        elif new.metadata.deletion_timestamp is None and not is_daemon(new):
+            profile = self.profiles.get(scheduler_of(new))
+            if profile is not None and not profile.delay(new):
+                self.pending[uid] = PodInfo.of(new)
+                self.changed.set()
+
+    def _on_pdb(self, old: PodDisruptionBudget | None, new: PodDisruptionBudget | None) -> None:
+        if new is not None:
+            self.pdbs[f"{new.metadata.namespace}/{new.metadata.name}"] = new
+        elif old is not None:
+            del self.pdbs[f"{old.metadata.namespace}/{old.metadata.name}"]
+
+    def _wake(self, changes: frozenset[Change], *, claim: str = "") -> None:
+        if changes and self.pending:
+            self.changed.set()

@@ -1,0 +1,194 @@
+"""Provides real nodes, through marker files that say which node agents should run.
+
+`node-N` asks for an agent. Renaming it to `node-N.removed` stops the agent, and stays until nothing
+of the node is left, so that a removal can resume after a crash.
+"""
+
+import asyncio
+import os
+import platform
+import signal
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Final, Protocol
+
+import msgspec
+
+from pybernetes.api.coordination_v1 import Lease
+from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component import config as configuration
+from pybernetes.component import rootless_network
+from pybernetes.component.clock import Clock
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.errors import ApiError, NotFound
+from pybernetes.services.nodeagent.config import Config
+from pybernetes.services.nodeagent.core.node import registration
+from pybernetes.services.nodeagent.runtime.choose import cleanup
+from pybernetes.services.nodeagent.uninterrupted import in_thread
+from pybernetes.services.nodeagent.volumes import directories
+from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
+
+from .. import control, run_dir
+from ..plan import NETWORK, node_process
+from ..spec import ClusterError, ClusterSpec, marked_nodes
+from .observed import Observed
+
+REMOVED: Final = ".removed"
+RETRY_S: Final = 1.0
+STOP_TIMEOUT_S: Final = 30.0
+
+log = get_logger("nodes")
+
+
+class Agents(Protocol):
+    """Whatever runs the node agents."""
+
+    @property
+    def environ(self) -> Mapping[str, str]:
+        """The environment from which the agents take settings."""
+
+    def reload(self) -> None:
+        """Begin to start and stop agents to match the markers. Raises OSError."""
+
+    async def wait_stopped(self, names: Collection[str]) -> None:
+        """Wait until these agents have stopped. Raises ClusterError."""
+
+
+class Supervised:
+    """The agents of a supervisor. A new supervisor reads the markers itself."""
+
+    environ = os.environ
+
+    def __init__(self, spec: ClusterSpec) -> None:
+        self._spec = spec
+
+    def reload(self) -> None:
+        if supervisor := run_dir.locked_by(self._spec.run):
+            os.kill(supervisor, signal.SIGUSR1)
+
+    async def wait_stopped(self, names: Collection[str]) -> None:
+        await asyncio.to_thread(self._wait_stopped, names)
+
+    def _wait_stopped(self, names: Collection[str]) -> None:
+        for status in control.statuses(self._spec, STOP_TIMEOUT_S):
+            if status["stopping"]:
+                break
+            if not any(each["name"] in names for each in status["processes"]):
+                return
+        raise ClusterError("the supervisor is stopping")
+
+
+class RealNodes:
+    """The group of node-1, node-2 and so on."""
+
+    def __init__(
+        self,
+        spec: ClusterSpec,
+        minimum: int,
+        agents: Agents,
+        client: ObjectsClient,
+        observed: Observed,
+        clock: Clock,
+    ) -> None:
+        self._spec = replace(spec, nodes=minimum)
+        self._agents = agents
+        self._client = client
+        self._observed = observed
+        self._clock = clock
+        self._directory = spec.added_nodes_dir
+        self._directory.mkdir(exist_ok=True)
+        self._first = self._config(1)
+        self._has_removed = asyncio.Event()
+
+    def groups(self) -> Sequence[NodeGroup]:
+        """Return the group; none until node-1, whose size new nodes share, has registered."""
+        spec, first = self._spec, self._observed.nodes.get("", self._spec.node_name(1))
+        if first is None or not first.status.allocatable:
+            return ()
+        members = {*range(1, spec.nodes + 1), *marked_nodes(self._directory)}
+        template, leaving = partial(self._template, first), set(self._removed())
+        return [NodeGroup("node", spec.nodes, spec.max_nodes, members, template, leaving=leaving)]
+
+    async def add(self, group: str, number: int) -> None:
+        """Have a node's agent started. Raises OSError."""
+        (self._directory / f"node-{number}").touch()
+        self._agents.reload()
+
+    async def remove(self, group: str, number: int) -> None:
+        """Have a node's agent stopped, and the node cleaned up. Raises OSError."""
+        marker = self._directory / f"node-{number}"
+        marker.rename(marker.with_suffix(REMOVED))
+        self._has_removed.set()
+
+    async def run(self) -> None:
+        """Finish removals until cancelled."""
+        self._adopt()
+        while True:
+            self._has_removed.clear()
+            try:
+                self._agents.reload()
+                if numbers := self._removed():
+                    await self._agents.wait_stopped([f"node-{number}" for number in numbers])
+                for number in numbers:
+                    await self._clean(number)
+            except (ApiError, ClusterError, OSError) as error:
+                log.warning("cannot remove a node, will retry", why=str(error))
+                await asyncio.sleep(RETRY_S)
+            else:
+                await self._has_removed.wait()
+
+    def _removed(self) -> list[int]:
+        return [each for each in marked_nodes(self._directory, REMOVED) if each > self._spec.nodes]
+
+    def _adopt(self) -> None:
+        """Match the markers to the Nodes, after a restore or a change of --nodes."""
+        spec, removed = self._spec, self._removed()
+        for number in range(1, spec.max_nodes + 1):
+            marker = self._directory / f"node-{number}"
+            node = self._observed.nodes.get("", marker.name)
+            if number <= spec.nodes:
+                marker.unlink(missing_ok=True)
+                marker.with_suffix(REMOVED).unlink(missing_ok=True)
+            elif node and node.spec.pod_cidr == spec.node_cidr(number) and number not in removed:
+                marker.touch()
+
+    async def _clean(self, number: int) -> None:
+        """Remove a stopped node from the host and the API. Raises ApiError, OSError."""
+        spec, config, client = self._spec, self._config(number), self._client
+        name = config.node_name
+        if config.data_dir.exists():
+            await cleanup(config, self._clock)
+            await in_thread(directories.remove, config.data_dir)
+        if run_dir.pid_of(spec.run, NETWORK):
+            address = f"{config.node_ip}/{spec.pod_cidr.partition('/')[2]}"
+            await in_thread(partial(rootless_network.call, spec.run, "remove_node", address=address))
+        with suppress(NotFound):
+            await client.delete(Node, name)
+        with suppress(NotFound):
+            await client.delete(Lease, name, "kube-node-lease")
+        for pod in (await client.list(Pod, field_selector=f"spec.nodeName={name}")).items:
+            with suppress(NotFound):
+                meta = pod.metadata
+                await client.delete(Pod, meta.name, meta.namespace, uid=meta.uid, grace_period_s=0)
+        (self._directory / f"{name}{REMOVED}").unlink()
+        self._observed.changed.set()  # the group may have been full
+
+    def _config(self, number: int) -> Config:
+        plan = node_process(self._spec, number)
+        return configuration.parse(Config, plan.program, plan.flags, self._agents.environ)
+
+    def _template(self, first: Node, number: int) -> Node:
+        """Return a new node. It lacks the labels, taints and devices that users gave to others."""
+        tree = registration.Registration(
+            name=self._spec.node_name(number),
+            architecture=platform.machine(),
+            pod_cidr=self._spec.node_cidr(number),
+            labels=registration.labels(self._first.node_labels),
+            taints=registration.taints(self._first.register_with_taints),
+            annotations={},
+        ).tree()
+        size = {key: value for key, value in first.status.allocatable.items() if "/" not in key}
+        return msgspec.convert({**tree, "status": {"allocatable": size}}, Node)

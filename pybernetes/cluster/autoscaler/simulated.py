@@ -1,0 +1,75 @@
+"""Provides simulated nodes: it creates and deletes Nodes, and their agent does the rest."""
+
+from collections.abc import Sequence
+from contextlib import aclosing
+from functools import partial
+from pathlib import Path
+
+import msgspec
+
+from pybernetes.api.core_v1 import Node
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.services.nodeagent.core.simulated import nodes
+from pybernetes.services.nodeagent.core.simulated.settings import Group
+from pybernetes.services.nodeagent.simulated.settings import changes, read
+from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
+
+from ..spec import ClusterSpec
+from .observed import Observed
+
+
+class SimulatedNodes:
+    """The groups of the configuration file that have a `max`."""
+
+    def __init__(self, spec: ClusterSpec, client: ObjectsClient, observed: Observed) -> None:
+        """Raises ConfigError."""
+        self._source = Path(spec.simulated_config), spec.simulated_nodes
+        self._settings = read(*self._source)
+        self._client = client
+        self._observed = observed
+        self._members: dict[str, set[int]] = {}
+        observed.nodes.add_handler(self._on_node)
+
+    def groups(self) -> Sequence[NodeGroup]:
+        """Return the groups in the file's order."""
+        return [
+            NodeGroup(
+                group.name,
+                group.min,
+                group.max,
+                frozenset(self._members.get(group.name, ())).union(range(1, group.min + 1)),
+                partial(_template, group),
+                zones=len(group.zones) or 1,
+            )
+            for group in self._settings.nodes
+            if group.max is not None
+        ]
+
+    async def add(self, group: str, number: int) -> None:
+        """Create a Node. Raises ApiError."""
+        if settings := self._settings.group(group):
+            await self._client.create(Node, nodes.requested(settings, number))
+            self._members.setdefault(group, set()).add(number)
+
+    async def remove(self, group: str, number: int) -> None:
+        """Delete a Node. Raises ApiError."""
+        await self._client.delete(Node, f"{group}-{number}")
+
+    async def run(self) -> None:
+        """Follow the configuration file until cancelled."""
+        async with aclosing(changes(*self._source, self._settings)) as updates:
+            async for self._settings in updates:
+                self._observed.changed.set()
+
+    def _on_node(self, old: Node | None, new: Node | None) -> None:
+        group, _, number = (new or old or Node()).metadata.name.rpartition("-")
+        if not number.isdecimal():
+            return
+        if new is not None and new.metadata.labels.get(nodes.LABEL) == group:
+            self._members.setdefault(group, set()).add(int(number))
+        elif group in self._members:
+            self._members[group].discard(int(number))
+
+
+def _template(group: Group, number: int) -> Node:
+    return msgspec.convert(nodes.requested(group, number), Node)

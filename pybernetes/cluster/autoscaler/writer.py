@@ -1,0 +1,126 @@
+"""The autoscaler's writes to pods and nodes: events, taints, evictions and statuses."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+from functools import partial
+from itertools import islice
+from typing import Final
+
+import msgspec
+
+from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.client.events import EventRecorder
+from pybernetes.client.informer import Informer
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.errors import ApiError, Conflict, NotFound, TooManyRequests
+from pybernetes.machinery.node_autoscaling import NOT_TRIGGERED, SCALE_DOWN_STATUS, TO_BE_DELETED
+from pybernetes.machinery.resource import Json
+from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
+from pybernetes.services.scheduler.core.autoscaling.scale_down import ScaleDown
+from pybernetes.services.scheduler.core.autoscaling.scale_up import ScaleUp
+
+WORKERS: Final = 16
+"""The number of concurrent writes."""
+EVENTS_MAX: Final = 100
+"""The most events of one reason in one step."""
+REPEAT_AFTER: Final = timedelta(minutes=5)
+"""The interval at which a lasting refusal is recorded again, because events expire."""
+
+log = get_logger("autoscaler")
+
+
+async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> None:
+    """Perform writes concurrently. The next step repeats one that fails, if it is still needed."""
+    left = iter(writes)
+
+    async def work() -> None:
+        for write in left:
+            try:
+                with suppress(NotFound, Conflict):  # the cache is behind
+                    await write()
+            except (ApiError, OSError) as error:
+                log.warning("write failed, will retry", why=str(error))
+
+    async with asyncio.TaskGroup() as tasks:
+        for _ in range(WORKERS):
+            tasks.create_task(work(), name="write")
+
+
+class Writer:
+    """Carries out and reports the decisions, with Cluster Autoscaler's event reasons."""
+
+    def __init__(self, client: ObjectsClient, recorder: EventRecorder) -> None:
+        self._client = client
+        self._recorder = recorder
+        self._reported: dict[tuple[str, str], datetime] = {}
+        """When each refusal was recorded, by pod uid and reason."""
+
+    def report(self, up: ScaleUp, groups: Sequence[NodeGroup], now: datetime) -> None:
+        """Tell pending pods whether they get a node."""
+        messages = {}
+        for group in (each for each in groups if each.name in up.added):
+            size, more = len(group.members), len(up.added[group.name])
+            change = f"{group.name} {size}->{size + more} (max: {group.maximum})"
+            messages[group.name] = f"pod triggered scale-up: [{{{change}}}]"
+            log.info("adding nodes", group=change)
+        for pod, name in up.triggers[:EVENTS_MAX]:
+            self._recorder.event(pod, "Normal", "TriggeredScaleUp", messages[name])
+        refused = {(pod.metadata.uid, reason): pod for pod, reason in up.refused}
+        self._reported = {
+            key: at for key, at in self._reported.items() if key in refused and now < at + REPEAT_AFTER
+        }
+        for key in list(islice((key for key in refused if key not in self._reported), EVENTS_MAX)):
+            self._reported[key] = now
+            message = f"pod didn't trigger scale-up: {key[1]}"
+            self._recorder.event(refused[key], "Warning", NOT_TRIGGERED, message)
+
+    async def drain(self, down: ScaleDown, nodes: Informer[Node], now: datetime) -> None:
+        """Taint and untaint nodes, evict pods, and publish each node's status."""
+        writes = [partial(self._taint, node, now) for node in down.taint]
+        writes += (
+            partial(self._untaint, node, down.statuses[node.metadata.name]) for node in down.untaint
+        )
+        writes += (partial(self._evict, pod) for pod in down.evict)
+        await write_all(writes)
+        await write_all(
+            partial(self._publish, name, status)
+            for name, status in down.statuses.items()
+            if (node := nodes.get("", name))
+            and node.metadata.annotations.get(SCALE_DOWN_STATUS) != status
+        )
+
+    async def _taint(self, node: Node, now: datetime) -> None:
+        taint = {"key": TO_BE_DELETED, "value": str(int(now.timestamp())), "effect": "NoSchedule"}
+        await self._set_taint(node, [taint])
+        self._recorder.event(node, "Normal", "ScaleDown", "marked the node as toBeDeleted")
+
+    async def _untaint(self, node: Node, reason: str) -> None:
+        await self._set_taint(node, [])
+        self._recorder.event(node, "Warning", "ScaleDownFailed", f"the node stays: {reason}")
+
+    async def _set_taint(self, node: Node, own: list[Json]) -> None:
+        others = [msgspec.to_builtins(x) for x in node.spec.taints if x.key != TO_BE_DELETED]
+        metadata = {"resourceVersion": node.metadata.resource_version}
+        patch = {"metadata": metadata, "spec": {"taints": [*others, *own]}}
+        await self._client.patch(Node, node.metadata.name, patch)
+
+    async def _evict(self, pod: Pod) -> None:
+        meta = pod.metadata
+        eviction = {
+            "apiVersion": "policy/v1",
+            "kind": "Eviction",
+            "metadata": {"name": meta.name, "namespace": meta.namespace},
+            "deleteOptions": {"preconditions": {"uid": meta.uid}},
+        }
+        with suppress(TooManyRequests):  # a PodDisruptionBudget allows no eviction yet
+            await self._client.create(
+                Pod, eviction, meta.namespace, subresource="eviction", name=meta.name
+            )
+            self._recorder.event(pod, "Normal", "ScaleDown", "deleting pod for node scale down")
+
+    async def _publish(self, name: str, status: str) -> None:
+        patch = {"metadata": {"annotations": {SCALE_DOWN_STATUS: status}}}
+        await self._client.patch(Node, name, patch)

@@ -1,0 +1,17 @@
+"""The names that the node autoscaler shares with users and with `why`.
+
+Source: Cluster Autoscaler's FAQ.
+"""
+
+from typing import Final
+
+SAFE_TO_EVICT: Final = "cluster-autoscaler.kubernetes.io/safe-to-evict"
+"""Pod annotation: "false" keeps the pod's node; "true" allows evicting a pod with no controller."""
+SCALE_DOWN_DISABLED: Final = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
+"""Node annotation: "true" keeps the node."""
+TO_BE_DELETED: Final = "ToBeDeletedByClusterAutoscaler"
+"""The taint of a node that is being drained; its value is the Unix time when that began."""
+SCALE_DOWN_STATUS: Final = "pybernetes.io/scale-down-status"
+"""Node annotation: why the autoscaler keeps the node, or that it is removing it."""
+NOT_TRIGGERED: Final = "NotTriggerScaleUp"
+"""The reason of the event on a pod for which no node is added."""

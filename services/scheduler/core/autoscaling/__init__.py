@@ -1,0 +1,1 @@
+"""The decisions of the node autoscaler, made with the scheduler's own filters."""

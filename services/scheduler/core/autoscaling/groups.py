@@ -1,0 +1,34 @@
+"""Node groups: numbered nodes that are created from one template."""
+
+from collections.abc import Callable, Iterator, Set
+from itertools import count
+
+from pybernetes.api.core_v1 import Node
+from pybernetes.machinery.dataclass import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class NodeGroup:
+    """A group at one moment. Its nodes 1 to `minimum` are never added or removed."""
+
+    name: str
+    minimum: int
+    maximum: int
+    members: Set[int]
+    """The numbers of its nodes, including those that are starting."""
+    template: Callable[[int], Node]
+    """Returns the Node of a number, as it is once it has started."""
+    zones: int = 1
+    """The number of zones, which consecutive numbers take in turn."""
+    leaving: Set[int] = frozenset()
+    """The numbers of removed nodes that are not cleaned up yet. They count towards `maximum`."""
+
+    def node_name(self, number: int) -> str:
+        return f"{self.name}-{number}"
+
+    def next_numbers(self, added: Set[int]) -> Iterator[int]:
+        """Yield the lowest free number of each zone, in order; none if the group is full."""
+        taken = {*range(1, self.minimum + 1), *self.members, *self.leaving, *added}
+        if len(taken) < self.maximum:
+            zones = (count(zone + 1, self.zones) for zone in range(self.zones))
+            yield from sorted(next(n for n in zone if n not in taken) for zone in zones)

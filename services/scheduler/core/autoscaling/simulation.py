@@ -1,0 +1,125 @@
+"""Tries out nodes and pod placements on the scheduler cache, and undoes them afterwards."""
+
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from functools import partial
+from typing import Final
+
+from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.meta_v1 import OwnerReference
+
+from ..cluster import Cluster
+from ..framework import DEFAULT_NAME, NodeInfo, PodInfo, Profile, Rejection, scheduler_of
+from ..schedule import first_rejection
+
+DaemonPods = Callable[[Node], Iterable[Pod]]
+"""Returns the DaemonSet pods that a new node would get."""
+
+_SPREAD: Final = "PodTopologySpread"
+"""The filter that may accept a node after all, once more pods of the same kind are placed."""
+
+
+def controller_of(pod: Pod) -> OwnerReference | None:
+    return next((each for each in pod.metadata.owner_references if each.controller), None)
+
+
+def is_daemon(pod: Pod) -> bool:
+    """Whether a pod belongs to its node: a DaemonSet's pod or a static pod."""
+    owner = controller_of(pod)
+    return owner is not None and owner.kind in ("DaemonSet", "Node")
+
+
+def kind_of(pod: PodInfo) -> Hashable:
+    """Return a key that is equal for pods that the filters treat alike."""
+    owner = controller_of(pod.pod)
+    return owner.uid if owner else pod.uid, pod.alike, pod.size, pod.claims, pod.device_claims
+
+
+class Simulation:
+    """Changes to a cluster that last until `undo`. No event may reach the cluster meanwhile."""
+
+    def __init__(self, cluster: Cluster, profiles: Mapping[str, Profile]) -> None:
+        self.cluster = cluster
+        self._profiles = profiles
+        self._undo: list[Callable[[], object]] = []
+
+    def mark(self) -> int:
+        """Return the point to which `undo` can return."""
+        return len(self._undo)
+
+    def undo(self, mark: int = 0) -> None:
+        """Undo the changes since a `mark`; by default all."""
+        while len(self._undo) > mark:
+            self._undo.pop()()
+
+    def add_node(self, node: Node, daemon_pods: DaemonPods) -> NodeInfo:
+        """Add or replace a node, with the DaemonSet pods that fit on it."""
+        name, cluster = node.metadata.name, self.cluster
+        old = cluster.node(name)
+        if old is not None and old.node is not None:
+            self._undo.append(partial(cluster.set_node, old.node))
+        else:
+            self._undo.append(partial(cluster.remove_node, name))
+        cluster.set_node(node)
+        info = cluster.node(name)
+        assert info is not None
+        if not any(is_daemon(each.pod) for each in info.pods.values()):
+            for pod in map(PodInfo.of, daemon_pods(node)):
+                if self.rejection(pod, info) is None:
+                    self.put(pod, info)
+        return info
+
+    def remove_node(self, node: NodeInfo) -> None:
+        """Remove a node and its pods."""
+        assert node.node is not None
+        for pod in list(node.pods.values()):
+            self.cluster.unassign(pod.uid)
+            self._undo.append(partial(self.cluster.put, pod, node.name))
+        self._undo.append(partial(self.cluster.set_node, node.node))
+        self.cluster.remove_node(node.name)
+
+    def put(self, pod: PodInfo, node: NodeInfo) -> None:
+        self.cluster.put(pod, node.name)
+        self._undo.append(partial(self.cluster.unassign, pod.uid))
+
+    def rejection(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
+        """Return why the scheduler would not put a pod on a node. Raises PluginError."""
+        profile = self._profile_of(pod)
+        for each in profile.prefilters:
+            if rejected := each.prefilter(pod):
+                return rejected
+        return first_rejection(pod, node, profile)
+
+    def place(self, pod: PodInfo, names: list[str]) -> str:
+        """Put a pod on the last of the nodes that fits; return its name, or "".
+
+        The nodes that no further pod of this kind can fit are removed from `names`.
+        """
+        for index in reversed(range(len(names))):
+            node = self.cluster.node(names[index])
+            if node is None or node.node is None:
+                del names[index]
+            elif (rejected := self.rejection(pod, node)) is None:
+                self.put(pod, node)
+                return node.name
+            elif rejected.plugin != _SPREAD:
+                del names[index]
+        return ""
+
+    def _profile_of(self, pod: PodInfo) -> Profile:
+        """Return the pod's profile; for a pod of another scheduler, the closest one."""
+        profiles = self._profiles
+        found = profiles.get(scheduler_of(pod.pod)) or profiles.get(DEFAULT_NAME)
+        return found or next(iter(profiles.values()))
+
+
+def by_kind(pods: Iterable[PodInfo]) -> Sequence[list[PodInfo]]:
+    """Group pods by `kind_of`: the highest priority first, then the largest, which packs best."""
+    kinds: dict[Hashable, list[PodInfo]] = {}
+    for pod in pods:
+        kinds.setdefault(kind_of(pod), []).append(pod)
+
+    def weight(kind: list[PodInfo]) -> tuple[int, ...]:
+        requests = kind[0].requests
+        return kind[0].priority, requests.get("cpu", 0), requests.get("memory", 0)
+
+    return sorted(kinds.values(), key=weight, reverse=True)
