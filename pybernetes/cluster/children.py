@@ -38,12 +38,13 @@ START_ORDER = (
     "simulated",
     "proxy",
     "controller",
+    "autoscaler",
     "scheduler",
 )
 """Process name prefixes. The processes that take longest to become ready start first."""
 
 STOP_ORDER = (
-    ("machine", "node-", "simulated", "proxy", "controller", "scheduler"),
+    ("machine", "node-", "simulated", "proxy", "controller", "scheduler", "autoscaler"),
     ("apiserver",),
     ("store-",),
 )

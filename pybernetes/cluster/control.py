@@ -71,4 +71,5 @@ def unready(spec: ClusterSpec, status: Status) -> list[str]:
     nodes = [f"node-{i}" for i in range(1, spec.nodes + 1)]
     not_ready = [f"{node} to be Ready" for node in nodes if node not in status["nodes_ready"]]
     agents = [each["name"] for each in status["processes"] if each["name"].startswith("node-")]
-    return [*names, *not_ready, *(f"{node} to stop" for node in agents if node not in nodes)]
+    surplus = [] if spec.max_nodes else [node for node in agents if node not in nodes]
+    return [*names, *not_ready, *(f"{node} to stop" for node in surplus)]

@@ -8,10 +8,11 @@ network, as in a rootless cluster.
 import asyncio
 import importlib
 import socket
-from collections.abc import AsyncIterator, Coroutine, Iterator, Mapping
+from collections.abc import AsyncIterator, Collection, Coroutine, Iterator, Mapping
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
 from contextvars import Context
 from dataclasses import field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -24,14 +25,14 @@ from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 from pybernetes.transport.log import write_to
 
-from . import data_dirs, networks, ports
+from . import data_dirs, networks, ports, preflight
 from .children import STOP_ORDER
 from .kubeconfig import render
 from .listeners import Listeners
-from .plan import CA_NAMES, SIGNING_KEY, Process, certificates, processes
+from .plan import AUTOSCALER, CA_NAMES, SIGNING_KEY, Process, certificates, node_process, processes
 from .ports import free_port
 from .programs import MODULES
-from .spec import ClusterError, ClusterSpec
+from .spec import ClusterError, ClusterSpec, marked_nodes
 
 FAST_FLAGS = {
     "store-1": "--unsafe-no-fsync",
@@ -50,19 +51,17 @@ async def running(template: ClusterSpec, keys: Path) -> AsyncIterator[ClusterSpe
     `keys` for the next cluster. Raises ClusterError if a service crashes, also during the block.
     """
     with ExitStack() as resources:
-        spec = _allocate_addresses(template, resources)
+        spec = _allocate_addresses(preflight.with_node_groups(template), resources)
         for directory in (spec.logs, keys):
             directory.mkdir(parents=True, exist_ok=True, mode=0o700)
         _install_certificates(spec, keys)
         plans = processes(spec)
         sockets = resources.enter_context(_listening(plans))
-        services = [_Service(plan, spec.logs / f"{plan.name}.log") for plan in plans]
         crashes = _Crashes()
+        services = _Services(spec, crashes)
         try:
-            for service in services:
-                service.context.run(service.prepare_context, sockets[service.plan.name])
-                work = service.run(crashes)
-                service.task = asyncio.get_running_loop().create_task(work, context=service.context)
+            for plan in plans:
+                services.start(plan, sockets[plan.name])
             while waiting := [each for each in services if not each.ready.is_set()]:
                 await waiting[0].ready.wait()
             yield spec
@@ -70,7 +69,7 @@ async def running(template: ClusterSpec, keys: Path) -> AsyncIterator[ClusterSpe
             if not crashes.found:
                 raise
         finally:
-            await crashes.run_uncancelled(_stop(services))
+            await crashes.run_uncancelled(services.stop())
             for service in services:
                 if service.plan.name.startswith("node-"):
                     await _remove_pods(service)
@@ -173,11 +172,8 @@ class _Service:
             flags.append(FAST_FLAGS[self.plan.name])
         return configuration.parse(config, self.plan.program, flags, {})
 
-    async def run(self, crashes: _Crashes) -> None:
+    async def run(self, config: Any, start: Any, crashes: _Crashes) -> None:
         """Run the service until it is stopped or crashes."""
-        package = MODULES[self.plan.program].removesuffix(".__main__")
-        config = importlib.import_module(f"{package}.config").Config
-        start: Any = importlib.import_module(f"{package}.app").start
         with self.log.open("a") as log:
             write_to(log)
             try:
@@ -209,14 +205,56 @@ class _Service:
         return started
 
 
-async def _stop(services: list[_Service]) -> None:
-    """Stop all services, dependencies last."""
-    for prefixes in STOP_ORDER:
-        group = [service for service in services if service.plan.name.startswith(prefixes)]
-        for service in group:
-            service.stop.set()
-        if group:
-            await asyncio.wait([service.task for service in group if service.task])
+class _Services:
+    """The running services. For the autoscaler, it stands in for the supervisor."""
+
+    environ: Mapping[str, str] = {}
+
+    def __init__(self, spec: ClusterSpec, crashes: _Crashes) -> None:
+        self._spec = spec
+        self._crashes = crashes
+        self._all: dict[str, _Service] = {}
+
+    def __iter__(self) -> Iterator[_Service]:
+        return iter(self._all.values())
+
+    def start(self, plan: Process, sockets: dict[str, socket.socket]) -> None:
+        config: Any
+        if plan.name == AUTOSCALER:
+            from .autoscaler import app
+
+            config, start = app.Config, partial(app.start, self._spec, self)
+        else:
+            package = MODULES[plan.program].removesuffix(".__main__")
+            config = importlib.import_module(f"{package}.config").Config
+            start = importlib.import_module(f"{package}.app").start
+        service = self._all[plan.name] = _Service(plan, self._spec.logs / f"{plan.name}.log")
+        service.context.run(service.prepare_context, sockets)
+        work = service.run(config, start, self._crashes)
+        service.task = asyncio.get_running_loop().create_task(work, context=service.context)
+
+    def reload(self) -> None:
+        """Start the agents of the added nodes."""
+        for number in marked_nodes(self._spec.added_nodes_dir):
+            if f"node-{number}" not in self._all:
+                self.start(node_process(self._spec, number), {})
+
+    async def wait_stopped(self, names: Collection[str]) -> None:
+        """Stop these services."""
+        await _stop([each for each in self if each.plan.name in names])
+        self._all = {name: each for name, each in self._all.items() if name not in names}
+
+    async def stop(self) -> None:
+        """Stop all services, dependencies last; first the one that starts others."""
+        for prefixes in ((AUTOSCALER,), *STOP_ORDER):
+            await _stop([each for each in self if each.plan.name.startswith(prefixes)])
+
+
+async def _stop(group: list[_Service]) -> None:
+    for service in group:
+        service.stop.set()
+    if group:
+        await asyncio.wait([service.task for service in group if service.task])
 
 
 async def _remove_pods(node: _Service) -> None:

@@ -17,7 +17,7 @@ FLAGS: tuple[str, ...] = ("--listen=", f"{ON_BRIDGE}=", "--grpc-listen=")
 
 A socket that listens but does not accept would delay them by seconds.
 """
-GRPC_ONLY = ("pybernetes-store", "pybernetes-simulated-nodes")
+GRPC_ONLY = ("pybernetes-store", "pybernetes-simulated-nodes", "pybernetes-autoscaler")
 """Programs whose `--listen` serves no HTTP."""
 
 

@@ -47,6 +47,7 @@ COMPONENTS = {
 SIMULATED = "simulated"
 """The process of all simulated nodes."""
 
+AUTOSCALER = "autoscaler"
 NETWORK = "network"
 """The process that holds a rootless cluster's namespaces. It is not a service."""
 NETWORK_FLAG = "--rootless-network"
@@ -100,10 +101,10 @@ def listeners(spec: ClusterSpec) -> list[str]:
     """Return the names of all listeners that need an allocated port."""
     kinds = ("", "-peer", METRICS_SUFFIX)
     stores = [f"store-{i}{kind}" for i in _count(spec.stores) for kind in kinds]
-    nodes = [f"node-{i}" for i in _count(spec.nodes)]
-    simulated = [SIMULATED] if spec.has_simulated else []
+    nodes = [f"node-{i}" for i in _count(spec.node_slots)]
+    optional = [SIMULATED] * spec.has_simulated + [AUTOSCALER] * spec.has_autoscaler
     control_plane = ["apiserver-grpc", "scheduler", "controller", *[MACHINE] * bool(spec.machine)]
-    return [*stores, *([] if spec.worker else control_plane), "proxy", *nodes, *simulated]
+    return [*stores, *([] if spec.worker else control_plane), "proxy", *nodes, *optional]
 
 
 def host_of(spec: ClusterSpec, listener: str) -> str:
@@ -162,12 +163,12 @@ def certificates(spec: ClusterSpec) -> list[Certificate]:
                 ("system:nodes",),
                 (*local, spec.node_name(i), spec.node_ip(i)),
             )
-            for i in _count(spec.nodes)
+            for i in _count(spec.node_slots)
         ),
         *(
-            [Certificate(SIMULATED, "system:simulated-nodes", ("system:masters",), hosts=local)]
-            if spec.has_simulated
-            else []
+            Certificate(name, f"system:{user}", ("system:masters",), hosts=local)
+            for name, user in ((SIMULATED, "simulated-nodes"), (AUTOSCALER, "cluster-autoscaler"))
+            if name in listeners(spec)
         ),
         *(
             [Certificate(MACHINE, MACHINE_USER, ("system:masters",), (MACHINES_NAME,))]
@@ -182,7 +183,13 @@ def processes(spec: ClusterSpec) -> list[Process]:
     control_plane = [] if spec.worker or spec.fenced_by else _control_plane(spec)
     flags = ("--fenced=true",) if spec.fenced_by else ()
     agent = [Process(MACHINE, "pybernetes-machine", flags, "")] if spec.machine else []
-    return [*control_plane, *agent, _proxy(spec), *_nodes(spec), *_simulated(spec)]
+    nodes = [node_process(spec, number) for number in spec.node_numbers]
+    return [*control_plane, *agent, _proxy(spec), *nodes, *_simulated(spec), *_autoscaler(spec)]
+
+
+def _autoscaler(spec: ClusterSpec) -> Iterator[Process]:
+    if spec.has_autoscaler:
+        yield _component(spec, AUTOSCALER, f"--min-nodes={spec.nodes}")
 
 
 def _control_plane(spec: ClusterSpec) -> list[Process]:
@@ -446,31 +453,31 @@ def _identity(spec: ClusterSpec, name: str) -> tuple[str, ...]:
     return (f"--identity={spec.machine}_{spec.api_address}",) if is_replica else ()
 
 
-def _nodes(spec: ClusterSpec) -> Iterator[Process]:
-    for i in _count(spec.nodes):
-        name = f"node-{i}"
-        listen = f"{spec.node_ip(i)}:{spec.ports[name]}"
-        flags = (
-            *node_flags(spec, i),
-            *_network(spec),
-            f"--service-cidr={spec.service_cidr}",
-            f"--dns-address={spec.dns_address}",
-            f"--cluster-domain={spec.cluster_domain}",
-            f"--apiserver={_api_servers(spec)}",
-            f"--listen={listen}",
-            *_if_local(spec, f"--heartbeat-s={HEARTBEAT_S}"),
-            *((f"--node-cpu={spec.node_cpu}",) if spec.node_cpu else ()),
-            *((f"--node-memory={spec.node_memory}",) if spec.node_memory else ()),
-            *((f"--cloud-provider={spec.cloud_provider}",) if spec.cloud_provider else ()),
-            *((f"--provider-id={spec.provider_id}",) if spec.provider_id else ()),
-            *((f"--external-ip={spec.api_address}",) if spec.api_address != LOOPBACK else ()),
-            *((f"--vxlan={spec.vxlan}",) if spec.vxlan != "auto" else ()),
-            *((_metrics_targets(spec),) if spec.machine and i == 1 else ()),
-            *_tls(spec.pki, name),
-        )
-        program = "pybernetes-kind-node" if i <= len(spec.kind_nodes) else "pybernetes-nodeagent"
-        # A machine that was removed while it was off must not act as its replacement's node.
-        yield Process(name, program, flags, listen, after=MACHINE if spec.machine else "")
+def node_process(spec: ClusterSpec, i: int) -> Process:
+    """Return the agent of the node with this number."""
+    name = f"node-{i}"
+    listen = f"{spec.node_ip(i)}:{spec.ports[name]}"
+    flags = (
+        *node_flags(spec, i),
+        *_network(spec),
+        f"--service-cidr={spec.service_cidr}",
+        f"--dns-address={spec.dns_address}",
+        f"--cluster-domain={spec.cluster_domain}",
+        f"--apiserver={_api_servers(spec)}",
+        f"--listen={listen}",
+        *_if_local(spec, f"--heartbeat-s={HEARTBEAT_S}"),
+        *((f"--node-cpu={spec.node_cpu}",) if spec.node_cpu else ()),
+        *((f"--node-memory={spec.node_memory}",) if spec.node_memory else ()),
+        *((f"--cloud-provider={spec.cloud_provider}",) if spec.cloud_provider else ()),
+        *((f"--provider-id={spec.provider_id}",) if spec.provider_id else ()),
+        *((f"--external-ip={spec.api_address}",) if spec.api_address != LOOPBACK else ()),
+        *((f"--vxlan={spec.vxlan}",) if spec.vxlan != "auto" else ()),
+        *((_metrics_targets(spec),) if spec.machine and i == 1 else ()),
+        *_tls(spec.pki, name),
+    )
+    program = "pybernetes-kind-node" if i <= len(spec.kind_nodes) else "pybernetes-nodeagent"
+    # A machine that was removed while it was off must not act as its replacement's node.
+    return Process(name, program, flags, listen, after=MACHINE if spec.machine else "")
 
 
 def _simulated(spec: ClusterSpec) -> Iterator[Process]:

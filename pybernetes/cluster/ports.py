@@ -55,7 +55,7 @@ def choose(spec: ClusterSpec, listening: Collection[str] = ()) -> dict[str, int]
                 else free_port(assigned)
             )
         new_ports[name] = port
-    for number in range(1, spec.nodes + 1):
+    for number in range(1, spec.node_slots + 1):
         name = f"node-{number}"
         if name in listening:
             continue

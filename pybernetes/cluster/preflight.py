@@ -7,6 +7,7 @@ import socket
 import struct
 import sys
 from collections.abc import Collection
+from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError, parse
@@ -153,6 +154,19 @@ def _networks(spec: ClusterSpec) -> list[str]:
         " a VPN running?); use a different CIDR"
         for flag, network, interface in conflicts(spec)
     ]
+
+
+def with_node_groups(spec: ClusterSpec) -> ClusterSpec:
+    """Return the spec with `scales_simulated` up to date; `check` reports an invalid file."""
+    if not spec.simulated_config:
+        return replace(spec, scales_simulated=False)
+    from pybernetes.services.nodeagent.simulated.settings import read
+
+    try:
+        settings = read(Path(spec.simulated_config), spec.simulated_nodes)
+    except ConfigError:
+        return spec
+    return replace(spec, scales_simulated=settings.is_autoscaled)
 
 
 def _simulated(spec: ClusterSpec) -> list[str]:

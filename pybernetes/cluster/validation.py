@@ -34,6 +34,7 @@ def validate(spec: ClusterSpec) -> None:
     """Raise ClusterError for the first invalid field or combination of fields."""
     _validate_counts(spec)
     _validate_node_size(spec)
+    validate_autoscaling(spec)
     _validate_choices(spec)
     _validate_cidrs(spec)
     _validate_api_access(spec)
@@ -47,7 +48,7 @@ def validate(spec: ClusterSpec) -> None:
 
 
 @contextmanager
-def _checking(flag: str, value: str | int) -> Iterator[None]:
+def _checking(flag: str, value: str | float) -> Iterator[None]:
     """Report a ValueError in the block as an invalid value of the flag."""
     try:
         yield
@@ -90,6 +91,29 @@ def _validate_node_size(spec: ClusterSpec) -> None:
             f"{flag} does not apply to simulated nodes, whose size is set in --simulated-config;"
             f" {flag} '' unsets it"
         )
+
+
+def validate_autoscaling(spec: ClusterSpec) -> None:
+    """Raise ClusterError for an invalid setting of the node autoscaler."""
+    with _checking("--scale-down-delay", spec.scale_down_delay):
+        if spec.scale_down_delay_s < 0:
+            raise ValueError("must not be negative")
+    with _checking("--scale-down-threshold", spec.scale_down_threshold):
+        if not 0 <= spec.scale_down_threshold <= 1:
+            raise ValueError("must be 0 to 1")
+    if not spec.max_nodes:
+        return
+    with _checking("--max-nodes", spec.max_nodes):
+        for is_wrong, text in (
+            (spec.machine, "a multi-machine cluster grows with `pybernetes join`"),
+            (spec.provider_id, "--provider-id identifies one node"),
+            (spec.kind_nodes, "a kind cluster has the nodes of its config"),
+            (not spec.nodes, "needs --nodes 1 or more; simulated groups have their own `max`"),
+            (spec.max_nodes < spec.nodes, f"must be at least --nodes ({spec.nodes})"),
+            (spec.max_nodes > NODES_MAX, f"must be at most {NODES_MAX}"),
+        ):
+            if is_wrong:
+                raise ValueError(f"{text}; 0 turns autoscaling off")
 
 
 def _validate_choices(spec: ClusterSpec) -> None:

@@ -20,6 +20,7 @@ from pybernetes.cluster.spec import (
     ClusterSpec,
     load,
 )
+from pybernetes.cluster.validation import validate_autoscaling
 from pybernetes.component.config import checking
 from pybernetes.machinery import node_size
 from pybernetes.operations import faults
@@ -57,6 +58,9 @@ class Clusters:
         simulated_config: Path | None = None,
         node_cpu: str | float = "",
         node_memory: str | int = "",
+        max_nodes: int = 0,
+        scale_down_delay: str = "10m",
+        scale_down_threshold: float = 0.5,
     ) -> Cluster:
         """Return a new cluster, whose services are tasks of this process.
 
@@ -66,7 +70,8 @@ class Clusters:
         `images` is `"always"` or `"auto"`, as with `pybernetes up`. `scheduler_config` is a
         KubeSchedulerConfiguration file. `simulated_config` is a file that configures the
         `simulated_nodes` and their pods. `node_cpu` and `node_memory` are the capacity of each of
-        the other `nodes`, such as `2` and `"4Gi"`.
+        the other `nodes`, such as `2` and `"4Gi"`. `max_nodes` and the `scale_down` settings are
+        those of the node autoscaler.
         """
         _require_linux()
         if not 0 <= nodes <= NODES_MAX:
@@ -100,7 +105,11 @@ class Clusters:
             scheduler_config=str(scheduler_config or ""),
             simulated_nodes=simulated_nodes,
             simulated_config=str(simulated_config or ""),
+            max_nodes=max_nodes,
+            scale_down_delay=scale_down_delay,
+            scale_down_threshold=scale_down_threshold,
         )
+        validate_autoscaling(requested)
         return self._track(self._background.run(self._start(requested)))
 
     async def _start(self, requested: ClusterSpec) -> Cluster:
@@ -141,6 +150,10 @@ class Clusters:
         rootless_network: str = HOST,
         node_cpu: str | float = "",
         node_memory: str | int = "",
+        simulated_config: Path | None = None,
+        max_nodes: int = 0,
+        scale_down_delay: str = "10m",
+        scale_down_threshold: float = 0.5,
     ) -> Cluster:
         """Return a new cluster of separate processes, which exit when this process does.
 
@@ -158,6 +171,10 @@ class Clusters:
             flags += [f"--images={images}", f"--context={CONTEXT}"]
             flags.append(f"--rootless-network={rootless_network}")
             flags += [f"--node-cpu={node_cpu}", f"--node-memory={node_memory}"]
+            if simulated_config is not None:
+                flags.append(f"--simulated-config={simulated_config}")
+            flags += [f"--max-nodes={max_nodes}", f"--scale-down-delay={scale_down_delay}"]
+            flags.append(f"--scale-down-threshold={scale_down_threshold}")
             if simulated_nodes is not None:
                 flags.append(f"--simulated-nodes={simulated_nodes}")
         faults.run("up", target, f"--timeout={UP_TIMEOUT_S}", *flags)

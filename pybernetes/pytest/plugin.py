@@ -23,7 +23,8 @@ if TYPE_CHECKING:
 
 MARKER = (
     'pybernetes(isolation="namespace", nodes=1, controllers="*", runtime="process",'
-    ' images="never", simulated_nodes=None, simulated_config=None, node_cpu="", node_memory=""):'
+    ' images="never", simulated_nodes=None, simulated_config=None, node_cpu="", node_memory="",'
+    ' max_nodes=0, scale_down_delay="10m", scale_down_threshold=0.5):'
     " configure the `pyb` fixture;"
     ' isolation="cluster" or any other argument gives the test its own cluster'
 )
@@ -36,6 +37,9 @@ CLUSTER_OPTIONS = (
     "simulated_config",
     "node_cpu",
     "node_memory",
+    "max_nodes",
+    "scale_down_delay",
+    "scale_down_threshold",
 )
 NAME_MAX = 40
 """The longest namespace prefix, before the server adds its suffix."""

@@ -20,7 +20,7 @@ from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import config as configuration
-from pybernetes.component import rootless_network
+from pybernetes.component.rootless_network import RootlessNetwork
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, NotFound
@@ -164,7 +164,8 @@ class RealNodes:
             await in_thread(directories.remove, config.data_dir)
         if run_dir.pid_of(spec.run, NETWORK):
             address = f"{config.node_ip}/{spec.pod_cidr.partition('/')[2]}"
-            await in_thread(partial(rootless_network.call, spec.run, "remove_node", address=address))
+            if holder := RootlessNetwork.find(spec.run, spec.pod_cidr, spec.service_cidr):
+                await in_thread(partial(holder.call, "remove_node", address=address))
         with suppress(NotFound):
             await client.delete(Node, name)
         with suppress(NotFound):

@@ -4,9 +4,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from pybernetes.api.core_v1 import Node
+from pybernetes.machinery.node_autoscaling import SCALE_DOWN_STATUS
 
 from .findings import WARNING, Ref, kubectl
-from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, condition, created, pluralize
+from .inquiry import CONTROLLER_GRACE, Cause, Inquiry, condition, created, pluralize, waiting
 
 _PRESSURES: Final = {
     "MemoryPressure": ("is low on memory", "Free memory, or set the pods' memory requests"),
@@ -30,6 +31,10 @@ def check(inquiry: Inquiry, node: Node) -> Iterator[Cause]:
                 evidence.append(f"It has evicted {pluralize(evicted, 'pod')}.")
             summary, step = f'Node "{ref.name}" {problem}.', f"{advice}: {kubectl('describe', ref)}"
             yield Cause(each.type, summary, (ref,), evidence, step, WARNING)
+    if inquiry.is_explaining and (status := node.metadata.annotations.get(SCALE_DOWN_STATUS)):
+        ref = Ref.of(node)
+        step = f"See its pods and their requests: {kubectl('describe', ref)}"
+        yield waiting(ref, f'The autoscaler has not removed node "{ref.name}": {status}.', (), step)
 
 
 def not_ready(inquiry: Inquiry, name: str) -> Cause | None:

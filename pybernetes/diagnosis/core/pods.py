@@ -7,6 +7,7 @@ from typing import Final
 
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.machinery.node_autoscaling import NOT_TRIGGERED
 
 from . import containers, nodes, probes, storage
 from .findings import WARNING, LogRequest, Ref, command, kubectl
@@ -140,7 +141,8 @@ def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
     due = last_transition(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
     summary = f"{subject} cannot be scheduled: {reasons}."
     step = f"{advice}: {command('', ['describe', Node.resource.plural])}"
-    return Cause("Unschedulable", summary, (ref,), [message], step, due=due)
+    refusals = [message_of(each) for each in inquiry.warnings(pod, NOT_TRIGGERED)[:1]]
+    return Cause("Unschedulable", summary, (ref,), [message, *refusals], step, due=due)
 
 
 def _reasons(message: str) -> str:

@@ -33,6 +33,7 @@ _REASONS_WITH_RULES: Final = frozenset(
     {
         *("BackOff", "Failed", "FailedCreate", "FailedScheduling", "FailedCreatePodSandBox"),
         *("FailedMount", "Unhealthy", "NodeNotReady", "PolicyTooLarge", "SyncLoadBalancerFailed"),
+        *("NotTriggerScaleUp", "ScaleDownFailed"),
     }
 )
 _HARMLESS: Final = ("DNSConfigForming", "ProbeWarning", "UnsupportedSchedule")

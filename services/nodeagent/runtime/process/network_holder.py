@@ -109,6 +109,8 @@ def _change_links(request: dict[str, Any], bridge: str) -> None:
     match request:
         case {"verb": "add_node", "address": address}:
             network.ensure_bridge(bridge, IPv4Interface(address))
+        case {"verb": "remove_node", "address": address}:
+            network.remove_bridge(bridge, IPv4Interface(address))
         case {"verb": "add_pod", "path": path, "address": address, "interface": interface}:
             network.remove_namespace(Path(path), interface)
             pod = IPv4Interface(address)
