@@ -15,7 +15,7 @@ from pybernetes.machinery.host_restrictions import Restriction
 
 from .networks import conflicts, load_balancer_problems
 from .plan import host_of
-from .spec import ClusterError, ClusterSpec
+from .spec import SCALE_DOWN, ClusterError, ClusterSpec
 
 CAP_NET_ADMIN = 12
 CAP_SYS_ADMIN = 21
@@ -49,6 +49,11 @@ def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
 
 def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
     """Raise ClusterError for an unknown controller or an unusable file or engine, before saving."""
+    for name in SCALE_DOWN:
+        is_set = name in explicit_fields and getattr(spec, name) != getattr(ClusterSpec(Path()), name)
+        if is_set and not with_node_groups(spec).has_autoscaler:
+            flag = name.replace("_", "-")
+            raise ClusterError(f"--{flag} needs --max-nodes, or a simulated group with `max`")
     if "controllers" in explicit_fields:
         from pybernetes.services.controller.config import Config
 

@@ -1,0 +1,204 @@
+"""The node autoscaler's decisions."""
+
+from collections.abc import Mapping, Sequence
+from collections.abc import Set as AbstractSet
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+import msgspec
+import pytest
+
+from pybernetes.api.core_v1 import Node, PersistentVolume, Pod
+from pybernetes.api.policy_v1 import PodDisruptionBudget
+from pybernetes.machinery import local_volumes
+from pybernetes.machinery.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_DISABLED, TO_BE_DELETED
+from pybernetes.services.scheduler.core.autoscaling import scale_down, scale_up
+from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
+from pybernetes.services.scheduler.core.autoscaling.scale_down import Policy, ScaleDown
+from pybernetes.services.scheduler.core.autoscaling.scale_up import ScaleUp
+from pybernetes.services.scheduler.core.autoscaling.simulation import Simulation
+from pybernetes.services.scheduler.core.cluster import Cluster
+from pybernetes.services.scheduler.core.disruption_budgets import PdbIndex
+from pybernetes.services.scheduler.core.framework import PodInfo
+from pybernetes.services.scheduler.core.plugins import profile_of
+from pybernetes.services.scheduler.core.settings import ProfileSettings
+from tests.support.builders import node_tree, pod_tree
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+POLICY = Policy(delay_s=60, threshold=0.5)
+HOSTNAME = "kubernetes.io/hostname"
+
+
+def node(number: int, drained_s: int | None = None, **annotations: str) -> Node:
+    name, since = f"n-{number}", int(NOW.timestamp()) - (drained_s or 0)
+    taints = [] if drained_s is None else [f"{TO_BE_DELETED}={since}:NoSchedule"]
+    labels = {HOSTNAME: name, "zone": "ab"[(number - 1) % 2]}
+    tree = node_tree(name, labels=labels, taints=taints, cpu="1")
+    tree["metadata"]["annotations"] = annotations
+    return msgspec.convert(tree, Node)
+
+
+def pod(
+    name: str,
+    cpu: str,
+    on: int = 0,
+    *,
+    owner: str = "ReplicaSet",
+    meta: Mapping[str, Any] = {},
+    reason: str = "Unschedulable",
+    **spec: Any,
+) -> Pod:
+    tree = pod_tree(
+        name, uid=name, labels={"app": "web"}, requests={"cpu": cpu}, node=f"n-{on}" * bool(on), **spec
+    )
+    references = [{"kind": owner, "uid": owner, "controller": True}] * bool(owner)
+    tree["metadata"] |= {"ownerReferences": references, **meta}
+    tree["status"]["conditions"] = [{"type": "PodScheduled", "status": "False", "reason": reason}]
+    return msgspec.convert(tree, Pod)
+
+
+class World:
+    """A group with the minimum 1, whose nodes have one CPU."""
+
+    def __init__(self, nodes: Sequence[Node], *pods: Pod, maximum: int = 9) -> None:
+        self.cluster, self.pdbs = Cluster(), PdbIndex()
+        for each in nodes:
+            self.cluster.set_node(each)
+        for one in pods:
+            self.cluster.set_pod(one)
+        self.group = NodeGroup("n", 1, maximum, set(range(1, len(nodes) + 1)), node, zones=2)
+        self.simulation = Simulation(self.cluster, {"": profile_of(self.cluster, ProfileSettings())})
+
+    def up(self, *pending: Pod, daemon_cpu: str = "") -> ScaleUp:
+        def daemons(new: Node) -> list[Pod]:
+            return [pod(new.metadata.name, daemon_cpu, owner="DaemonSet")] if daemon_cpu else []
+
+        before = self._placement()
+        result = scale_up.plan(self.simulation, map(PodInfo.of, pending), [self.group], daemons)
+        self.simulation.undo()
+        assert self._placement() == before
+        return result
+
+    def down(self, unneeded_s: int = 60, awaited: AbstractSet[str] = frozenset()) -> ScaleDown:
+        before = self._placement()
+        result = scale_down.plan(
+            self.simulation,
+            [self.group],
+            self.pdbs,
+            POLICY,
+            awaited=awaited,
+            unneeded_since=dict.fromkeys(before, NOW - timedelta(seconds=unneeded_s)),
+            now=NOW,
+        )
+        self.simulation.undo()
+        assert self._placement() == before
+        return result
+
+    def _placement(self) -> dict[str, set[str]]:
+        return {each.name: set(each.pods) for each in self.cluster.snapshot()}
+
+
+def names(objects: Sequence[Node | Pod]) -> list[str]:
+    return [each.metadata.name for each in objects]
+
+
+def test_pending_pods_are_packed_largest_first_and_use_existing_room() -> None:
+    pods = [pod(f"p{i}", cpu) for i, cpu in enumerate(["300m"] * 3 + ["700m"] * 3)]
+    assert World([node(1)]).up(*pods).added == {"n": {2, 3}}
+
+
+def test_daemon_set_pods_take_room_on_new_nodes() -> None:
+    world, pods = World([node(1)], pod("full", "1", 1)), [pod("a", "500m"), pod("b", "500m")]
+    assert world.up(*pods).added == {"n": {2}}
+    assert world.up(*pods, daemon_cpu="100m").added == {"n": {2, 3}}
+
+
+def test_anti_affinity_gives_each_pod_a_node() -> None:
+    term = {"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": HOSTNAME}
+    affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+    pods = [pod(name, "1m", affinity=affinity) for name in "abc"]
+    assert World([node(1)]).up(*pods).added == {"n": {2, 3}}
+
+
+def test_a_pod_gets_a_node_in_its_zone() -> None:
+    world = World([node(1)], pod("full", "1", 1))
+    assert world.up(pod("a", "1", nodeSelector={"zone": "a"})).added == {"n": {3}}
+
+
+def test_a_pod_that_the_scheduler_has_not_tried_gets_no_node() -> None:
+    assert World([node(1)], pod("full", "1", 1)).up(pod("a", "1", reason="")) == ScaleUp()
+
+
+def test_refusals_name_the_filter_or_the_maximum() -> None:
+    result = World([node(1)], maximum=2).up(pod("huge", "2"), *(pod(name, "1") for name in "abc"))
+    assert result.added == {"n": {2}}
+    assert [(each.metadata.name, why) for each, why in result.refused] == [
+        ("huge", 'group "n": Insufficient cpu'),
+        ("c", 'group "n": max node group size reached (2)'),
+    ]
+
+
+def test_empty_nodes_above_the_minimum_go_together_after_the_delay() -> None:
+    world = World([node(1), node(2), node(3), node(4)], pod("agent", "900m", 2, owner="DaemonSet"))
+    assert world.down(59).taint == []
+    assert names(world.down(awaited={"n-4"}).taint) == ["n-2", "n-3"]
+
+
+def test_nodes_with_pods_are_drained_one_at_a_time() -> None:
+    result = World([node(1), node(2), node(3)], pod("a", "100m", 2), pod("b", "100m", 3)).down()
+    assert (names(result.taint), set(result.unneeded_since)) == (["n-2"], {"n-2", "n-3"})
+
+
+def test_a_node_that_takes_the_pods_of_another_stays() -> None:
+    pods = pod("full", "1", 1), pod("a", "100m", 2), pod("b", "200m", 3)
+    assert set(World([node(1), node(2), node(3)], *pods).down().unneeded_since) == {"n-2"}
+
+
+@pytest.mark.parametrize(
+    ("kept", "status"),
+    [
+        (pod("a", "500m", 2), "its pods request 50% or more"),
+        (pod("a", "1m", 2, owner=""), "pod default/a has no controller"),
+        (pod("a", "1m", 2, meta={"annotations": {SAFE_TO_EVICT: "false"}}), "safe-to-evict=false"),
+        (pod("a", "1m", 2, nodeSelector={"zone": "b"}), "pod default/a fits on no other node"),
+        (pod("a", "1m", 2, owner="", meta={"annotations": {SAFE_TO_EVICT: "true"}}), "drained"),
+    ],
+)
+def test_pods_that_keep_their_node(kept: Pod, status: str) -> None:
+    result = World([node(1), node(2)], kept).down()
+    assert status in result.statuses["n-2"]
+    assert bool(result.taint) == (status == "drained")
+
+
+def test_the_annotation_and_a_local_volume_keep_a_node_and_end_its_drain() -> None:
+    world = World([node(1), node(2, None, **{SCALE_DOWN_DISABLED: "true"}), node(3, 5)])
+    volume = {"metadata": {"name": "data", "labels": {local_volumes.NODE: "n-3"}}}
+    world.cluster.volumes.set_volume(msgspec.convert(volume, PersistentVolume))
+    result = world.down()
+    assert (result.taint, result.remove, names(result.untaint)) == ([], [], ["n-3"])
+    assert result.statuses["n-3"] == "it holds the local PersistentVolume data"
+
+
+@pytest.mark.parametrize(("drained_s", "evicted"), [(None, []), (5, ["a"]), (121, [])])
+def test_an_exhausted_pdb_prevents_a_drain_and_ends_one_only_in_time(
+    drained_s: int | None, evicted: list[str]
+) -> None:
+    world = World([node(1), node(2, drained_s)], pod("a", "1m", 2))
+    tree = {"metadata": {"namespace": "default"}, "spec": {"selector": {}}}
+    world.pdbs["default/web"] = msgspec.convert(tree, PodDisruptionBudget)
+    result = world.down()
+    assert (result.taint, names(result.evict)) == ([], evicted)
+    assert bool(result.untaint) == (drained_s == 121)
+
+
+def test_a_drain_evicts_the_workload_then_the_daemons_then_removes_the_node() -> None:
+    nodes, daemon = [node(1), node(2, 5)], pod("agent", "1m", 2, owner="DaemonSet")
+    ending = pod("a", "1m", 2, meta={"deletionTimestamp": NOW.isoformat()})
+    steps = [[pod("a", "1m", 2), daemon], [ending, daemon], [daemon], []]
+    results = [World(nodes, *pods).down(0) for pods in steps]
+    assert [(names(each.evict), names(each.remove)) for each in results] == [
+        (["a"], []),
+        ([], []),
+        (["agent"], []),
+        ([], ["n-2"]),
+    ]
