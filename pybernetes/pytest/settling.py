@@ -1,6 +1,7 @@
 """Waits until a cluster has no pending work."""
 
 from contextlib import AsyncExitStack
+from dataclasses import replace
 
 from pybernetes.client.settle import Components, NotSettledError, components
 from pybernetes.cluster.plan import processes
@@ -16,7 +17,7 @@ async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
     administrator = TlsFiles(*(spec.pki / name for name in ("ca.crt", "admin.crt", "admin.key")))
     addresses = {
         process.name: process.health
-        for process in processes(spec)
+        for process in processes(replace(spec, added_nodes=()))  # those may be gone by now
         if not process.name.startswith(SYNCHRONOUS_COMPONENTS)
     }
     apiserver = f"{LOOPBACK}:{spec.ports['apiserver-grpc']}"

@@ -1,9 +1,11 @@
 """Decides which nodes are unneeded, and the next step in removing each."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import field
+from dataclasses import field, replace
 from datetime import datetime, timedelta
 from typing import Final
+
+from msgspec import structs
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, Pod, Taint
 from pybernetes.machinery import durations, local_volumes
@@ -165,11 +167,16 @@ def _move(
     """Place pods on `targets`, and add those to `used`; return the first pod that fits nowhere."""
     for kind in by_kind(pods):
         names = list(targets)
-        for pod in kind:
+        for pod in map(_unbound, kind):
             if not (name := simulation.place(pod, names)):
                 return pod
             used.add(name)
     return None
+
+
+def _unbound(info: PodInfo) -> PodInfo:
+    """Return a pod as its replacement would be: without a node."""
+    return replace(info, pod=structs.replace(info.pod, spec=structs.replace(info.pod.spec, node_name="")))
 
 
 def _drain(node: Node, taint: Taint, pods: Sequence[Pod], now: datetime, result: ScaleDown) -> None:
