@@ -50,7 +50,9 @@ def check(spec: ClusterSpec, listening: Collection[str] = ()) -> None:
 def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
     """Raise ClusterError for an unknown controller or an unusable file or engine, before saving."""
     for name in SCALE_DOWN:
-        is_set = name in explicit_fields and getattr(spec, name) != getattr(ClusterSpec(Path()), name)
+        is_set = name in explicit_fields and getattr(spec, name) != getattr(
+            ClusterSpec(Path()), name
+        )
         if is_set and not with_node_groups(spec).has_autoscaler:
             flag = name.replace("_", "-")
             raise ClusterError(f"--{flag} needs --max-nodes, or a simulated group with `max`")

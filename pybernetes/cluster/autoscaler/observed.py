@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Iterator
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from pybernetes.api.apps_v1 import DaemonSet
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.meta_v1 import ObjectMeta, OwnerReference
@@ -23,7 +25,6 @@ from pybernetes.services.scheduler.follow.owners import follow_owners
 from pybernetes.services.scheduler.follow.volumes import follow_volumes
 from pybernetes.services.scheduler.loop import FINISHED
 from pybernetes.services.scheduler.profiles import profiles_of
-from msgspec.structs import replace
 
 
 class Observed:

@@ -20,9 +20,9 @@ from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import config as configuration
-from pybernetes.component.rootless_network import RootlessNetwork
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
+from pybernetes.component.rootless_network import RootlessNetwork
 from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.node import registration

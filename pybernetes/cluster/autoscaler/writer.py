@@ -70,7 +70,9 @@ class Writer:
             self._recorder.event(pod, "Normal", "TriggeredScaleUp", messages[name])
         refused = {(pod.metadata.uid, reason): pod for pod, reason in up.refused}
         self._reported = {
-            key: at for key, at in self._reported.items() if key in refused and now < at + REPEAT_AFTER
+            key: at
+            for key, at in self._reported.items()
+            if key in refused and now < at + REPEAT_AFTER
         }
         for key in list(islice((key for key in refused if key not in self._reported), EVENTS_MAX)):
             self._reported[key] = now

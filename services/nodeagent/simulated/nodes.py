@@ -88,7 +88,9 @@ class Nodes:
         """Create the configured nodes that are missing. Raises ApiError."""
         await self._cache.synced.wait()
         desired = (
-            (group, i + 1) for group in self._settings.nodes for i in range(group.count or group.min)
+            (group, i + 1)
+            for group in self._settings.nodes
+            for i in range(group.count or group.min)
         )
         missing = (each for each in desired if nodes.name_of(*each) not in self._blocks)
         async with asyncio.TaskGroup() as tasks:

@@ -64,7 +64,10 @@ def _env(pyb: Pyb) -> dict[str, str]:
 
 def test_a_group_grows_from_zero_and_why_says_what_holds_it(cluster: Cluster) -> None:
     with cluster.namespace() as pyb:
-        gpu = {"nodeSelector": {"gpu": "yes"}, "tolerations": [{"key": "gpu", "operator": "Exists"}]}
+        gpu = {
+            "nodeSelector": {"gpu": "yes"},
+            "tolerations": [{"key": "gpu", "operator": "Exists"}],
+        }
         tree = workload("Deployment", "train", "5", 2, **gpu)
         tree["spec"]["template"]["metadata"]["annotations"] = {SAFE_TO_EVICT: "false"}
         pyb.apply(tree)
@@ -75,7 +78,7 @@ def test_a_group_grows_from_zero_and_why_says_what_holds_it(cluster: Cluster) ->
         full = 'group "gpu": max node group size reached (1)'
         until(lambda: full in why(pyb, "deployment/train"))
         pyb.wait(Node, "gpu-1", lambda node: "50%" in _status(node))
-        assert "has not removed node \"gpu-1\": its pods request 50%" in why(pyb, "node/gpu-1")
+        assert 'has not removed node "gpu-1": its pods request 50%' in why(pyb, "node/gpu-1")
         pyb.delete("deployment", "train")
         until(lambda: node_names(pyb), [])
 

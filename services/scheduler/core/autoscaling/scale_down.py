@@ -176,7 +176,9 @@ def _move(
 
 def _unbound(info: PodInfo) -> PodInfo:
     """Return a pod as its replacement would be: without a node."""
-    return replace(info, pod=structs.replace(info.pod, spec=structs.replace(info.pod.spec, node_name="")))
+    return replace(
+        info, pod=structs.replace(info.pod, spec=structs.replace(info.pod.spec, node_name=""))
+    )
 
 
 def _drain(node: Node, taint: Taint, pods: Sequence[Pod], now: datetime, result: ScaleDown) -> None:
@@ -232,7 +234,10 @@ def _local_volumes(volumes: Iterable[PersistentVolume]) -> Iterator[tuple[str, s
             yield node, name
         for term in affinity.required.node_selector_terms if affinity and affinity.required else ():
             for each in (*term.match_expressions, *term.match_fields):
-                if each.key in ("kubernetes.io/hostname", "metadata.name") and each.operator == "In":
+                if (
+                    each.key in ("kubernetes.io/hostname", "metadata.name")
+                    and each.operator == "In"
+                ):
                     yield from ((value, name) for value in each.values)
 
 

@@ -49,7 +49,12 @@ def pod(
     **spec: Any,
 ) -> Pod:
     tree = pod_tree(
-        name, uid=name, labels={"app": "web"}, requests={"cpu": cpu}, node=f"n-{on}" * bool(on), **spec
+        name,
+        uid=name,
+        labels={"app": "web"},
+        requests={"cpu": cpu},
+        node=f"n-{on}" * bool(on),
+        **spec,
     )
     references = [{"kind": owner, "uid": owner, "controller": True}] * bool(owner)
     tree["metadata"] |= {"ownerReferences": references, **meta}
@@ -67,7 +72,9 @@ class World:
         for one in pods:
             self.cluster.set_pod(one)
         self.group = NodeGroup("n", 1, maximum, set(range(1, len(nodes) + 1)), node, zones=2)
-        self.simulation = Simulation(self.cluster, {"": profile_of(self.cluster, ProfileSettings())})
+        self.simulation = Simulation(
+            self.cluster, {"": profile_of(self.cluster, ProfileSettings())}
+        )
 
     def up(self, *pending: Pod, daemon_cpu: str = "") -> ScaleUp:
         def daemons(new: Node) -> list[Pod]:
