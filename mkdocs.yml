@@ -39,7 +39,7 @@ nav:
       - Operations: [operations.md, deployment.md, runbook.md, backup.md, monitoring.md, security.md, pod-security.md]
   - Reference:
       - Interfaces: [public-api.md, cli.md, python-api.md, grpc.md, metrics.md, state-metrics.md]
-      - Components: [apiserver.md, store.md, nodes.md, runtimes.md]
+      - Components: [apiserver.md, store.md, nodes.md, node-autoscaling.md, runtimes.md]
       - Compatibility: [limits.md, differences.md, conformance.md, repository/CHANGELOG.md, repository/SECURITY.md]
   - Design:
       - How it works: [repository/ARCHITECTURE.md, adr/README.md, dependencies.md, performance.md, robustness.md]

@@ -15,7 +15,14 @@ from typing import Any
 
 from pybernetes.cluster import data_dirs, launch, run_dir
 from pybernetes.cluster.log_file import last_line
-from pybernetes.cluster.spec import ISOLATED, LOOPBACK, NODE_SIZE, ClusterError, ClusterSpec
+from pybernetes.cluster.spec import (
+    AUTOSCALING,
+    ISOLATED,
+    LOOPBACK,
+    NODE_SIZE,
+    ClusterError,
+    ClusterSpec,
+)
 from pybernetes.cluster.validation import validate
 from pybernetes.machinery import ingress_ports
 from pybernetes.operations import external_etcd
@@ -37,6 +44,7 @@ SPEC_FIELDS = (
     *("stores", "nodes", "simulated_nodes", "api_port", "pod_cidr", "service_cidr", "ingress"),
     *("load_balancer", "load_balancer_cidr", "certificate_lifetime", "transport", "context"),
     *("tls_sans", "cloud_provider", "provider_id", "controllers", *NODE_SIZE, *FILES),
+    *AUTOSCALING,
 )
 """The fields of ClusterSpec that `up` passes to the container."""
 HANDLED = (

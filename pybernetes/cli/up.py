@@ -9,6 +9,7 @@ from typing import Any
 
 from pybernetes.cluster import data_dirs, networks, run_dir
 from pybernetes.cluster.spec import (
+    AUTOSCALING,
     BACKUP_SCHEDULE,
     CONTAINERD,
     ISOLATED,
@@ -32,6 +33,7 @@ SPEC_FIELDS = (
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
     *("load_balancer", "load_balancer_cidr", "ingress", "vxlan", "tls_sans", "etcd_servers"),
     *("cloud_provider", "provider_id", "controllers", *NODE_SIZE, *BACKUP_SCHEDULE),
+    *AUTOSCALING,
 )
 
 IS_UP = "The cluster is up"
@@ -146,6 +148,12 @@ def _add_size_flags(up: argparse.ArgumentParser) -> None:
     ):
         help = f"{what}; can change while the cluster runs; '' unsets it (default: the machine's)"
         up.add_argument(flag, metavar="QUANTITY", help=help)
+    help = "add nodes for Pending pods, up to N in all, and remove unneeded ones; 0 turns it off"
+    up.add_argument("--max-nodes", metavar="N", type=int, help=help)
+    help = "how long an added node must be unneeded before it is removed (default 10m)"
+    up.add_argument("--scale-down-delay", metavar="DURATION", help=help)
+    help = "a node is needed while pods request this share of its CPU or memory (default 0.5)"
+    up.add_argument("--scale-down-threshold", metavar="SHARE", type=float, help=help)
 
 
 def _add_machine_flags(up: argparse.ArgumentParser) -> None:

@@ -31,6 +31,7 @@ FENCED = "fenced"
 """The prefix of the marker file fenced.EPOCH.SERVER, whose name overrides cluster.json until the
 next `save`.
 """
+ADDED_NODES = "added-nodes"
 CLUSTERS = "clusters"
 """The subdirectory of the default data directory that holds the named clusters."""
 
@@ -40,7 +41,10 @@ HOST, ISOLATED = ROOTLESS_NETWORKS = ("host", "isolated")
 
 BACKUP_SCHEDULE = ("backup_to", "backup_interval", "backup_keep")
 NODE_SIZE = ("node_cpu", "node_memory")
+SCALE_DOWN = ("scale_down_delay", "scale_down_threshold")
+AUTOSCALING = ("max_nodes", *SCALE_DOWN)
 CHANGEABLE = (
+    *AUTOSCALING,
     *BACKUP_SCHEDULE,
     *NODE_SIZE,
     *("nodes", "rootless_network", "runtime", "cri_socket", "images", "api_address", "api_port"),
@@ -68,6 +72,14 @@ class ClusterSpec:
     """The CPU capacity of each node that is not simulated, as a quantity; empty: the machine's."""
     node_memory: str = ""
     """Likewise its memory capacity."""
+    max_nodes: int = 0
+    """The autoscaler adds nodes to the first `nodes` up to this number; 0: it adds none."""
+    added_nodes: tuple[int, ...] = ()
+    """The numbers of the nodes that it had added at `load`, from the files in `added_nodes_dir`."""
+    scale_down_delay: str = "10m"
+    scale_down_threshold: float = 0.5
+    scales_simulated: bool = False
+    """Whether `simulated_config` had a group with a `max` when the cluster was started."""
     simulated_nodes: int | None = None
     """The number of simulated nodes, in addition to those in `simulated_config`.
 
@@ -174,6 +186,26 @@ class ClusterSpec:
         return durations.parse(self.backup_interval) // 1_000_000_000
 
     @property
+    def scale_down_delay_s(self) -> float:
+        """How long a node must be unneeded before it is removed. Raises ValueError."""
+        return durations.parse(self.scale_down_delay) / 1e9
+
+    @property
+    def has_autoscaler(self) -> bool:
+        """Whether the cluster runs the node autoscaler."""
+        return bool(self.max_nodes) or self.scales_simulated
+
+    @property
+    def node_numbers(self) -> list[int]:
+        """The numbers of the nodes whose agents should run."""
+        return sorted({*range(1, self.nodes + 1), *(self.added_nodes if self.max_nodes else ())})
+
+    @property
+    def node_slots(self) -> int:
+        """The number of nodes with a port and a certificate, so that a new one starts at once."""
+        return max([self.max_nodes, *self.node_numbers])
+
+    @property
     def has_simulated(self) -> bool:
         """Whether the cluster runs an agent for simulated nodes."""
         return self.simulated_nodes is not None or bool(self.simulated_config)
@@ -242,6 +274,11 @@ class ClusterSpec:
         return self.data_dir / "api-servers"
 
     @property
+    def added_nodes_dir(self) -> Path:
+        """Directory of the autoscaler's marker files, one for each node that it has added."""
+        return self.data_dir / ADDED_NODES
+
+    @property
     def logs(self) -> Path:
         """Directory of the processes' output."""
         return self.data_dir / "logs"
@@ -284,7 +321,7 @@ def load(data_dir: Path) -> ClusterSpec | None:
         types: Any = {each.name: each.type for each in fields(ClusterSpec)}
         if format_version in (FORMAT, FORMAT_WITHOUT_OWN_STORE):
             values = {key: value for key, value in content.items() if key in types}
-            values["data_dir"] = data_dir
+            values.update(data_dir=data_dir, added_nodes=marked_nodes(data_dir / ADDED_NODES))
             for key, value in values.items():
                 if types[key] in (int, str, bool) and not isinstance(value, types[key]):
                     raise TypeError(f"{key} has the wrong type")
@@ -299,6 +336,12 @@ def load(data_dir: Path) -> ClusterSpec | None:
     raise ClusterError(f"{path} has format {format_version}, this version reads format 1 or 2")
 
 
+def marked_nodes(directory: Path, suffix: str = "") -> tuple[int, ...]:
+    """Return the numbers N of the files node-N that have this suffix."""
+    files = (each for each in directory.glob("node-*") if each.suffix == suffix)
+    return tuple(sorted(int(each.stem.removeprefix("node-")) for each in files))
+
+
 def _is_leftover(path: Path) -> bool:
     """`kind delete cluster` leaves $KUBECONFIG without a cluster, and that may point here."""
     is_unused = path.name == "kubeconfig" and path.is_file() and b"server" not in path.read_bytes()
@@ -310,6 +353,7 @@ def save(spec: ClusterSpec) -> None:
     spec.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
     version = FORMAT_WITHOUT_OWN_STORE if spec.machine or spec.etcd_servers else FORMAT
     content = {"format": version, **asdict(spec), "data_dir": str(spec.data_dir)}
+    del content["added_nodes"]
     replace_file(spec.data_dir / "cluster.json", json.dumps(content, indent=2).encode(), 0o666)
     for marker in spec.data_dir.glob(f"{FENCED}.*.*"):
         marker.unlink(missing_ok=True)

@@ -114,7 +114,7 @@ def warnings(spec: ClusterSpec) -> list[str]:
 
 async def _nodes(client: ObjectsClient, spec: ClusterSpec) -> list[Node]:
     nodes = []
-    for number in range(1, spec.nodes + 1):
+    for number in spec.node_numbers:
         with suppress(NotFound):  # it is about to be added
             nodes.append(await client.get(Node, spec.node_name(number)))
     return nodes

@@ -122,13 +122,14 @@ def bring_up(
         spec = replace(spec, ports=saved.ports, transport=saved.transport)
     if spec.transport != Pair.H2:  # for the calls of resizing
         os.environ[VARIABLE] = spec.transport
-    running = control.nodes(spec, timeout_s)
+    running = saved.nodes if spec.max_nodes else control.nodes(spec, timeout_s)
     if spec.nodes != running or size:
         spec = resizing.resize(spec, running, supervisor)
     if is_resized:
         node_sizes.wait_resized(spec, timeout_s)
     _wait_ready(spec, timeout_s, started_s)
-    resizing.remove_nodes(spec, range(spec.nodes + 1, running + 1))
+    if not spec.max_nodes:  # otherwise the autoscaler adopts them
+        resizing.remove_nodes(spec, range(spec.nodes + 1, running + 1))
     return spec
 
 
@@ -247,7 +248,7 @@ def prepare(
     """
     progress.refuse_half_restored(spec.data_dir)
     local.require_member(spec)
-    spec = _with_transport(_with_saved_variables(spec), overrides)
+    spec = _with_transport(_with_saved_variables(preflight.with_node_groups(spec)), overrides)
     if spec.machine:  # the machines of a cluster must not drift apart because one was restarted
         settings = launch.settings_of(os.environ)
         spec = replace(

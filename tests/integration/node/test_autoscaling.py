@@ -1,6 +1,7 @@
 """The node autoscaler, with simulated nodes and with real ones."""
 
 import json
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,7 +14,9 @@ from pybernetes.machinery.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_STAT
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.faults import PYBERNETES
 from pybernetes.pytest import Cluster, Clusters, Pyb
+from tests.support.document_steps import steps
 from tests.support.local_cluster import LocalCluster, run
+from tests.support.paths import ROOT
 from tests.support.traffic import Traffic
 from tests.support.waiting import until
 
@@ -53,13 +56,8 @@ def messages(pyb: Pyb, reason: str) -> set[str]:
     return {each.message for each in pyb.list(Event) if each.reason == reason}
 
 
-def why(pyb: Pyb, *arguments: str) -> str:
-    output = run("sh", "-c", '"$@" || true', "-", *PYBERNETES, "why", *arguments, env=_env(pyb))
-    return " ".join(output.split())
-
-
-def _env(pyb: Pyb) -> dict[str, str]:
-    return {"KUBECONFIG": str(pyb.kubeconfig)}
+def why(pyb: Pyb, subject: str) -> str:
+    return " ".join(run(*PYBERNETES, "why", subject, f"--kubeconfig={pyb.kubeconfig}").split())
 
 
 def test_a_group_grows_from_zero_and_why_says_what_holds_it(cluster: Cluster) -> None:
@@ -224,17 +222,19 @@ def test_load_raises_an_hpa_and_the_nodes_and_both_fall_although_services_are_ki
             (tmp_path / pod.metadata.name).touch()
 
 
-def test_added_nodes_and_the_settings_survive_down_and_up(pyb_factory: Clusters) -> None:
-    with pyb_factory.in_processes(
-        runtime="fake", node_cpu=1, max_nodes=2, scale_down_delay="1s"
-    ) as started:
-        assert started.spec is not None
-        local = LocalCluster.of(started.spec)
-        tree = workload("Deployment", "web", "600m", 2)
-        local.kubectl("apply", "-f", "-", stdin=json.dumps(tree))
-        local.kubectl("rollout", "status", "deployment/web")
+def test_the_documented_example_runs_across_down_and_up(tmp_path: Path) -> None:
+    up, *others = steps((ROOT / "docs/node-autoscaling.md").read_text(), "autoscaling")
+    local = LocalCluster(tmp_path / "cluster")
+    try:
+        run(*local.up_command, *up.command.split()[2:])
+        for step in others:
+            program, *arguments = shlex.split(step.command, comments=True)
+            if program == "kubectl":
+                local.kubectl(*arguments)
+            else:
+                local.down()
+                local.up()
+                assert {"autoscaler", "node-2", "node-3"} <= local.processes().keys()
+                run(*PYBERNETES, *arguments, f"--data-dir={local.data_dir}")
+    finally:
         local.down()
-        local.up()
-        assert "node-2" in local.processes()
-        local.kubectl("delete", "deployment/web")
-        until(lambda: local.kubectl("get", "nodes", "--output=name").split(), ["node/node-1"])

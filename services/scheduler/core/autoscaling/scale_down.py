@@ -122,9 +122,9 @@ def _blocker(
     pods, taint = _workload(info.pods.values()), drain_taint(node)
     if pods and _utilization(info) >= policy.threshold:
         return f"its pods request {policy.threshold:.0%} or more of its CPU, memory or devices"
-    if taint and _age_s(taint, now) > EVICTION_MAX_S:
-        if left := _evictable([each.pod for each in info.pods.values()], taint):
-            return f"pod {_title(left[0])} could not be evicted within {EVICTION_MAX_S} s"
+    is_late = taint is not None and _age_s(taint, now) > EVICTION_MAX_S
+    if taint and is_late and (left := _evictable([x.pod for x in info.pods.values()], taint)):
+        return f"pod {_title(left[0])} could not be evicted within {EVICTION_MAX_S} s"
     for pod in sorted(pods, key=lambda each: _title(each.pod)):
         title, is_safe = _title(pod.pod), pod.pod.metadata.annotations.get(SAFE_TO_EVICT)
         if is_safe == "false":
