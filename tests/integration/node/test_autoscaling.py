@@ -3,6 +3,8 @@
 import json
 import shlex
 from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -10,6 +12,7 @@ import pytest
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Event, Node, Pod
 from pybernetes.cluster import run_dir
+from pybernetes.component.netlink import Netlink
 from pybernetes.machinery.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_STATUS
 from pybernetes.machinery.resource import Json
 from pybernetes.operations.faults import PYBERNETES
@@ -108,30 +111,24 @@ def test_real_nodes_come_and_go_in_one_process(pyb_factory: Clusters) -> None:
 
 
 SERVER = """
-import http.server, mmap, os, signal, sys
-control, name = sys.argv[1], os.environ["NAME"]
+import http.server, os, signal
+held = {}
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
+        if self.path == "/idle":
+            held.clear()
+        elif self.path == "/load" and not held:
+            held["memory"] = b"x" * (64 << 20)
         self.send_response(200)
         self.end_headers()
     def log_message(self, *_):
         pass
 
-class Server(http.server.ThreadingHTTPServer):
-    load = None
-    def service_actions(self):
-        if os.path.exists(f"{control}/{name}"):
-            os._exit(0)
-        if not os.path.exists(f"{control}/load"):
-            self.load = None
-        elif self.load is None:
-            self.load = mmap.mmap(-1, 64 << 20, mmap.MAP_PRIVATE | mmap.MAP_POPULATE)
-
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
-Server((os.environ["IP"], 8080), Handler).serve_forever(0.1)
+http.server.HTTPServer((os.environ["IP"], 8080), Handler).serve_forever()
 """
-"""A server whose load is memory, which does not depend on spare CPU. It exits when it is told."""
+"""A server whose load is memory, which does not depend on spare CPU. It serves until killed."""
 WEB = """
 apiVersion: apps/v1
 kind: Deployment
@@ -146,9 +143,8 @@ spec:
       containers:
         - name: main
           image: python
-          command: [python3, -c, {program}, {control}]
+          command: [python3, -c, {program}]
           env:
-            - {{name: NAME, valueFrom: {{fieldRef: {{fieldPath: metadata.name}}}}}}
             - {{name: IP, valueFrom: {{fieldRef: {{fieldPath: status.podIP}}}}}}
           resources: {{requests: {{cpu: 400m}}}}
           readinessProbe: {{tcpSocket: {{port: 8080}}, periodSeconds: 1, failureThreshold: 600}}
@@ -179,7 +175,7 @@ spec:
 
 
 def test_load_raises_an_hpa_and_the_nodes_and_both_fall_although_services_are_killed(
-    pyb_factory: Clusters, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    pyb_factory: Clusters, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("PYBERNETES_CONTROLLER_HORIZONTAL_POD_AUTOSCALER_SYNC_PERIOD_S", "1")
     with pyb_factory.in_processes(
@@ -187,39 +183,48 @@ def test_load_raises_an_hpa_and_the_nodes_and_both_fall_although_services_are_ki
     ) as started:
         assert started.spec is not None
         spec, pyb = started.spec, started.namespace()
-        pyb.apply(WEB.format(program=json.dumps(SERVER), control=tmp_path))
+        pyb.apply(WEB.format(program=json.dumps(SERVER)))
         pyb.wait(Deployment, "web", lambda web: web.status.ready_replicas == 2)
         with Traffic(f"http://{pyb.address('web')}", threads=1, pause_s=0.05) as traffic:
 
-            def state() -> tuple[list[str], int]:
-                """Let terminating pods exit, once the proxy sends them nothing; then count."""
+            released: set[str] = set()
+
+            def state(path: str) -> tuple[list[str], int]:
+                """Set the pods' load, and end those that the proxy has dropped; then count."""
                 pods = pyb.list(Pod)
-                ending = [tmp_path / x.metadata.name for x in pods if x.metadata.deletion_timestamp]
-                if ending := [each for each in ending if not each.exists()]:
+                ending = {x.metadata.name for x in pods if x.metadata.deletion_timestamp}
+                for pod in pods:
+                    statuses = pod.status.container_statuses
+                    if pod.metadata.name not in ending and any(x.ready for x in statuses):
+                        with closing(HTTPConnection(pod.status.pod_ip, 8080)) as connection:
+                            connection.request("GET", path)
+                            connection.getresponse()
+                if ending := ending - released:
                     started.kill("autoscaler")
                     LocalCluster.of(spec).settle("controller", "proxy")
                     traffic.wait_for(2)
-                    for each in ending:
-                        each.touch()
+                    flags = ("--grace-period=1", "--wait=false", "--ignore-not-found")
+                    pyb.kubectl("delete", "pods", *ending, *flags)
+                    released.update(ending)
                 return node_names(pyb), len(pods)
 
-            (tmp_path / "load").touch()
-            until(lambda: len(state()[0]) > 1)
+            until(lambda: len(state("/load")[0]) > 1)
             started.kill("autoscaler")
             started.kill("scheduler")
-            until(state, (["node-1", "node-2", "node-3"], 5))
+            until(lambda: state("/load"), (["node-1", "node-2", "node-3"], 5))
             pyb.wait(Deployment, "web", lambda web: web.status.ready_replicas == 5)
-            (tmp_path / "load").unlink()
-            until(state, (["node-1"], 2))
+            until(lambda: state("/idle"), (["node-1"], 2))
             traffic.wait_for(2)
         assert traffic.failures == []
         until(lambda: list(spec.added_nodes_dir.iterdir()), [])
         assert [each.name for each in (spec.data_dir / "nodes").iterdir()] == ["node-1"]
         assert [x for x in run_dir.running_pids(spec.run) if x.startswith("node-")] == ["node-1"]
+        if spec.privileged:
+            with Netlink() as links:
+                addresses = links.addresses(links.index(spec.bridge) or 0)
+            assert [str(each.ip) for each in addresses] == [spec.node_ip(1)]
         leases = pyb.kubectl("get", "leases", "--namespace=kube-node-lease", "--output=name")
         assert leases.split() == ["lease.coordination.k8s.io/node-1"]
-        for pod in pyb.list(Pod):
-            (tmp_path / pod.metadata.name).touch()
 
 
 def test_the_documented_example_runs_across_down_and_up(tmp_path: Path) -> None:
