@@ -26,6 +26,7 @@ SCAN_S: Final = 10.0
 """The longest time between two searches for unneeded nodes."""
 DRAIN_SCAN_S: Final = 0.5
 """The shortest such time, which applies during a drain."""
+RETRY_S: Final = 2.0
 PAUSE_MIN_S: Final = 0.05
 PAUSE_FACTOR: Final = 4
 """After a simulation the loop rests this many times as long, which batches the changes."""
@@ -91,17 +92,17 @@ class Autoscaler:
         while True:
             changed.clear()
             self._is_busy = True
-            spent_s = await self._step()
+            pause_s = await self._step()
             self._is_busy = False
             self._progress.moved()
-            await asyncio.sleep(min(SCAN_S, max(PAUSE_MIN_S, spent_s * PAUSE_FACTOR)))
+            await asyncio.sleep(min(SCAN_S, pause_s))
             wait_s = self._scan_due_s - self._clock.monotonic_s()
             with suppress(TimeoutError):
                 async with asyncio.timeout(DRAIN_SCAN_S if self._starting_since else wait_s):
                     await changed.wait()
 
     async def _step(self) -> float:
-        """Decide and act once; return the CPU time of the decision."""
+        """Decide and act once; return how long to rest."""
         providers = {group.name: each for each in self._providers for group in each.groups()}
         groups = [group for each in self._providers for group in each.groups()]
         now, started_s = self._clock.now(), time.thread_time()
@@ -113,7 +114,7 @@ class Autoscaler:
         spent_s = time.thread_time() - started_s
         if up.added:
             self._observed.changed.set()  # to follow the new nodes, or to retry
-        await write_all(
+        has_added = await write_all(
             partial(providers[group].add, group, number)
             for group, numbers in up.added.items()
             for number in sorted(numbers)
@@ -122,7 +123,7 @@ class Autoscaler:
         if down is not None:
             await self._writer.drain(down, self._observed.nodes, now)
             await write_all(partial(self._remove, providers, node) for node in down.remove)
-        return spent_s
+        return max(PAUSE_MIN_S, spent_s * PAUSE_FACTOR, 0 if has_added else RETRY_S)
 
     def _decide(
         self, groups: Sequence[NodeGroup], now: datetime

@@ -32,9 +32,9 @@ REPEAT_AFTER: Final = timedelta(minutes=5)
 log = get_logger("autoscaler")
 
 
-async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> None:
-    """Perform writes concurrently. The next step repeats one that fails, if it is still needed."""
-    left = iter(writes)
+async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> bool:
+    """Perform writes concurrently; return whether all succeeded. The next step decides anew."""
+    left, failures = iter(writes), list[str]()
 
     async def work() -> None:
         for write in left:
@@ -42,11 +42,14 @@ async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> None:
                 with suppress(NotFound, Conflict):  # the cache is behind
                     await write()
             except (ApiError, OSError) as error:
-                log.warning("write failed, will retry", why=str(error))
+                failures.append(str(error))
 
     async with asyncio.TaskGroup() as tasks:
         for _ in range(WORKERS):
             tasks.create_task(work(), name="write")
+    if failures:
+        log.warning("writes failed, will retry", count=len(failures), why=failures[0])
+    return not failures
 
 
 class Writer:
