@@ -186,7 +186,6 @@ def test_load_raises_an_hpa_and_the_nodes_and_both_fall_although_services_are_ki
         pyb.apply(WEB.format(program=json.dumps(SERVER)))
         pyb.wait(Deployment, "web", lambda web: web.status.ready_replicas == 2)
         with Traffic(f"http://{pyb.address('web')}", threads=1, pause_s=0.05) as traffic:
-
             released: set[str] = set()
 
             def state(path: str) -> tuple[list[str], int]:
