@@ -141,8 +141,26 @@ def _unscheduled(inquiry: Inquiry, pod: Pod) -> Cause:
     due = last_transition(scheduled) + (SCHEDULER_GRACE if is_making_room else APPLY_GRACE)
     summary = f"{subject} cannot be scheduled: {reasons}."
     step = f"{advice}: {command('', ['describe', Node.resource.plural])}"
+    if "node affinity/selector" in reasons and (labels := _absent_labels(inquiry, pod)):
+        node = Ref.of(min(inquiry.snapshot.list(Node), key=lambda each: each.metadata.name))
+        step = f"No node has a label that the pod needs. {advice}: "
+        step += kubectl("label", node, *labels)
     refusals = [message_of(each) for each in inquiry.warnings(pod, NOT_TRIGGERED)[:1]]
     return Cause("Unschedulable", summary, (ref,), [message, *refusals], step, due=due)
+
+
+def _absent_labels(inquiry: Inquiry, pod: Pod) -> list[str]:
+    """Return, as `key=value`, the labels that a pod requires and whose key no node has."""
+    all_nodes = inquiry.snapshot.list(Node) if inquiry.snapshot.has_read(Node) else ()
+    keys = inquiry.once("node labels", lambda: {x for n in all_nodes for x in n.metadata.labels})
+    wanted = dict(pod.spec.node_selector)
+    affinity = pod.spec.affinity.node_affinity if pod.spec.affinity else None
+    required = affinity.required_during_scheduling_ignored_during_execution if affinity else None
+    for term in required.node_selector_terms[:1] if required else ():
+        for each in term.match_expressions:
+            if each.operator in ("In", "Exists"):
+                wanted.setdefault(each.key, next(iter(each.values), ""))
+    return [f"{key}={value}" for key, value in sorted(wanted.items()) if keys and key not in keys]
 
 
 def _reasons(message: str) -> str:

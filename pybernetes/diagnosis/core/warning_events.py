@@ -36,14 +36,14 @@ _REASONS_WITH_RULES: Final = frozenset(
         *("NotTriggerScaleUp", "ScaleDownFailed"),
     }
 )
-_HARMLESS: Final = ("DNSConfigForming", "ProbeWarning", "UnsupportedSchedule")
+_HARMLESS: Final = ("DNSConfigForming", "NoMountPropagation", "ProbeWarning", "UnsupportedSchedule")
 _RECORDED_ONCE: Final = frozenset(
     {
         *("FailedListen", "InconsistentService", "NotRouted", "SelectingAll"),
-        *("InvalidSchedule", "UnparseableSchedule", "UnknownTimeZone"),
+        *("InvalidSchedule", "UnparseableSchedule", "UnknownTimeZone", "ForbiddenAddress"),
     }
 )
-"""Our components record these when a problem begins, and not again."""
+"""Our components record these when a problem begins, and at most every five minutes after."""
 _WRITTEN_BY_COMPONENTS: Final = ("Ingress", "Node", "Pod")
 """The kinds whose resourceVersion changes although nobody has corrected them."""
 

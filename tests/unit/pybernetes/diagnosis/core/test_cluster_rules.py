@@ -89,6 +89,19 @@ def test_a_missing_storage_class_is_found_from_events_if_unreadable():
     assert [each.reason for each in scene.everything()] == ["StorageClassNotFound"]
 
 
+def test_a_label_that_no_node_has_comes_with_the_command_that_adds_it():
+    scene, role = Scene(), "node-role.kubernetes.io/control-plane"
+    scene.node("node-1", meta={"labels": {"os": "linux"}})
+    text = "0/1 nodes are available: 1 node(s) didn't match Pod's node affinity/selector."
+    scheduled = condition("PodScheduled", "False", "Unschedulable", text)
+    term = {"matchExpressions": [{"key": "disk", "operator": "In", "values": ["ssd"]}]}
+    required = {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}}
+    spec = {"nodeSelector": {role: "", "os": "linux"}, "affinity": {"nodeAffinity": required}}
+    scene.pending("db", scheduled, spec=spec)
+    [finding] = scene.everything()
+    assert finding.next.endswith(f": kubectl label node/node-1 disk=ssd {role}=")
+
+
 def test_the_pods_of_a_failed_node_are_merged_into_one_finding():
     scene = Scene()
     scene.node("node-1", DOWN)
