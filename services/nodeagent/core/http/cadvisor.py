@@ -168,7 +168,7 @@ def disk_metrics(groups: Sequence[Group], devices: Mapping[str, str]) -> Iterato
 
 
 def machine_metrics(
-    cpus: int, memory_bytes: int, swap_bytes: int, kernel: str, os_image: str
+    cpus: float, memory_bytes: int, swap_bytes: int, kernel: str, os_image: str
 ) -> Iterator[Family]:
     """Yield the `machine_*` and version metric families."""
     for name, help, value in (
