@@ -87,12 +87,11 @@ def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         (ignored if is_harmless else by_reason.setdefault(reason, [])).append(message)
     for reason, messages in by_reason.items():
         problem, advice = _PROBLEMS.get(reason, _OTHER_PROBLEM)
-        step, severity = (
-            f"{advice}: {kubectl('edit', ref)}",
-            WARNING if reason == "Conflict" else ERROR,
+        summary, step = f"{ref.title} {problem}.", f"{advice}: {kubectl('edit', ref)}"
+        shown = messages[:NAMES_SHOWN]
+        yield Cause(
+            reason, summary, (ref,), shown, step, WARNING if reason == "Conflict" else ERROR
         )
-        summary = f"{ref.title} {problem}."
-        yield Cause(reason, summary, (ref,), messages[:NAMES_SHOWN], step, severity)
     if ignored and inquiry.is_explaining:
         summary = f"{ref.title} has annotations that are ignored."
         step = f"Remove them if the application works without them: {kubectl('edit', ref)}"

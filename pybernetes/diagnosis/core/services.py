@@ -100,8 +100,10 @@ def _scaled_to_zero(inquiry: Inquiry, service: Service, workloads: list[Any]) ->
         ref, root = Ref.of(service), min(map(Ref.of, workloads))
         summary = f"{root.title} is scaled to zero, so {ref.title} has no endpoints."
         step = f"Scale it up: {kubectl('scale', root, '--replicas=1')}"
-        severity, due = ERROR if is_routed else WARNING, created(service) + APPLY_GRACE
-        yield Cause("NoReplicas", summary, (ref, root), (), step, severity, due)
+        due = created(service) + APPLY_GRACE
+        yield Cause(
+            "NoReplicas", summary, (ref, root), (), step, ERROR if is_routed else WARNING, due
+        )
 
 
 def workloads_of(inquiry: Inquiry, service: Service) -> list[Any]:
