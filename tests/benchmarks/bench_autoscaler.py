@@ -47,20 +47,27 @@ async def _node_count(client: ObjectsClient) -> int:
     return sum(bool(node.status.conditions) for node in (await client.list(Node)).items)
 
 
-async def simulated(cluster: LocalCluster, pods: int) -> None:
-    """Create one large Deployment in a cluster without nodes."""
+def configure(file: Path, maximum: int) -> None:
+    file.write_text(f"nodes: [{{max: {maximum}, capacity: {{cpu: {10 * PODS_PER_NODE}m}}}}]")
+
+
+async def simulated(cluster: LocalCluster, file: Path, pods: int) -> None:
+    """Create pods while the group's maximum is zero, then raise it."""
     needed = pods // PODS_PER_NODE
     async with connect(cluster.kubeconfig) as client:
+        await client.create(Deployment, deployment("web", pods), NAMESPACE)
+        while (await client.get(Deployment, "web", NAMESPACE)).status.replicas < pods:  # noqa: ASYNC110
+            await asyncio.sleep(5 * POLL_S)
         before, started_s = CpuUsage.now(cluster), time.monotonic()
 
         def report(what: str) -> None:
             cpu = CpuUsage.now(cluster).since(before, each=1)
             print(f"{what} after {time.monotonic() - started_s:.1f} s; CPU: {cpu}", flush=True)
 
-        await client.create(Deployment, deployment("web", pods), NAMESPACE)
+        configure(file, 2 * needed)
         while await _node_count(client) < needed:  # noqa: ASYNC110
             await asyncio.sleep(5 * POLL_S)
-        report(f"{pods} pods are created and have their {needed} nodes")
+        report(f"{pods} pending pods have their {needed} Ready nodes")
         await rolled_out(client, "web")
         report(f"They run on {await _node_count(client)} nodes")
 
@@ -74,12 +81,14 @@ def main() -> None:
             asyncio.run(real(cluster))
         finally:
             cluster.down()
-        cluster, file = LocalCluster(Path(directory, "simulated"), nodes=0), Path(directory, "yaml")
-        capacity = f"{{cpu: {10 * PODS_PER_NODE}m}}"
-        file.write_text(f"nodes: [{{max: {2 * pods // PODS_PER_NODE}, capacity: {capacity}}}]")
+        cluster, file = (
+            LocalCluster(Path(directory, "simulated"), nodes=0),
+            Path(directory, "groups.yaml"),
+        )
+        configure(file, 0)
         try:
             run(*cluster.up_command, f"--simulated-config={file}")
-            asyncio.run(simulated(cluster, pods))
+            asyncio.run(simulated(cluster, file, pods))
         finally:
             cluster.down()
 

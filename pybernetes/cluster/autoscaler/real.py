@@ -162,6 +162,7 @@ class RealNodes:
         if config.data_dir.exists():
             await cleanup(config, self._clock)
             await in_thread(directories.remove, config.data_dir)
+        run_dir.forget(spec.run, name)  # left if a supervisor was killed
         if run_dir.pid_of(spec.run, NETWORK):
             address = f"{config.node_ip}/{spec.pod_cidr.partition('/')[2]}"
             if holder := RootlessNetwork.find(spec.run, spec.pod_cidr, spec.service_cidr):
