@@ -1,0 +1,1 @@
+"""The operator test bed: runs an operator behind a fault proxy, and explores its faults."""

@@ -1,0 +1,1 @@
+"""The pure part of the test bed: requests, faults, plans and comparisons."""
