@@ -52,7 +52,8 @@ class WorkQueue(Generic[K]):
         self._working: dict[K, float] = {}
         self._attempts: dict[K, int] = {}
         self._failures: dict[K, Exception] = {}
-        self._timers: dict[K, asyncio.TimerHandle] = {}
+        # each timer with its due time: under 1 ms, uvloop returns a handle that has no `when`
+        self._timers: dict[K, tuple[float, asyncio.Handle]] = {}
         # keys whose timer counts as pending work, unlike a recheck
         self._delayed_work: set[K] = set()
         self._held_back: dict[K, asyncio.TimerHandle] = {}
@@ -106,12 +107,12 @@ class WorkQueue(Generic[K]):
             return
         loop = asyncio.get_running_loop()
         due = loop.time() + delay_s
-        timer = self._timers.get(key)
-        if timer is not None:
-            if timer.when() <= due:
+        if key in self._timers:
+            earlier_due, timer = self._timers[key]
+            if earlier_due <= due:
                 return
             timer.cancel()
-        self._timers[key] = loop.call_at(due, self._fire, key)
+        self._timers[key] = due, loop.call_at(due, self._fire, key)
 
     def rest(self, key: K, delay_s: float) -> None:
         """Hold `key` back for some seconds, so that additions in the meantime are batched.
@@ -151,7 +152,7 @@ class WorkQueue(Generic[K]):
 
     def drop_timers(self) -> None:
         """Cancel all delayed additions; the next consumer starts by enqueueing all keys."""
-        for timer in self._timers.values():
+        for _, timer in self._timers.values():
             timer.cancel()
         self._delayed_work.difference_update(self._timers)
         self._timers.clear()
@@ -168,8 +169,8 @@ class WorkQueue(Generic[K]):
         now_s = monotonic()
         self.waited_s.observe(now_s - self._waiting.pop(key))
         self._delayed_work.discard(key)
-        if timer := self._timers.pop(key, None):
-            timer.cancel()
+        if key in self._timers:
+            self._timers.pop(key)[1].cancel()
         self._working[key] = now_s
         return key
 

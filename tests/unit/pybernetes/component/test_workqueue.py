@@ -3,6 +3,8 @@
 import asyncio
 import random
 
+import uvloop
+
 from pybernetes.client.workqueue import WorkQueue
 
 
@@ -131,3 +133,13 @@ async def test_drop_timers_releases_throttled_keys() -> None:
     assert len(queue) == 0
     queue.drop_timers()
     assert len(queue) == 1
+
+
+def test_a_delay_under_a_millisecond_can_be_followed_by_another() -> None:
+    async def first_key() -> str:
+        queue = WorkQueue[str]()
+        queue.add_after("a", 0.0001)
+        queue.add_after("a", 60)
+        return await queue.get()
+
+    assert uvloop.run(first_key()) == "a"
