@@ -20,8 +20,6 @@ from pathlib import Path
 from typing import Final
 
 from ..images import folders
-from ..runtime.process.shim import users
-from ..runtime.process.shim.system import StartError
 from . import usage
 
 PROGRAM: Final = (sys.executable, "-P", "-m", f"{__package__}.directories")
@@ -154,6 +152,9 @@ def _exit_with_agent() -> None:
 
 def main(command: str, *paths: str) -> None:
     """Run `copy SOURCE PARTIAL TARGET` or `remove PATH`; exit with the cause of a failure."""
+    from ..runtime.process.shim import users  # Linux only; `remove` also runs on macOS
+    from ..runtime.process.shim.system import StartError
+
     if os.geteuid() != 0:
         with suppress(StartError):  # without user namespaces, this user owns every file
             users.enter_own()

@@ -25,6 +25,7 @@ def test_a_cluster_survives_every_kind_of_fault(lab: Lab, store: str) -> None:
 
 
 def test_each_checker_detects_its_injected_bug(lab: Lab) -> None:
-    rounds = [Round((Fault(ISOLATE, slot, 0),), 5.0, 2.0) for slot in (1, 2)]
+    # I6 shows only if an evicted pod's replacement starts before the partition ends
+    rounds = [Round((Fault(ISOLATE, slot, 0),), 12.0, 2.0) for slot in (1, 2)]
     plan = Plan(rounds, stall_s=5, planted=tuple(CHECKERS))
     assert list(violations(run(plan, lab, print).observed)) == list(CHECKERS)

@@ -16,6 +16,8 @@ from msgspec.structs import replace
 from pybernetes.cli import main as cli
 from pybernetes.services.nodeagent.runtime.process.files import PodFiles
 
+from .workload import RELEASED
+
 Function = Callable[..., Any]
 BUGS: dict[str, tuple[str, Function]] = {}
 """The `module:function` to patch and its replacement, keyed by invariant."""
@@ -89,9 +91,9 @@ def collect_nothing(_reconcile: Function, _observed: Any) -> Any:
 
 @bug("I8", "services.controller.core.workloads.deployment:reconcile")
 def stop_rolling_out(reconcile: Function, observed: Any) -> Any:
-    """The Deployment controller ignores all changes of the guestbook after the first."""
+    """The Deployment controller ignores all changes after the first, except for I14's releases."""
     meta = observed.owner.metadata
-    return iter(()) if meta.name == "guestbook" and meta.generation > 2 else reconcile(observed)
+    return iter(()) if meta.name != RELEASED and meta.generation > 2 else reconcile(observed)
 
 
 @bug("I9", "services.proxy.core.endpoints:is_ready")
