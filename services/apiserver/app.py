@@ -19,7 +19,6 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as objects_pb
 from pybernetes.rpc.objects import v1_pb2_grpc as objects_pb_grpc
 from pybernetes.schema import scheme as schemes
-from pybernetes.transport import activation
 
 from . import optional
 from .admission.chain import Chain
@@ -239,8 +238,7 @@ async def _drain(
     rpc: RpcServer,
 ) -> None:
     health.stop()
-    # Workers route Ingress traffic to a listed server; a restart must not move those connections.
-    if withdraw is not None and not activation.is_orphaned():
+    if withdraw is not None:
         await withdraw()
     caches.stop()
     await http.drain(DRAIN_S)  # first, because gRPC calls may use its connections

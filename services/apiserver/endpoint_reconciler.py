@@ -14,6 +14,7 @@ import msgspec
 
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError
+from pybernetes.transport import activation
 
 from .bootstrap import Bootstrap
 from .component_services import put_services
@@ -26,6 +27,11 @@ RECORDS: Final = paths.ROOT + "masterleases/"
 RENEW_S: Final = 2.0
 TTL_S: Final = 8
 """A dead server remains an endpoint for at most RENEW_S + TTL_S."""
+
+RESTART_TTL_S: Final = 30
+"""How long a restarting server stays listed: workers route Ingress traffic to a listed server's
+machine, and a restart must not move those connections.
+"""
 
 WITHDRAW_S: Final = 1.0
 """How long a stopping server tries to remove itself; after that its lease expires."""
@@ -66,10 +72,13 @@ class LeaseReconciler:
             await asyncio.sleep(RENEW_S)
 
     async def withdraw(self) -> None:
-        """Remove this server from the endpoints, unless it is the last one."""
+        """Remove this server from the endpoints, unless it is the last one or is restarting."""
         self._is_withdrawn = True
         try:
             async with asyncio.timeout(WITHDRAW_S), self._busy:
+                if activation.is_orphaned():
+                    await self._register(RESTART_TTL_S)
+                    return
                 await self._etcd.revoke(self._lease)
                 await self._reconcile()
         except (ApiError, LeaseLostError, TimeoutError) as error:
@@ -77,10 +86,13 @@ class LeaseReconciler:
 
     async def _renew(self) -> None:
         if not self._lease or not await self._etcd.keep_alive(self._lease):
-            self._lease = 0
-            lease = await self._etcd.grant(TTL_S)
-            await self._etcd.touch(self._key, msgspec.json.encode(self._record), lease)
-            self._lease = lease
+            await self._register(TTL_S)
+
+    async def _register(self, ttl_s: int) -> None:
+        self._lease = 0
+        lease = await self._etcd.grant(ttl_s)
+        await self._etcd.touch(self._key, msgspec.json.encode(self._record), lease)
+        self._lease = lease
 
     async def _reconcile(self) -> None:
         records = []
