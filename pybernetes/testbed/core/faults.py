@@ -1,0 +1,250 @@
+"""Faults as plain data, and the decision which one hits a request."""
+
+import json
+import math
+import re
+from collections.abc import Callable
+from dataclasses import fields
+from fnmatch import fnmatchcase
+from typing import Final, Literal
+
+from pybernetes.machinery import errors
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+from .requests import VERBS, Request
+
+Action = Literal[
+    "fail",
+    "lose_response",
+    "delay",
+    "kill_before",
+    "kill_after",
+    "delay_watch",
+    "end_watch",
+    "expire_watch",
+    "stale_list",
+]
+"""Each is also the name of a method of `pyb.faults`."""
+
+WRITE: Final = "write"
+"""In place of a verb: any write."""
+ANY: Final = "*"
+"""In place of a verb or a resource: all of them."""
+
+_SELECTOR: Final = ("verb", "name", "occurrence", "times")
+_OPTIONS: Final[dict[str, tuple[str, ...]]] = {
+    "fail": (*_SELECTOR, "code"),
+    "lose_response": _SELECTOR,
+    "delay": (*_SELECTOR, "seconds"),
+    "kill_before": _SELECTOR,
+    "kill_after": _SELECTOR,
+    "delay_watch": ("seconds",),
+    "end_watch": (),
+    "expire_watch": (),
+    "stale_list": ("seconds",),
+}
+"""The fields that each action uses, besides the resource and the namespace."""
+
+_RESOURCE: Final = re.compile(r"\*|[a-z0-9][-a-z0-9.]*(/[a-z]+)?")
+_ERRORS: Final = {
+    each.http_code: each
+    for each in (
+        *(errors.Forbidden, errors.NotFound, errors.Conflict, errors.Gone),
+        *(errors.TooManyRequests, errors.Internal, errors.Unavailable, errors.Timeout),
+    )
+}
+RETRY_AFTER_S: Final = 1
+"""What a 429 asks for; it is the least that Kubernetes sends."""
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """An action, and the requests that it applies to. Raises ValueError if it is invalid.
+
+    The actions on watches and `stale_list` select only by resource and namespace.
+    """
+
+    action: Action
+    verb: str = ANY
+    resource: str = ANY
+    """A plural with an optional group and subresource: `secrets`, `deployments.apps/status`."""
+    name: str = ""
+    """A name or a shell pattern; empty for all."""
+    namespace: str = ""
+    """A name or a shell pattern; empty for all."""
+    occurrence: int = 1
+    """The first of the selected requests that is hit, counted from when the fault is set."""
+    times: int | None = 1
+    """How many requests are hit; None for all until the fault is removed."""
+    code: int = 500
+    seconds: float | None = None
+    """The delay; None means until the fault is removed."""
+
+    def __post_init__(self) -> None:
+        if self.action not in _OPTIONS:
+            raise ValueError(f"unknown fault {self.action!r}; use one of: {', '.join(_OPTIONS)}")
+        if problem := self._problem():
+            raise ValueError(f"{self.action}: {problem}")
+
+    def _problem(self) -> str:
+        for option in self._options():
+            if option not in (*_OPTIONS[self.action], "resource", "namespace"):
+                return f"{option} does not apply to this fault"
+        if problem := selector_problem(self.verb, self.resource):
+            return problem
+        if not _is_count(self.occurrence):
+            return f"occurrence must be 1 or more, not {self.occurrence!r}"
+        if self.times is not None and not _is_count(self.times):
+            return f"times must be 1 or more, or None, not {self.times!r}"
+        if self.code not in _ERRORS:
+            return f"code must be one of {', '.join(map(str, _ERRORS))}, not {self.code!r}"
+        seconds: object = self.seconds
+        if seconds is None or (isinstance(seconds, int | float) and 0 < seconds < math.inf):
+            return ""
+        return f"seconds must be a positive number or None, not {seconds!r}"
+
+    def _options(self) -> dict[str, object]:
+        """Return the fields that differ from their defaults."""
+        values = ((each, getattr(self, each.name)) for each in fields(self)[1:])
+        return {each.name: value for each, value in values if value != each.default}
+
+    @classmethod
+    def at(
+        cls, action: Action, request: Request, *, code: int = 500, seconds: float | None = None
+    ) -> "Fault":
+        """Return a fault that hits the same request in another run, if set before that begins."""
+        name = request.stable_name if request.generate_name else _literal(request.name)
+        selector = (request.verb, request.target, name, request.namespace)
+        return cls(action, *selector, request.occurrence, code=code, seconds=seconds)
+
+    @property
+    def is_on_requests(self) -> bool:
+        """Whether it selects requests by verb, name and occurrence."""
+        return "verb" in _OPTIONS[self.action]
+
+    def selects(self, request: Request) -> bool:
+        """Return whether the selector matches a request, whatever its occurrence."""
+        return matches(request, self.verb, self.resource, self.name, self.namespace)
+
+    def line(self, namespace: str = "") -> str:
+        """Return the statement that sets this fault in a test whose namespace is `namespace`."""
+        options = self._options()
+        positional = ("verb", "resource") if self.is_on_requests else ("resource",)
+        arguments = [json.dumps(getattr(self, each)) for each in positional]
+        for option, value in options.items():
+            if option == "namespace" and value == namespace:
+                arguments.append("namespace=pyb.namespace")
+            elif option not in positional:
+                text = json.dumps(value) if isinstance(value, str) else repr(value)
+                arguments.append(f"{option}={text}")
+        return f"pyb.faults.{self.action}({', '.join(arguments)})"
+
+    def __str__(self) -> str:
+        return self.line()
+
+
+def _is_count(value: object) -> bool:
+    return isinstance(value, int) and value >= 1
+
+
+def _literal(name: str) -> str:
+    """Return a pattern that matches only `name`; RBAC objects may have any name."""
+    return re.sub(r"[*?[]", r"[\g<0>]", name)
+
+
+def selector_problem(verb: str, resource: str) -> str:
+    """Return what is wrong with a verb and a resource, or ""."""
+    if verb not in (*VERBS, WRITE, ANY):
+        return f"unknown verb {verb!r}; use one of: {', '.join((*VERBS, WRITE, ANY))}"
+    if not _RESOURCE.fullmatch(resource):
+        return f"{resource!r} is not a resource such as secrets or deployments.apps/status"
+    return ""
+
+
+def matches(request: Request, verb: str, resource: str, name: str, namespace: str) -> bool:
+    """Return whether a request is for a resource and fits a selector, as in `Fault`."""
+    return (
+        (request.is_write if verb == WRITE else verb in (ANY, request.verb))
+        and bool(request.resource)
+        and resource in (ANY, request.target)
+        and fnmatchcase(request.name, name or ANY)
+        and fnmatchcase(request.namespace, namespace or ANY)
+    )
+
+
+def status_of(code: int, request: Request) -> Json:
+    """Return the Status with which the API server would refuse a request."""
+    details: Json = {"name": request.name, "group": request.group, "kind": request.resource}
+    details = {key: value for key, value in details.items() if value}
+    subject = f'{request.target} "{request.name}"' if request.name else request.target
+    error = _ERRORS[code](f"cannot {request.verb} {subject}: injected fault")
+    status = error.to_status() | {"details": details}
+    if code == errors.TooManyRequests.http_code:
+        details["retryAfterSeconds"] = RETRY_AFTER_S
+    elif code == errors.Conflict.http_code and request.verb == "create":
+        status["reason"] = errors.AlreadyExists.reason
+    return status
+
+
+@dataclass(slots=True, eq=False)
+class SetFault:
+    """A fault that has been set, and what became of it."""
+
+    fault: Fault
+    revision: int = 0
+    """The cluster's resourceVersion when it was set."""
+    selected: int = 0
+    """The number of requests that its selector has matched."""
+    hits: int = 0
+    is_removed: bool = False
+
+
+class Faults:
+    """The faults of one test, which one or more proxies inject."""
+
+    def __init__(self) -> None:
+        self.all: list[SetFault] = []
+        """Every fault that was set, including removed ones."""
+        self.listeners: list[Callable[[], None]] = []
+        """Called after a fault has been set or removed."""
+
+    def add(self, fault: Fault, revision: int = 0) -> SetFault:
+        """Set a fault."""
+        self.all.append(added := SetFault(fault, revision))
+        self._notify()
+        return added
+
+    def remove(self, fault: SetFault) -> None:
+        """Remove a fault, which releases whatever it holds back."""
+        fault.is_removed = True
+        self._notify()
+
+    def _notify(self) -> None:
+        for listener in self.listeners:
+            listener()
+
+    def selecting(self, request: Request, *actions: Action) -> list[SetFault]:
+        """Return the faults with one of these actions that are set and select a request."""
+        return [
+            each
+            for each in self.all
+            if not each.is_removed and each.fault.action in actions and each.fault.selects(request)
+        ]
+
+    def pick(self, request: Request) -> SetFault | None:
+        """Count a request for every fault that selects it; the oldest that is due hits it."""
+        due = []
+        for each in self.all:
+            fault = each.fault
+            if each.is_removed or not fault.selects(request):
+                continue
+            if fault.is_on_requests or (fault.action == "stale_list" and request.allows_stale):
+                each.selected += 1
+                has_hits_left = fault.times is None or each.hits < fault.times
+                if each.selected >= fault.occurrence and has_hits_left:
+                    due.append(each)
+        if not due:
+            return None
+        due[0].hits += 1
+        return due[0]

@@ -1,0 +1,135 @@
+"""The requests that an operator made, and the RBAC rules that they needed."""
+
+from collections import Counter, deque
+from collections.abc import Iterable
+from typing import Final
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import qualified
+from pybernetes.machinery.resource import Json
+
+WRITE_VERBS: Final = ("create", "update", "patch", "delete", "deletecollection")
+VERBS: Final = ("get", "list", "watch", *WRITE_VERBS)
+STREAMS: Final = ("exec", "attach", "portforward")
+"""The subresources that need the verb `create`, whatever the HTTP method."""
+
+RANDOM: Final = "?????"
+"""The pattern for the suffix that the API server appends to a `generateName`."""
+
+REQUESTS_MAX: Final = 20_000
+"""The requests that a log keeps: about 10 MB."""
+COUNTERS_MAX: Final = 100_000
+"""The combinations of verb and object whose occurrences are counted; then counting restarts."""
+
+_HEARTBEATS: Final = ("leases", "kopfpeerings", "clusterkopfpeerings")
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """One request and its outcome."""
+
+    verb: str
+    """The API verb, as in RBAC; for a path such as `/version`, the lower-case HTTP method."""
+    group: str = ""
+    resource: str = ""
+    """The plural; empty for a path that names no resource."""
+    subresource: str = ""
+    namespace: str = ""
+    name: str = ""
+    """The object's name, also for a create; the path if there is no resource."""
+    occurrence: int = 1
+    """Counts the requests with this verb, resource, namespace and `stable_name`, from 1."""
+    code: int = 0
+    """The HTTP status, also of a response that was lost; 0 if there was none."""
+    message: str = ""
+    """The error message."""
+    is_write: bool = False
+    """False for reads, and for dry runs, access reviews and streams, which store nothing."""
+    changed: bool = False
+    """Whether a write succeeded and was not a no-op."""
+    fault: str = ""
+    """The action of the fault that hit this request."""
+    time: float = 0.0
+    """When the request arrived, by `time.monotonic`."""
+    generate_name: str = ""
+    """The prefix, if the API server generated the name."""
+    allows_stale: bool = False
+    """Whether this is a list with `resourceVersion=0`, which may return old objects."""
+
+    @property
+    def stable_name(self) -> str:
+        """The name as a pattern that is the same in every run: `web-?????` for `web-x7k2p`."""
+        return self.generate_name + RANDOM if self.generate_name else self.name
+
+    @property
+    def target(self) -> str:
+        """The resource as faults name it: `secrets`, `deployments.apps/status`."""
+        subresource = f"/{self.subresource}" if self.subresource else ""
+        return qualified(self.group, self.resource) + subresource
+
+    @property
+    def is_heartbeat(self) -> bool:
+        """Whether it belongs to leader election, which continues in an idle operator."""
+        return self.resource in _HEARTBEATS
+
+    def __str__(self) -> str:
+        name = "/".join(filter(None, (self.namespace, self.name)))
+        text = " ".join(filter(None, (self.verb, self.target, name)))
+        outcome = f"{self.code or 'no response'} {self.message}".rstrip()
+        return f"{text}: {outcome}" + (f" [{self.fault}]" if self.fault else "")
+
+
+class RequestLog:
+    """The most recent requests, in the order in which their responses began."""
+
+    def __init__(self, size_max: int = REQUESTS_MAX) -> None:
+        self.requests: deque[Request] = deque(maxlen=size_max)
+        self.total = 0
+        """The number of requests since `clear`, including those that no longer fit."""
+        self.revision = 0
+        """The highest resourceVersion in any response or watch event."""
+        self._counts: Counter[tuple[str, ...]] = Counter()
+        self._verbs: dict[tuple[str, str], set[str]] = {}
+
+    def count(self, request: Request) -> tuple[int, int]:
+        """Count an arriving request; return its occurrence by name, and by name without suffix.
+
+        Only the response may show that a name was generated, and so which of the two applies.
+        """
+        if len(self._counts) >= COUNTERS_MAX:
+            self._counts.clear()
+        names = (request.name, request.name[: -len(RANDOM)] + RANDOM)
+        keys = [(request.verb, request.target, request.namespace, name) for name in names]
+        self._counts.update(set(keys))
+        return self._counts[keys[0]], self._counts[keys[1]]
+
+    def append(self, request: Request) -> None:
+        """Record a request with its outcome."""
+        self.requests.append(request)
+        self.total += 1
+        if request.resource and request.verb and len(self._verbs) < COUNTERS_MAX:
+            resource = "/".join(filter(None, (request.resource, request.subresource)))
+            verbs = self._verbs.setdefault((request.group, resource), set())
+            verbs.add(request.verb)
+            if request.code == 201 or request.subresource in STREAMS:  # 201: an apply that created
+                verbs.add("create")
+
+    def clear(self) -> None:
+        """Forget all requests, and count occurrences from 1 again."""
+        self.requests.clear()
+        self.total = 0
+        self._counts.clear()
+        self._verbs.clear()
+
+    def rules(self) -> list[Json]:
+        """Return the RBAC rules that allow the requests for resources: one rule per resource."""
+        return [
+            {"apiGroups": [group], "resources": [resource], "verbs": sorted(verbs, key=VERBS.index)}
+            for (group, resource), verbs in sorted(self._verbs.items())
+        ]
+
+
+def summary(requests: Iterable[Request]) -> str:
+    """Return the distinct verbs and resources of some requests, for an error message."""
+    found = dict.fromkeys(f"{each.verb} {each.target}" for each in requests if each.resource)
+    return ", ".join(found) or "nothing"
