@@ -15,6 +15,7 @@ import orjson
 import pytest
 
 from pybernetes.client.objects import ObjectsClient, PatchType
+from pybernetes.client.raw import JsonPatch
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component import rootless_network
 from pybernetes.machinery import errors
@@ -69,13 +70,16 @@ class Namespace(Generic[C]):
         self._external_objects: list[tuple[Resource, str, str]] = []
         self._listeners = ExitStack()
 
-    async def apply(self, *manifests: Manifest) -> Sequence[Json]:
+    async def apply(
+        self, *manifests: Manifest, force: bool = False, subresource: str = ""
+    ) -> Sequence[Json]:
         """Apply objects with server-side apply; return them as stored.
 
         A manifest is a dict, a Struct of `pybernetes.api`, multi-line YAML text, or the path of a
         YAML file or directory. Objects without a namespace go into this one. Cluster-scoped objects
         and those in other namespaces are deleted after the test if it created them. A CRD is
-        established when this returns.
+        established when this returns. `force` takes over fields that others manage, and
+        `subresource="status"` writes the status.
         """
         stored = []
         access = await self.cluster.access()
@@ -85,14 +89,20 @@ class Namespace(Generic[C]):
                 metadata = tree.get("metadata") or {}
                 namespace = self._namespace_for(resource, metadata.get("namespace", ""))
                 name = metadata.get("name", "")
-                if not name:
+                if not name and not subresource:
                     stored.append(await access.client.create_raw(resource, tree, namespace))
                     continue
-                if namespace != self.name:
+                if namespace != self.name and not subresource:
                     await self._track_external(access.client, resource, name, namespace)
                 stored.append(
                     await access.client.patch_raw(
-                        resource, name, tree, namespace, patch_type=PatchType.APPLY
+                        resource,
+                        name,
+                        tree,
+                        namespace,
+                        patch_type=PatchType.APPLY,
+                        subresource=subresource,
+                        force=force,
                     )
                 )
                 if (resource.group, resource.plural) == CRDS:
@@ -130,6 +140,32 @@ class Namespace(Generic[C]):
             resource, self._namespace_for(resource), label_selector=selector
         )
         return [_view(kind, each) for each in response]
+
+    async def patch(
+        self,
+        kind: type | str,
+        name: str,
+        patch: Json | JsonPatch,
+        *,
+        subresource: str = "",
+        strategic: bool = False,
+    ) -> Json:
+        """Change some fields of an object; return it as stored. Raises NotFound.
+
+        A dict is a merge patch, in which None removes a field, and a list is a JSON patch. With
+        `strategic`, the lists of a built-in kind are merged by key instead of replaced.
+        `subresource="status"` writes the status.
+        """
+        resource, client = await self._find(kind)
+        patch_type = PatchType.STRATEGIC if strategic else PatchType.MERGE
+        if isinstance(patch, list):
+            if strategic:
+                raise ValueError("patch: a strategic merge patch must be a dict, not a list")
+            patch_type = PatchType.JSON
+        namespace = self._namespace_for(resource)
+        return await client.patch_raw(
+            resource, name, patch, namespace, patch_type=patch_type, subresource=subresource
+        )
 
     async def delete(self, kind: type | str, name: str) -> None:
         """Delete an object; its dependents are deleted in the background. Raises NotFound."""

@@ -288,6 +288,7 @@ class AsyncPyb(_Common):
         return await self.cluster.arun(self._operations.wait(kind, name, until, timeout_s))
 
     apply = _awaited(Namespace.apply)
+    patch = _awaited(Namespace.patch)
     delete = _awaited(Namespace.delete)
     settle = _awaited(Namespace.settle)
     logs = _awaited(Namespace.logs)
@@ -347,12 +348,14 @@ class Pyb(_Common):
         """Wait until an object meets a condition, and return it.
 
         `until` is a condition (`"Available"`, `"Ready=False"`), `"create"`, `"delete"`, or a
-        predicate on the object. Raises AssertionError with the last state seen and the events.
+        predicate on the object, which counts as false while a field that it reads is missing.
+        Raises AssertionError with the last state seen and the events.
         """
         __tracebackhide__ = True
         return self.cluster.run(self._operations.wait(kind, name, until, timeout_s))
 
     apply = _blocking(Namespace.apply)
+    patch = _blocking(Namespace.patch)
     delete = _blocking(Namespace.delete)
     settle = _blocking(Namespace.settle)
     logs = _blocking(Namespace.logs)

@@ -45,6 +45,24 @@ def _has_condition(obj: Json, name: str, status: str) -> bool:
     return False
 
 
+class _Attempts:
+    """A predicate that is false while a field that it reads is missing."""
+
+    def __init__(self, test: Predicate) -> None:
+        self._test = test
+        self.last_error = ""
+
+    def __call__(self, obj: Json | None) -> bool:
+        self.last_error = ""
+        try:
+            return self._test(obj)
+        except (LookupError, StopIteration, TypeError, AttributeError) as error:
+            if isinstance(error, TypeError | AttributeError) and "NoneType" not in str(error):
+                raise  # a mistake in the predicate, which no later state corrects
+            self.last_error = f"The predicate last raised {error!r}"
+            return False
+
+
 async def wait(
     client: ObjectsClient,
     resource: Resource,
@@ -59,6 +77,7 @@ async def wait(
 
     Raises AssertionError with the timeout, the result of `diagnose`, the last state and the events.
     """
+    test = attempts = _Attempts(test)
     selector = f"metadata.name={name}"
     last: Json | None = None
     final_state: Json = {}
@@ -93,6 +112,7 @@ async def wait(
     where = f" in namespace {namespace}" if resource.namespaced else ""
     parts = (
         f"{resource.kind} {name}{where}: not {described} after {timeout_s:g} s",
+        attempts.last_error,
         diagnosis,
         _describe_last(last),
         f"Events in its namespace:\n{events_read.result()}",
