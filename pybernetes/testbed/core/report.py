@@ -1,0 +1,125 @@
+"""The result of an exploration, as plain data and as text."""
+
+from collections import Counter
+from enum import Enum
+from textwrap import indent
+
+from pybernetes.machinery.dataclass import dataclass
+
+LISTED_MAX = 8
+"""The number of plans that one list of the text names."""
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """A step of a scenario."""
+
+    name: str
+    code: str = ""
+    """The lines that perform the step in a normal test."""
+
+
+class Outcome(Enum):
+    """What became of a plan."""
+
+    PASSED = "passed"
+    FAILED = "failed"
+    UNCONFIRMED = "unconfirmed"
+    """The result differed once, but not when the plan was repeated, or it was not repeated."""
+    NOT_FIRED = "not fired"
+    """The fault never happened, so the run shows nothing."""
+    NOT_RUN = "not run"
+    """The time limit came first."""
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """The outcome of one plan."""
+
+    plan: str
+    outcome: Outcome
+    detail: str = ""
+    duration_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One bug: a race, or the plans that fail for the same cause."""
+
+    title: str
+    timeline: tuple[str, ...]
+    """What happened; the last lines are the differences."""
+    code: tuple[str, ...] = ()
+    """The body of a normal test that fails for the same reason."""
+    plans: tuple[str, ...] = ()
+    """The plans that fail, starting with that of the timeline. A race has none."""
+
+    @property
+    def text(self) -> str:
+        """The finding as a user reads it."""
+        lines = [self.title, *(indent(line, "    ") for line in self.timeline)]
+        if self.plans[1:]:
+            lines += ["  The same happens with:", *_listed(self.plans[1:])]
+        if self.code:
+            lines += ["  As a test:", *(indent(line, "    ") for line in self.code)]
+        return "\n".join(lines)
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """How far an exploration is. `total` is 0 during the reference runs."""
+
+    done: int
+    total: int
+    findings: int
+    waiting: int = 0
+    """The number of runs that wait for the operator to retry."""
+
+
+@dataclass(frozen=True, slots=True)
+class Report:
+    """The findings, and the outcome of every plan."""
+
+    findings: tuple[Finding, ...]
+    results: tuple[Result, ...]
+    duration_s: float
+    notes: tuple[str, ...] = ()
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every plan was run to its end within the time limit."""
+        return all(each.outcome is not Outcome.NOT_RUN for each in self.results)
+
+    @property
+    def summary(self) -> str:
+        """One line with the number of findings and of each outcome."""
+        counts = Counter(each.outcome for each in self.results)
+        outcomes = ", ".join(f"{counts[each]} {each.value}" for each in Outcome if counts[each])
+        found = {0: "No findings", 1: "1 finding"}.get(
+            len(self.findings), f"{len(self.findings)} findings"
+        )
+        start = found if self.is_complete else f"Incomplete: {found.lower()}"
+        return f"{start} in {self.duration_s:.0f} s. Plans: {outcomes or 'none'}."
+
+    @property
+    def text(self) -> str:
+        """The report as a user reads it."""
+        blocks = [f"{number}. {each.text}" for number, each in enumerate(self.findings, 1)]
+        for outcome, heading in (
+            (Outcome.UNCONFIRMED, "Unconfirmed: these differed, but not again when repeated:"),
+            (Outcome.NOT_FIRED, "Not tested, because the fault never fired:"),
+            (Outcome.NOT_RUN, "Not tested within the time limit:"),
+        ):
+            plans = tuple(
+                f"{each.plan}: {each.detail}" if each.detail else each.plan
+                for each in self.results
+                if each.outcome is outcome
+            )
+            if plans:
+                blocks.append("\n".join((heading, *_listed(plans))))
+        return "\n\n".join((*blocks, *self.notes, self.summary))
+
+
+def _listed(plans: tuple[str, ...]) -> list[str]:
+    more = [f"and {len(plans) - LISTED_MAX} more"] if len(plans) > LISTED_MAX else []
+    return [f"    {each}" for each in (*plans[:LISTED_MAX], *more)]

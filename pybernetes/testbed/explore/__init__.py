@@ -1,0 +1,1 @@
+"""Runs a scenario once for each single fault, and compares the results with undisturbed runs."""
