@@ -7,8 +7,17 @@ network, as in a rootless cluster.
 
 import asyncio
 import importlib
+import shutil
 import socket
-from collections.abc import AsyncIterator, Collection, Coroutine, Iterator, Mapping
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Coroutine,
+    Iterator,
+    Mapping,
+)
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager, contextmanager, suppress
 from contextvars import Context
 from dataclasses import field, replace
@@ -32,7 +41,7 @@ from .listeners import Listeners
 from .plan import AUTOSCALER, CA_NAMES, SIGNING_KEY, Process, certificates, node_process, processes
 from .ports import free_port
 from .programs import MODULES
-from .spec import ClusterError, ClusterSpec, marked_nodes
+from .spec import LOOPBACK, ClusterError, ClusterSpec, marked_nodes
 
 FAST_FLAGS = {
     "store-1": "--unsafe-no-fsync",
@@ -40,15 +49,22 @@ FAST_FLAGS = {
     "scheduler": "--leader-elect=false",
 }
 """Flags that turn off slow features that an in-process cluster does not need."""
+SHARED_KEYS = ("ca.crt", "ca.key", SIGNING_KEY)
+"""The files of pki/ that stored objects depend on."""
 CLOSE_S = 1.0
 
 
 @asynccontextmanager
-async def running(template: ClusterSpec, keys: Path) -> AsyncIterator[ClusterSpec]:
+async def running(
+    template: ClusterSpec,
+    keys: Path,
+    restore: Callable[[ClusterSpec], Awaitable[None]] | None = None,
+) -> AsyncIterator[ClusterSpec]:
     """Run a new cluster for the duration of a block; yield its spec once it is ready.
 
     It gets free CIDRs and ports, regardless of `template`. Certificates are cached in the directory
-    `keys` for the next cluster. Raises ClusterError if a service crashes, also during the block.
+    `keys` for the next cluster; SHARED_KEYS in it replace new ones. `restore` may write the store's
+    data before the start. Raises ClusterError if a service crashes, also during the block.
     """
     with ExitStack() as resources:
         spec = _allocate_addresses(preflight.with_node_groups(template), resources)
@@ -57,6 +73,8 @@ async def running(template: ClusterSpec, keys: Path) -> AsyncIterator[ClusterSpe
         _install_certificates(spec, keys)
         plans = processes(spec)
         sockets = resources.enter_context(_listening(plans))
+        if restore is not None:
+            await restore(spec)
         crashes = _Crashes()
         services = _Services(spec, crashes)
         try:
@@ -109,7 +127,15 @@ def _allocate_addresses(template: ClusterSpec, resources: ExitStack) -> ClusterS
     spec, reserved = networks.choose(rootless, (), (), data_dirs.networks_last_used())
     for each in reserved:
         resources.enter_context(each)
-    return replace(spec, ports=ports.choose(spec), api_port=free_port())
+    while True:  # another process may have chosen the same port, and not be listening yet
+        spec = replace(spec, ports={}, api_port=free_port())
+        spec = replace(spec, ports=ports.choose(spec))
+        numbers = {spec.api_port, *spec.ports.values()} - {ports.KUBELET_PORT}
+        claims = [ports.claim(number, LOOPBACK) for number in numbers]
+        for claim in filter(None, claims):
+            resources.enter_context(claim)
+        if all(claims):
+            return spec
 
 
 def _install_certificates(spec: ClusterSpec, keys: Path) -> None:
@@ -123,6 +149,10 @@ def _install_certificates(spec: ClusterSpec, keys: Path) -> None:
     if missing:
         from .pki.issuer import issue, make_ca, make_signing_key  # slow to import
 
+        shared.mkdir(exist_ok=True, mode=0o700)
+        for name in SHARED_KEYS:
+            if (keys / name).exists():
+                shutil.copy(keys / name, shared)
         for each in missing:
             directory = shared / each.authority
             ca = make_ca(directory, name=CA_NAMES[each.authority])
