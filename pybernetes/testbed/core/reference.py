@@ -1,0 +1,205 @@
+"""What undisturbed runs agree on, and how another run differs from that.
+
+A field that is different in every undisturbed run is random: it only has to exist. Any other
+disagreement is a race. A race exempts only its own field, or the existence of its own object.
+"""
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import field
+from typing import Literal
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+from .states import MASK, Fields, Ignores, Key, Path, State, format_path, masked_name, masking, words_of
+
+VALUE_LENGTH_MAX = 70
+_ENUMERATED = re.compile(r'true|false|"([A-Z][a-z]{2,})+"')
+"""Values such as a phase, which are never random."""
+_NO_OBJECT = Key("", "", "", "")
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """One way in which a run is wrong."""
+
+    type: Literal["missing", "extra", "field", "recreated", "busy", "invariant", "scenario"]
+    key: Key = _NO_OBJECT
+    """The object; generated words in its name are `*`."""
+    path: Path = ()
+    expected: tuple[str, ...] = ()
+    """The values of the reference that the run lacks, or the number of objects."""
+    found: tuple[str, ...] = ()
+    """The values that the reference lacks, or the number of objects."""
+    message: str = ""
+
+    @property
+    def symptom(self) -> tuple[object, ...]:
+        """What equal differences of different objects have in common."""
+        if self.type == "field":
+            return (self.key.resource, self.path, bool(self.expected), bool(self.found))
+        return (self.type, self.key.resource, self.path)
+
+    def __str__(self) -> str:
+        if self.type == "field":
+            values = f"is {_shown(self.found, self.key)}, expected {_shown(self.expected, self.key)}"
+            return f"{self.key}: {format_path(self.path)} {values}"
+        if self.type in ("missing", "extra") and "*" in self.key.name:
+            return f"{self.key}: there are {self.found[0]}, expected {self.expected[0]}"
+        return {
+            "missing": f"{self.key} is missing",
+            "extra": f"{self.key} should not exist",
+            "recreated": f"{self.key} was deleted and created again; undisturbed runs keep it",
+        }.get(self.type, self.message)
+
+
+@dataclass(frozen=True, slots=True)
+class Race:
+    """A field, or the number of some objects, on which the undisturbed runs disagree."""
+
+    step: int
+    key: Key
+    path: Path
+    """Empty for the number of objects."""
+    values: tuple[tuple[str, ...], ...]
+    """The values in each run."""
+
+    def __str__(self) -> str:
+        counts = Counter(_shown(each, self.key) for each in self.values)
+        shown = ", ".join(f"{value} in {count}" for value, count in counts.most_common())
+        subject = format_path(self.path) or "the number of objects"
+        return f"{self.key}: {subject} is {shown} of {len(self.values)} runs"
+
+
+def _shown(values: tuple[str, ...], key: Key) -> str:
+    text = ", ".join(values) or "not set"
+    return text if len(text) <= VALUE_LENGTH_MAX else text[:VALUE_LENGTH_MAX] + MASK
+
+
+@dataclass(slots=True)
+class _Group:
+    """The objects with one masked name; their values are pooled."""
+
+    count: int = 0
+    fields: Fields = field(default_factory=dict)
+
+
+class Reference:
+    """The expected state after each step.
+
+    Each run is the list of its states; it may end early. `start` has the snapshot's objects.
+    """
+
+    def __init__(
+        self, start: Mapping[Key, Json], runs: Sequence[Sequence[State]], ignores: Ignores
+    ) -> None:
+        self._start, self._runs, self._ignores = start, runs, ignores
+        counts = Counter(word for run in runs for word in run[-1].words)
+        self.stable = frozenset(
+            (
+                *(word for word, count in counts.items() if count > 1),
+                *(word for key in start for word in words_of(f"{key.namespace} {key.name}")),
+            )
+        )
+        """The words that names have in more than one run; all others are generated."""
+        self._touched = {key for run in runs for key in run[-1].changed if key in start}
+        self._views = [
+            [self._view(run[step], self._touched) for run in runs if step < len(run)]
+            for step in range(max(map(len, runs)))
+        ]
+        disagreements = [*self._disagreements()]
+        self._random = {(each.key, each.path) for each in disagreements if _is_random(each)}
+        races: dict[tuple[Key, Path], Race] = {}
+        for each in disagreements:
+            is_varying = len({len(values) for values in each.values}) > 1
+            if is_varying or (each.key, each.path) not in self._random:
+                races.setdefault((each.key, each.path), each)
+        self.races = races
+        """The first disagreement on each field that is not random."""
+
+    def _masked(self, key: Key) -> Key:
+        names = (masked_name(each, self.stable) for each in (key.namespace, key.name))
+        return key if key in self._start else Key(key.resource, key.kind, *names)
+
+    def _view(self, state: State, touched: Collection[Key]) -> dict[Key, _Group]:
+        mask = masking(state.words - self.stable)
+        groups: dict[Key, _Group] = {}
+        for key, obj in ({key: self._start[key] for key in touched} | {**state.changed}).items():
+            if obj is not None:
+                group = groups.setdefault(self._masked(key), _Group())
+                group.count += 1
+                for path, values in self._ignores.fields(key, obj, mask).items():
+                    group.fields[path] = tuple(sorted(group.fields.get(path, ()) + values))
+        return groups
+
+    def _disagreements(self) -> Iterator[Race]:
+        for step, views in enumerate(self._views):
+            for key in sorted({key for view in views for key in view}):
+                groups = [view.get(key, _Group()) for view in views]
+                counts = Counter(each.count for each in groups if each.count)
+                if len({each.count for each in groups}) > 1:
+                    yield Race(step, key, (), tuple((str(each.count),) for each in groups))
+                alike = [each for each in groups if each.count == counts.most_common(1)[0][0]]
+                for path in dict.fromkeys(path for each in alike for path in each.fields):
+                    values = tuple(each.fields.get(path, ()) for each in alike)
+                    if len(set(values)) > 1:
+                        yield Race(step, key, path, values)
+
+    def differences(self, state: State, step: int, previous: int) -> list[Difference]:
+        """Return how a state after `step` differs; the run was last compared after `previous`."""
+        untouched = {key for key in state.changed if key in self._start} - self._touched
+        unchanged = self._view(State({}), untouched)
+        views = [view | unchanged for view in self._views[step]]
+        actual = self._view(state, self._touched)
+        may_be_deleted = {
+            self._masked(key)
+            for run in self._runs
+            for each in run[previous + 1 : step + 1]
+            for key in each.deleted
+        }
+        deleted = set(map(self._masked, state.deleted)) - may_be_deleted
+        found = []
+        for key in sorted({key for view in (*views, actual) for key in view}):
+            groups = [view.get(key, _Group()) for view in views]
+            group = actual.get(key, _Group())
+            alike = [each for each in groups if each.count == group.count]
+            if alike and group.count:
+                found += self._field_differences(key, group, alike)
+                if key in deleted and (key, ()) not in self.races:
+                    found.append(Difference("recreated", key))
+            elif not alike and (key, ()) not in self.races:
+                counts = (str(groups[0].count),), (str(group.count),)
+                is_missing = group.count < groups[0].count
+                found.append(Difference("missing" if is_missing else "extra", key, (), *counts))
+        return sorted(found, key=lambda each: (each.type == "field", each.path[:1] == ("metadata",)))
+
+    def _field_differences(
+        self, key: Key, group: _Group, references: list[_Group]
+    ) -> Iterator[Difference]:
+        for path in dict.fromkeys((*references[0].fields, *group.fields)):
+            expected, values = references[0].fields.get(path, ()), group.fields.get(path, ())
+            if values == expected or (key, path) in self.races:
+                continue
+            lacking, surplus = Counter(expected), Counter(values) - Counter(expected)
+            if (key, path) in self._random or (len(references) == 1 and (key, ()) in self.races):
+                for each in references[1:] or [_Group()]:  # keep what all have in common
+                    lacking &= Counter(each.fields.get(path, ()))
+                lacking -= Counter(values)
+                if not lacking and len(values) == len(expected):
+                    continue
+                lacking = lacking or Counter([MASK] * (len(expected) - len(values)))
+            else:
+                lacking -= Counter(values)
+            yield Difference("field", key, path, tuple(lacking), tuple(surplus))
+
+
+def _is_random(race: Race) -> bool:
+    """Return whether every run has a value of its own."""
+    return (
+        bool(race.path)
+        and len(set(race.values)) == len(race.values)
+        and len({len(each) for each in race.values}) == 1
+        and not all(_ENUMERATED.fullmatch(value) for each in race.values for value in each)
+    )

@@ -1,0 +1,201 @@
+"""A cluster's objects in a form that can be compared between runs.
+
+An object becomes a set of fields, each with a sorted tuple of values, so the order of lists does
+not matter. What differs between any two runs, such as UIDs, times and addresses, is masked.
+"""
+
+import json
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+
+Path = tuple[str | tuple[str, ...], ...]
+"""Keys, and for a list either `(key, value)`, which selects an item, or `()` for all items."""
+Fields = dict[Path, tuple[str, ...]]
+"""The values as JSON; a text of several lines has one value for each line."""
+
+MASK = "…"
+"""Replaces the part of a value that differs by nature."""
+
+VOLATILE_RESOURCES = frozenset(
+    (
+        *("events", "leases", "kopfpeerings", "clusterkopfpeerings", "ipaddresses"),
+        "controllerrevisions",
+    )
+)
+"""Resources that record history or liveness, or an allocation."""
+
+_DERIVED = {
+    "ReplicaSet": ("Deployment",),
+    "Pod": ("ReplicaSet", "StatefulSet", "DaemonSet", "Job", "ReplicationController"),
+    "Job": ("CronJob",),
+    "EndpointSlice": ("Service", "Endpoints"),
+}
+"""The kinds that a built-in controller derives from an owner, which is compared instead."""
+
+_BUILT_IN_IGNORES = (
+    *(f"*:metadata.{each}" for each in ("resourceVersion", "managedFields", "generation", "uid")),
+    *(f"*:metadata.{each}" for each in ("creationTimestamp", "name", "namespace", "generateName")),
+    "*:metadata.annotations.deployment.kubernetes.io/revision",
+    "*:metadata.annotations.deprecated.daemonset.template.generation",
+    "*:metadata.annotations.control-plane.alpha.kubernetes.io/leader",
+    "*:status.*bservedGeneration",
+    "*:status.*esourceVersion",
+    *(f"{each}.apps:status" for each in ("deployments", "replicasets", "statefulsets", "daemonsets")),
+    *(f"{each}:status" for each in ("pods", "nodes", "jobs.batch", "cronjobs.batch")),
+    "horizontalpodautoscalers.autoscaling:status",
+    "pods:spec.nodeName",
+    "persistentvolumeclaims:metadata.annotations.volume.kubernetes.io/selected-node",
+    "persistentvolumes:spec.nodeAffinity",
+    "*:spec.claimRef.resourceVersion",
+    "services:spec.*odePort",
+)
+
+_NATURAL = re.compile(
+    r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"  # a UID
+    r"|\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?"
+    r"|(?<!\d)20\d\d[01]\d[0-3]\d[-_Tt]?\d{4}(?:\d\d)?(?!\d)"  # a time as part of a name
+    r"|(?<![\d.])1[6-9]\d{8}(?:\d{3}){0,3}(?:\.\d+)?(?!\d)"  # Unix time, in s to ns
+    r"|(?<![\d.])127\.(?!0\.0\.)\d+\.\d+\.\d+"  # the address of a pod or a Service
+    r"|(?<=kube-api-access-)[a-z0-9]{5}"
+)
+_WORD = re.compile(r"[A-Za-z0-9]+")
+_IGNORE = re.compile(r"([\w.*-]+)(?:/([^:\s]+))?(?::(\S+))?")
+_ITEM_KEYS = ("name", "type")
+RANDOM_LENGTH_MIN = 5
+"""A shorter generated word is masked only in names, since values may contain it by chance."""
+
+
+class Key(NamedTuple):
+    """Identifies an object."""
+
+    resource: str
+    """The plural with its group: `deployments.apps`."""
+    kind: str
+    namespace: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.kind} {'/'.join(filter(None, (self.namespace, self.name)))}"
+
+
+@dataclass(frozen=True, slots=True)
+class State:
+    """A run's objects at one moment, relative to the snapshot from which it started."""
+
+    changed: Mapping[Key, Json | None]
+    """The objects that were written since the start; None for those that no longer exist."""
+    deleted: frozenset[Key] = frozenset()
+    """The objects that existed after the previous step and have been deleted since."""
+    words: frozenset[str] = frozenset()
+    """The words in the names of all objects that were written, including derived ones."""
+
+
+def is_derived(obj: Json) -> bool:
+    """Return whether a built-in controller maintains this object as a function of another."""
+    metadata = obj["metadata"]
+    if obj["kind"] == "Endpoints":
+        return "endpoints.kubernetes.io/managed-by" in (metadata.get("labels") or ())
+    owners = _DERIVED.get(obj["kind"], ())
+    return any(each["kind"] in owners for each in metadata.get("ownerReferences") or ())
+
+
+def words_of(text: str) -> list[str]:
+    """Return the runs of letters and digits in a text."""
+    return _WORD.findall(text)
+
+
+def masked_name(name: str, stable: frozenset[str]) -> str:
+    """Return a name as a shell pattern, in which `*` replaces the words that are not stable."""
+    return _WORD.sub(lambda word: word[0] if word[0] in stable else "*", _NATURAL.sub("*", name))
+
+
+def masking(random_words: Iterable[str] = ()) -> Callable[[str], str]:
+    """Return a function that masks what differs by nature, and some generated words, in a text."""
+    long = {each for each in random_words if len(each) >= RANDOM_LENGTH_MIN}
+
+    def mask(text: str) -> str:
+        text = _NATURAL.sub(MASK, text)
+        return _WORD.sub(lambda word: MASK if word[0] in long else word[0], text) if long else text
+
+    return mask
+
+
+def format_path(path: Path) -> str:
+    """Return a path as users write it: `spec.ports[name=http].port`."""
+    parts = (f".{each}" if isinstance(each, str) else f"[{'='.join(each)}]" for each in path)
+    return "".join(parts).removeprefix(".")
+
+
+def _glob(pattern: str, suffix: str = "", flags: int = 0) -> re.Pattern[str]:
+    return re.compile(re.escape(pattern).replace(r"\*", ".*") + suffix, flags)
+
+
+class _Ignore:
+    def __init__(self, text: str) -> None:
+        if (found := _IGNORE.fullmatch(text)) is None:
+            raise ValueError(
+                f"ignore: Invalid value: {text!r}: must be KIND[/NAME][:FIELD], such as"
+                " Secret/db:data.password or *:status.lastSeen"
+            )
+        self.text = text
+        self._kind = _glob(found[1], flags=re.IGNORECASE)
+        self._name = _glob(found[2] or "*")
+        self.field = _glob(found[3], r"(?:[.\[].*)?") if found[3] else None
+
+    def selects(self, key: Key) -> bool:
+        names = (key.kind, key.resource, key.resource.partition(".")[0])
+        return any(map(self._kind.fullmatch, names)) and bool(self._name.fullmatch(key.name))
+
+
+class Ignores:
+    """The objects and fields that are not compared. Raises ValueError for an invalid pattern."""
+
+    def __init__(self, patterns: Sequence[str] = ()) -> None:
+        self._rules = [_Ignore(each) for each in (*patterns, *_BUILT_IN_IGNORES)]
+        self.unused = set(patterns)
+        """The user's patterns that have not matched anything yet."""
+
+    def hides(self, key: Key) -> bool:
+        """Return whether a whole object is ignored."""
+        rules = {each.text for each in self._rules if each.field is None and each.selects(key)}
+        self.unused -= rules
+        return bool(rules)
+
+    def fields(self, key: Key, obj: Json, mask: Callable[[str], str] = str) -> Fields:
+        """Return the fields of an object that are not ignored."""
+        rules = [(each.text, each.field) for each in self._rules if each.selects(key)]
+        values: dict[Path, list[str]] = {}
+        metadata = {name: each for name, each in obj["metadata"].items() if name != "managedFields"}
+        for path, value in _leaves(obj | {"metadata": metadata}, (), mask):
+            values.setdefault(path, []).append(value)
+        kept = {}
+        for path, each in values.items():
+            text = format_path(path)
+            matching = {rule for rule, field in rules if field and field.fullmatch(text)}
+            self.unused -= matching
+            if not matching:
+                kept[path] = tuple(sorted(each))
+        return kept
+
+
+def _leaves(tree: Any, path: Path, mask: Callable[[str], str]) -> Iterator[tuple[Path, str]]:
+    if isinstance(tree, dict):
+        for name, value in tree.items():
+            yield from _leaves(value, (*path, mask(name)), mask)
+    elif isinstance(tree, list):
+        for item in tree:
+            names = [
+                (name, mask(item[name]))
+                for name in _ITEM_KEYS
+                if isinstance(item, dict) and isinstance(item.get(name), str)
+            ]
+            yield from _leaves(item, (*path, names[0] if names else ()), mask)
+    elif isinstance(tree, str):
+        for line in tree.splitlines(keepends=True) or [""]:
+            yield path, json.dumps(mask(line), ensure_ascii=False)
+    elif tree is not None:
+        yield path, mask(json.dumps(tree))
