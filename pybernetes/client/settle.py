@@ -76,29 +76,30 @@ class Components:
         }
         self._last = Round()
 
-    async def settle(self, timeout_s: float = TIMEOUT_S) -> None:
+    async def settle(self, timeout_s: float = TIMEOUT_S, *, ignore_blocked: bool = False) -> None:
         """Wait until no work is pending: no key is queued, being processed or awaiting a retry.
 
         Every write before the call has then been handled: runnable pods are running, and deleted
         pods are gone. An unschedulable pod, or one that waits for its readiness probe, is not
-        pending work. Raises NotSettledError, which lists each component's pending work, and
-        Unavailable when the API server does not respond.
+        pending work. With `ignore_blocked`, neither is a pod that cannot start or is in back-off,
+        nor a write that keeps failing. Raises NotSettledError, which lists each component's pending
+        work, and Unavailable when the API server does not respond.
         """
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
         while True:
-            before, self._last = self._last, await self._round(deadline_s)
+            before, self._last = self._last, await self._round(deadline_s, ignore_blocked)
             busy = self._last.busy_since(before)
             if not busy:
                 return
             if self._last.left or loop.time() >= deadline_s:
                 raise NotSettledError(timeout_s, busy)
 
-    async def _round(self, deadline_s: float) -> Round:
+    async def _round(self, deadline_s: float, ignore_blocked: bool) -> Round:
         revision = int(await self._client.request_progress())
         async with asyncio.TaskGroup() as tasks:
             waits = {
-                name: tasks.create_task(_wait(stub, revision, deadline_s))
+                name: tasks.create_task(_wait(stub, revision, deadline_s, ignore_blocked))
                 for name, stub in self._stubs.items()
             }
         replies = {name: wait_task.result() for name, wait_task in waits.items()}
@@ -108,12 +109,16 @@ class Components:
         )
 
 
-async def _wait(stub: Any, revision: int, deadline_s: float) -> pb.WaitReply:
+async def _wait(stub: Any, revision: int, deadline_s: float, ignore_blocked: bool) -> pb.WaitReply:
     """Wait for one component to be idle, retrying while it restarts."""
     loop = asyncio.get_running_loop()
     while True:
         left_s = max(0.0, deadline_s - loop.time())
-        request = pb.WaitRequest(resource_version=revision, timeout_ms=round(left_s * 1000))
+        request = pb.WaitRequest(
+            resource_version=revision,
+            timeout_ms=round(left_s * 1000),
+            ignore_blocked=ignore_blocked,
+        )
         try:
             reply: pb.WaitReply = await stub.Wait(
                 request, timeout=left_s + ANSWER_S, wait_for_ready=True

@@ -1,6 +1,7 @@
 """The Clock interface: the only source of time, so that tests can replace it."""
 
 import time
+from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from typing import Protocol
 
@@ -25,6 +26,22 @@ class SystemClock:
 
     def monotonic_s(self) -> float:
         return time.monotonic()
+
+
+_cluster_clock: ContextVar[Clock | None] = ContextVar("cluster clock", default=None)
+
+
+def cluster_clock() -> Clock:
+    """Return the clock of the cluster's objects: the system clock, unless a test has set another.
+
+    Certificates and tokens always use `SystemClock`, as the programs that hold them do.
+    """
+    return _cluster_clock.get() or SystemClock()
+
+
+def use_cluster_clock(clock: Clock) -> None:
+    """Set the cluster's clock for the current task and the tasks that it starts."""
+    _cluster_clock.set(clock)
 
 
 class FakeClock:

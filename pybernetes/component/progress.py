@@ -24,6 +24,12 @@ LISTED_MAX = 10
 Context = grpc.aio.ServicerContext[Any, Any]
 
 
+class Blocked(str):
+    """Describes pending work that only waits, for a retry or for something that may never come."""
+
+    __slots__ = ()
+
+
 class Part(Protocol):
     """A source of pending work, such as a controller or a node's pods."""
 
@@ -102,7 +108,7 @@ class Progress:
             if not waiter.done():
                 waiter.set_result(None)
 
-    def left(self, revision: int) -> list[str]:
+    def left(self, revision: int, *, ignore_blocked: bool = False) -> list[str]:
         """Describe the caches that are behind `revision`, and all pending work."""
         if self._stands_by:
             return []
@@ -112,14 +118,16 @@ class Progress:
             if cache.revision < revision
         ]
         return sorted(lagging) + sorted(
-            text for part in self._parts for text in _describe_pending(part)
+            text for part in self._parts for text in _describe_pending(part, ignore_blocked)
         )
 
-    async def wait(self, revision: int, timeout_s: float) -> list[str]:
+    async def wait(
+        self, revision: int, timeout_s: float, *, ignore_blocked: bool = False
+    ) -> list[str]:
         """Wait until no work is pending; on timeout, return the remaining work."""
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + timeout_s
-        while left := self.left(revision):
+        while left := self.left(revision, ignore_blocked=ignore_blocked):
             try:
                 async with asyncio.timeout_at(deadline_s):
                     await self._next_change()
@@ -141,8 +149,8 @@ class Progress:
             self._waiters.discard(waiter)
 
 
-def _describe_pending(part: Part) -> Iterable[str]:
-    left = iter(part.left())
+def _describe_pending(part: Part, ignore_blocked: bool) -> Iterable[str]:
+    left = (text for text in part.left() if not (ignore_blocked and isinstance(text, Blocked)))
     for text in islice(left, LISTED_MAX):
         yield f"{part.name}: {text}"
     if remaining := sum(1 for _ in left):
@@ -161,5 +169,9 @@ class _Servicer(pb_grpc.ProgressServicer):
 
     async def Wait(self, request: pb.WaitRequest, context: Context) -> pb.WaitReply:
         """Respond when no work is pending, or at the timeout."""
-        left = await self._progress.wait(request.resource_version, request.timeout_ms / 1000)
+        left = await self._progress.wait(
+            request.resource_version,
+            request.timeout_ms / 1000,
+            ignore_blocked=request.ignore_blocked,
+        )
         return pb.WaitReply(writes=self._progress.writes, left=left)

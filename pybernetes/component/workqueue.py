@@ -14,6 +14,7 @@ from typing import Generic, TypeVar
 
 from pybernetes.machinery.backoff import delay_s
 
+from . import timers
 from .metrics import Histogram
 
 K = TypeVar("K", bound=Hashable)
@@ -53,7 +54,7 @@ class WorkQueue(Generic[K]):
         self._attempts: dict[K, int] = {}
         self._failures: dict[K, Exception] = {}
         # each timer with its due time: under 1 ms, uvloop returns a handle that has no `when`
-        self._timers: dict[K, tuple[float, asyncio.Handle]] = {}
+        self._timers: dict[K, tuple[float, timers.Timer]] = {}
         # keys whose timer counts as pending work, unlike a recheck
         self._delayed_work: set[K] = set()
         self._held_back: dict[K, asyncio.TimerHandle] = {}
@@ -105,14 +106,14 @@ class WorkQueue(Generic[K]):
         if delay_s <= 0:
             self.add(key)
             return
-        loop = asyncio.get_running_loop()
-        due = loop.time() + delay_s
+        source = timers.source()
+        due = source.time() + delay_s
         if key in self._timers:
             earlier_due, timer = self._timers[key]
             if earlier_due <= due:
                 return
             timer.cancel()
-        self._timers[key] = due, loop.call_at(due, self._fire, key)
+        self._timers[key] = due, source.call_at(due, self._fire, key)
 
     def rest(self, key: K, delay_s: float) -> None:
         """Hold `key` back for some seconds, so that additions in the meantime are batched.
@@ -140,6 +141,10 @@ class WorkQueue(Generic[K]):
     def retries(self, key: K) -> int:
         """Return how often `key` was retried since `forget`."""
         return self._attempts.get(key, 0)
+
+    def is_delayed(self, key: K) -> bool:
+        """Return whether `key` only waits for a delay to end."""
+        return key in self._timers and key not in self._waiting and key not in self._working
 
     def failure(self, key: K) -> Exception | None:
         """Return the last failure of `key` since `forget`, or None."""

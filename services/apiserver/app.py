@@ -7,7 +7,7 @@ from contextlib import AsyncExitStack
 from functools import partial
 from ipaddress import ip_network
 
-from pybernetes.component.clock import Clock, SystemClock
+from pybernetes.component.clock import Clock, SystemClock, cluster_clock
 from pybernetes.component.config import checking
 from pybernetes.component.ids import Ids, SystemIds
 from pybernetes.component.metrics import Metrics
@@ -95,7 +95,7 @@ DRAIN_S = 2.0
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
     """Wait for the store, then serve; return once both listeners are bound."""
     tls, etcd_tls = _credentials(config)
-    clock, ids, rng = SystemClock(), SystemIds(), random.Random()
+    clock, ids, rng = cluster_clock(), SystemIds(), random.Random()
     served = ServedResources(schemes.load())
     layout = paths.Layout(served.scheme)
     vault = optional.vault(config, layout, clock, ids, tasks)
@@ -118,7 +118,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     _supervise(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
-        config, served, reader, registry, authorizers, clock, ids, tls, resources
+        config, served, reader, registry, authorizers, SystemClock(), ids, tls, resources
     )
     operations = _operations(
         served, registry, templates, reader, etcd, nodes, watches, caches, identity, clock
@@ -153,7 +153,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     )
     await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
     if tls is not None:
-        trust = ClusterTrust(served, bare, reader, watches, clock, tls, config)
+        trust = ClusterTrust(served, bare, reader, watches, SystemClock(), tls, config)
         _supervise(tasks, "cluster-trust", trust.run)
     local = LocalServices(served, registry, transactor, caches, clock, ids)
     parts = (local, served, registry, caches, webhooks, clock, rng, tls, documents, metrics.outages)

@@ -8,7 +8,7 @@ from pybernetes.client.callers import Callers
 from pybernetes.client.informer import Informers
 from pybernetes.client.leader import Elected
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.clock import SystemClock
+from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.progress import Progress, serve_progress
 from pybernetes.component.rpc_channel import dial
@@ -53,7 +53,12 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     status.add_path("/metrics/state", StateMetrics(caches, election, progress).serve)
     await status.start()
     context = ControllerContext(
-        client, caches, clock, SystemIds(), tasks, DiscoveredResources(client, caches.of_resource)
+        client,
+        caches,
+        cluster_clock(),
+        SystemIds(),
+        tasks,
+        DiscoveredResources(client, caches.of_resource),
     )
     controllers = [
         make(context.acting_as(user_of(name)), config)

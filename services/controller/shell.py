@@ -15,7 +15,7 @@ from pybernetes.client.workqueue import WorkQueue
 from pybernetes.client.writes import Writes
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
-from pybernetes.component.progress import Progress
+from pybernetes.component.progress import Blocked, Progress
 from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
 
@@ -113,7 +113,10 @@ class Controller(Generic[K, S]):
         """Yield the pending keys, each with its last error."""
         for key in self.queue.left():
             name, failure = _name(key), self.queue.failure(key)
-            yield name if failure is None else f"{name} ({failure})"
+            text = name if failure is None else f"{name} ({failure})"
+            keeps_failing = self.queue.retries(key) > RACES_TOLERATED
+            is_blocked = keeps_failing and not isinstance(failure, _RACES)
+            yield Blocked(text) if is_blocked and self.queue.is_delayed(key) else text
 
     async def run(self, workers: int) -> None:
         """Wait for the caches to sync, enqueue all keys, and run the workers until cancelled."""

@@ -8,7 +8,7 @@ from pybernetes.api.core_v1 import Node, Pod, Service
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.clock import SystemClock
+from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.progress import Progress, serve_progress
 from pybernetes.component.rpc_channel import dial
@@ -58,9 +58,9 @@ async def start(
     extension: Extension | None = None,
 ) -> Running:
     """Start the container runtime, the pod manager, the heartbeat and the kubelet API."""
-    clock, ids, progress = SystemClock(), SystemIds(), Progress()
+    clock, real, ids, progress = cluster_clock(), SystemClock(), SystemIds(), Progress()
     private_dirs.protect(config)
-    config = (credentials := await credentials_of(config, clock)).applied(config)
+    config = (credentials := await credentials_of(config, real)).applied(config)
     channel = await resources.enter_async_context(dial(config.apiserver, credentials.client))
     client = ObjectsClient(channel, field_manager="nodeagent", progress=progress)
     config, name = overlaid(config, settings := read(config.config)), config.node_name
@@ -72,7 +72,7 @@ async def start(
     pods = informers.of(Pod, field_selector=f"spec.nodeName={name}")
     services, local_volumes = informers.of(Service), LocalVolumes(client, informers, config)
     addresses, sources = AddressPool(config.pod_cidr), Sources(informers)
-    tokens, allocatable = Tokens(client, clock), allocatable_of(config, settings)
+    tokens, allocatable = Tokens(client, real), allocatable_of(config, settings)
     actions = PodActions(
         config=config,
         runtime=runtime,
@@ -99,7 +99,7 @@ async def start(
     evictions = Evictions(config, settings, statistics, images, manager.workers, recorder, clock)
     manager.host = partial(evictions.host, supports_strict_groups=runtime.supports_strict_groups)
     stop_serving = await serve(
-        settings, actions, manager, statistics, evictions, credentials, server, client, clock, tasks
+        settings, actions, manager, statistics, evictions, credentials, server, client, real, tasks
     )
     informers.start()
     tasks.create_task(runtime.run_events(), name="runtime-events")
@@ -119,7 +119,7 @@ async def start(
     tasks.create_task(evictions.run(), name="evictions")
     tasks.create_task(groups.run(manager.pods), name="cgroups")
     tasks.create_task(heartbeat.run(), name="heartbeat")
-    tasks.create_task(renew_certs(credentials, config, client, channel, clock), name="certificates")
+    tasks.create_task(renew_certs(credentials, config, client, channel, real), name="certificates")
     return _running(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
 
 

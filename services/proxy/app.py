@@ -10,7 +10,7 @@ from pybernetes.client.callers import Callers
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.clock import SystemClock
+from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.descriptors import raise_descriptor_limit
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.logs import get_logger
@@ -70,7 +70,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     predecessor = Predecessor.find(bound)
     engine = _engine(config, load, outliers, bound, resources)
     informers = Informers(client, tasks, managed_fields=False)
-    events = EventRecorder(client, component=FIELD_MANAGER, clock=clock, ids=SystemIds())
+    events = EventRecorder(client, component=FIELD_MANAGER, clock=cluster_clock(), ids=SystemIds())
     warnings = ServiceWarnings(events, informers.of(KubeService))
     networks = cluster_networks(config)
     rules = PortRules(networks.services) if has_host_bridge(config) else None

@@ -10,7 +10,7 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.leader import Elected
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.clock import SystemClock
+from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.progress import Progress, serve_progress
 from pybernetes.component.rpc_channel import dial
@@ -44,7 +44,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     profiles, extenders = profiles_of(config, settings, cluster), Extenders(settings.extenders)
     resources.push_async_callback(extenders.close)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
-    clock, ids, rng = SystemClock(), SystemIds(), random.Random()
+    clock, ids, rng = cluster_clock(), SystemIds(), random.Random()
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
     progress = Progress()
     client = ObjectsClient(channel, field_manager="kube-scheduler", rng=rng, progress=progress)
@@ -78,7 +78,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     metrics = SchedulerMetrics(
         scheduler, cluster, client, config.apiserver, elected if config.leader_elect else None
     )
-    admit = Callers(client, clock).admit
+    admit = Callers(client, SystemClock()).admit
     status = StatusServer(rpc, tls, admit, metrics.collect, tasks, clock)
     serve_progress(progress, rpc)
     serve_explanations(scheduler.explainer, client, rpc)

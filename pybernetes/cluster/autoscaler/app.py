@@ -8,7 +8,7 @@ from pathlib import Path
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.clock import SystemClock
+from pybernetes.component.clock import cluster_clock
 from pybernetes.component.config import option
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.progress import Progress, serve_progress
@@ -58,7 +58,7 @@ async def start(
     resources: AsyncExitStack,
 ) -> Service:
     """Start the informers, the providers of nodes, and the loop."""
-    tls, clock = tls_files(config.tls_ca, config.tls_cert, config.tls_key), SystemClock()
+    tls, clock = tls_files(config.tls_ca, config.tls_cert, config.tls_key), cluster_clock()
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
     progress = Progress()
     client = ObjectsClient(channel, field_manager=COMPONENT, progress=progress)

@@ -1,6 +1,5 @@
 """The autoscaler's loop: simulate, then add, drain and remove nodes."""
 
-import asyncio
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -9,6 +8,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from pybernetes.api.core_v1 import Node
+from pybernetes.component import timers
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Progress
@@ -95,10 +95,10 @@ class Autoscaler:
             pause_s = await self._step()
             self._is_busy = False
             self._progress.moved()
-            await asyncio.sleep(min(SCAN_S, pause_s))
-            wait_s = self._scan_due_s - self._clock.monotonic_s()
+            await timers.sleep(min(SCAN_S, pause_s))
+            wait_s = self._scan_due_s - timers.source().time()
             with suppress(TimeoutError):
-                async with asyncio.timeout(DRAIN_SCAN_S if self._starting_since else wait_s):
+                async with timers.timeout(DRAIN_SCAN_S if self._starting_since else wait_s):
                     await changed.wait()
 
     async def _step(self) -> float:
@@ -128,7 +128,7 @@ class Autoscaler:
     def _decide(
         self, groups: Sequence[NodeGroup], now: datetime
     ) -> tuple[ScaleUp, ScaleDown | None]:
-        observed, now_s = self._observed, self._clock.monotonic_s()
+        observed, now_s = self._observed, timers.source().time()
         simulation = Simulation(observed.cluster, observed.profiles)
         try:
             starting = self._add_starting(simulation, groups, now)

@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n pybernetes/rpc/progress/v1.proto\x12\x16pybernetes.progress.v1\";\n\x0bWaitRequest\x12\x18\n\x10resource_version\x18\x01 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x02 \x01(\x03\")\n\tWaitReply\x12\x0e\n\x06writes\x18\x01 \x01(\x03\x12\x0c\n\x04left\x18\x02 \x03(\t2Z\n\x08Progress\x12N\n\x04Wait\x12#.pybernetes.progress.v1.WaitRequest\x1a!.pybernetes.progress.v1.WaitReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n pybernetes/rpc/progress/v1.proto\x12\x16pybernetes.progress.v1\"S\n\x0bWaitRequest\x12\x18\n\x10resource_version\x18\x01 \x01(\x03\x12\x12\n\ntimeout_ms\x18\x02 \x01(\x03\x12\x16\n\x0eignore_blocked\x18\x03 \x01(\x08\")\n\tWaitReply\x12\x0e\n\x06writes\x18\x01 \x01(\x03\x12\x0c\n\x04left\x18\x02 \x03(\t2Z\n\x08Progress\x12N\n\x04Wait\x12#.pybernetes.progress.v1.WaitRequest\x1a!.pybernetes.progress.v1.WaitReplyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -32,9 +32,9 @@ _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'pybernetes.rpc.progress.v1_
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
   _globals['_WAITREQUEST']._serialized_start=60
-  _globals['_WAITREQUEST']._serialized_end=119
-  _globals['_WAITREPLY']._serialized_start=121
-  _globals['_WAITREPLY']._serialized_end=162
-  _globals['_PROGRESS']._serialized_start=164
-  _globals['_PROGRESS']._serialized_end=254
+  _globals['_WAITREQUEST']._serialized_end=143
+  _globals['_WAITREPLY']._serialized_start=145
+  _globals['_WAITREPLY']._serialized_end=186
+  _globals['_PROGRESS']._serialized_start=188
+  _globals['_PROGRESS']._serialized_end=278
 # @@protoc_insertion_point(module_scope)

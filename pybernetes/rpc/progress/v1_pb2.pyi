@@ -24,17 +24,23 @@ class WaitRequest(_message.Message):
 
     RESOURCE_VERSION_FIELD_NUMBER: _builtins.int
     TIMEOUT_MS_FIELD_NUMBER: _builtins.int
+    IGNORE_BLOCKED_FIELD_NUMBER: _builtins.int
     resource_version: _builtins.int
     timeout_ms: _builtins.int
+    ignore_blocked: _builtins.bool
+    """Do not count work that may wait indefinitely, such as a container in CrashLoopBackOff or a
+    write that keeps being rejected.
+    """
     def __init__(
         self,
         *,
         resource_version: _builtins.int = ...,
         timeout_ms: _builtins.int = ...,
+        ignore_blocked: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["resource_version", b"resource_version", "timeout_ms", b"timeout_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["ignore_blocked", b"ignore_blocked", "resource_version", b"resource_version", "timeout_ms", b"timeout_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,6 +9,7 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
+from pybernetes.component.progress import Blocked
 from pybernetes.machinery.errors import ApiError
 
 from ..core.pods import admission
@@ -74,7 +75,8 @@ class PodManager:
         for worker in self._workers.values():
             if pending := worker.left():
                 meta = worker.pod.metadata
-                yield f"{meta.namespace}/{meta.name} ({pending})"
+                text = f"{meta.namespace}/{meta.name} ({pending})"
+                yield Blocked(text) if worker.is_blocked else text
 
     async def run(self) -> None:
         """Adopt existing pods, handle informer events, and periodically remove orphans."""

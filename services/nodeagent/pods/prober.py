@@ -5,6 +5,7 @@ from collections.abc import Callable, Sequence
 from time import perf_counter
 
 from pybernetes.api.core_v1 import Container, HTTPGetAction, Pod, Probe, TCPSocketAction
+from pybernetes.component import timers
 from pybernetes.component.logs import get_logger
 
 from ..core.pods.environment import ConfigError, probe_command
@@ -119,7 +120,7 @@ async def probe_loop(
     """
     verdict, counts = initial_verdict, prober.counts
     labels, uid = probe_labels(pod, container.name, kind), pod.metadata.uid
-    await asyncio.sleep(probe.initial_delay_seconds)
+    await timers.sleep(probe.initial_delay_seconds)
     try:
         while True:
             timeout_s, started_s = float(probe.timeout_seconds or 1), perf_counter()
@@ -131,7 +132,7 @@ async def probe_loop(
                 warn(kind, output)
             if kind is Kind.STARTUP and verdict.passing:
                 return
-            await asyncio.sleep(probe.period_seconds or 10)
+            await timers.sleep(probe.period_seconds or 10)
     finally:
         counts.forget_probes(labels, uid)
 

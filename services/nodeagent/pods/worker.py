@@ -14,6 +14,7 @@ import msgspec
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.component import timers
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.backoff import doubled_s
@@ -105,10 +106,16 @@ class PodWorker:
         self._is_starting = pod.status.phase == "Pending"
         self._is_removed = False
         self._pending = "begins"
+        self._is_waiting = False
 
     def left(self) -> str:
         """Describe the pending work; empty once the pod is running or has terminated."""
         return self._pending or ("changed" if self._poked.is_set() else "")
+
+    @property
+    def is_blocked(self) -> bool:
+        """Whether the worker only waits: for a retry, a missing object or an init container."""
+        return self._is_waiting and not (self._poked.is_set() or self._probes.is_starting())
 
     @property
     def pod(self) -> Pod:
@@ -192,12 +199,12 @@ class PodWorker:
 
     async def _wait(self, plan: Plan) -> None:
         """Wait for a wake-up or for the next scheduled sync."""
-        self._pending = self._pending_reason(plan)
+        self._pending, self._is_waiting = self._pending_reason(plan), True
         self._progress.moved()
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._wait_s(plan)):
+            async with timers.timeout(self._wait_s(plan)):
                 await self._poked.wait()
-        self._pending = "syncing"
+        self._pending, self._is_waiting = "syncing", False
 
     def _pending_reason(self, plan: Plan) -> str:
         """Return why the pod has not converged although there is no step to perform now."""

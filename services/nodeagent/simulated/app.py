@@ -6,7 +6,7 @@ from contextlib import AsyncExitStack, aclosing
 
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.component.clock import SystemClock
+from pybernetes.component.clock import cluster_clock
 from pybernetes.component.progress import Progress, serve_progress
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_server import RpcServer
@@ -27,7 +27,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     """Register the nodes, then start running their pods."""
     settings = read(config.config, config.nodes)
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
-    clock, rng = SystemClock(), random.Random()
+    clock, rng = cluster_clock(), random.Random()
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
     progress = Progress()
     client = ObjectsClient(channel, field_manager="simulated-nodes", progress=progress)

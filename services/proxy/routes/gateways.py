@@ -3,7 +3,7 @@
 from functools import partial
 
 from pybernetes.api.core_v1 import Namespace
-from pybernetes.component.clock import SystemClock
+from pybernetes.component.clock import cluster_clock
 from pybernetes.machinery.ingress_annotations import CLASS
 from pybernetes.machinery.resource import Json
 
@@ -28,7 +28,7 @@ class Gateways:
         self._lookups = lookups
         self._publisher = publisher
         self._writer = writer
-        self._clock = SystemClock()
+        self._clock = cluster_clock()
         self._routes: dict[Key, Route] = {}
         self._children: dict[Key, dict[Key, Route]] = {}
         """The routes that reference each Gateway, whether or not the Gateway exists."""

@@ -6,6 +6,7 @@ from datetime import datetime, timedelta
 
 from pybernetes.api.authorization_v1 import SubjectAccessReview
 from pybernetes.api.certificates_v1 import CertificateSigningRequest
+from pybernetes.component.clock import SystemClock
 from pybernetes.transport.subjects import end_of
 
 from ...config import Config
@@ -80,7 +81,7 @@ def csr_signer(context: ControllerContext, config: Config) -> Loop:
             return None
         ca = signing.SigningCa(cert_file.read_bytes(), key_file.read_bytes())
         serial = int(context.ids.uid().replace("-", ""), 16)
-        return signing.Observed(csr, ca, serial, context.clock.now(), validity)
+        return signing.Observed(csr, ca, serial, SystemClock().now(), validity)
 
     controller = context.controller(
         "certificatesigningrequest-signing",

@@ -26,13 +26,17 @@ class Reachability:
         self._period_s = min(config.node_monitor_period_s, config.node_monitor_grace_s / 4)
         self._since = context.clock.now()
         self._responded_s = float("-inf")
+        self._responded_at = self._since
 
     def since(self) -> datetime:
         """Return when the last gap ended; during a gap, the current time."""
         return self._clock.now() if self._is_overdue() else self._since
 
     def _is_overdue(self) -> bool:
-        return self._clock.monotonic_s() - self._responded_s > self._period_s + LATE_S
+        """A clock that was set forward is a gap too: no node could renew its Lease in it."""
+        elapsed_s = self._clock.monotonic_s() - self._responded_s
+        shown_s = (self._clock.now() - self._responded_at).total_seconds()
+        return max(elapsed_s, shown_s) > self._period_s + LATE_S
 
     async def run(self) -> None:
         """Probe every period until cancelled."""
@@ -43,7 +47,7 @@ class Reachability:
                 if self._is_overdue():
                     self._since = self._clock.now()
                     log.debug("API server is reachable again: restarting node grace periods")
-                self._responded_s = self._clock.monotonic_s()
+                self._responded_s, self._responded_at = self._clock.monotonic_s(), self._clock.now()
             await asyncio.sleep(self._period_s)
 
     async def _responds(self) -> bool:

@@ -1,6 +1,7 @@
 """The observed runtime state of one pod: the input of every decision."""
 
-from dataclasses import field
+from collections.abc import Callable
+from dataclasses import field, replace
 from datetime import datetime
 from enum import Enum
 
@@ -114,6 +115,24 @@ class Observed:
         """Return the newest run of a container."""
         runs = self.runs.get(name)
         return runs[-1] if runs else None
+
+    def with_times(self, convert: Callable[[datetime], datetime]) -> "Observed":
+        """Return a copy with every timestamp converted."""
+        sandbox = self.sandbox
+        if sandbox is not None and sandbox.created_at is not None:
+            sandbox = replace(sandbox, created_at=convert(sandbox.created_at))
+        runs = {
+            name: tuple(
+                replace(
+                    run,
+                    started_at=convert(run.started_at),
+                    finished_at=run.finished_at and convert(run.finished_at),
+                )
+                for run in runs
+            )
+            for name, runs in self.runs.items()
+        }
+        return Observed(sandbox, runs)
 
     def since(self, start: datetime | None) -> "Observed":
         """Return a copy without the runs that started before `start`."""

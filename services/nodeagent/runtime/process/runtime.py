@@ -16,9 +16,10 @@ from functools import partial
 from hashlib import sha256
 from pathlib import Path
 
-from pybernetes.component.clock import Clock
+from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.pids import pidfd_open, terminate
 from pybernetes.component.rootless_network import RootlessNetwork, failure
+from pybernetes.component.timers import MovableClock
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ... import log_links
@@ -132,7 +133,10 @@ class ProcessRuntime(ContainerRuntime):
         return {each.name for each in self._root.iterdir()} if self._root.is_dir() else set()
 
     async def inspect(self, uid: str) -> Observed:
-        return PodFiles(self._root / uid).observe()
+        observed = PodFiles(self._root / uid).observe()
+        if isinstance(self._clock, MovableClock) and self._clock.offset:
+            return observed.with_times(self._clock.shown_at)  # the files have the system's time
+        return observed
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
         """Create the pod's namespaces and record them. Raises StartError."""
@@ -261,7 +265,7 @@ class ProcessRuntime(ContainerRuntime):
             raise StartError("RunContainerError", "the container did not start in time")
         if response not in ("ok", ""):
             message = f"failed to start container: {response}"
-            run.record_start_error(message, self._clock.now())
+            run.record_start_error(message, SystemClock().now())
             raise StartError("RunContainerError", message)
         if not self._watch(uid, run):
             self._on_change(uid)
