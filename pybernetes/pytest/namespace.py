@@ -20,10 +20,10 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component import rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.testbed.manifests import Manifest, objects
 
 from . import accounts, in_docker, waiting
 from .access import Access
-from .manifests import Manifest, objects
 
 WAIT_S = 30.0
 SETTLE_S = 60.0

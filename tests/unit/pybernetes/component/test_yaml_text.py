@@ -7,7 +7,7 @@ import yaml
 
 from pybernetes.component import yaml_text
 from pybernetes.machinery import yaml_values
-from pybernetes.pytest.manifests import objects
+from pybernetes.testbed.manifests import objects
 
 HEAD = {"apiVersion": "v1", "kind": "ConfigMap"}
 TEXT = """apiVersion: v1
