@@ -13,6 +13,8 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from pybernetes.testbed.snapshot import Snapshot as Snapshot
+
     from .clusters import Clusters as Clusters
     from .namespace import CommandError as CommandError
     from .pyb import AsyncPyb as AsyncPyb
@@ -25,6 +27,7 @@ _MODULES = {
     "Clusters": "clusters",
     "CommandError": "namespace",
     "Pyb": "pyb",
+    "Snapshot": ".testbed.snapshot",
 }
 __all__ = [*_MODULES]
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack
 from itertools import count
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -27,6 +28,9 @@ from pybernetes.operations import faults
 
 from .background import Background
 from .pyb import Cluster
+
+if TYPE_CHECKING:
+    from pybernetes.testbed.snapshot import Snapshot
 
 RUNTIMES = ("process", "fake")
 """The runtimes that need neither a container engine nor their own network."""
@@ -95,7 +99,7 @@ class Clusters:
                     raise ValueError("does not apply to simulated nodes; see simulated_config")
         selection = controllers if isinstance(controllers, str) else ",".join(controllers)
         requested = ClusterSpec(
-            self._next_directory(),
+            self._directory,
             nodes=nodes,
             node_cpu=str(node_cpu),
             node_memory=str(node_memory),
@@ -112,14 +116,21 @@ class Clusters:
         validate_autoscaling(requested)
         return self._track(self._background.run(self._start(requested)))
 
-    async def _start(self, requested: ClusterSpec) -> Cluster:
-        from pybernetes.cluster.in_process import running  # Linux only
+    def restore(self, snapshot: "Snapshot") -> Cluster:
+        """Return a new in-process cluster with the settings and objects of a `Pyb.snapshot`."""
+        cluster = self._track(self._background.run(self._start(snapshot)))
+        if snapshot.spec.runtime != "fake":
+            cluster.settle()  # its pods start again
+        return cluster
+
+    async def _start(self, origin: "ClusterSpec | Snapshot") -> Cluster:
+        from pybernetes.testbed.snapshot import running  # Linux only
 
         up: asyncio.Future[ClusterSpec] = asyncio.get_running_loop().create_future()
         stop = asyncio.Event()
 
         async def live() -> None:
-            async with running(requested, self._directory / "keys") as spec:
+            async with running(origin, self._next_directory(), self._directory / "keys") as spec:
                 up.set_result(spec)
                 await stop.wait()
 
@@ -134,9 +145,9 @@ class Clusters:
             await asyncio.to_thread(_remove_data, spec)
 
         spec = up.result()
-        return Cluster(
-            spec.kubeconfig, self._directory, self._background, spec=spec, life=life, end=end
-        )
+        scratch = spec.data_dir.with_suffix(".scratch")  # copies have the same namespaces
+        scratch.mkdir()
+        return Cluster(spec.kubeconfig, scratch, self._background, spec=spec, life=life, end=end)
 
     def in_processes(
         self,

@@ -18,15 +18,18 @@ import pytest
 from . import require_unix
 
 if TYPE_CHECKING:
+    from pybernetes.testbed.snapshot import Snapshot
+
     from .clusters import Clusters
     from .pyb import Cluster, Pyb
 
 MARKER = (
     'pybernetes(isolation="namespace", nodes=1, controllers="*", runtime="process",'
     ' images="never", simulated_nodes=None, simulated_config=None, node_cpu="", node_memory="",'
-    ' max_nodes=0, scale_down_delay="10m", scale_down_threshold=0.5):'
+    ' max_nodes=0, scale_down_delay="10m", scale_down_threshold=0.5, snapshot=None):'
     " configure the `pyb` fixture;"
-    ' isolation="cluster" or any other argument gives the test its own cluster'
+    ' isolation="cluster" or any other argument gives the test its own cluster;'
+    " snapshot names a fixture that returns pyb.snapshot()"
 )
 CLUSTER_OPTIONS = (
     "nodes",
@@ -40,6 +43,7 @@ CLUSTER_OPTIONS = (
     "max_nodes",
     "scale_down_delay",
     "scale_down_threshold",
+    "snapshot",
 )
 NAME_MAX = 40
 """The longest namespace prefix, before the server adds its suffix."""
@@ -119,10 +123,15 @@ def pyb_cluster(pyb_factory: Clusters, pytestconfig: pytest.Config) -> Cluster:
 def pyb(request: pytest.FixtureRequest) -> Iterator[Pyb]:
     """A fresh namespace, with methods to apply, get and wait for objects."""
     options = _cluster_options(request.node.get_closest_marker("pybernetes"))
-    dedicated = None if options is None else request.getfixturevalue("pyb_factory")(**options)
-    cluster = dedicated or request.getfixturevalue("pyb_cluster")
-    words = re.findall("[a-z0-9]+", request.node.name.lower().removeprefix("test_"))
-    namespace = cluster.namespace("-".join(("test", *words))[:NAME_MAX].rstrip("-"))
+    if options and "snapshot" in options:
+        snapshot = _snapshot(request, **options)
+        dedicated = request.getfixturevalue("pyb_factory").restore(snapshot)
+        namespace = dedicated.in_namespace(snapshot.namespace)
+    else:
+        dedicated = None if options is None else request.getfixturevalue("pyb_factory")(**options)
+        cluster = dedicated or request.getfixturevalue("pyb_cluster")
+        words = re.findall("[a-z0-9]+", request.node.name.lower().removeprefix("test_"))
+        namespace = cluster.namespace("-".join(("test", *words))[:NAME_MAX].rstrip("-"))
     _namespaces[request.node] = namespace
     yield namespace
     if dedicated is not None:
@@ -131,11 +140,38 @@ def pyb(request: pytest.FixtureRequest) -> Iterator[Pyb]:
         namespace.close()
 
 
+def _snapshot(request: pytest.FixtureRequest, snapshot: object, **others: object) -> Snapshot:
+    """Return the value of the fixture that the marker's `snapshot` names."""
+    from pybernetes.testbed.snapshot import Snapshot
+
+    invalid = f"pytest.mark.pybernetes: snapshot: Invalid value: {snapshot!r}"
+    if others:
+        raise pytest.UsageError(
+            f"pytest.mark.pybernetes: {', '.join(others)}: Forbidden: a snapshot has the settings"
+            " of the cluster in which it was taken"
+        )
+    if not isinstance(snapshot, str):
+        raise pytest.UsageError(f"{invalid}: must be the name of a fixture")
+    try:
+        value = request.getfixturevalue(snapshot)
+    except pytest.FixtureLookupError as error:
+        if error.argname != snapshot:
+            raise
+        raise pytest.UsageError(f"{invalid}: there is no such fixture") from None
+    if not isinstance(value, Snapshot):
+        raise pytest.UsageError(
+            f"{invalid}: the fixture must return pyb.snapshot(), not {type(value).__name__}"
+        )
+    return value
+
+
 def _cluster_options(marker: pytest.Mark | None) -> dict[str, Any] | None:
     """Return the marker's arguments for a dedicated cluster, or None for the shared one."""
     if marker is None:
         return None
     kwargs = dict(marker.kwargs)
+    if kwargs.get("snapshot", "") is None:
+        del kwargs["snapshot"]
     isolation = kwargs.pop("isolation", "cluster" if kwargs else "namespace")
     unknown = [name for name in kwargs if name not in CLUSTER_OPTIONS]
     if marker.args or unknown:

@@ -24,6 +24,7 @@ from .namespace import SETTLE_S, WAIT_S, Namespace
 
 if TYPE_CHECKING:
     from pybernetes.client.settle import Components
+    from pybernetes.testbed.snapshot import Snapshot
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -77,6 +78,13 @@ class Cluster:
         """
         return Pyb(Namespace(self, self.run(self._new_namespace(name))))
 
+    def in_namespace(self, name: str) -> "Pyb":
+        """Return a `Pyb` for an existing namespace. Raises NotFound."""
+        __tracebackhide__ = True
+        pyb = Pyb(Namespace(self, name))
+        pyb.get("namespaces", name)
+        return pyb
+
     async def _new_namespace(self, name: str) -> str:
         """Create a namespace and its default ServiceAccount; return the namespace's name."""
         from pybernetes.api.core_v1 import Namespace, ServiceAccount
@@ -105,6 +113,18 @@ class Cluster:
         if self._components is None:
             self._components = await components_of(self.spec, self._exit_stack)
         await settle(self._components, timeout_s)
+
+    async def snapshot_in(self, namespace: str) -> "Snapshot":
+        """The coroutine behind `Pyb.snapshot`; await it only through `run` or `arun`."""
+        if self.spec is None or self._life is None:
+            raise ValueError(
+                "snapshot: needs a dedicated cluster: one of pyb_factory(), or"
+                ' pytest.mark.pybernetes(isolation="cluster")'
+            )
+        from pybernetes.testbed.snapshot import take
+
+        await self.settled(SETTLE_S)
+        return await take(self.spec, namespace)
 
     def kill(self, name: str) -> None:
         """Kill a process, named as in `pybernetes status` or `"supervisor"`, with SIGKILL.
@@ -287,6 +307,11 @@ class AsyncPyb(_Common):
         __tracebackhide__ = True
         return await self.cluster.arun(self._operations.wait(kind, name, until, timeout_s))
 
+    async def snapshot(self) -> "Snapshot":
+        """Return a copy of the cluster's objects, like `Pyb.snapshot`."""
+        __tracebackhide__ = True
+        return await self.cluster.arun(self.cluster.snapshot_in(self.namespace))
+
     apply = _awaited(Namespace.apply)
     patch = _awaited(Namespace.patch)
     delete = _awaited(Namespace.delete)
@@ -353,6 +378,14 @@ class Pyb(_Common):
         """
         __tracebackhide__ = True
         return self.cluster.run(self._operations.wait(kind, name, until, timeout_s))
+
+    def snapshot(self) -> "Snapshot":
+        """Settle a dedicated cluster, and return a copy of its objects in all namespaces.
+
+        Return it from a fixture, and name that in `pytest.mark.pybernetes(snapshot=...)`.
+        """
+        __tracebackhide__ = True
+        return self.cluster.run(self.cluster.snapshot_in(self.namespace))
 
     apply = _blocking(Namespace.apply)
     patch = _blocking(Namespace.patch)

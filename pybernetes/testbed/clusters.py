@@ -143,4 +143,5 @@ class ClusterPool:
     async def __aexit__(self, *_: object) -> None:
         for worker in self._workers:
             worker.dismiss()
-        await asyncio.gather(*(worker.wait() for worker in self._workers))
+        for worker in self._workers:
+            await worker.wait()

@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 
 from pybernetes.cluster import in_process, plan
-from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.cluster.spec import ClusterError, ClusterSpec, marked_nodes
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.operations.backup import etcd, stores
 from pybernetes.services.store import backups
@@ -44,6 +44,8 @@ class Snapshot:
 
 async def take(spec: ClusterSpec, namespace: str = "default") -> Snapshot:
     """Return a snapshot of a running in-process cluster; settle it first. Raises ClusterError."""
+    if marked_nodes(spec.added_nodes_dir):
+        raise ClusterError("snapshot: cannot hold the nodes that the autoscaler has added")
     async with etcd.connect(stores.servers(spec)) as store:
         records = tuple(
             [
