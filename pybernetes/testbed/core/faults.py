@@ -197,6 +197,7 @@ class SetFault:
     selected: int = 0
     """The number of requests that its selector has matched."""
     hits: int = 0
+    hit_at: float | None = None
     is_removed: bool = False
 
 
@@ -210,17 +211,20 @@ class Faults:
         """Called after a fault has been set or removed."""
 
     def add(self, fault: Fault, revision: int = 0) -> SetFault:
-        """Set a fault."""
+        """Set a fault. `revision` is the cluster's, which a `stale_list` needs."""
+        if fault.action == "stale_list" and not revision:
+            raise ValueError("stale_list: no resourceVersion is known yet")
         self.all.append(added := SetFault(fault, revision))
-        self._notify()
+        self.notify()
         return added
 
     def remove(self, fault: SetFault) -> None:
         """Remove a fault, which releases whatever it holds back."""
         fault.is_removed = True
-        self._notify()
+        self.notify()
 
-    def _notify(self) -> None:
+    def notify(self) -> None:
+        """Make whatever is held back look at the faults again."""
         for listener in self.listeners:
             listener()
 
@@ -232,7 +236,7 @@ class Faults:
             if not each.is_removed and each.fault.action in actions and each.fault.selects(request)
         ]
 
-    def pick(self, request: Request) -> SetFault | None:
+    def pick(self, request: Request, now: float) -> SetFault | None:
         """Count a request for every fault that selects it; the oldest that is due hits it."""
         due = []
         for each in self.all:
@@ -247,4 +251,17 @@ class Faults:
         if not due:
             return None
         due[0].hits += 1
+        due[0].hit_at = now
         return due[0]
+
+    def event_time(self, watch: Request, arrived_at: float) -> float:
+        """Return when a watch event is due; infinity while a fault holds it back until removed.
+
+        After a stale list the watch waits too, or the operator would catch up before it acts.
+        """
+        times = [arrived_at]
+        for each in self.selecting(watch, "delay_watch", "stale_list"):
+            start = arrived_at if each.fault.action == "delay_watch" else each.hit_at
+            if start is not None:
+                times.append(start + (each.fault.seconds or math.inf))
+        return max(times)

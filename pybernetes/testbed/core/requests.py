@@ -86,8 +86,8 @@ class RequestLog:
         self.requests: deque[Request] = deque(maxlen=size_max)
         self.total = 0
         """The number of requests since `clear`, including those that no longer fit."""
-        self.revision = 0
-        """The highest resourceVersion in any response or watch event."""
+        self.revisions: dict[str, int] = {}
+        """The highest resourceVersion seen, by API group: an aggregated API has its own."""
         self._counts: Counter[tuple[str, ...]] = Counter()
         self._verbs: dict[tuple[str, str], set[str]] = {}
 
@@ -102,6 +102,11 @@ class RequestLog:
         keys = [(request.verb, request.target, request.namespace, name) for name in names]
         self._counts.update(set(keys))
         return self._counts[keys[0]], self._counts[keys[1]]
+
+    def saw(self, request: Request, revision: int) -> None:
+        """Note a resourceVersion in a response or a watch event."""
+        if revision > self.revisions.get(request.group, 0):
+            self.revisions[request.group] = revision
 
     def append(self, request: Request) -> None:
         """Record a request with its outcome."""

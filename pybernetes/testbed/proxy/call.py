@@ -1,0 +1,232 @@
+"""One request's way through the proxy."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, aclosing, suppress
+from dataclasses import replace
+from typing import Final
+from urllib.parse import urlencode
+
+import orjson
+
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import Unavailable
+from pybernetes.machinery.resource import Json
+from pybernetes.schema import wire
+from pybernetes.services.apiserver.http.upstream import SWITCHING, Pipe
+from pybernetes.streaming import sockets
+from pybernetes.transport.http import request as http
+from pybernetes.transport.http.opening import HttpOpening
+from pybernetes.transport.http.query import Query
+from pybernetes.transport.http.reply import Reply
+
+from ..core.faults import Faults, SetFault, status_of
+from ..core.requests import RequestLog
+from . import messages
+from .activity import Activity
+from .messages import Content
+from .upstream import Response, Upstream, end_to_end
+from .watches import WatchRelay
+
+BODY_BYTES_MAX: Final = 32 << 20
+"""The largest request, and the largest response that is read whole; others are streamed."""
+MESSAGE_CHARS_MAX: Final = 500
+_REPLACED: Final = ("resourceVersion", "limit")
+"""The parameters of a stale list that are not passed on: the watch cache returns no pages."""
+_NOTHING: Final = Content()
+
+
+@dataclass(frozen=True, slots=True)
+class Session:
+    """What the requests of one process share."""
+
+    upstream: Upstream
+    faults: Faults
+    log: RequestLog
+    activity: Activity
+    kill: Callable[[], None]
+    ended: asyncio.Event
+    """Set when the process has been killed: nothing more is sent on its behalf."""
+
+
+async def refuse(reply: Reply, status: Json) -> None:
+    """Respond with a Status. It is JSON, which clients that ask for protobuf accept too."""
+    fields = [("Content-Type", "application/json")]
+    if seconds := status.get("details", {}).get("retryAfterSeconds"):
+        fields.append(("Retry-After", str(seconds)))
+    await reply.respond(status["code"], fields, orjson.dumps(status))
+
+
+class Call:
+    """Forwards a request, applies the fault that hits it, and records it exactly once."""
+
+    def __init__(self, session: Session, asked: http.Request, body: bytes, reply: Reply) -> None:
+        self._session = session
+        self._asked = asked
+        self._body = body
+        self._reply = reply
+        now = time.monotonic()
+        request = messages.describe(asked.method, asked.path, Query(asked.query), body)
+        self._occurrences = session.log.count(request)
+        self._hit = session.faults.pick(request, now)
+        self._action = self._hit.fault.action if self._hit else ""
+        self.request = replace(request, time=now, fault=self._action)
+        self._is_socket_watch = request.verb == "watch" and asked.upgrade == "websocket"
+        self._revision_before = 0
+        self._is_recorded = False
+        self._in_flight = ExitStack()
+
+    async def run(self) -> bool:
+        """Return whether the client got a complete response; if not, it must be cut off."""
+        try:
+            if self._hit and self._action == "delay":
+                await self._delay(self._hit)
+            counts = not self.request.is_heartbeat
+            self._in_flight.enter_context(self._session.activity.busy(counts=counts))
+            if self._action == "kill_before":
+                self._record()
+                self._session.kill()
+            if self._session.ended.is_set():
+                return False
+            if self._hit and self._action == "fail":
+                status = status_of(self._hit.fault.code, self.request)
+                self._record(status["code"], Content(message=status["message"]))
+                await refuse(self._reply, status)
+                return True
+            return await self._forward()
+        except (OSError, Unavailable, http.HttpError) as error:  # on either side
+            if self._is_recorded:
+                return False
+            problem = Unavailable(f"the fault proxy cannot reach the API server: {error!r}")
+            self._record(problem.http_code, Content(message=problem.message))
+            with suppress(OSError):
+                await refuse(self._reply, problem.to_status())
+            return True
+        finally:
+            self._record()
+            self._in_flight.close()
+
+    async def _delay(self, hit: SetFault) -> None:
+        session, seconds, changed = self._session, hit.fault.seconds, asyncio.Event()
+        session.faults.listeners.append(changed.set)
+        try:
+            with session.activity.busy(counts=seconds is not None), suppress(TimeoutError):
+                async with asyncio.timeout(seconds):
+                    while not hit.is_removed and not session.ended.is_set():
+                        changed.clear()
+                        await changed.wait()
+        finally:
+            session.faults.listeners.remove(changed.set)
+
+    def _target_and_fields(self) -> tuple[str, list[tuple[str, str]]]:
+        asked = self._asked
+        target = http.split_target(asked.target).decode("latin-1")
+        if self._hit and self._action == "stale_list":
+            query = [pair for pair in asked.query if not pair[0].startswith(_REPLACED)]
+            query += [("resourceVersion", str(self._hit.revision))]
+            query += [("resourceVersionMatch", "Exact")]
+            target = f"{target.partition('?')[0]}?{urlencode(query)}"
+        lines = ((name, value) for name in asked.headers for value in asked.headers.all(name))
+        fields = end_to_end(lines)
+        if asked.upgrade and not self._is_socket_watch:
+            fields += [("Connection", "Upgrade"), ("Upgrade", asked.header("upgrade"))]
+        return target, fields
+
+    async def _forward(self) -> bool:
+        session, (target, fields) = self._session, self._target_and_fields()
+        self._revision_before = session.log.revisions.get(self.request.group, 0)
+        async with session.upstream.send(self._asked.method, target, fields, self._body) as answer:
+            head, body = answer.head, None
+            is_watch = self.request.verb == "watch" and head.status == 200
+            if not is_watch and head.size is not None and head.size <= BODY_BYTES_MAX:
+                body = b"".join([chunk async for chunk in answer.exchange.body(head)])
+            self._record(head.status, self._content(head.status, body))
+            if self._action == "kill_after":
+                session.kill()
+            if self._action == "lose_response" or session.ended.is_set():
+                return False
+            if body is not None and self._asked.method != "HEAD":
+                await self._reply.respond(head.status, end_to_end(head.fields), body)
+                return True
+            self._in_flight.close()  # an idle operator has open streams
+            if is_watch:
+                await self._relay_watch(answer)
+            elif head.status == SWITCHING:
+                await self._relay_upgraded(answer)
+            else:
+                await self._relay_body(answer)
+            return True
+
+    def _content(self, code: int, body: bytes | None) -> Content:
+        is_object = self.request.resource and self.request.subresource not in ("log", "proxy")
+        return messages.content_of(body) if body and (is_object or code >= 400) else _NOTHING
+
+    def _record(self, code: int = 0, content: Content = _NOTHING) -> None:
+        if self._is_recorded:
+            return
+        self._is_recorded = True
+        request, is_ok = self.request, 200 <= code < 300
+        if is_ok and content.generate_name and content.name:
+            request = replace(request, name=content.name, generate_name=content.generate_name)
+        is_change = messages.has_changed(request.verb, content, self._revision_before)
+        self._session.log.saw(request, content.revision)
+        self._session.log.append(
+            replace(
+                request,
+                occurrence=self._occurrences[bool(request.generate_name)],
+                code=code,
+                message="" if is_ok else content.message[:MESSAGE_CHARS_MAX],
+                changed=request.is_write and is_ok and is_change,
+            )
+        )
+
+    async def _relay_body(self, answer: Response) -> None:
+        head = answer.head
+        self._reply.start(head.status, end_to_end(head.fields), head.size)
+        async with aclosing(answer.exchange.body(head)) as chunks:
+            async for chunk in chunks:
+                await self._reply.write(chunk)
+        self._reply.end()
+
+    async def _relay_watch(self, answer: Response) -> None:
+        session, fields = self._session, end_to_end(answer.head.fields)
+        is_protobuf = any(n.lower() == "content-type" and "protobuf" in v for n, v in fields)
+        relay = WatchRelay(
+            self.request, session.faults, session.log, session.activity, is_protobuf=is_protobuf
+        )
+        chunks = answer.exchange.body(answer.head)
+        if not self._is_socket_watch:
+            self._reply.start(answer.head.status, fields)
+            await relay.run(chunks, self._reply.write)
+            self._reply.end()
+            return
+        opening = HttpOpening(
+            self._asked, self._reply, is_secure=True, message_bytes_max=BODY_BYTES_MAX
+        )
+        offered = self._asked.header("sec-websocket-protocol").replace(",", " ").split()
+        socket = opening.websocket(offered)
+
+        async def send(event: bytes) -> None:
+            await socket.send(event[wire.FRAME_HEAD_BYTES :] if is_protobuf else event.decode())
+
+        await sockets.run_send_only(socket, relay.run(chunks, send))
+        await opening.close()
+
+    async def _relay_upgraded(self, answer: Response) -> None:
+        """Copy bytes in both directions, until either side closes."""
+        client = self._reply.upgrade(end_to_end(answer.head.fields))
+        self._reply.keep_handler()  # what a client sends just before it closes must arrive
+        await client.write(answer.exchange.rest)
+
+        async def copy(source: Pipe, target: Pipe) -> None:
+            while data := await source.read():
+                await target.write(data)
+            raise ConnectionError
+
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(copy(client, answer.connection))
+                tasks.create_task(copy(answer.connection, client))
+        except* OSError:
+            await answer.connection.finish()

@@ -1,0 +1,172 @@
+"""Reads the little that the proxy must know from requests, responses and watch events."""
+
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+import orjson
+
+from pybernetes.machinery import errors, names, yaml_values
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.resource import Json
+from pybernetes.schema import wire
+from pybernetes.schema.wire_parts import delimited, parts, varint
+from pybernetes.services.apiserver.http import paths
+from pybernetes.transport.http.query import Query
+
+from ..core.requests import RANDOM, STREAMS, WRITE_VERBS, Request
+
+_REVIEWS: Final = ("authentication.k8s.io", "authorization.k8s.io")
+"""The API groups in which a create only asks a question."""
+_STORE_NOTHING: Final = (*STREAMS, "proxy", "token")
+_EXPIRED: Final = "too old resource version: injected fault"
+
+
+class _Metadata(msgspec.Struct, rename="camel"):
+    name: str | None = None
+    generate_name: str | None = None
+    resource_version: str | None = None
+    deletion_timestamp: object = None
+    finalizers: object = None
+
+
+class _Object(msgspec.Struct):
+    kind: str | None = None
+    metadata: _Metadata | None = None
+    message: object = None
+
+
+class _Event(msgspec.Struct):
+    type: str = ""
+    object: _Object = msgspec.field(default_factory=_Object)
+
+
+@dataclass(frozen=True, slots=True)
+class Content:
+    """The metadata of an object or a list, or the message of a Status."""
+
+    name: str = ""
+    generate_name: str = ""
+    """The prefix, if the API server generated the name or will do so."""
+    revision: int = 0
+    is_terminating: bool = False
+    has_finalizers: bool = False
+    message: str = ""
+
+
+def describe(method: str, path: str, query: Query, body: bytes) -> Request:
+    """Return a request as it arrives; a name that is yet to be generated is a pattern."""
+    parsed = paths.parse(path)
+    if parsed is None:
+        return Request(method.lower(), name=path)
+    verb = paths.verb_of(method, parsed, query)
+    content = content_of(body) if verb == "create" and not parsed.name else Content()
+    generated = content.generate_name and content.generate_name + RANDOM
+    stores = parsed.group not in _REVIEWS and parsed.subresource not in _STORE_NOTHING
+    return Request(
+        verb,
+        parsed.group,
+        parsed.resource,
+        parsed.subresource,
+        parsed.namespace,
+        parsed.name or content.name or generated,
+        is_write=verb in WRITE_VERBS and stores and "dryRun" not in query,
+        generate_name=content.generate_name,
+        allows_stale=verb == "list" and query.text("resourceVersion") == "0",
+    )
+
+
+def content_of(body: bytes) -> Content:
+    """Read a body in JSON, protobuf or YAML. A malformed one is the API server's to refuse."""
+    with suppress(ValueError, IndexError, RecursionError, msgspec.MsgspecError):
+        if body.startswith(wire.PREFIX):
+            return _content(_from_protobuf(body))
+        if body.lstrip().startswith(b"{"):
+            return _content(msgspec.json.decode(body, type=_Object))
+        return _content(msgspec.convert(yaml_values.load(body), _Object))
+    return Content()
+
+
+def _from_protobuf(body: bytes) -> _Object:
+    """Read by field number, which needs no schema: metadata is field 1 of every kind."""
+    envelope = wire.unwrap(body)
+    message = parts(envelope.raw)
+    metadata = parts(_field(message, 1))
+    if envelope.kind == "Status":
+        return _Object(envelope.kind, message=_field(message, 3).decode())
+    if envelope.kind.endswith("List"):
+        return _Object(metadata=_Metadata(resource_version=_field(metadata, 2).decode()))
+    name, prefix, version = (_field(metadata, number).decode() for number in (1, 2, 6))
+    return _Object(metadata=_Metadata(name, prefix, version, metadata.get(9), metadata.get(14)))
+
+
+def _field(message: dict[int, int | bytes], number: int) -> bytes:
+    value = message.get(number)
+    return value if isinstance(value, bytes) else b""
+
+
+def _content(obj: _Object) -> Content:
+    metadata = obj.metadata or _Metadata()
+    name, version = metadata.name or "", metadata.resource_version or ""
+    prefix = names.generated(metadata.generate_name or "", RANDOM).removesuffix(RANDOM)
+    # A StatefulSet's pods have a generateName too, but are named by the controller.
+    is_generated = not name or name[: -len(RANDOM)] == prefix
+    return Content(
+        name,
+        prefix if is_generated else "",
+        int(version) if version.isdecimal() else 0,
+        bool(metadata.deletion_timestamp),
+        bool(metadata.finalizers),
+        str(obj.message or "") if obj.kind == "Status" else "",
+    )
+
+
+def has_changed(verb: str, response: Content, revision_before: int) -> bool:
+    """Return whether a successful write had an effect.
+
+    A no-op returns the object's old resourceVersion. `revision_before` is the highest one that had
+    been seen when the write was sent, so a no-op on a version never seen counts as a change.
+    """
+    is_deleted = not response.has_finalizers and (response.is_terminating or verb == "delete")
+    if is_deleted or verb in ("create", "deletecollection"):
+        return True
+    return not 0 < response.revision <= revision_before
+
+
+def take_events(buffer: bytearray, *, is_protobuf: bool) -> list[bytes]:
+    """Remove the complete watch events from the start of a buffer, and return them."""
+    events, start = [], 0
+    while True:
+        if is_protobuf:
+            body = start + wire.FRAME_HEAD_BYTES
+            end = body + int.from_bytes(buffer[start:body], "big")
+        else:
+            end = buffer.find(b"\n", start) + 1
+        if not start < end <= len(buffer):
+            del buffer[:start]
+            return events
+        events.append(bytes(buffer[start:end]))
+        start = end
+
+
+def read_event(event: bytes, *, is_protobuf: bool) -> tuple[str, int]:
+    """Return the type and the resourceVersion of a watch event."""
+    with suppress(ValueError, IndexError, msgspec.MsgspecError):
+        if is_protobuf:
+            message = parts(event[wire.FRAME_HEAD_BYTES :])
+            body = _field(parts(_field(message, 2)), 1)
+            return _field(message, 1).decode(), content_of(body).revision
+        decoded = msgspec.json.decode(event, type=_Event)
+        return decoded.type, _content(decoded.object).revision
+    return "", 0
+
+
+def expired_event(*, is_protobuf: bool) -> bytes:
+    """Return the event that ends a watch whose resourceVersion has been compacted."""
+    status: Json = errors.Gone(_EXPIRED).to_status()
+    if not is_protobuf:
+        return orjson.dumps({"type": "ERROR", "object": status}) + b"\n"
+    tags = {b"\x12": "status", b"\x1a": "message", b"\x22": "reason"}
+    raw = b"".join(tag + delimited(status[key].encode()) for tag, key in tags.items())
+    raw += b"\x30" + varint(status["code"])
+    return wire.watch_frame("ERROR", wire.wrap("v1", "Status", raw))
