@@ -3,7 +3,7 @@
 import json
 import math
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import fields
 from fnmatch import fnmatchcase
 from typing import Final, Literal
@@ -12,7 +12,7 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from .requests import VERBS, Request
+from .requests import VERBS, Request, summary
 
 Action = Literal[
     "fail",
@@ -196,9 +196,27 @@ class SetFault:
     """The cluster's resourceVersion when it was set."""
     selected: int = 0
     """The number of requests that its selector has matched."""
+    picked: int = 0
+    """The number of requests that it was due for; `hits` follows when they have taken effect."""
+    picked_at: float | None = None
     hits: int = 0
-    hit_at: float | None = None
     is_removed: bool = False
+
+    def why_not_fired(self, requests: Collection[Request]) -> str:
+        """Return an error message that compares the selector with the operator's requests."""
+        fault = self.fault
+        same = [each for each in requests if matches(each, ANY, fault.resource, "", "")]
+        if self.selected:
+            reason = f"it selected {self.selected} of the operator's requests"
+        elif fault.action == "stale_list" and same:
+            reason = "no list since had resourceVersion=0, and others are never stale"
+        elif fault.action == "delay_watch" and any(each.verb == "watch" for each in same):
+            reason = "no watch that it selects had an event"
+        elif same:
+            reason = f"its resource had these requests: {summary(same, with_names=True)}"
+        else:
+            reason = f"the operator's requests: {summary(requests)}"
+        return f"{fault} never fired; {reason}"
 
 
 class Faults:
@@ -208,7 +226,7 @@ class Faults:
         self.all: list[SetFault] = []
         """Every fault that was set, including removed ones."""
         self.listeners: list[Callable[[], None]] = []
-        """Called after a fault has been set or removed."""
+        """Called after a fault has been set or removed, or has fired for the first time."""
 
     def add(self, fault: Fault, revision: int = 0) -> SetFault:
         """Set a fault. `revision` is the cluster's, which a `stale_list` needs."""
@@ -222,6 +240,19 @@ class Faults:
         """Remove a fault, which releases whatever it holds back."""
         fault.is_removed = True
         self.notify()
+
+    def clear(self, requests: Collection[Request]) -> list[str]:
+        """Remove all faults; return a message for each of them that never fired."""
+        left = [each for each in self.all if not each.is_removed]
+        for each in left:
+            self.remove(each)
+        return [each.why_not_fired(requests) for each in left if not each.hits and not each.picked]
+
+    def hit(self, fault: SetFault) -> None:
+        """Count that a fault has taken effect."""
+        fault.hits += 1
+        if fault.hits == 1:
+            self.notify()
 
     def notify(self) -> None:
         """Make whatever is held back look at the faults again."""
@@ -245,13 +276,13 @@ class Faults:
                 continue
             if fault.is_on_requests or (fault.action == "stale_list" and request.allows_stale):
                 each.selected += 1
-                has_hits_left = fault.times is None or each.hits < fault.times
+                has_hits_left = fault.times is None or each.picked < fault.times
                 if each.selected >= fault.occurrence and has_hits_left:
                     due.append(each)
         if not due:
             return None
-        due[0].hits += 1
-        due[0].hit_at = now
+        due[0].picked += 1
+        due[0].picked_at = now
         return due[0]
 
     def event_time(self, watch: Request, arrived_at: float) -> float:
@@ -261,7 +292,7 @@ class Faults:
         """
         times = [arrived_at]
         for each in self.selecting(watch, "delay_watch", "stale_list"):
-            start = arrived_at if each.fault.action == "delay_watch" else each.hit_at
+            start = arrived_at if each.fault.action == "delay_watch" else each.picked_at
             if start is not None:
                 times.append(start + (each.fault.seconds or math.inf))
         return max(times)

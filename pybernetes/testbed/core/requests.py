@@ -12,6 +12,10 @@ WRITE_VERBS: Final = ("create", "update", "patch", "delete", "deletecollection")
 VERBS: Final = ("get", "list", "watch", *WRITE_VERBS)
 STREAMS: Final = ("exec", "attach", "portforward")
 """The subresources that need the verb `create`, whatever the HTTP method."""
+SUBRESOURCES: Final = (
+    *("status", "scale", "finalize", "eviction", "binding", "resize", "ephemeralcontainers"),
+    *("approval", "token", "log", "proxy", *STREAMS),
+)
 
 RANDOM: Final = "?????"
 """The pattern for the suffix that the API server appends to a `generateName`."""
@@ -20,6 +24,7 @@ REQUESTS_MAX: Final = 20_000
 """The requests that a log keeps: about 10 MB."""
 COUNTERS_MAX: Final = 100_000
 """The combinations of verb and object whose occurrences are counted; then counting restarts."""
+SUMMARY_MAX: Final = 20
 
 _HEARTBEATS: Final = ("leases", "kopfpeerings", "clusterkopfpeerings")
 
@@ -62,6 +67,11 @@ class Request:
         return self.generate_name + RANDOM if self.generate_name else self.name
 
     @property
+    def full_name(self) -> str:
+        """The namespace and the name, as far as there are any: `default/web`."""
+        return "/".join(filter(None, (self.namespace, self.name)))
+
+    @property
     def target(self) -> str:
         """The resource as faults name it: `secrets`, `deployments.apps/status`."""
         subresource = f"/{self.subresource}" if self.subresource else ""
@@ -73,8 +83,7 @@ class Request:
         return self.resource in _HEARTBEATS
 
     def __str__(self) -> str:
-        name = "/".join(filter(None, (self.namespace, self.name)))
-        text = " ".join(filter(None, (self.verb, self.target, name)))
+        text = " ".join(filter(None, (self.verb, self.target, self.full_name)))
         outcome = f"{self.code or 'no response'} {self.message}".rstrip()
         return f"{text}: {outcome}" + (f" [{self.fault}]" if self.fault else "")
 
@@ -134,7 +143,12 @@ class RequestLog:
         ]
 
 
-def summary(requests: Iterable[Request]) -> str:
-    """Return the distinct verbs and resources of some requests, for an error message."""
-    found = dict.fromkeys(f"{each.verb} {each.target}" for each in requests if each.resource)
-    return ", ".join(found) or "nothing"
+def summary(requests: Iterable[Request], *, with_names: bool = False) -> str:
+    """Return the distinct verbs with their resources or objects, for an error message."""
+    found = {
+        f"{each.verb} {each.full_name if with_names else each.target}".rstrip(): None
+        for each in requests
+        if each.resource
+    }
+    more = ", ..." if len(found) > SUMMARY_MAX else ""
+    return ", ".join(list(found)[:SUMMARY_MAX]) + more or "none"

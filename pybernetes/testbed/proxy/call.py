@@ -109,6 +109,7 @@ class Call:
 
     async def _delay(self, hit: SetFault) -> None:
         session, seconds, changed = self._session, hit.fault.seconds, asyncio.Event()
+        session.faults.hit(hit)
         session.faults.listeners.append(changed.set)
         try:
             with session.activity.busy(counts=seconds is not None), suppress(TimeoutError):
@@ -180,6 +181,8 @@ class Call:
                 changed=request.is_write and is_ok and is_change,
             )
         )
+        if self._hit and self._action != "delay":
+            self._session.faults.hit(self._hit)
 
     async def _relay_body(self, answer: Response) -> None:
         head = answer.head

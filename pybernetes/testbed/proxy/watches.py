@@ -68,8 +68,8 @@ class WatchRelay:
         """A fault ends the watches that are open when it is set; if there is none, the next."""
         for each in self._faults.selecting(self._request, "end_watch", "expire_watch"):
             if self._ending is None and (not each.hits or each not in self._earlier):
-                each.hits += 1
                 self._ending = each
+                self._faults.hit(each)
         self._wake.set()
 
     async def _read(self, chunks: AsyncGenerator[bytes, None]) -> None:
@@ -94,7 +94,7 @@ class WatchRelay:
         is_work = kind != "BOOKMARK" and not self._request.is_heartbeat
         if is_work:
             for each in self._faults.selecting(self._request, "delay_watch"):
-                each.hits += 1
+                self._faults.hit(each)
         self._events.append((time.monotonic(), event, is_work))
         self._wake.set()
 
