@@ -27,7 +27,7 @@ from typing import Any
 
 from pybernetes.component import config as configuration
 from pybernetes.component import logs
-from pybernetes.component.clock import SystemClock
+from pybernetes.component.clock import SystemClock, cluster_clock, use_cluster_clock
 from pybernetes.component.run import Service, serve
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport import activation
@@ -260,6 +260,7 @@ class _Services:
             start = importlib.import_module(f"{package}.app").start
         service = self._all[plan.name] = _Service(plan, self._spec.logs / f"{plan.name}.log")
         service.context.run(service.prepare_context, sockets)
+        service.context.run(use_cluster_clock, cluster_clock())  # inherited from the caller
         work = service.run(config, start, self._crashes)
         service.task = asyncio.get_running_loop().create_task(work, context=service.context)
 

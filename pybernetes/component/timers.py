@@ -28,9 +28,9 @@ class Timer(Protocol):
 class MovableClock(SystemClock):
     """The system clock plus an offset. Monotonic time stays real, as when a clock is set."""
 
-    def __init__(self) -> None:
+    def __init__(self, offset: timedelta = timedelta()) -> None:
         self._moved_at: list[datetime] = []
-        self._offsets = [timedelta()]
+        self._offsets = [offset]
         self._timers: dict[_MovableTimer, None] = {}
 
     @property

@@ -8,7 +8,7 @@ import msgspec
 
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.connection import Connection
-from pybernetes.component.clock import SystemClock
+from pybernetes.component.clock import cluster_clock
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Resource
 
@@ -37,7 +37,7 @@ async def of_cluster(connection: Connection, addresses: Addresses, namespace: st
         with suppress(errors.Forbidden):
             await connection.client.get(Namespace, namespace)  # raises NotFound
     gaps = reader.gaps() + await evidence.read_reports(snapshot, access, addresses, namespace)
-    findings = diagnose.everything(snapshot, SystemClock().now(), namespace)
+    findings = diagnose.everything(snapshot, cluster_clock().now(), namespace)
     findings, unread_logs = await evidence.with_logs(connection.rest, findings)
     return Report(findings, gaps + unread_logs)
 
@@ -57,7 +57,7 @@ async def of_object(
     gaps = reader.gaps()
     if scope := name if kind is Namespace else ref.namespace:
         gaps += await evidence.read_reports(snapshot, connection.access, addresses, scope)
-    now = SystemClock().now()
+    now = cluster_clock().now()
     findings = (
         diagnose.explain(snapshot, ref, now)
         if snapshot.find(ref) is not None

@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from pybernetes.testbed.snapshot import Snapshot as Snapshot
 
+    from .clock import AsyncClock as AsyncClock
+    from .clock import Clock as Clock
     from .clusters import Clusters as Clusters
     from .namespace import CommandError as CommandError
     from .pyb import AsyncPyb as AsyncPyb
@@ -22,7 +24,9 @@ if TYPE_CHECKING:
     from .pyb import Pyb as Pyb
 
 _MODULES = {
+    "AsyncClock": "clock",
     "AsyncPyb": "pyb",
+    "Clock": "clock",
     "Cluster": "pyb",
     "Clusters": "clusters",
     "CommandError": "namespace",

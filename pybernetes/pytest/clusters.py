@@ -22,6 +22,7 @@ from pybernetes.cluster.spec import (
     load,
 )
 from pybernetes.cluster.validation import validate_autoscaling
+from pybernetes.component.clock import Clock, cluster_clock
 from pybernetes.component.config import checking
 from pybernetes.machinery import node_size
 from pybernetes.operations import faults
@@ -126,12 +127,12 @@ class Clusters:
     async def _start(self, origin: "ClusterSpec | Snapshot") -> Cluster:
         from pybernetes.testbed.snapshot import running  # Linux only
 
-        up: asyncio.Future[ClusterSpec] = asyncio.get_running_loop().create_future()
+        up: asyncio.Future[tuple[ClusterSpec, Clock]] = asyncio.get_running_loop().create_future()
         stop = asyncio.Event()
 
         async def live() -> None:
             async with running(origin, self._next_directory(), self._directory / "keys") as spec:
-                up.set_result(spec)
+                up.set_result((spec, cluster_clock()))
                 await stop.wait()
 
         life = asyncio.get_running_loop().create_task(live())
@@ -144,10 +145,12 @@ class Clusters:
             await life
             await asyncio.to_thread(_remove_data, spec)
 
-        spec = up.result()
+        spec, clock = up.result()
         scratch = spec.data_dir.with_suffix(".scratch")  # copies have the same namespaces
         scratch.mkdir()
-        return Cluster(spec.kubeconfig, scratch, self._background, spec=spec, life=life, end=end)
+        return Cluster(
+            spec.kubeconfig, scratch, self._background, spec=spec, life=life, end=end, clock=clock
+        )
 
     def in_processes(
         self,

@@ -13,6 +13,7 @@ from pybernetes.cluster.spec import (
     ClusterError,
     ClusterSpec,
 )
+from pybernetes.component import clock as clocks
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import faults
@@ -20,6 +21,7 @@ from pybernetes.operations import faults
 from . import in_docker
 from .access import Access
 from .background import Background
+from .clock import AsyncClock, Clock
 from .namespace import SETTLE_S, WAIT_S, Namespace
 
 if TYPE_CHECKING:
@@ -48,6 +50,7 @@ class Cluster:
         life: "asyncio.Task[None] | None" = None,
         end: Callable[[], Awaitable[None]] | None = None,
         container: str = "",
+        clock: clocks.Clock | None = None,
     ) -> None:
         """Wrap a running cluster; tests get one from `pyb_cluster` or `pyb_factory`.
 
@@ -65,6 +68,7 @@ class Cluster:
         """For a cluster in Docker, the name of its container."""
         self._background = background
         self._life = life
+        self._clock = clock
         self._end = end
         self._exit_stack = AsyncExitStack()
         self._access: Access | None = None
@@ -102,7 +106,7 @@ class Cluster:
         __tracebackhide__ = True
         self.run(self.settled(timeout_s))
 
-    async def settled(self, timeout_s: float) -> None:
+    async def settled(self, timeout_s: float, *, ignore_blocked: bool = False) -> None:
         """The coroutine behind `settle`; await it only through `run` or `arun`."""
         from .settling import components_of, settle
 
@@ -112,7 +116,7 @@ class Cluster:
             raise ValueError("settle: requires a cluster that is running on this machine")
         if self._components is None:
             self._components = await components_of(self.spec, self._exit_stack)
-        await settle(self._components, timeout_s)
+        await settle(self._components, timeout_s, ignore_blocked=ignore_blocked)
 
     async def snapshot_in(self, namespace: str) -> "Snapshot":
         """The coroutine behind `Pyb.snapshot`; await it only through `run` or `arun`."""
@@ -161,6 +165,12 @@ class Cluster:
         return self.spec
 
     @property
+    def clock(self) -> Clock:
+        """The time of a dedicated cluster. Raises ValueError for any other."""
+        __tracebackhide__ = True
+        return Clock(self, self._clock)
+
+    @property
     def authority(self) -> Path | None:
         """The directory of the CA that signs client certificates, if it is available."""
         return None if self.spec is None else self.spec.pki
@@ -193,6 +203,8 @@ class Cluster:
     async def _while_alive(self, work: Coroutine[Any, Any, R]) -> R:
         if self._life is None:
             return await work
+        if self._clock is not None:
+            clocks.use_cluster_clock(self._clock)  # for diagnoses and snapshots
         task = asyncio.get_running_loop().create_task(work)
         try:
             await asyncio.wait((task, self._life), return_when=asyncio.FIRST_COMPLETED)
@@ -271,6 +283,11 @@ class _Common:
 class AsyncPyb(_Common):
     """The methods of `Pyb` as coroutines, which run on any asyncio loop without blocking it."""
 
+    @property
+    def clock(self) -> AsyncClock:
+        """The cluster's time, like `Pyb.clock`."""
+        return AsyncClock(self.cluster.clock)
+
     @overload
     async def get(self, kind: type[T], name: str) -> T: ...
     @overload
@@ -333,6 +350,11 @@ class Pyb(_Common):
     def aio(self) -> AsyncPyb:
         """The async API, for tests that have an event loop: `await pyb.aio.get(…)`."""
         return AsyncPyb(self._operations)
+
+    @property
+    def clock(self) -> Clock:
+        """The time of a dedicated cluster: `pyb.clock.advance("10m")`."""
+        return self.cluster.clock
 
     @overload
     def get(self, kind: type[T], name: str) -> T: ...

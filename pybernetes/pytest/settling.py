@@ -24,9 +24,9 @@ async def components_of(spec: ClusterSpec, held: AsyncExitStack) -> Components:
     return await held.enter_async_context(components(apiserver, addresses, administrator))
 
 
-async def settle(found: Components, timeout_s: float) -> None:
+async def settle(found: Components, timeout_s: float, *, ignore_blocked: bool = False) -> None:
     """Wait until no work is pending. Raises AssertionError with the pending work."""
     try:
-        await found.settle(timeout_s)
+        await found.settle(timeout_s, ignore_blocked=ignore_blocked)
     except NotSettledError as error:
         raise AssertionError(str(error)) from None

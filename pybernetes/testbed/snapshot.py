@@ -9,11 +9,14 @@ import re
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import field, replace
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 
 from pybernetes.cluster import in_process, plan
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, marked_nodes
+from pybernetes.component.clock import cluster_clock, use_cluster_clock
+from pybernetes.component.timers import MovableClock
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.operations.backup import etcd, stores
 from pybernetes.services.store import backups
@@ -40,6 +43,8 @@ class Snapshot:
     """The remaining seconds of the store's leases, by ID."""
     keys: Mapping[str, bytes] = field(repr=False)
     """The CA and the service account key, so that stored certificates and tokens stay valid."""
+    clock_offset: timedelta = field(repr=False)
+    """How far the cluster's clock was ahead; that of a copy starts as far ahead."""
 
 
 async def take(spec: ClusterSpec, namespace: str = "default") -> Snapshot:
@@ -56,14 +61,20 @@ async def take(spec: ClusterSpec, namespace: str = "default") -> Snapshot:
         )
         leases = await store.time_to_live({each.lease for each in records} - {0})
     keys = {name: (spec.pki / name).read_bytes() for name in in_process.SHARED_KEYS}
-    return Snapshot(namespace, spec, store.revision, records, leases, keys)
+    offset = clock.offset if isinstance(clock := cluster_clock(), MovableClock) else timedelta()
+    return Snapshot(namespace, spec, store.revision, records, leases, keys, offset)
 
 
 @asynccontextmanager
 async def running(
     origin: Snapshot | ClusterSpec, data_dir: Path, keys: Path
 ) -> AsyncIterator[ClusterSpec]:
-    """Like `in_process.running`, for a copy of a snapshot or an empty cluster in `data_dir`."""
+    """Like `in_process.running`, for a copy of a snapshot or an empty cluster in `data_dir`.
+
+    The cluster gets a clock of its own, which is the calling task's `cluster_clock` from then on.
+    """
+    offset = origin.clock_offset if isinstance(origin, Snapshot) else timedelta()
+    use_cluster_clock(MovableClock(offset))
     if isinstance(origin, Snapshot):
         template, restore = origin.spec, partial(_restore, origin)
         keys = _key_cache(origin, keys)
