@@ -18,6 +18,9 @@ if TYPE_CHECKING:
     from .clock import AsyncClock as AsyncClock
     from .clock import Clock as Clock
     from .clusters import Clusters as Clusters
+    from .faults import ActiveFault as ActiveFault
+    from .faults import Faults as Faults
+    from .faults import Requests as Requests
     from .namespace import CommandError as CommandError
     from .pyb import AsyncPyb as AsyncPyb
     from .pyb import Cluster as Cluster
@@ -25,12 +28,15 @@ if TYPE_CHECKING:
 
 _MODULES = {
     "AsyncClock": "clock",
+    "ActiveFault": "faults",
     "AsyncPyb": "pyb",
     "Clock": "clock",
     "Cluster": "pyb",
     "Clusters": "clusters",
     "CommandError": "namespace",
+    "Faults": "faults",
     "Pyb": "pyb",
+    "Requests": "faults",
     "Snapshot": ".testbed.snapshot",
 }
 __all__ = [*_MODULES]

@@ -229,6 +229,8 @@ class Faults(_View):
     def clear(self) -> None:
         """Remove all faults. Raises AssertionError if one of them never fired."""
         __tracebackhide__ = True
+        if not self._faults.all:  # the test may have stopped its cluster
+            return
         if problems := self._on_loop(lambda: self._faults.clear(self._log.requests)):
             raise AssertionError("\n".join(problems))
 

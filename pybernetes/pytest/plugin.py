@@ -185,6 +185,14 @@ def _cluster_options(marker: pytest.Mark | None) -> dict[str, Any] | None:
     return kwargs if isolation == "cluster" else None
 
 
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    """Fail a test that has passed although one of its faults never fired."""
+    __tracebackhide__ = True
+    if (namespace := _namespaces.get(item)) is not None:
+        namespace.faults.clear()
+
+
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]

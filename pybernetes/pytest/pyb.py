@@ -22,6 +22,7 @@ from . import in_docker
 from .access import Access
 from .background import Background
 from .clock import AsyncClock, Clock
+from .faults import Faults, Requests
 from .namespace import SETTLE_S, WAIT_S, Namespace
 
 if TYPE_CHECKING:
@@ -278,6 +279,16 @@ class _Common:
     def kubeconfig(self) -> Path:
         """The path of an administrator kubeconfig that defaults to this namespace."""
         return self._operations.kubeconfig
+
+    @property
+    def faults(self) -> Faults:
+        """Makes the requests and watches of this namespace's operators fail or wait."""
+        return Faults(self._operations)
+
+    @property
+    def requests(self) -> Requests:
+        """The requests that this namespace's operators have made."""
+        return Requests(self._operations)
 
 
 class AsyncPyb(_Common):
