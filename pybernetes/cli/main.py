@@ -17,8 +17,8 @@ from .arguments import Commands, data_dir
 
 COMMANDS = (
     *("up", "down", "backup", "restore", "recover", "rotate", "load", "images", "status", "why"),
-    *("doctor", "console", "chaos", "monitoring", "list", "kubeconfig", "token", "join", "leave"),
-    *("remove", "env", "protos", "install", "uninstall", "supervise"),
+    *("doctor", "console", "chaos", "explore", "monitoring", "list", "kubeconfig", "token", "join"),
+    *("leave", "remove", "env", "protos", "install", "uninstall", "supervise"),
 )
 """The commands in `--help` order.
 
@@ -40,6 +40,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         else:
             names = words[:1] if words and words[0] in COMMANDS else COMMANDS
             build_parser(names).parse_args(words or ["--help"], arguments)
+        if "operator" in arguments:  # `explore` takes the words after -- as they are
+            arguments.words = words
         code = _run(words, arguments)
         sys.stdout.flush()
         return code

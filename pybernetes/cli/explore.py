@@ -1,0 +1,168 @@
+"""The command `pybernetes explore`."""
+
+import argparse
+import os
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TextIO
+
+from pybernetes.cluster.spec import ClusterError
+
+from .arguments import Commands, seconds
+
+if TYPE_CHECKING:
+    from pybernetes.testbed.core.report import Progress, Report
+
+BAR_CELLS = 20
+PLAIN_LINES = 10
+"""The number of progress lines that a log gets for all plans, besides one for each finding."""
+_ERASE_LINE = "\r\x1b[K"
+
+
+def add_command(commands: Commands) -> None:
+    help = "Find an operator's bugs: run a scenario once for each single fault."
+    parser = commands.add("explore", _explore, help)
+    parser.usage = "%(prog)s [OPTIONS] SCENARIO_DIR -- COMMAND..."
+    parser.epilog = "Exits with 0 without findings, 1 with findings, and 2 if it cannot explore."
+    add = parser.add_argument
+    help = "YAML files, applied in name order; *.delete.yaml is deleted, setup/ is installed first"
+    add("scenario", metavar="SCENARIO_DIR", help=help)
+    add("operator", metavar="COMMAND", nargs="+", help="the operator, after --; it gets KUBECONFIG")
+    add("--junit", metavar="FILE", type=Path, help="also write the report as JUnit XML")
+
+    def option(flag: str, metavar: str, help: str, dest: str = "", **settings: Any) -> None:
+        """Add a flag for a field of `Options`, which has the default."""
+        dest = dest or flag.removeprefix("--").replace("-", "_")
+        add(flag, metavar=metavar, help=help, dest=dest, default=argparse.SUPPRESS, **settings)
+
+    def duration(flag: str, dest: str, help: str) -> None:
+        option(flag, "SECONDS", help, dest, type=seconds)
+
+    option("--namespace", "NAME", "namespace of the scenario and the operator (default: default)")
+    help = "run the operator as this ServiceAccount of setup/ (default: as an administrator)"
+    option("--service-account", "[NAMESPACE/]NAME", help)
+    help = "objects or a field not to compare; * is a wildcard; can be repeated"
+    option("--ignore", "KIND[/NAME][:FIELD]", help, action="append")
+    help = "any of kill, fail, downtime, lost-response, stale-view, late-watch (default: all)"
+    option("--faults", "KINDS", help, action="extend", type=lambda text: text.split(","))
+    duration("--time-limit", "time_limit_s", "stop after this time (default 600)")
+    help = "longest time that the operator takes to retry (default 5; 60 for kopf)"
+    duration("--retry-delay", "retry_delay_s", help)
+    duration(
+        "--quiet-time", "quiet_s", "a step is over after this long without activity (default 1)"
+    )
+    help = "longest time that the operator may take to connect, or for a step (default 60)"
+    duration("--step-timeout", "settle_s", help)
+    option("--references", "N", "number of undisturbed runs (default 3)", type=int)
+    option("--jobs", "N", "number of runs that work at once (default: one per core)", type=int)
+
+
+def _explore(arguments: argparse.Namespace) -> int:
+    from pybernetes.testbed import junit
+    from pybernetes.testbed.explore.scenario import ExploreError
+
+    name, file = arguments.scenario, arguments.junit
+    try:
+        if file:  # fails before the work is done, and replaces an older report
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(junit.of_error(name, "the exploration was interrupted"))
+        report = _report(arguments)
+        print(report.text)
+        if file:
+            file.write_bytes(junit.of_report(name, report))
+        return 1 if report.findings else 0
+    except (ValueError, ExploreError, ClusterError) as error:
+        message = str(error)
+    except OSError as error:
+        if not error.filename:
+            raise
+        message = f"{error.filename}: {error.strerror}"
+    print(f"pybernetes: {message}", file=sys.stderr)
+    if file:
+        with suppress(OSError):  # reported above
+            file.write_bytes(junit.of_error(name, message))
+    return 2
+
+
+def _report(arguments: argparse.Namespace) -> "Report":
+    if sys.platform != "linux":
+        raise ClusterError(
+            f"explore needs Linux, and this is {sys.platform}; run it in a container"
+        )
+    import asyncio
+    import signal
+    import tempfile
+    from dataclasses import fields, replace
+
+    from pybernetes.testbed import clusters, directory
+    from pybernetes.testbed.explore.engine import explore
+    from pybernetes.testbed.explore.scenario import Options
+
+    command = _command(arguments.words, arguments.operator)
+    scenario = directory.scenario_of(Path(arguments.scenario))
+    given = (each.name for each in fields(Options) if each.name in arguments)
+    options = Options(**{name: getattr(arguments, name) for name in given})
+
+    async def run(scratch: Path, display: Display) -> "Report":
+        task = asyncio.current_task()
+        assert task is not None
+        for number in (signal.SIGTERM, signal.SIGHUP):  # clean up as after Ctrl-C
+            if signal.getsignal(number) != signal.SIG_IGN:
+                task.get_loop().add_signal_handler(number, task.cancel)
+        template = replace(clusters.EMPTY, data_dir=scratch)
+        return await explore(scenario, command, options, template, on_progress=display.show)
+
+    with (
+        tempfile.TemporaryDirectory(prefix="pybernetes-explore-") as scratch,
+        Display(sys.stderr) as display,
+    ):
+        try:
+            return asyncio.run(run(Path(scratch), display))
+        except asyncio.CancelledError:
+            raise KeyboardInterrupt from None
+
+
+def _command(words: Sequence[str], parsed: Sequence[str]) -> Sequence[str]:
+    """Return the words after `--`; argparse would drop a second one, as in `cargo run -- -v`."""
+    command = words[words.index("--") + 1 :] if "--" in words else []
+    if not command or len(command) < len(parsed) or command[0] != parsed[0]:
+        raise ValueError("usage: pybernetes explore [OPTIONS] SCENARIO_DIR -- COMMAND...")
+    return command
+
+
+class Display:
+    """Shows progress as a bar on a terminal, and as a few lines otherwise."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+        self._is_terminal = stream.isatty() and os.environ.get("TERM") != "dumb"
+        self._logged: object = None
+
+    def show(self, progress: "Progress") -> None:
+        """Show the newest state."""
+        done, total = progress.done, progress.total
+        text = "Running the scenario without faults"
+        if total:
+            text = f"{done}/{total} plans, findings: {progress.findings}"
+            text += f", waiting for a retry: {progress.waiting}" if progress.waiting else ""
+        if self._is_terminal:
+            bar = "#" * (BAR_CELLS * done // total if total else 0)
+            columns = os.get_terminal_size(self._stream.fileno()).columns or 80
+            self._write(_ERASE_LINE + f"[{bar:.<{BAR_CELLS}}] {text}"[: columns - 1])
+            return
+        stage = (PLAIN_LINES * done // total, progress.findings) if total else ()
+        if stage != self._logged:
+            self._logged = stage
+            self._write(f"{text}\n")
+
+    def _write(self, text: str) -> None:
+        print(text, end="", file=self._stream, flush=True)
+
+    def __enter__(self) -> "Display":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._is_terminal:
+            self._write(_ERASE_LINE)

@@ -1,0 +1,63 @@
+"""The report of an exploration as JUnit XML."""
+
+import re
+from xml.etree.ElementTree import Element, SubElement, indent, tostring
+
+from .core.report import Outcome, Report
+
+_NOT_IN_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
+REFERENCE = "undisturbed runs"
+
+
+def of_report(name: str, report: Report) -> bytes:
+    """Return a test suite with one case for the undisturbed runs, and one for each plan."""
+    suite = _element(None, "testsuite", name=name, time=f"{report.duration_s:.3f}")
+    races = [each for each in report.findings if not each.plans]
+    case = _case(suite, REFERENCE)
+    if races:
+        text = "\n\n".join(each.text for each in races)
+        _element(case, "failure", text, message=races[0].title)
+    findings = {plan: each for each in report.findings for plan in each.plans}
+    for result in report.results:
+        case = _case(suite, result.plan, result.duration_s)
+        if finding := findings.get(result.plan):
+            _element(case, "failure", finding.text, message=finding.title)
+        elif result.outcome is not Outcome.PASSED:
+            _element(case, "skipped", result.detail, message=result.outcome.value)
+    _element(suite, "system-out", "\n".join((*report.notes, report.summary)))
+    return _document(suite)
+
+
+def of_error(name: str, message: str) -> bytes:
+    """Return a test suite for an exploration that could not start."""
+    suite = _element(None, "testsuite", name=name)
+    _element(_case(suite, REFERENCE), "error", message, message=message.partition("\n")[0])
+    return _document(suite)
+
+
+def _case(suite: Element, name: str, duration_s: float = 0) -> Element:
+    names = {"classname": suite.attrib["name"], "name": name}
+    return _element(suite, "testcase", **names, time=f"{duration_s:.3f}")
+
+
+def _element(parent: Element | None, tag: str, text: str = "", /, **attributes: str) -> Element:
+    attributes = {name: _printable(value) for name, value in attributes.items()}
+    element = Element(tag, attributes) if parent is None else SubElement(parent, tag, attributes)
+    element.text = _printable(text)
+    return element
+
+
+def _printable(text: str) -> str:
+    """Spell out the characters that XML cannot hold, such as those of terminal colours."""
+    return _NOT_IN_XML.sub(lambda found: ascii(found[0])[1:-1], text)
+
+
+def _document(suite: Element) -> bytes:
+    tags = {"tests": "testcase", "failures": "failure", "errors": "error", "skipped": "skipped"}
+    for attribute, tag in tags.items():
+        suite.set(attribute, str(len(suite.findall(f".//{tag}"))))
+    root = Element("testsuites")
+    root.append(suite)
+    indent(root)
+    document: bytes = tostring(root, "utf-8", xml_declaration=True)
+    return document + b"\n"
