@@ -20,9 +20,10 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component import rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.testbed import accounts
 from pybernetes.testbed.manifests import Manifest, objects
 
-from . import accounts, in_docker, waiting
+from . import in_docker, waiting
 from .access import Access
 
 WAIT_S = 30.0

@@ -16,9 +16,9 @@ from pybernetes.cli.why.connection import Query, explain
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.machinery import policy_table
 from pybernetes.operations import faults
-from pybernetes.pytest import accounts
 from pybernetes.services.nodeagent.runtime.localhost import socket_inside
 from pybernetes.services.proxy.firewall import is_bridge_filtered
+from pybernetes.testbed import accounts
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.network_policies import app
 from tests.support.own_network import own_network

@@ -24,8 +24,8 @@ from pybernetes.client.connection import open_connection
 from pybernetes.diagnosis import evidence
 from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.operations import faults
-from pybernetes.pytest import accounts
 from pybernetes.services.proxy.routes.certificates import self_signed
+from pybernetes.testbed import accounts
 from tests.support import custom_resources, shop
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.own_network import own_network

@@ -47,6 +47,31 @@ async def of_service_account(
     return _derive_kubeconfig(kubeconfig, path, namespace, user)
 
 
+async def of_operator(
+    kubeconfig: Path,
+    directory: Path,
+    ca_dir: Path | None,
+    client: ObjectsClient,
+    service_account: str,
+    namespace: str,
+) -> Path:
+    """Return the administrator's kubeconfig, or that of `NAME` or `NAMESPACE/NAME`.
+
+    Raises ValueError if the ServiceAccount does not exist.
+    """
+    if not service_account:
+        return in_namespace(kubeconfig, directory, namespace)
+    other, _, name = service_account.rpartition("/")
+    namespace = other or namespace
+    names = [each["metadata"]["name"] for each in await client.list_raw(_ACCOUNTS, namespace)]
+    if name not in names:
+        raise ValueError(
+            f'service_account: there is no ServiceAccount "{name}" in namespace {namespace},'
+            f" which has: {', '.join(names) or 'none'}. Name another namespace as NAMESPACE/NAME"
+        )
+    return await of_service_account(kubeconfig, directory, ca_dir, client, name, namespace)
+
+
 def _certificate_user(ca_dir: Path, directory: Path, name: str, namespace: str) -> Json:
     from pybernetes.cluster.pki.issuer import issue, make_ca  # slow to import
 

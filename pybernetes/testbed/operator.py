@@ -1,0 +1,329 @@
+"""An operator under test: a program behind a fault proxy, which can be killed and awaited.
+
+    async with FaultProxy(kubeconfig) as proxy, Operator(["./manager"], proxy) as operator:
+        await operator.start()
+        await settle([operator], components.settle, timeout_s=60)
+
+An operator is idle when, for `quiet_s`, it has made no request, has none in flight and no watch
+event waiting, and its threads have slept. Leader election does not count. Only the samples in which
+every thread sleeps count towards `quiet_s`, so a loaded machine makes the wait longer, not wrong.
+"""
+
+import asyncio
+import math
+import os
+import shlex
+import signal
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from typing import Any, Self
+
+from pybernetes.client.connection import Connection
+from pybernetes.machinery import errors
+
+from .core.requests import Request
+from .process import Process
+from .proxy.server import FaultProxy
+
+QUIET_S = 0.3
+"""Longer than the usual short timers: client-go polls its caches every 0.1 s, and its default rate
+limit leaves 0.2 s between requests."""
+FIRST_WATCH_S = 2.0
+"""How long a new process may sleep before its first watch; it may be one that never watches."""
+SAMPLE_S = 0.025
+BUSY_TICKS = 4
+"""This much CPU time, in hundredths of a second, per QUIET_S is work, not a runtime's upkeep."""
+CONNECT_S = 60.0
+STOP_S = 5.0
+"""The time between SIGTERM and SIGKILL."""
+LAST_ROUND_S = 5.0
+"""The least time for the cluster to settle, so that it is not blamed for a busy operator."""
+OUTPUT_BYTES_MAX = 1 << 20
+LINES_SHOWN, LINE_CHARS_MAX, REQUESTS_SHOWN = 40, 500, 10
+
+Command = Sequence[str | os.PathLike[str]]
+
+
+class OperatorError(AssertionError):
+    """An operator cannot start, exits, never connects or never becomes idle."""
+
+
+class OperatorExited(OperatorError):
+    """An operator exited, although it was not killed or stopped."""
+
+
+class Operator:
+    """Runs a command with the KUBECONFIG of a proxy. Leaving `async with` kills it.
+
+    `env` is added to this process's environment. A fault that kills the operator leaves it down.
+    """
+
+    def __init__(
+        self,
+        command: Command,
+        proxy: FaultProxy,
+        *,
+        env: Mapping[str, str] | None = None,
+        cwd: Path | None = None,
+        quiet_s: float = QUIET_S,
+    ) -> None:
+        if isinstance(command, str | os.PathLike) or not command:
+            raise ValueError(f"command: must be a list of a program and its arguments: {command!r}")
+        if "KUBECONFIG" in (env or {}):
+            raise ValueError("env: must not set KUBECONFIG; the operator gets one of its own")
+        if not 0 < quiet_s < math.inf:
+            raise ValueError(f"quiet_s: must be a positive number, not {quiet_s!r}")
+        self.command = [os.fspath(word) for word in command]
+        self.proxy = proxy
+        self.quiet_s = quiet_s
+        self._env = {"PYTHONUNBUFFERED": "1", **os.environ, **(env or {})}
+        for name in ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"):
+            self._env.pop(name, None)  # in a pod, clients would prefer that pod's cluster
+        self._cwd = cwd
+        self._process: Process | None = None
+        self._is_wanted = False
+        self._started_at = 0.0
+        self._is_starting = False
+        self._output = bytearray()
+        proxy.on_kill = self._kill
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.kill()
+
+    @property
+    def is_running(self) -> bool:
+        """Whether it has been started, and has not exited or been killed or stopped since."""
+        return self._is_wanted and self.exit_code is None
+
+    @property
+    def exit_code(self) -> int | None:
+        """That of the latest process, negative for a signal; None until it has ended."""
+        return self._process.exit_code if self._process else None
+
+    @property
+    def pid(self) -> int:
+        """That of the latest process."""
+        return self._process.pid if self._process else 0
+
+    @property
+    def output(self) -> str:
+        """The last megabyte of standard output and standard error, of all its runs."""
+        return self._output.decode(errors="replace")
+
+    async def start(self, timeout_s: float = CONNECT_S, *, admin: Connection | None = None) -> None:
+        """Start a process, and wait for its first request. Raises OperatorError.
+
+        With `admin`, the leadership of earlier processes is released first.
+        """
+        if self.is_running:
+            raise ValueError("the operator is already running")
+        if self._process is not None:
+            await self.kill()
+            self._append(f"--- restarted after it {self._ending()} ---\n".encode())
+        if admin is not None:
+            await release_leadership(admin, self.proxy.requests)
+        env = self._env | {"KUBECONFIG": str(self.proxy.kubeconfig)}
+        self._started_at, self._is_starting = time.monotonic(), True
+        try:
+            self._process = process = Process(self.command, env, self._cwd, self._append)
+            self._is_wanted = True
+            await process.started()
+        except OSError as error:
+            self._is_wanted = False
+            raise OperatorError(f"cannot run {shlex.join(self.command)}: {error}") from None
+        try:
+            async with asyncio.timeout(timeout_s):
+                await first_of(self.proxy.is_connected.wait(), process.ended(None))
+        except TimeoutError:
+            await self.kill()
+            raise OperatorError(
+                f"the operator made no request within {timeout_s:g} s; it must use the kubeconfig"
+                f" that $KUBECONFIG names\n{self.report()}"
+            ) from None
+        self.check()
+
+    def _kill(self) -> None:
+        self._is_wanted = False
+        if self._process is not None:
+            self._process.kill()
+
+    async def kill(self) -> None:
+        """Kill it and its descendants with SIGKILL, if it is running, and wait for their end."""
+        self._kill()
+        if self._process is not None:
+            self.proxy.disconnect()
+            await self._process.ended()
+            with suppress(TimeoutError):  # a write in flight may still be stored
+                await asyncio.wait_for(self.proxy.idle(SAMPLE_S), STOP_S)
+
+    async def stop(self, grace_s: float = STOP_S) -> None:
+        """Send SIGTERM, and kill it if it has not exited after `grace_s`."""
+        try:
+            if self._process is not None and self.is_running:
+                self._is_wanted = False
+                self._process.terminate()
+                with suppress(TimeoutError):
+                    await self._process.ended(grace_s)
+        finally:
+            await self.kill()
+
+    async def restart(
+        self, timeout_s: float = CONNECT_S, *, admin: Connection | None = None
+    ) -> None:
+        """Kill it if it is running, and `start` it again."""
+        self._kill()
+        await self.start(timeout_s, admin=admin)
+
+    def check(self) -> None:
+        """Raise OperatorExited if it has exited by itself."""
+        if self._is_wanted and self.exit_code is not None:
+            when = "" if self.proxy.is_connected.is_set() else " before its first request"
+            raise OperatorExited(f"the operator {self._ending()}{when}\n{self.report()}")
+
+    async def idle(self) -> None:
+        """Wait, without a deadline, until it is idle or down. Raises OperatorExited."""
+        while not await self.stays_idle():
+            pass
+
+    async def stays_idle(self) -> bool:
+        """Wait until it is idle or down; return False as soon as it has made a request."""
+        seen = self.proxy.log.total
+        slept_s = 0.0
+        while self._is_starting and slept_s < FIRST_WATCH_S and not self._has_watched():
+            slept_s += 0 if (await self._sample())[0] else SAMPLE_S
+        self._is_starting = False
+        slept_s, ticks_before = 0.0, None
+        busy_ticks = BUSY_TICKS * max(1, self.quiet_s / QUIET_S)
+        while slept_s < self.quiet_s:
+            has_work, ticks = await self._sample()
+            if _has_worked(self, seen):
+                return False
+            if not self.is_running:
+                break
+            if ticks_before is None or abs(ticks - ticks_before) >= busy_ticks:
+                slept_s, ticks_before = 0.0, ticks
+            elif not has_work:
+                slept_s += SAMPLE_S
+        return True
+
+    async def _sample(self) -> tuple[bool, int]:
+        await self.proxy.idle(SAMPLE_S)
+        self.check()
+        return self._process.activity() if self._process and self.is_running else (False, 0)
+
+    def _has_watched(self) -> bool:
+        requests = self.requests_since(self._started_at)
+        return not self.is_running or any(each.verb == "watch" for each in requests)
+
+    def requests_since(self, since: float) -> list[Request]:
+        """Return the latest requests that arrived after a time of `time.monotonic`."""
+        return [each for each in self.proxy.log.requests if each.time >= since]
+
+    def _append(self, chunk: bytes) -> None:
+        self._output += chunk
+        del self._output[:-OUTPUT_BYTES_MAX]
+
+    def _ending(self) -> str:
+        code = self.exit_code or 0
+        if code < 0:
+            return f"was ended by signal {-code} ({signal.strsignal(-code)})"
+        return f"exited with code {code}"
+
+    def report(self) -> str:
+        """Return its command and state, the refused requests, and the end of its output."""
+        state = "is running" if self.exit_code is None else self._ending()
+        parts = [f"Operator `{shlex.join(self.command)}` {state}."]
+        if refused := [each for each in self.proxy.log.requests if each.code >= 400]:
+            parts += ["Refused requests:", counted(refused)]
+        lines = self.output.splitlines()
+        if len(lines) > LINES_SHOWN:
+            parts.append(f"Its output, without the first {len(lines) - LINES_SHOWN} lines:")
+        else:
+            parts.append("Its output:" if lines else "It printed nothing.")
+        return "\n".join(parts + [f"  {line[:LINE_CHARS_MAX]}" for line in lines[-LINES_SHOWN:]])
+
+    def why_busy(self, since: float) -> str:
+        """Return what has kept it from becoming idle since a time of `time.monotonic`."""
+        if requests := [each for each in self.requests_since(since) if not each.is_heartbeat]:
+            return f"It keeps making requests:\n{counted(requests)}"
+        return "It keeps using the CPU, receiving watch events, or waiting for a response."
+
+
+async def first_of(*waits: Coroutine[Any, Any, object]) -> None:
+    """Wait until one of the coroutines has ended, and cancel the others."""
+    tasks = [asyncio.ensure_future(each) for each in waits]
+    try:
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+    done.pop().result()
+
+
+def counted(requests: Iterable[Request]) -> str:
+    """Return the most frequent requests, one per line."""
+    counts = Counter(str(each) for each in requests)
+    lines = [f"  {count} x {text}" for text, count in counts.most_common(REQUESTS_SHOWN)]
+    if len(counts) > REQUESTS_SHOWN:
+        lines.append(f"  and {len(counts) - REQUESTS_SHOWN} others")
+    return "\n".join(lines)
+
+
+async def settle(
+    operators: Sequence[Operator],
+    settle_cluster: Callable[[float], Awaitable[None]],
+    timeout_s: float,
+) -> None:
+    """Wait until a cluster and its operators are idle together. Raises OperatorError.
+
+    `settle_cluster` gets the remaining time, and raises its own error.
+    """
+    deadline = time.monotonic() + timeout_s
+    busy = operators
+    while (left_s := deadline - time.monotonic()) > 0:
+        totals = [each.proxy.log.total for each in operators]
+        await settle_cluster(max(left_s, min(timeout_s, LAST_ROUND_S)))
+        with suppress(TimeoutError):
+            async with asyncio.timeout(deadline - time.monotonic()):
+                for operator in operators:
+                    busy = [operator]
+                    if not await operator.stays_idle():
+                        break
+                else:
+                    if not any(map(_has_worked, operators, totals)):
+                        return
+    since = deadline - timeout_s / 2
+    reasons = "\n".join(f"{each.why_busy(since)}\n{each.report()}" for each in busy)
+    raise OperatorError(f"the operator is not idle after {timeout_s:g} s. {reasons}")
+
+
+def _has_worked(operator: Operator, total_before: int) -> bool:
+    log = operator.proxy.log
+    latest = islice(reversed(log.requests), max(0, log.total - total_before))
+    return not all(each.is_heartbeat for each in latest)
+
+
+async def release_leadership(admin: Connection, requests: Iterable[Request]) -> None:
+    """Free the Leases and kopf peerings that these requests wrote.
+
+    A new process would otherwise wait until the claim of its dead predecessor has expired.
+    """
+    written = {
+        (each.target, each.namespace, each.name)
+        for each in requests
+        if each.is_heartbeat and each.changed
+    }
+    for target, namespace, name in written:
+        with suppress(errors.NotFound, LookupError):
+            resource = await admin.resources.resolve(target.partition("/")[0])
+            is_lease = resource.plural == "leases"
+            patch = {"spec": {"holderIdentity": None}} if is_lease else {"status": None}
+            await admin.client.patch_raw(resource, name, patch, namespace)

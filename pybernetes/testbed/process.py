@@ -1,0 +1,127 @@
+"""A program under test: its process group, its output, and whether its threads are running."""
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from . import reaper
+
+READ_BYTES = 65_536
+START_S = 60.0
+"""How long the reaper may take to start the program, or to kill its descendants."""
+RESTING = (b"S", b"I", b"Z", b"X")
+"""The thread states of proc(5) in which a thread neither runs nor waits for a CPU or a disk."""
+
+
+class Process:
+    """One run of a command, below a reaper that leaves nothing running when we exit."""
+
+    def __init__(
+        self,
+        command: Sequence[str],
+        env: Mapping[str, str],
+        cwd: Path | None,
+        on_output: Callable[[bytes], None],
+    ) -> None:
+        """Start the command. Raises OSError if `cwd` does not exist."""
+        self.pid = 0
+        self.exit_code: int | None = None
+        """Negative for a signal."""
+        self._on_output = on_output
+        self._failure = ""
+        self._started, self._ended = asyncio.Event(), asyncio.Event()
+        self._reaper = subprocess.Popen(
+            (sys.executable, "-I", "-S", reaper.__file__, *command),
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
+            env=env,
+            cwd=cwd,
+            start_new_session=True,
+        )
+        assert self._reaper.stdout is not None
+        assert self._reaper.stderr is not None
+        self._reports, self._output = self._reaper.stdout.fileno(), self._reaper.stderr.fileno()
+        os.set_blocking(self._output, False)
+        self._loop = asyncio.get_running_loop()
+        self._loop.add_reader(self._reports, self._read_reports)
+        self._loop.add_reader(self._output, self._read_output)
+
+    async def started(self) -> None:
+        """Wait until the program runs. Raises OSError if it cannot be executed."""
+        async with asyncio.timeout(START_S):
+            await self._started.wait()
+        if not self.pid:
+            raise OSError(self._failure or "its parent process failed")
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the program and all its descendants are gone."""
+        return self._ended.is_set()
+
+    async def ended(self, timeout_s: float | None = START_S) -> None:
+        """Wait until `has_ended`. Raises TimeoutError."""
+        async with asyncio.timeout(timeout_s):
+            await self._ended.wait()
+
+    def terminate(self) -> None:
+        """Send SIGTERM to the program alone, as a container runtime does."""
+        if self.pid and not self.has_ended:
+            reaper.send(self.pid, signal.SIGTERM)
+
+    def kill(self) -> None:
+        """Send SIGKILL to the process group at once; the reaper kills any other descendants."""
+        if self.pid and not self.has_ended:
+            reaper.send(-self.pid, signal.SIGKILL)
+        assert self._reaper.stdin is not None
+        self._reaper.stdin.close()
+
+    def activity(self) -> tuple[bool, int]:
+        """Return whether any thread of any descendant has work, and their CPU time in ticks.
+
+        A thread that waits for a CPU has work. Without /proc, no thread is seen.
+        """
+        has_work, ticks = False, 0
+        threads = reaper.threads(self._reaper.pid)
+        for thread in threads:  # grows by the threads of each child
+            if fields := reaper.read(f"{thread}/stat").rpartition(b")")[2].split():
+                has_work |= fields[0] not in RESTING
+                ticks += int(fields[11]) + int(fields[12])
+            for child in reaper.children(thread):
+                threads += reaper.threads(child)
+        return has_work, ticks
+
+    def _read_output(self) -> None:
+        with suppress(BlockingIOError):
+            if chunk := os.read(self._output, READ_BYTES):
+                self._on_output(chunk)
+            else:
+                self._loop.remove_reader(self._output)
+
+    def _read_reports(self) -> None:
+        lines = os.read(self._reports, READ_BYTES).decode().splitlines()
+        for line in lines:
+            if self.pid:
+                self.exit_code = int(line)
+            elif line.isdecimal():
+                self.pid = int(line)
+            else:
+                self._failure = line
+        if not lines:
+            self._end()
+        self._started.set()
+
+    def _end(self) -> None:
+        if self.exit_code is None:  # the reaper itself was killed
+            self.kill()
+            self.exit_code = -signal.SIGKILL
+        self._read_output()
+        self._loop.remove_reader(self._reports)
+        self._loop.remove_reader(self._output)
+        self._reaper.__exit__(None, None, None)  # closes the pipes; it has exited
+        self._ended.set()

@@ -1,0 +1,87 @@
+"""A program that runs a command, and kills all its descendants when it or our parent exits.
+
+The parent keeps standard input open for as long as it lives. Standard output gets two lines: the
+command's pid, which is also its process group (or why it cannot start), and its exit code. The
+command writes to standard error.
+
+It starts for each run of an operator, so it imports little, and nothing of Pybernetes.
+"""
+
+import _thread
+import os
+import sys
+
+PR_SET_CHILD_SUBREAPER = 36
+SIGKILL, SIGPIPE = 9, 13
+"""The signal module takes longer to import than Python takes to start."""
+
+
+def threads(pid: int) -> list[str]:
+    """Return the /proc directories of a process's threads; none if it is gone."""
+    try:
+        return [f"/proc/{pid}/task/{each}" for each in os.listdir(f"/proc/{pid}/task")]
+    except (FileNotFoundError, ProcessLookupError):
+        return []
+
+
+def read(path: str) -> bytes:
+    """Return a file of /proc; nothing if its thread is gone."""
+    try:
+        with open(path, "rb", buffering=0) as file:
+            return file.readall()
+    except (FileNotFoundError, ProcessLookupError):
+        return b""
+
+
+def children(thread: str) -> list[int]:
+    """Return the processes that a thread has started or adopted."""
+    return [int(each) for each in read(f"{thread}/children").split()]
+
+
+def send(pid: int, number: int) -> None:
+    """Signal a process, or with a negative pid a group, unless it is gone."""
+    try:  # noqa: SIM105 (contextlib is slow to import)
+        os.kill(pid, number)
+    except ProcessLookupError:
+        pass
+
+
+def _kill_when_orphaned(pid: int) -> None:
+    os.read(0, 1)
+    send(-pid, SIGKILL)
+
+
+def _report(line: object) -> None:
+    try:  # noqa: SIM105
+        os.write(1, f"{line}\n".encode())
+    except BrokenPipeError:
+        pass  # the parent is dead, and the command must still be killed
+
+
+def _main(command: list[str]) -> None:
+    if sys.platform == "linux":  # adopt the descendants that leave the process group
+        import ctypes
+
+        ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    files = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0), (os.POSIX_SPAWN_DUP2, 2, 1)]
+    try:
+        pid = os.posix_spawnp(
+            command[0], command, os.environ, file_actions=files, setpgroup=0, setsigdef=[SIGPIPE]
+        )
+    except OSError as error:
+        _report(error.strerror)
+        return
+    _report(pid)
+    _thread.start_new_thread(_kill_when_orphaned, (pid,))
+    while (exited := os.wait())[0] != pid:
+        pass
+    send(-pid, SIGKILL)
+    while orphans := [child for thread in threads(os.getpid()) for child in children(thread)]:
+        for orphan in orphans:
+            send(orphan, SIGKILL)
+        os.wait()
+    _report(os.waitstatus_to_exitcode(exited[1]))
+
+
+if __name__ == "__main__":
+    _main(sys.argv[1:])
