@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from socket import gethostname
+from typing import TYPE_CHECKING
 
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
@@ -44,6 +45,9 @@ from .policy_gate import PolicyGate
 from .prober import Prober
 from .references import ReferenceReader
 
+if TYPE_CHECKING:
+    from .simulator import Simulator
+
 HOSTS = Path("/etc/hosts")
 GRACE_MIN_S = 2.0
 """Minimum time between SIGTERM and SIGKILL. Source: minimumGracePeriodInSeconds."""
@@ -66,6 +70,8 @@ class PodActions:
     """The initial and maximum restart backoff."""
     seccomp_default: bool = False
     policies: PolicyGate | None = None
+    simulator: "Simulator | None" = None
+    """Set for the fake runtime."""
 
     async def create_sandbox(self, pod: Pod) -> None:
         """Create the pod's devices, cgroup and network. Raises StartError or Rejected."""

@@ -6,6 +6,7 @@ Container state lives in a World, which outlives its runtimes as a host outlives
 import asyncio
 import socket
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import field, replace
 from pathlib import Path
 
@@ -50,6 +51,8 @@ class Program:
     exit_code: int = 0
     output: bytes = b""
     exits_on_sigterm: bool = True
+    stops_s: float = 0
+    """The time from SIGTERM until it exits."""
     fails: str = ""
     """If set, the container fails to start with this message."""
 
@@ -70,7 +73,7 @@ class _Run:
 
 @dataclass(slots=True)
 class _Pod:
-    sandbox: SandboxConfig | None = None
+    sandbox: Sandbox | None = None
     runs: dict[str, list[_Run]] = field(default_factory=dict)
 
 
@@ -113,12 +116,12 @@ class FakeRuntime(ContainerRuntime):
         if pod is None:
             return Observed()
         return Observed(
-            sandbox=Sandbox(pod.sandbox.ip) if pod.sandbox else None,
+            sandbox=pod.sandbox,
             runs={name: tuple(run.state for run in runs) for name, runs in pod.runs.items()},
         )
 
     async def create_sandbox(self, config: SandboxConfig) -> None:
-        self._world.pods.setdefault(config.uid, _Pod()).sandbox = config
+        self._world.pods.setdefault(config.uid, _Pod()).sandbox = Sandbox(config.ip)
 
     async def start_container(
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
@@ -158,14 +161,35 @@ class FakeRuntime(ContainerRuntime):
         run = self._running(uid, name)
         if run is None:
             return
-        if grace_s > 0 and run.program.exits_on_sigterm:
-            self._end(uid, run, TERMINATED)
-            return
-        try:
-            async with asyncio.timeout(grace_s):
-                await run.ended.wait()
-        except TimeoutError:
-            self._end(uid, run, KILLED)
+        exits_in_time = run.program.exits_on_sigterm and run.program.stops_s < grace_s
+        if wait_s := run.program.stops_s if exits_in_time else grace_s:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(wait_s):
+                    await run.ended.wait()
+        self._end(uid, run, TERMINATED if exits_in_time else KILLED)
+
+    def exit(self, uid: str, name: str, code: int) -> None:
+        """Make a running container exit."""
+        if run := self._running(uid, name):
+            self._end(uid, run, code)
+
+    def set_program(self, uid: str, name: str, program: Program) -> None:
+        """Change the output of a running container, and how it stops."""
+        if run := self._running(uid, name):
+            run.program = program
+
+    def notify(self, uid: str) -> None:
+        """Request a sync of a pod."""
+        self._world.on_change(uid)
+
+    def restore(self, uid: str, observed: Observed) -> None:
+        """Recreate a pod that an earlier process ran."""
+        pod = self._world.pods[uid] = _Pod(observed.sandbox)
+        for name, states in observed.runs.items():
+            pod.runs[name] = [_Run(state, Program()) for state in states]
+            for run in pod.runs[name]:
+                if run.state.phase is Phase.EXITED:
+                    run.ended.set()
 
     async def resize_container(self, uid: str, name: str, limits: Limits) -> None:
         run = self._running(uid, name)

@@ -54,7 +54,8 @@ class SimulatedAgent(pb_grpc.NodeAgentServicer):
         authorize(context)
         ref = request.container
         pod = await self._client.get(Pod, ref.pod, ref.namespace)
-        text = behaviour_of(pod, self._pods.rules).logs
+        container = ref.container or pod.spec.containers[0].name
+        text = behaviour_of(pod, self._pods.rules).of(container).logs
         if not text:
             text = f"This pod is simulated: set its log output with the annotation {PREFIX}logs."
         yield pb.LogsChunk(data=text.rstrip("\n").encode() + b"\n")

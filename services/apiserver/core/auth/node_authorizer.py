@@ -1,12 +1,13 @@
 """Node authorizer rules: a node's access to its own objects and to those its pods reference.
 
 Source: Kubernetes plugin/pkg/auth/authorizer/node/node_authorizer.go. Differs: a node may watch the
-local PVs whose directories it hosts, and remove their finalizer.
+local PVs whose directories it hosts, and remove their finalizer; and it may read the
+ConfigMaps with the rules for fake pods.
 """
 
 from collections.abc import Callable, Mapping, Sequence
 
-from pybernetes.machinery import local_volumes
+from pybernetes.machinery import local_volumes, pod_rules
 
 from . import grants
 from .grants import Access, Grant, Verdict
@@ -45,6 +46,11 @@ def _read(node: str, access: Access, graph: NodeGraph) -> str | None:
     if not access.namespace:
         return "can only read namespaced object of this type"
     return _related(node, access, graph)
+
+
+def _config_map(node: str, access: Access, graph: NodeGraph) -> str | None:
+    is_read = access.verb in ("get", "list", "watch") and not access.subresource
+    return None if is_read and access.name == pod_rules.CONFIG_MAP else _read(node, access, graph)
 
 
 def _get(node: str, access: Access, graph: NodeGraph) -> str | None:
@@ -149,7 +155,7 @@ def _pod(node: str, access: Access, graph: NodeGraph) -> str | None:
 
 _RULES: Mapping[tuple[str, str], Callable[[str, Access, NodeGraph], str | None]] = {
     ("", SECRETS): _read,
-    ("", CONFIG_MAPS): _read,
+    ("", CONFIG_MAPS): _config_map,
     ("", CLAIMS): _pvc,
     ("", VOLUMES): _volume,
     ("", ACCOUNTS): _account,

@@ -3,9 +3,11 @@
 Pure. A value may be a range such as `1s..5s`; each pod gets a stable value within it.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+import math
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
-from typing import Any, Final
+from typing import Annotated, Any, Final
 from zlib import crc32
 
 import msgspec
@@ -15,8 +17,15 @@ from pybernetes.machinery import durations, labels, quantity
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest
 
+from ..pods.stop_order import is_sidecar
+
 PREFIX: Final = "simulated.pybernetes.io/"
 """The annotation prefix, followed by a field name of PodBehaviour."""
+INVALID: Final = "CreateContainerConfigError"
+"""The waiting reason of a pod whose settings are invalid."""
+_ENDLESS: Final = ("never", "forever")
+_OF_PODS: Final = ("starts", "stops", "cpu", "memory", "load")
+"""The fields that a rule for one container cannot have."""
 _NANOS: Final = 1e9
 _CRC_END: Final = 1 << 32
 _CACHED_MAX: Final = 4_096
@@ -44,6 +53,10 @@ class Seconds(Span):
     """Durations, such as `1m30s`."""
 
 
+class Delay(Span):
+    """Durations, or `never` or `forever`."""
+
+
 class Cores(Span):
     """CPU quantities, such as `250m`."""
 
@@ -55,15 +68,15 @@ class Bytes(Span):
 class PodBehaviour(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The configured behaviour of a pod's containers."""
 
-    starts: Seconds = Seconds((0, 0))
+    starts: Delay = Delay((0, 0))
     """Time until the containers start."""
-    ready: Seconds = Seconds((0, 0))
+    ready: Delay = Delay((0, 0))
     """Time from start until ready."""
-    lasts: Seconds | None = None
-    """Run time; None runs until stopped."""
-    stops: Seconds = Seconds((0, 0))
+    lasts: Delay | None = None
+    """Run time; None is the default for the kind of container."""
+    stops: Delay = Delay((0, 0))
     """Time to stop when the pod is deleted, capped by the grace period."""
-    exits: int = 0
+    exits: Annotated[int, msgspec.Meta(ge=-(2**31), lt=2**31)] = 0
     """The exit code."""
     fails: str = ""
     """A waiting reason, such as `ErrImagePull`, that prevents the containers from starting."""
@@ -74,10 +87,15 @@ class PodBehaviour(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The behaviour of the pods that match a namespace and label selector."""
+    """The behaviour of the matching pods, or of one of their containers."""
 
     namespace: str = ""
     selector: str = ""
+    name: str = ""
+    uid: str = ""
+    container: str = ""
+    restarts: Annotated[int, msgspec.Meta(ge=0)] | None = None
+    """Limits the rule to the container's run with this restart count."""
     load: Cores | None = None
     """Total CPU usage shared by all matching pods; replaces `cpu`."""
 
@@ -88,11 +106,26 @@ class Rule(PodBehaviour, frozen=True, kw_only=True, forbid_unknown_fields=True):
             raise ValueError(f"selector: {error.message}") from error
         if self.load and self.load.is_range:
             raise ValueError("load: must be a single value, the total for all pods")
+        if self.restarts is not None and not self.container:
+            raise ValueError("container: Required value: a rule with `restarts` needs it")
+        if self.restarts is not None and self.fails:
+            raise ValueError("fails: Forbidden: `restarts` selects a container that has started")
+        if self.container and (name := self.first_set(_OF_PODS)):
+            raise ValueError(f"{name}: Forbidden: it applies to a whole pod, not to a `container`")
+
+    def first_set(self, names: Iterable[str]) -> str:
+        """Return the first of the fields that differs from its default, or ""."""
+        changed = (each for each in names if getattr(self, each) != getattr(_DEFAULT_RULE, each))
+        return next(changed, "")
 
     def matches(self, pod: Pod) -> bool:
         meta = pod.metadata
-        in_namespace = self.namespace in ("", meta.namespace)
-        return in_namespace and _selector(self.selector).matches(meta.labels)
+        return (
+            self.namespace in ("", meta.namespace)
+            and self.name in ("", meta.name)
+            and self.uid in ("", meta.uid)
+            and _selector(self.selector).matches(meta.labels)
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,12 +145,25 @@ class Behaviour:
     load: int | None = None
     """Index of the rule whose load the pod shares; None uses `cpu`."""
     logs: str = ""
+    containers: tuple[tuple[Rule, "Behaviour"], ...] = ()
+    """The rules for single containers, each with the behaviour that replaces the pod's."""
+
+    def of(self, name: str, attempt: int | None = None) -> "Behaviour":
+        """Return the behaviour of a container's run: this one, unless a rule names it."""
+        for rule, behaviour in self.containers:
+            if rule.container == name and rule.restarts in (None, attempt):
+                return behaviour
+        return self
 
 
-def behaviour_of(pod: Pod, rules: Iterable[Rule]) -> Behaviour:
-    """Resolve a pod's behaviour from the first matching rule, overridden by annotations."""
+def behaviour_of(pod: Pod, rules: Sequence[Rule], lasts_s: float | None = None) -> Behaviour:
+    """Resolve a pod's behaviour from the first matching rule, overridden by annotations.
+
+    `lasts_s` is the default run time of its regular containers.
+    """
     index, rule = next(
-        (each for each in enumerate(rules) if each[1].matches(pod)), (-1, _DEFAULT_RULE)
+        (each for each in enumerate(rules) if not each[1].container and each[1].matches(pod)),
+        (-1, _DEFAULT_RULE),
     )
     annotations = pod.metadata.annotations
     overrides = tuple(
@@ -126,23 +172,39 @@ def behaviour_of(pod: Pod, rules: Iterable[Rule]) -> Behaviour:
     try:
         merged = _overlaid(rule, overrides)
     except ValueError as error:
-        return Behaviour(fails=("CreateContainerConfigError", str(error)))
+        return Behaviour(fails=(INVALID, str(error)))
+    load = index if rule.load and f"{PREFIX}cpu" not in annotations else None
+    behaviour = _resolved(merged, pod, lasts_s, load)
+    if named := [each for each in rules if each.container and each.matches(pod)]:
+        defaults = {each.name: lasts_s for each in pod.spec.containers}
+        defaults |= {each.name: 0 for each in pod.spec.init_containers if not is_sidecar(each)}
+        containers = ((each, _resolved(each, pod, defaults.get(each.container))) for each in named)
+        return replace(behaviour, containers=tuple(containers))
+    return behaviour
+
+
+def _resolved(
+    merged: PodBehaviour, pod: Pod, lasts_s: float | None, load: int | None = None
+) -> Behaviour:
+    lasts_s = merged.lasts.of(pod) if merged.lasts else lasts_s
     return Behaviour(
         starts_after_s=merged.starts.of(pod),
         ready_after_s=merged.ready.of(pod),
-        lasts_s=merged.lasts.of(pod) if merged.lasts else None,
+        lasts_s=None if lasts_s == math.inf else lasts_s,
         stops_after_s=merged.stops.of(pod),
         exit_code=merged.exits,
         fails=(merged.fails, "simulated") if merged.fails else None,
         cpu=merged.cpu.of(pod),
         memory_bytes=int(merged.memory.of(pod)),
-        load=index if rule.load and f"{PREFIX}cpu" not in annotations else None,
+        load=load,
         logs=merged.logs,
     )
 
 
 def convert(type_: type, value: Any) -> Any:
     """The msgspec `dec_hook` for the Span types. Raises ValueError."""
+    if type_ is Delay and value in _ENDLESS:
+        return Delay((math.inf, math.inf))
     low, _, high = str(value).partition("..")
     bounds = [_PARSERS[type_](end) for end in (low, high or low)]
     if not 0 <= bounds[0] <= bounds[1]:
@@ -187,6 +249,7 @@ def _amount(text: str) -> float:
 
 _PARSERS: Final[Mapping[type, Callable[[str], float]]] = {
     Seconds: _seconds,
+    Delay: _seconds,
     Cores: _amount,
     Bytes: _amount,
 }

@@ -4,6 +4,7 @@ It runs the real agent's decisions on in-memory containers. All state is in the 
 restarted process resumes where the previous one stopped.
 """
 
+import math
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -75,6 +76,8 @@ def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
         pod_status.phase == "Running"
         and behaviour.lasts_s is None
         and behaviour.fails is None
+        and behaviour.ready_after_s < math.inf
+        and not behaviour.containers
         and spec.active_deadline_seconds is None
         and not spec.readiness_gates
         and pod_status.observed_generation == meta.generation
@@ -86,10 +89,13 @@ def is_steady(pod: Pod, behaviour: Behaviour) -> bool:
 def advance(pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime) -> PodState:
     """Advance a pod's simulation to `now`."""
     observed = observed_of(pod)
-    failures = _failures(pod, behaviour)
+    failures = failures_of(pod, behaviour)
     while True:
         observed = _exit_expired(pod, observed, behaviour, now)
-        health = {run.name: _health(run, behaviour, now) for run in observed.running()}
+        health = {
+            run.name: Health(started=True, ready=ready_at(run, behaviour) <= now)
+            for run in observed.running()
+        }
         inputs = Inputs(pod, observed, health, _backoffs(observed), now, failures)
         plan = decide(inputs)
         due = _due(pod, plan, behaviour, now)
@@ -97,13 +103,10 @@ def advance(pod: Pod, behaviour: Behaviour, ips: PodIps, now: datetime) -> PodSt
             break
         for step in _steps(plan):
             observed = _apply_step(pod, observed, step, ips, now)
-    transitions = [due, plan.recheck_at, *_transitions(pod, observed, behaviour)]
     return PodState(
         status=status(Report(inputs, plan, ips.node_ip, resize(pod, observed))),
         is_removed=plan.finished,
-        changes_at=min(
-            (each for each in transitions if each and now < each < _NEVER), default=None
-        ),
+        changes_at=next_change(inputs, behaviour, due, plan.recheck_at),
     )
 
 
@@ -116,7 +119,7 @@ def _due(pod: Pod, plan: Plan, behaviour: Behaviour, now: datetime) -> datetime:
     """Return when the plan's steps complete, given the start and stop delays."""
     deadline = pod.metadata.deletion_timestamp
     if any(isinstance(step, CreateSandbox) for step in plan.steps):
-        return (pod.status.start_time or now) + timedelta(seconds=behaviour.starts_after_s)
+        return starts_at(pod, behaviour, now)
     if deadline and any(isinstance(step, StopContainer) for step in plan.steps):
         grace_s = pod.metadata.deletion_grace_period_seconds or 0
         duration_s = _hooks_s(pod) + behaviour.stops_after_s
@@ -153,32 +156,48 @@ def _apply_step(pod: Pod, observed: Observed, step: Step, ips: PodIps, now: date
 
 def _exit_expired(pod: Pod, observed: Observed, behaviour: Behaviour, now: datetime) -> Observed:
     """Exit the containers whose run time has elapsed."""
-    for run, exits_at, exit_code in _exits(pod, observed, behaviour):
+    for run, exits_at, exit_code in exits(pod, observed, behaviour):
         if exits_at <= now:
             observed = _with_run(observed, _exited(run, exits_at, exit_code))
     return observed
 
 
-def _exits(
+def exits(
     pod: Pod, observed: Observed, behaviour: Behaviour
 ) -> Iterator[tuple[ContainerRun, datetime, int]]:
     """Yield (run, exit time, exit code) for the running containers that exit on their own."""
     inits = {each.name for each in pod.spec.init_containers if not is_sidecar(each)}
     mains = {each.name for each in pod.spec.containers}
     for run in observed.running():
-        if run.name in inits:
+        own = behaviour.of(run.name, run.attempt)
+        if own is behaviour and run.name in inits:
             yield run, run.started_at, 0
-        elif run.name in mains and behaviour.lasts_s is not None:
-            exits_at = run.started_at + timedelta(seconds=behaviour.lasts_s)
-            yield run, exits_at, behaviour.exit_code
+        elif (own is not behaviour or run.name in mains) and own.lasts_s is not None:
+            yield run, _after(run.started_at, own.lasts_s), own.exit_code
 
 
-def _transitions(pod: Pod, observed: Observed, behaviour: Behaviour) -> Iterator[datetime]:
-    """Yield the times at which containers become ready or exit."""
-    for run in observed.running():
-        yield run.started_at + timedelta(seconds=behaviour.ready_after_s)
-    for _, exits_at, _ in _exits(pod, observed, behaviour):
-        yield exits_at
+def starts_at(pod: Pod, behaviour: Behaviour, now: datetime) -> datetime:
+    """Return when the pod's sandbox is created."""
+    return _after(pod.status.start_time or now, behaviour.starts_after_s)
+
+
+def ready_at(run: ContainerRun, behaviour: Behaviour) -> datetime:
+    """Return when a running container becomes ready."""
+    return _after(run.started_at, behaviour.of(run.name, run.attempt).ready_after_s)
+
+
+def next_change(inputs: Inputs, behaviour: Behaviour, *others: datetime | None) -> datetime | None:
+    """Return the next time at which a container becomes ready or exits, or one of `others`."""
+    times = (
+        *others,
+        *(ready_at(run, behaviour) for run in inputs.observed.running()),
+        *(exits_at for _, exits_at, _ in exits(inputs.pod, inputs.observed, behaviour)),
+    )
+    return min((each for each in times if each and inputs.now < each < _NEVER), default=None)
+
+
+def _after(start: datetime, delay_s: float) -> datetime:
+    return _NEVER if delay_s == math.inf else start + timedelta(seconds=delay_s)
 
 
 def _exited(run: ContainerRun, at: datetime, exit_code: int) -> ContainerRun:
@@ -191,17 +210,13 @@ def _with_run(observed: Observed, run: ContainerRun) -> Observed:
     return replace(observed, runs={**observed.runs, run.name: (*before[-1:], run)})
 
 
-def _health(run: ContainerRun, behaviour: Behaviour, now: datetime) -> Health:
-    ready_at = run.started_at + timedelta(seconds=behaviour.ready_after_s)
-    return Health(started=True, ready=ready_at <= now)
-
-
-def _failures(pod: Pod, behaviour: Behaviour) -> dict[str, Failure]:
+def failures_of(pod: Pod, behaviour: Behaviour) -> dict[str, Failure]:
     """Return the configured start failures, which last until the behaviour changes."""
-    if behaviour.fails is None:
-        return {}
-    failure = Failure(*behaviour.fails, retry_at=_NEVER)
-    return {each.name: failure for each in containers_of(pod)}
+    return {
+        each.name: Failure(*fails, retry_at=_NEVER)
+        for each in containers_of(pod)
+        if (fails := behaviour.of(each.name).fails)
+    }
 
 
 def _backoffs(observed: Observed) -> dict[str, Backoff]:

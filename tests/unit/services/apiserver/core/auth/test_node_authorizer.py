@@ -35,6 +35,14 @@ def check(node_graph: NodeGraph, verb: str, resource: str, name: str = "", **mor
     return authorize("n1", access, node_graph, RULES)
 
 
+def test_node_can_only_read_the_rules_for_fake_pods() -> None:
+    name = "simulated.pybernetes.io"
+    assert check(graph(), "watch", "configmaps", name).allowed
+    assert not check(graph(), "update", "configmaps", name).allowed
+    assert not check(graph(), "get", "configmaps", "other").allowed
+    assert not check(graph(), "get", "secrets", name).allowed
+
+
 def test_node_can_read_secrets_and_config_maps_of_its_pods() -> None:
     variable = {"name": "x", "valueFrom": {"secretKeyRef": {"name": "key"}}}
     sources = [{"configMap": {"name": "part"}}, {"secret": {"name": "other"}}]

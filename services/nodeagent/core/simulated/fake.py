@@ -1,0 +1,79 @@
+"""Applies the behaviour of simulated pods to the pods of the fake runtime. Pure.
+
+Differs from simulated nodes: the pods of Jobs and of Helm hooks finish by default.
+"""
+
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+import msgspec
+
+from pybernetes.api.core_v1 import Pod
+from pybernetes.machinery.dataclass import dataclass
+
+from ..pods.plan import Inputs
+from ..pods.restarts import Failure
+from ..pods.stop_order import is_sidecar
+from .behaviour import Rule, convert, format_error
+from .behaviour import Behaviour
+from .lifecycle import failures_of, next_change, ready_at, starts_at
+
+JOB_S: Final = 1.0
+"""The default run time of a Job's pod: long enough for clients to see it Running."""
+_HELM_HOOK: Final = "helm.sh/hook"
+
+
+@dataclass(frozen=True, slots=True)
+class Outlook:
+    """What a fake pod's behaviour has in store for it."""
+
+    changes_at: datetime | None
+    is_changing: bool
+    """The next change is within JOB_S, so `settle` waits for it."""
+    is_held: bool
+    """The pod is Pending on purpose, so `settle` does not wait for it."""
+
+
+def rules_of(tree: Any) -> tuple[Rule, ...]:
+    """Convert the rules of a namespace's ConfigMap. Raises ValueError."""
+    try:
+        rules = msgspec.convert([] if tree is None else tree, tuple[Rule, ...], dec_hook=convert)
+    except msgspec.ValidationError as error:
+        raise ValueError(format_error(error)) from error
+    for index, rule in enumerate(rules):
+        if name := rule.first_set(("namespace", "cpu", "memory", "load")):
+            raise ValueError(f"[{index}]: {name}: Forbidden: only simulated nodes have this field")
+    return rules
+
+
+def default_lasts_s(pod: Pod) -> float | None:
+    """Return the run time of a pod's regular containers if no rule sets it."""
+    meta = pod.metadata
+    is_task = _HELM_HOOK in meta.annotations or any(
+        each.controller and (each.api_version, each.kind) == ("batch/v1", "Job")
+        for each in meta.owner_references
+    )
+    return JOB_S if is_task and pod.spec.restart_policy != "Always" else None
+
+
+def steered(inputs: Inputs, behaviour: Behaviour) -> tuple[Inputs, Outlook]:
+    """Return the inputs with the delays and failures of a behaviour, and the pod's outlook."""
+    pod, observed, now = inputs.pod, inputs.observed, inputs.now
+    failures = {**inputs.failures, **failures_of(pod, behaviour)}
+    start = starts_at(pod, behaviour, now)
+    is_late = observed.sandbox is None and behaviour.starts_after_s > 0 and start > now
+    if is_late:
+        failures[""] = Failure("", "", retry_at=start)
+    health = dict(inputs.health)
+    for run in observed.running():
+        if run.name in health and behaviour.of(run.name, run.attempt).ready_after_s:
+            is_ready = health[run.name].ready and ready_at(run, behaviour) <= now
+            health[run.name] = replace(health[run.name], ready=is_ready)
+    changes_at = next_change(inputs, behaviour, start if is_late else None)
+    inits = {each.name for each in pod.spec.init_containers if not is_sidecar(each)}
+    return replace(inputs, health=health, failures=failures), Outlook(
+        changes_at,
+        is_changing=changes_at is not None and changes_at - now <= timedelta(seconds=JOB_S),
+        is_held=is_late or any(run.name in inits for run in observed.running()),
+    )

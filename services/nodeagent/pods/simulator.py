@@ -1,0 +1,125 @@
+"""Makes the containers of the fake runtime follow their pod's rules and annotations."""
+
+from dataclasses import replace
+from ipaddress import ip_address, ip_network
+
+from pybernetes.api.core_v1 import ConfigMap, Pod
+from pybernetes.client.informer import Informer, Informers
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component import yaml_text
+from pybernetes.component.logs import get_logger
+from pybernetes.machinery.errors import NotFound
+from pybernetes.machinery.pod_rules import CONFIG_MAP, KEY
+
+from ..config import Config
+from ..core.pods.admission import is_terminal
+from ..core.pods.mirrors import is_mirror, is_static
+from ..core.pods.observed import Observed
+from ..core.pods.plan import Inputs
+from ..core.simulated.behaviour import INVALID, Behaviour, Rule, behaviour_of
+from ..core.simulated.fake import Outlook, default_lasts_s, rules_of, steered
+from ..core.simulated.lifecycle import exits
+from ..core.simulated.observed import observed_of
+from ..node.addresses import AddressPool
+from ..runtime.fake import FakeRuntime, Program
+from ..runtime.protocol import ContainerRuntime
+
+log = get_logger("simulator")
+
+
+class Simulator:
+    """The rules of all namespaces, applied to this node's fake pods."""
+
+    def __init__(
+        self,
+        config: Config,
+        runtime: ContainerRuntime,
+        client: ObjectsClient,
+        informers: Informers,
+        pods: Informer[Pod],
+        addresses: AddressPool,
+    ) -> None:
+        assert isinstance(runtime, FakeRuntime)
+        self._config = config
+        self._runtime = runtime
+        self._client = client
+        self._pods = pods
+        self._addresses = addresses
+        self._rules: dict[str, tuple[Rule, ...] | str] = {}
+        """By namespace, its rules or the error in them."""
+        self._config_maps = informers.of(ConfigMap, field_selector=f"metadata.name={CONFIG_MAP}")
+        self._config_maps.add_handler(self._on_rules)
+        pods.add_handler(self._restore)
+
+    async def steer(self, inputs: Inputs) -> tuple[Inputs, Outlook]:
+        """Exit the containers that are due; return the pod's new inputs, and its outlook."""
+        pod, uid = inputs.pod, inputs.pod.metadata.uid
+        if not (is_static(pod) or is_terminal(pod) or pod.metadata.deletion_timestamp):
+            await self._config_maps.synced.wait()
+            if inputs.observed == Observed():
+                await self._catch_up(pod.metadata.namespace)
+        behaviour = self._behaviour_of(pod)
+        for run in inputs.observed.running():
+            logs = behaviour.of(run.name, run.attempt).logs
+            output = logs.rstrip("\n").encode() + b"\n" if logs else b""
+            program = Program(output=output, stops_s=behaviour.stops_after_s)
+            self._runtime.set_program(uid, run.name, program)
+        for run, exits_at, code in exits(pod, inputs.observed, behaviour):
+            if exits_at <= inputs.now:
+                self._runtime.exit(uid, run.name, code)
+        return steered(replace(inputs, observed=await self._runtime.inspect(uid)), behaviour)
+
+    def _behaviour_of(self, pod: Pod) -> Behaviour:
+        rules = self._rules.get(pod.metadata.namespace, ())
+        if isinstance(rules, str):
+            return Behaviour(fails=(INVALID, rules))
+        return behaviour_of(pod, rules, default_lasts_s(pod))
+
+    async def _catch_up(self, namespace: str) -> None:
+        """Wait for the current rules: a new pod may arrive before a rule that preceded it."""
+        cache = self._config_maps
+        while True:
+            revision, cached = cache.revision, cache.get(namespace, CONFIG_MAP)
+            try:
+                stored = await self._client.get(ConfigMap, CONFIG_MAP, namespace)
+            except NotFound:
+                stored = None
+            if _version(stored) == _version(cached):
+                return
+            await self._client.progress.reach(cache, revision + 1)
+
+    def _on_rules(self, old: ConfigMap | None, new: ConfigMap | None) -> None:
+        changed = new or old
+        assert changed is not None
+        namespace = changed.metadata.namespace
+        self._rules.pop(namespace, None)
+        try:
+            if new is not None:
+                self._rules[namespace] = rules_in(new)
+        except ValueError as error:
+            self._rules[namespace] = f"ConfigMap {CONFIG_MAP}: {error}"
+            log.warning("invalid rules for pods", namespace=namespace, why=str(error))
+        for pod in self._pods.list(namespace):
+            self._runtime.notify(pod.metadata.uid)
+
+    def _restore(self, _old: Pod | None, pod: Pod | None) -> None:
+        """Recreate the containers of the previous agent process from their pod's status."""
+        if self._pods.synced.is_set() or pod is None or is_mirror(pod) or is_terminal(pod):
+            return
+        uid, ip = pod.metadata.uid, pod.status.pod_ip
+        if ip and pod.spec.host_network and ip == self._config.node_ip:
+            self._runtime.restore(uid, observed_of(pod))
+        elif ip and ip_address(ip) in ip_network(self._config.pod_cidr):
+            self._runtime.restore(uid, observed_of(pod))
+            self._addresses.restore(uid, ip)
+
+
+def rules_in(config_map: ConfigMap) -> tuple[Rule, ...]:
+    """Return the rules in a namespace's ConfigMap. Raises ValueError."""
+    if unknown := {*config_map.data, *config_map.binary_data} - {KEY}:
+        raise ValueError(f'unknown key "{min(unknown)}": the rules belong in "{KEY}"')
+    return rules_of(yaml_text.parse(config_map.data.get(KEY, "")))
+
+
+def _version(config_map: ConfigMap | None) -> str:
+    return config_map.metadata.resource_version if config_map else ""
