@@ -1,0 +1,177 @@
+"""`pyb.pods`: decides when the pods of the fake runtime become ready, fail or exit."""
+
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import msgspec
+import orjson
+
+from pybernetes.api.core_v1 import ConfigMap, ContainerStatus, Node, Pod
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component import yaml_text
+from pybernetes.machinery import errors, node_labels
+from pybernetes.machinery.pod_rules import CONFIG_MAP, KEY
+from pybernetes.machinery.resource import Json
+from pybernetes.services.nodeagent.core.simulated.fake import rules_of
+
+from . import waiting
+from .namespace import WAIT_S, Namespace
+
+if TYPE_CHECKING:
+    from .pyb import Cluster
+
+ATTEMPTS_MAX = 20
+"""How often a change of the rules is tried while others change them too."""
+_TARGET = ("selector", "name", "uid", "container", "restarts")
+
+
+class AsyncPods:
+    """The methods of `Pods` as coroutines: `await pyb.aio.pods.set(…)`."""
+
+    def __init__(self, namespace: "Namespace[Cluster]") -> None:
+        self._namespace = namespace
+
+    async def set(self, selector: str = "", **fields: str | int) -> None:
+        """Set fields of a rule, like `Pods.set`."""
+        __tracebackhide__ = True
+        await self._namespace.cluster.arun(_set(self._namespace, selector, fields))
+
+    async def exit(self, pod: str, code: int = 0, *, container: str = "") -> None:
+        """Make a pod's containers exit once, like `Pods.exit`."""
+        __tracebackhide__ = True
+        await self._namespace.cluster.arun(_exit(self._namespace, pod, code, container))
+
+    async def reset(self) -> None:
+        """Remove all rules, like `Pods.reset`."""
+        __tracebackhide__ = True
+        await self._namespace.cluster.arun(_change(self._namespace, lambda _rules: []))
+
+
+class Pods:
+    """Controls a namespace's pods. Its methods raise ValueError unless the runtime is `"fake"`."""
+
+    def __init__(self, namespace: "Namespace[Cluster]") -> None:
+        self._namespace = namespace
+
+    def set(self, selector: str = "", **fields: str | int) -> None:
+        """Set the behaviour of the present and future pods that match a label selector.
+
+        `name`, `container` and `restarts` narrow the rule. The other fields are `starts`, `ready`,
+        `lasts`, `exits`, `stops`, `fails` and `logs`, as for simulated pods. Calls for the same
+        pods and container add up; otherwise the newest matching rule applies.
+        """
+        __tracebackhide__ = True
+        self._namespace.cluster.run(_set(self._namespace, selector, fields))
+
+    def exit(self, pod: str, code: int = 0, *, container: str = "") -> None:
+        """Make a pod's running regular containers, or one `container` of any kind, exit once.
+
+        Returns when the pod's status shows it. The pod's restart policy then applies.
+        """
+        __tracebackhide__ = True
+        self._namespace.cluster.run(_exit(self._namespace, pod, code, container))
+
+    def reset(self) -> None:
+        """Remove all rules, so that the pods follow their annotations or the defaults."""
+        __tracebackhide__ = True
+        self._namespace.cluster.run(_change(self._namespace, lambda _rules: []))
+
+
+async def _set(namespace: "Namespace[Cluster]", selector: str, fields: Json) -> None:
+    rule = {**({"selector": selector} if selector else {}), **fields}
+    try:
+        rules_of([rule])
+    except ValueError as error:
+        raise ValueError(f"pods.set: {str(error).removeprefix('[0]').lstrip('.: ')}") from None
+    if rule.keys() <= {*_TARGET}:
+        raise ValueError('pods.set: needs a field to set, such as ready="never"')
+
+    def with_rule(rules: list[Json]) -> list[Json]:
+        earlier = next((each for each in rules if _target(each) == _target(rule)), {})
+        return [earlier | rule, *(each for each in rules if each is not earlier)]
+
+    await _change(namespace, with_rule)
+
+
+async def _exit(namespace: "Namespace[Cluster]", name: str, code: int, container: str) -> None:
+    client = (await namespace.cluster.access()).client
+    await _require_fake(client)
+    pod = await client.get(Pod, name, namespace.name)
+    named = [each for each in _statuses(pod) if each.name == container]
+    candidates = named if container else pod.status.container_statuses
+    running = {each.name: each.restart_count for each in candidates if each.state.running}
+    if not running:
+        raise ValueError(f"pods.exit: pod {name} has no running container {container}".rstrip())
+    uid, ending = pod.metadata.uid, {"lasts": "0s", "exits": code}
+    added = [{"uid": uid, "container": k, "restarts": v, **ending} for k, v in running.items()]
+
+    def has_exited(obj: Json | None) -> bool:
+        if obj is None or obj["metadata"]["uid"] != uid:
+            return True
+        return not any(
+            each.state.running and running.get(each.name) == each.restart_count
+            for each in _statuses(msgspec.convert(obj, Pod))
+        )
+
+    await _change(namespace, lambda rules: [*added, *rules])
+    try:
+        await waiting.wait(client, Pod.resource, name, namespace.name, has_exited, "exited", WAIT_S)
+    finally:
+        await _change(namespace, lambda rules: [each for each in rules if each not in added])
+
+
+async def _change(
+    namespace: "Namespace[Cluster]", change: Callable[[list[Json]], list[Json]]
+) -> None:
+    """Replace the namespace's rules; without any, it has no ConfigMap."""
+    client = (await namespace.cluster.access()).client
+    await _require_fake(client)
+    for _ in range(ATTEMPTS_MAX):
+        with suppress(errors.Conflict, errors.AlreadyExists):  # another call was faster
+            return await _write(client, namespace.name, change)
+    raise AssertionError(f"ConfigMap {CONFIG_MAP} keeps changing")
+
+
+async def _write(
+    client: ObjectsClient, namespace: str, change: Callable[[list[Json]], list[Json]]
+) -> None:
+    try:
+        stored = await client.get(ConfigMap, CONFIG_MAP, namespace)
+    except errors.NotFound:
+        stored = ConfigMap()
+    version = stored.metadata.resource_version
+    before = yaml_text.parse(stored.data.get(KEY, "")) or []
+    rules = change(before)
+    rules_of(rules)
+    metadata = {"name": CONFIG_MAP, "resourceVersion": version}
+    tree = {"metadata": metadata, "data": {KEY: orjson.dumps(rules).decode()}}
+    if rules:
+        await (client.update if version else client.create)(ConfigMap, tree, namespace)
+    elif version:
+        await client.delete(ConfigMap, CONFIG_MAP, namespace, resource_version=version)
+
+
+async def _require_fake(client: ObjectsClient) -> None:
+    nodes = (await client.list(Node)).items
+    if any(node_labels.SIMULATED in node.metadata.labels for node in nodes):
+        raise ValueError("pyb.pods: simulated nodes follow only simulated_config and annotations")
+    runtimes = {node.status.node_info.container_runtime_version.split(":")[0] for node in nodes}
+    if runtimes != {"fake"}:
+        found = f"runs its pods with {' and '.join(sorted(runtimes))}" if nodes else "has no nodes"
+        raise ValueError(
+            f'pyb.pods: needs @pytest.mark.pybernetes(runtime="fake"); this cluster {found}'
+        )
+
+
+def _target(rule: Json) -> list[object]:
+    return [None if rule.get(key) == "" else rule.get(key) for key in _TARGET]
+
+
+def _statuses(pod: Pod) -> tuple[ContainerStatus, ...]:
+    status = pod.status
+    return (
+        *status.init_container_statuses,
+        *status.container_statuses,
+        *status.ephemeral_container_statuses,
+    )
