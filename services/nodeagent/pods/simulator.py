@@ -67,7 +67,8 @@ class Simulator:
         for run, exits_at, code in exits(pod, inputs.observed, behaviour):
             if exits_at <= inputs.now:
                 self._runtime.exit(uid, run.name, code)
-        return steered(replace(inputs, observed=await self._runtime.inspect(uid)), behaviour)
+                inputs = replace(inputs, observed=await self._runtime.inspect(uid))
+        return steered(inputs, behaviour)
 
     def _behaviour_of(self, pod: Pod) -> Behaviour:
         rules = self._rules.get(pod.metadata.namespace, ())
