@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from .faults import Faults as Faults
     from .faults import Requests as Requests
     from .namespace import CommandError as CommandError
+    from .pods import AsyncPods as AsyncPods
+    from .pods import Pods as Pods
     from .pyb import AsyncPyb as AsyncPyb
     from .pyb import Cluster as Cluster
     from .pyb import Pyb as Pyb
@@ -29,12 +31,14 @@ if TYPE_CHECKING:
 _MODULES = {
     "AsyncClock": "clock",
     "ActiveFault": "faults",
+    "AsyncPods": "pods",
     "AsyncPyb": "pyb",
     "Clock": "clock",
     "Cluster": "pyb",
     "Clusters": "clusters",
     "CommandError": "namespace",
     "Faults": "faults",
+    "Pods": "pods",
     "Pyb": "pyb",
     "Requests": "faults",
     "Snapshot": ".testbed.snapshot",

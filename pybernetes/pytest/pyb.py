@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from pybernetes.client.settle import Components
     from pybernetes.testbed.snapshot import Snapshot
 
+    from .pods import AsyncPods, Pods
+
 P = ParamSpec("P")
 R = TypeVar("R")
 Method = Callable[Concatenate[Namespace["Cluster"], P], Coroutine[Any, Any, R]]
@@ -299,6 +301,13 @@ class AsyncPyb(_Common):
         """The cluster's time, like `Pyb.clock`."""
         return AsyncClock(self.cluster.clock)
 
+    @property
+    def pods(self) -> "AsyncPods":
+        """Controls fake pods, like `Pyb.pods`."""
+        from .pods import AsyncPods
+
+        return AsyncPods(self._operations)
+
     @overload
     async def get(self, kind: type[T], name: str) -> T: ...
     @overload
@@ -366,6 +375,13 @@ class Pyb(_Common):
     def clock(self) -> Clock:
         """The time of a dedicated cluster: `pyb.clock.advance("10m")`."""
         return self.cluster.clock
+
+    @property
+    def pods(self) -> "Pods":
+        """Decides when the pods of `runtime="fake"` become ready, fail or exit."""
+        from .pods import Pods
+
+        return Pods(self._operations)
 
     @overload
     def get(self, kind: type[T], name: str) -> T: ...

@@ -2,11 +2,12 @@
 
 import asyncio
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import partial
 
 from pybernetes.api.core_v1 import Node, Pod, Service
 from pybernetes.client.events import EventRecorder
-from pybernetes.client.informer import Informers
+from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock, cluster_clock
 from pybernetes.component.ids import SystemIds
@@ -76,7 +77,7 @@ async def start(
     actions = PodActions(
         config=config,
         runtime=runtime,
-        prober=NoProber(runtime) if runtime.name == "fake" else Prober(runtime),
+        prober=Prober(runtime),
         references=ReferenceReader(client, services, tokens, sources, allocatable),
         volumes=PodVolumes(config, client, runtime, recorder),
         devices=PodDevices(client, config),
@@ -87,6 +88,7 @@ async def start(
         backoff=Backoff(max_s=int(settings.crash_loop_back_off.max_container_restart_period)),
         seccomp_default=settings.seccomp_default,
     )
+    actions = _with_simulator(actions, client, informers, pods)
     manager = PodManager(pods, actions, client, clock, tasks, extension)
     volumes, devices = actions.volumes, actions.devices
     sources.on_change = volumes.on_change = devices.on_change = manager.on_dependency_change
@@ -121,6 +123,19 @@ async def start(
     tasks.create_task(heartbeat.run(), name="heartbeat")
     tasks.create_task(renew_certs(credentials, config, client, channel, real), name="certificates")
     return _running(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
+
+
+def _with_simulator(
+    actions: PodActions, client: ObjectsClient, informers: Informers, pods: Informer[Pod]
+) -> PodActions:
+    """Return the actions; for the fake runtime, with simulated probes and containers."""
+    if actions.runtime.name != "fake":
+        return actions
+    from .pods.simulator import Simulator
+
+    config, runtime = actions.config, actions.runtime
+    simulator = Simulator(config, runtime, client, informers, pods, actions.addresses)
+    return replace(actions, prober=NoProber(runtime), simulator=simulator)
 
 
 def _connect(

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from datetime import timedelta
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -44,6 +45,9 @@ from ..runtime.protocol import Rejected, StartError
 from .actions import PodActions
 from .probes import PodProbes
 from .reporter import MirrorReporter, Reporter
+
+if TYPE_CHECKING:
+    from ..core.simulated.fake import Outlook
 
 RETRY_INITIAL_S, RETRY_MAX_S = 1.0, 60.0
 """Backoff after an unexpected error."""
@@ -97,6 +101,7 @@ class PodWorker:
         self._failures: dict[str, Failure] = {}
         self._pod_failure: PodFailure | None = None
         self._starting: StartContainer | None = None
+        self._outlook: Outlook | None = None  # only on the fake runtime
         self._errors = 0
         self._counts = actions.prober.counts
         self._created_s = clock.monotonic_s()
@@ -115,6 +120,8 @@ class PodWorker:
     @property
     def is_blocked(self) -> bool:
         """Whether the worker only waits: for a retry, a missing object or an init container."""
+        if self._outlook is not None and self._outlook.is_changing:
+            return False
         return self._is_waiting and not (self._poked.is_set() or self._probes.is_starting())
 
     @property
@@ -214,6 +221,11 @@ class PodWorker:
         backing_off = [
             each.waiting_status for each in self._failures.values() if each.retry_at > now
         ]
+        if (outlook := self._outlook) and not backing_off:
+            if outlook.is_changing:
+                return "about to change"
+            if outlook.is_held or plan.waiting:  # a fake container only fails on purpose
+                return ""
         for reason, message in (*plan.waiting.values(), *backing_off):
             return f"{reason}: {message}"
         is_starting = self._pod.status.phase == "Pending" or self._probes.is_starting()
@@ -222,9 +234,10 @@ class PodWorker:
     def _wait_s(self, plan: Plan) -> float:
         if self._errors:
             return doubled_s(self._errors - 1, initial_s=RETRY_INITIAL_S, max_s=RETRY_MAX_S)
-        if plan.recheck_at is None:
+        times = (plan.recheck_at, self._outlook.changes_at if self._outlook else None)
+        if (recheck_at := min(filter(None, times), default=None)) is None:
             return VOLUMES_REFRESH_S
-        remaining_s = (plan.recheck_at - self._clock.now()) / timedelta(seconds=1)
+        remaining_s = (recheck_at - self._clock.now()) / timedelta(seconds=1)
         return max(0.001, min(VOLUMES_REFRESH_S, remaining_s))
 
     async def _try_sync(self) -> Plan | None:
@@ -293,7 +306,7 @@ class PodWorker:
         # a container has not started until its postStart hook is done
         if self._starting is not None:
             observed = observed.without(self._starting.name, self._starting.attempt)
-        return Inputs(
+        inputs = Inputs(
             pod=self._pod,
             observed=observed,
             health=self._probes.follow(self._pod, observed),
@@ -303,6 +316,10 @@ class PodWorker:
             ending=self._pod_failure,
             shortage=self.shortage(self._pod),
         )
+        if self._actions.simulator is not None:
+            inputs, self._outlook = await self._actions.simulator.steer(inputs)
+            self.observed = inputs.observed
+        return inputs
 
     async def _perform_and_report(self, plan: Plan, observed: Observed) -> None:
         """Perform a plan, with interim status updates if it takes long."""

@@ -156,6 +156,6 @@ def test_invalid_rules_are_reported(pyb: Pyb) -> None:
 
 
 def test_real_runtime_is_refused(pyb_factory: Clusters) -> None:
-    with pyb_factory() as cluster, cluster.namespace() as pyb:
-        with pytest.raises(ValueError, match='runtime="fake".*runs its pods with process'):
-            pyb.pods.set(ready="never")
+    refused = pytest.raises(ValueError, match=r'runtime="fake".*runs its pods with process')
+    with pyb_factory() as cluster, cluster.namespace() as pyb, refused:
+        pyb.pods.set(ready="never")

@@ -15,8 +15,7 @@ from pybernetes.machinery.dataclass import dataclass
 from ..pods.plan import Inputs
 from ..pods.restarts import Failure
 from ..pods.stop_order import is_sidecar
-from .behaviour import Rule, convert, format_error
-from .behaviour import Behaviour
+from .behaviour import Behaviour, Rule, convert, format_error
 from .lifecycle import failures_of, next_change, ready_at, starts_at
 
 JOB_S: Final = 1.0
