@@ -133,6 +133,29 @@ def test_another_cluster_keeps_its_own_time(pyb: Pyb, pyb_factory: Clusters) -> 
         assert there.get(ConfigMap, "a").metadata.creation_timestamp <= SystemClock().now()
 
 
+def test_an_hpa_scales_simulated_pods_down_after_its_window(pyb_factory: Clusters) -> None:
+    pods = template("true")
+    pods["metadata"]["annotations"] = {"simulated.pybernetes.io/cpu": "10m"}
+    cpu = {"name": "cpu", "target": {"type": "AverageValue", "averageValue": "100m"}}
+    hpa = manifest(
+        "autoscaling/v2",
+        "HorizontalPodAutoscaler",
+        scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"},
+        maxReplicas=5,
+        metrics=[{"type": "Resource", "resource": cpu}],
+        behavior={"scaleDown": {"stabilizationWindowSeconds": HOUR_S}},
+    )
+    with pyb_factory(nodes=0, simulated_nodes=1) as cluster:
+        pyb = cluster.namespace()
+        pyb.apply(deployment(pods, replicas=3))
+        pyb.settle()
+        pyb.apply(hpa)
+        pyb.clock.advance("30m")
+        assert len(pyb.list(Pod)) == 3
+        pyb.clock.advance("31m")
+        assert len(pyb.list(Pod)) == 1
+
+
 def test_a_copy_continues_from_the_time_of_its_snapshot(pyb_factory: Clusters) -> None:
     with pyb_factory(nodes=0) as original, original.namespace() as pyb:
         pyb.clock.advance("48h")
