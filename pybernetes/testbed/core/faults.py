@@ -91,6 +91,9 @@ class Fault:
         for option in self._options():
             if option not in (*_OPTIONS[self.action], "resource", "namespace"):
                 return f"{option} does not apply to this fault"
+        for option in ("name", "namespace"):
+            if not isinstance(value := getattr(self, option), str):
+                return f"{option} must be a string, not {value!r}"
         if problem := selector_problem(self.verb, self.resource):
             return problem
         if not _is_count(self.occurrence):

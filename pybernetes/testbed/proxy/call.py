@@ -84,10 +84,10 @@ class Call:
                 await self._delay(self._hit)
             counts = not self.request.is_heartbeat
             self._in_flight.enter_context(self._session.activity.busy(counts=counts))
-            if self._action == "kill_before":
-                self._record()
-                self._session.kill()
             if self._session.ended.is_set():
+                return False
+            if self._action == "kill_before":
+                self._session.kill()
                 return False
             if self._hit and self._action == "fail":
                 status = status_of(self._hit.fault.code, self.request)
@@ -143,7 +143,7 @@ class Call:
             if not is_watch and head.size is not None and head.size <= BODY_BYTES_MAX:
                 body = b"".join([chunk async for chunk in answer.exchange.body(head)])
             self._record(head.status, self._content(head.status, body))
-            if self._action == "kill_after":
+            if self._action == "kill_after" and not session.ended.is_set():
                 session.kill()
             if self._action == "lose_response" or session.ended.is_set():
                 return False
