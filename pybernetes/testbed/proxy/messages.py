@@ -10,7 +10,7 @@ from pybernetes.machinery import errors, names, yaml_values
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import wire
-from pybernetes.schema.wire_parts import delimited, parts, varint
+from pybernetes.schema.wire_parts import parts
 from pybernetes.services.apiserver.http import paths
 from pybernetes.transport.http.query import Query
 
@@ -166,7 +166,8 @@ def expired_event(*, is_protobuf: bool) -> bytes:
     status: Json = errors.Gone(_EXPIRED).to_status()
     if not is_protobuf:
         return orjson.dumps({"type": "ERROR", "object": status}) + b"\n"
-    tags = {b"\x12": "status", b"\x1a": "message", b"\x22": "reason"}
-    raw = b"".join(tag + delimited(status[key].encode()) for tag, key in tags.items())
-    raw += b"\x30" + varint(status["code"])
-    return wire.watch_frame("ERROR", wire.wrap("v1", "Status", raw))
+    from pybernetes.services.apiserver.wire import protobuf  # loads the schema
+
+    body = protobuf.encode(status)
+    assert body is not None
+    return wire.watch_frame("ERROR", body)
