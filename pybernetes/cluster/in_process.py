@@ -38,7 +38,16 @@ from . import data_dirs, networks, ports, preflight
 from .children import STOP_ORDER
 from .kubeconfig import render
 from .listeners import Listeners
-from .plan import AUTOSCALER, CA_NAMES, SIGNING_KEY, Process, certificates, node_process, processes
+from .plan import (
+    AUTOSCALER,
+    CA_NAMES,
+    SHARED_KEYS,
+    SIGNING_KEY,
+    Process,
+    certificates,
+    node_process,
+    processes,
+)
 from .ports import free_port
 from .programs import MODULES
 from .spec import LOOPBACK, ClusterError, ClusterSpec, marked_nodes
@@ -49,8 +58,6 @@ FAST_FLAGS = {
     "scheduler": "--leader-elect=false",
 }
 """Flags that turn off slow features that an in-process cluster does not need."""
-SHARED_KEYS = ("ca.crt", "ca.key", SIGNING_KEY)
-"""The files of pki/ that stored objects depend on."""
 CLOSE_S = 1.0
 
 

@@ -33,6 +33,8 @@ ROTATION = "rotation.json"
 
 SIGNING_KEY = "sa.key"
 """The service account signing key, in pki/."""
+SHARED_KEYS = ("ca.crt", "ca.key", SIGNING_KEY)
+"""The files of pki/ that stored objects depend on."""
 
 METRICS_SUFFIX = "-metrics"
 """The suffix of a store member's listener for metrics and health checks: plain HTTP, no data."""

@@ -5,6 +5,7 @@ import os
 import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
+from functools import partial
 from itertools import count
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -22,15 +23,16 @@ from pybernetes.cluster.spec import (
     load,
 )
 from pybernetes.cluster.validation import validate_autoscaling
-from pybernetes.component.clock import Clock, cluster_clock
 from pybernetes.component.config import checking
 from pybernetes.machinery import node_size
+from pybernetes.machinery.cached import cached_property
 from pybernetes.operations import faults
 
 from .background import Background
 from .pyb import Cluster
 
 if TYPE_CHECKING:
+    from pybernetes.testbed.host import Host, Running
     from pybernetes.testbed.snapshot import Snapshot
 
 RUNTIMES = ("process", "fake")
@@ -50,6 +52,9 @@ class Clusters:
         self._background = Background()
         self._clusters: list[Cluster] = []
         self._numbers = count(1)
+        self._last = ExitStack()
+        """What is closed after the clusters."""
+        self._last.callback(self._background.close)
 
     def __call__(
         self,
@@ -115,42 +120,37 @@ class Clusters:
             scale_down_threshold=scale_down_threshold,
         )
         validate_autoscaling(requested)
-        return self._track(self._background.run(self._start(requested)))
+        return self._in_process(self._background.run(self._host.start(requested)))
 
     def restore(self, snapshot: "Snapshot") -> Cluster:
-        """Return a new in-process cluster with the settings and objects of a `Pyb.snapshot`."""
-        cluster = self._track(self._background.run(self._start(snapshot)))
-        if snapshot.spec.runtime != "fake":
-            cluster.settle()  # its pods start again
-        return cluster
+        """Return a settled in-process cluster with the settings and objects of a `Pyb.snapshot`.
 
-    async def _start(self, origin: "ClusterSpec | Snapshot") -> Cluster:
-        from pybernetes.testbed.snapshot import running  # Linux only
+        It may be a cluster that was closed before, with its changes undone.
+        """
+        _require_linux()
+        return self._in_process(self._background.run(self._host.acquire(snapshot)))
 
-        up: asyncio.Future[tuple[ClusterSpec, Clock]] = asyncio.get_running_loop().create_future()
-        stop = asyncio.Event()
+    @cached_property
+    def _host(self) -> "Host":
+        from pybernetes.testbed.host import Host  # Linux only
 
-        async def live() -> None:
-            async with running(origin, self._next_directory(), self._directory / "keys") as spec:
-                up.set_result((spec, cluster_clock()))
-                await stop.wait()
+        host = Host(self._directory)
+        self._last.callback(lambda: self._background.run(host.close()))
+        return host
 
-        life = asyncio.get_running_loop().create_task(live())
-        await asyncio.wait((up, life), return_when=asyncio.FIRST_COMPLETED)
-        if not up.done():
-            await life
-
-        async def end() -> None:
-            stop.set()
-            await life
-            await asyncio.to_thread(_remove_data, spec)
-
-        spec, clock = up.result()
-        scratch = spec.data_dir.with_suffix(".scratch")  # copies have the same namespaces
+    def _in_process(self, running: "Running") -> Cluster:
+        scratch = self._next_directory()  # its own, because copies have the same namespaces
         scratch.mkdir()
-        return Cluster(
-            spec.kubeconfig, scratch, self._background, spec=spec, life=life, end=end, clock=clock
+        cluster = Cluster(
+            running.spec.kubeconfig,
+            scratch,
+            self._background,
+            spec=running.spec,
+            life=running.life,
+            end=partial(self._host.release, running),
+            clock=running.clock,
         )
+        return self._track(cluster)
 
     def in_processes(
         self,
@@ -218,8 +218,7 @@ class Clusters:
 
     def close(self) -> None:
         """Stop the running clusters. Raises ClusterError if any of them had crashed."""
-        with ExitStack() as stack:
-            stack.callback(self._background.close)
+        with self._last, ExitStack() as stack:
             for cluster in self._clusters:
                 stack.callback(cluster.close)
 
@@ -238,15 +237,3 @@ def _require_linux() -> None:
             " `pybernetes up --in-docker`, and pass its kubeconfig with --pyb-kubeconfig=FILE",
             pytrace=False,
         )
-
-
-def _remove_data(spec: ClusterSpec) -> None:
-    """Remove the data of a cleanly stopped cluster, keeping its logs."""
-    from pybernetes.services.nodeagent.images.folders import remove  # Linux only
-
-    for each in spec.data_dir.iterdir():
-        if each.is_dir() and not each.is_symlink():
-            if each != spec.logs:
-                remove(each)
-        else:
-            each.unlink()

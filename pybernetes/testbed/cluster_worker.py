@@ -5,7 +5,6 @@ import gc
 import os
 import socket
 from contextlib import suppress
-from itertools import count
 from pathlib import Path
 from tempfile import mkdtemp
 
@@ -17,28 +16,38 @@ from pybernetes.services.nodeagent.images.folders import remove
 from pybernetes.services.nodeagent.node import private_dirs
 from pybernetes.transport.log import NullOutput, write_to
 
-from . import snapshot
 from .clusters import Channel
+from .host import Host
+
+
+async def _host_clusters(pool: Channel, host: Host) -> None:
+    """Raises ClusterError if a cluster crashes, and EOFError when the pool is gone."""
+    previous = None
+    while True:
+        running = await host.acquire(await pool.receive())
+        try:
+            pool.send(running.spec)
+            if previous is None:
+                gc.freeze()  # mostly modules and their caches
+            elif running.spec != previous:
+                gc.collect()
+            previous = running.spec
+            await pool.receive()
+        finally:
+            await host.release(running)
+        pool.send(None)
 
 
 async def _serve(directory: Path) -> None:
-    """Host clusters until one crashes. Raises EOFError when the pool is gone."""
     write_to(NullOutput())
     pool = Channel(*await asyncio.open_connection(sock=socket.socket(fileno=os.dup(0))))
-    for number in count(1):
-        origin, data_dir = await pool.receive(), directory / f"cluster-{number}"
-        try:
-            async with snapshot.running(origin, data_dir, directory / "keys") as spec:
-                pool.send(spec)
-                await pool.receive()
-        except ClusterError as error:
-            pool.send(ClusterError(str(error).partition("; its log: ")[0]))  # that is removed
-            return
-        remove(data_dir)
-        pool.send(None)
-        gc.collect()
-        if number == 1:
-            gc.freeze()  # what is left is modules and their caches
+    host = Host(directory)
+    try:
+        with suppress(EOFError):
+            await _host_clusters(pool, host)
+        await host.close()
+    except ClusterError as error:
+        pool.send(ClusterError(str(error).partition("; its log: ")[0]))  # that file is removed
 
 
 def main() -> None:
@@ -46,8 +55,7 @@ def main() -> None:
     gc.set_threshold(*GC_THRESHOLDS)
     directory = Path(mkdtemp(prefix="pybernetes-cluster-"))
     try:
-        with suppress(EOFError):
-            uvloop.run(_serve(directory))
+        uvloop.run(_serve(directory))
     finally:
         remove(directory)
         with suppress(OSError):  # then nothing could be registered either

@@ -115,8 +115,9 @@ class ClusterPool:
     async def fresh(self, origin: "Snapshot | ClusterSpec" = EMPTY) -> AsyncIterator[ClusterSpec]:
         """Run a copy of a snapshot, or an empty cluster with the settings of a spec, for a block.
 
-        Yields its spec once it is ready. Its files are removed afterwards. Raises ClusterError if
-        it cannot start, and at the end of the block if it has crashed.
+        Yields its spec once it has settled. Stop all clients before the block ends: the cluster may
+        be rewound for the next one. Raises ClusterError if it cannot start, and at the end of the
+        block if it has crashed.
         """
         if not self._idle:
             self._workers.append(started := await _Worker.start())

@@ -6,16 +6,14 @@ those in the stored objects: cluster IP 127.96.3.4 may become 127.97.3.4.
 
 import hashlib
 import re
-from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import asynccontextmanager
-from dataclasses import field, replace
+from collections.abc import Callable, Mapping
+from dataclasses import field
 from datetime import timedelta
-from functools import partial
 from pathlib import Path
 
-from pybernetes.cluster import in_process, plan
+from pybernetes.cluster import plan
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, marked_nodes
-from pybernetes.component.clock import cluster_clock, use_cluster_clock
+from pybernetes.component.clock import cluster_clock
 from pybernetes.component.timers import MovableClock
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.operations.backup import etcd, stores
@@ -25,7 +23,7 @@ from pybernetes.services.store.core.mvcc import Mvcc
 from pybernetes.services.store.core.state import State
 
 
-@dataclass(frozen=True, slots=True, eq=False)
+@dataclass(frozen=True, slots=True)
 class Snapshot:
     """The objects and settings of a cluster at one moment; it stays valid after the cluster stops.
 
@@ -60,32 +58,12 @@ async def take(spec: ClusterSpec, namespace: str = "default") -> Snapshot:
             ]
         )
         leases = await store.time_to_live({each.lease for each in records} - {0})
-    keys = {name: (spec.pki / name).read_bytes() for name in in_process.SHARED_KEYS}
+    keys = {name: (spec.pki / name).read_bytes() for name in plan.SHARED_KEYS}
     offset = clock.offset if isinstance(clock := cluster_clock(), MovableClock) else timedelta()
     return Snapshot(namespace, spec, store.revision, records, leases, keys, offset)
 
 
-@asynccontextmanager
-async def running(
-    origin: Snapshot | ClusterSpec, data_dir: Path, keys: Path
-) -> AsyncIterator[ClusterSpec]:
-    """Like `in_process.running`, for a copy of a snapshot or an empty cluster in `data_dir`.
-
-    The cluster gets a clock of its own, which is the calling task's `cluster_clock` from then on.
-    """
-    offset = origin.clock_offset if isinstance(origin, Snapshot) else timedelta()
-    use_cluster_clock(MovableClock(offset))
-    if isinstance(origin, Snapshot):
-        template, restore = origin.spec, partial(_restore, origin)
-        keys = _key_cache(origin, keys)
-    else:
-        template, restore = origin, None
-    template = replace(template, data_dir=data_dir)
-    async with in_process.running(template, keys, restore) as spec:
-        yield spec
-
-
-def _key_cache(snapshot: Snapshot, parent: Path) -> Path:
+def key_cache(snapshot: Snapshot, parent: Path) -> Path:
     """Return the directory for the certificates of the snapshot's CA."""
     directory = parent / hashlib.sha256(snapshot.keys["ca.crt"]).hexdigest()[:16]
     if not directory.exists():
@@ -96,7 +74,7 @@ def _key_cache(snapshot: Snapshot, parent: Path) -> Path:
     return directory
 
 
-async def _restore(snapshot: Snapshot, spec: ClusterSpec) -> None:
+async def restore(snapshot: Snapshot, spec: ClusterSpec) -> None:
     """Write the data directory of a new cluster's store."""
     move = relocation(snapshot.spec, spec)
     records = [_changed(each, move) for each in snapshot.records]

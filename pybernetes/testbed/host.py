@@ -1,0 +1,146 @@
+"""Runs the in-process clusters of tests and plans, and reuses one if it can be rewound."""
+
+import asyncio
+from contextlib import AsyncExitStack
+from dataclasses import field, replace
+from datetime import timedelta
+from functools import partial
+from itertools import count
+from pathlib import Path
+
+from pybernetes.client.settle import NotSettledError
+from pybernetes.cluster import in_process
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.clock import use_cluster_clock
+from pybernetes.component.timers import MovableClock
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.services.nodeagent.images.folders import remove
+
+from . import snapshot
+from .rewinding import Rewinder
+from .settling import components_of
+from .snapshot import Snapshot
+
+Origin = Snapshot | ClusterSpec
+"""What a cluster starts from: a snapshot, or the settings of an empty cluster."""
+
+
+@dataclass(slots=True, eq=False)
+class Running:
+    """A running cluster."""
+
+    origin: Origin
+    spec: ClusterSpec
+    clock: MovableClock
+    life: "asyncio.Task[None]"
+    """Completes when the cluster has stopped, with a ClusterError if it has crashed."""
+    stopping: asyncio.Event
+    connections: AsyncExitStack = field(default_factory=AsyncExitStack)
+    rewinder: Rewinder | None = None
+
+    async def prepare(self) -> None:
+        """Settle the cluster, and remember its state if the store holds all of it."""
+        components = await components_of(self.spec, self.connections)
+        try:
+            await components.settle(ignore_blocked=True)
+        except NotSettledError as error:
+            raise ClusterError(str(error)) from None
+        if self.spec.runtime == "fake" and not self.spec.has_autoscaler:
+            self.rewinder = await Rewinder.of(self.spec, components, self.connections)
+
+    @property
+    def may_rewind(self) -> bool:
+        """Whether `rewind` can succeed; a clock cannot go back."""
+        is_on_time = self.clock.offset == _clock_offset(self.origin)
+        return self.rewinder is not None and is_on_time and not self.life.done()
+
+    async def rewind(self) -> bool:
+        """Return whether the cluster is back in the state that `prepare` saw."""
+        return self.rewinder is not None and self.may_rewind and await self.rewinder.rewind()
+
+    async def stop(self) -> None:
+        """Stop the cluster and remove its files, except the logs. Raises ClusterError."""
+        await self.connections.aclose()
+        self.stopping.set()
+        await self.life
+        await asyncio.to_thread(_remove_data, self.spec)
+
+
+class Host:
+    """The clusters in one directory. Call `close` after releasing all of them."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._numbers = count(1)
+        self._spare: Running | None = None
+
+    async def start(self, origin: Origin) -> Running:
+        """Return a new cluster once it is ready. Raises ClusterError."""
+        keys = self._directory / "keys"
+        if isinstance(origin, Snapshot):
+            template, restore = origin.spec, partial(snapshot.restore, origin)
+            keys = snapshot.key_cache(origin, keys)
+        else:
+            template, restore = origin, None
+        template = replace(template, data_dir=self._directory / f"in-process-{next(self._numbers)}")
+        loop = asyncio.get_running_loop()
+        up: asyncio.Future[ClusterSpec] = loop.create_future()
+        clock, stopping = MovableClock(_clock_offset(origin)), asyncio.Event()
+
+        async def live() -> None:
+            use_cluster_clock(clock)
+            async with in_process.running(template, keys, restore) as spec:
+                up.set_result(spec)
+                await stopping.wait()
+
+        life = loop.create_task(live())
+        await asyncio.wait((up, life), return_when=asyncio.FIRST_COMPLETED)
+        if not up.done():
+            await life
+        return Running(origin, up.result(), clock, life, stopping)
+
+    async def acquire(self, origin: Origin) -> Running:
+        """Return a settled cluster in the state of `origin`, new or rewound.
+
+        Raises ClusterError.
+        """
+        spare, self._spare = self._spare, None
+        if spare is not None:
+            async with AsyncExitStack() as unless_rewound:
+                unless_rewound.push_async_callback(spare.stop)
+                if spare.origin == origin and await spare.rewind():
+                    unless_rewound.pop_all()
+                    return spare
+        running = await self.start(origin)
+        try:
+            await running.prepare()
+        except BaseException:
+            await running.stop()
+            raise
+        return running
+
+    async def release(self, running: Running) -> None:
+        """Stop a cluster, or keep it for the next `acquire`. Raises ClusterError if it crashed."""
+        if running.may_rewind and self._spare is None:
+            self._spare = running
+        else:
+            await running.stop()
+
+    async def close(self) -> None:
+        """Stop the cluster that was kept. Raises ClusterError if it has crashed."""
+        spare, self._spare = self._spare, None
+        if spare is not None:
+            await spare.stop()
+
+
+def _clock_offset(origin: Origin) -> timedelta:
+    return origin.clock_offset if isinstance(origin, Snapshot) else timedelta()
+
+
+def _remove_data(spec: ClusterSpec) -> None:
+    for each in spec.data_dir.iterdir():
+        if each.is_dir() and not each.is_symlink():
+            if each != spec.logs:
+                remove(each)
+        else:
+            each.unlink()
