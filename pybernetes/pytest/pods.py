@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import Any
 
 import msgspec
 import orjson
@@ -18,9 +18,6 @@ from pybernetes.services.nodeagent.core.simulated.fake import rules_of
 from . import waiting
 from .namespace import WAIT_S, Namespace
 
-if TYPE_CHECKING:
-    from .pyb import Cluster
-
 ATTEMPTS_MAX = 20
 """How often a change of the rules is tried while others change them too."""
 _TARGET = ("selector", "name", "uid", "container", "restarts")
@@ -29,7 +26,7 @@ _TARGET = ("selector", "name", "uid", "container", "restarts")
 class AsyncPods:
     """The methods of `Pods` as coroutines: `await pyb.aio.pods.set(…)`."""
 
-    def __init__(self, namespace: "Namespace[Cluster]") -> None:
+    def __init__(self, namespace: Namespace[Any]) -> None:
         self._namespace = namespace
 
     async def set(self, selector: str = "", **fields: str | int) -> None:
@@ -51,7 +48,7 @@ class AsyncPods:
 class Pods:
     """Controls a namespace's pods. Its methods raise ValueError unless the runtime is `"fake"`."""
 
-    def __init__(self, namespace: "Namespace[Cluster]") -> None:
+    def __init__(self, namespace: Namespace[Any]) -> None:
         self._namespace = namespace
 
     def set(self, selector: str = "", **fields: str | int) -> None:
@@ -78,7 +75,7 @@ class Pods:
         self._namespace.cluster.run(_change(self._namespace, lambda _rules: []))
 
 
-async def _set(namespace: "Namespace[Cluster]", selector: str, fields: Json) -> None:
+async def _set(namespace: Namespace[Any], selector: str, fields: Json) -> None:
     rule = {**({"selector": selector} if selector else {}), **fields}
     try:
         rules_of([rule])
@@ -94,7 +91,7 @@ async def _set(namespace: "Namespace[Cluster]", selector: str, fields: Json) -> 
     await _change(namespace, with_rule)
 
 
-async def _exit(namespace: "Namespace[Cluster]", name: str, code: int, container: str) -> None:
+async def _exit(namespace: Namespace[Any], name: str, code: int, container: str) -> None:
     client = (await namespace.cluster.access()).client
     await _require_fake(client)
     pod = await client.get(Pod, name, namespace.name)
@@ -121,9 +118,7 @@ async def _exit(namespace: "Namespace[Cluster]", name: str, code: int, container
         await _change(namespace, lambda rules: [each for each in rules if each not in added])
 
 
-async def _change(
-    namespace: "Namespace[Cluster]", change: Callable[[list[Json]], list[Json]]
-) -> None:
+async def _change(namespace: Namespace[Any], change: Callable[[list[Json]], list[Json]]) -> None:
     """Replace the namespace's rules; without any, it has no ConfigMap."""
     client = (await namespace.cluster.access()).client
     await _require_fake(client)

@@ -79,8 +79,8 @@ async def start(
         runtime=runtime,
         prober=Prober(runtime),
         references=ReferenceReader(client, services, tokens, sources, allocatable),
-        volumes=PodVolumes(config, client, runtime, recorder),
-        devices=PodDevices(client, config),
+        volumes=(volumes := PodVolumes(config, client, runtime, recorder)),
+        devices=(devices := PodDevices(client, config)),
         recorder=recorder,
         addresses=addresses,
         groups=groups,
@@ -90,7 +90,6 @@ async def start(
     )
     actions = _with_simulator(actions, client, informers, pods)
     manager = PodManager(pods, actions, client, clock, tasks, extension)
-    volumes, devices = actions.volumes, actions.devices
     sources.on_change = volumes.on_change = devices.on_change = manager.on_dependency_change
     plugins = Plugins(config, {csi.TYPE: volumes.drivers, dra.TYPE: devices.drivers})
     await runtime.start(manager.on_change)

@@ -155,6 +155,15 @@ def test_invalid_rules_are_reported(pyb: Pyb) -> None:
     )
 
 
+def test_rules_follow_the_clock(pyb_factory: Clusters) -> None:
+    with pyb_factory(runtime="fake") as cluster, cluster.namespace() as pyb:
+        pyb.pods.set(lasts="1h", exits=2)
+        pyb.apply(pod("task", restartPolicy="Never"))
+        assert settled(pyb, "task") == {"main": ("running", True, 0)}
+        pyb.clock.advance("1h")
+        assert settled(pyb, "task") == {"main": ("exit 2", False, 0)}
+
+
 def test_real_runtime_is_refused(pyb_factory: Clusters) -> None:
     refused = pytest.raises(ValueError, match=r'runtime="fake".*runs its pods with process')
     with pyb_factory() as cluster, cluster.namespace() as pyb, refused:
