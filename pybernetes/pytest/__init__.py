@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from .faults import Faults as Faults
     from .faults import Requests as Requests
     from .namespace import CommandError as CommandError
+    from .operators import AsyncOperator as AsyncOperator
+    from .operators import Operator as Operator
     from .pods import AsyncPods as AsyncPods
     from .pods import Pods as Pods
     from .pyb import AsyncPyb as AsyncPyb
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
 _MODULES = {
     "AsyncClock": "clock",
     "ActiveFault": "faults",
+    "AsyncOperator": "operators",
     "AsyncPods": "pods",
     "AsyncPyb": "pyb",
     "Clock": "clock",
@@ -38,6 +41,7 @@ _MODULES = {
     "Clusters": "clusters",
     "CommandError": "namespace",
     "Faults": "faults",
+    "Operator": "operators",
     "Pods": "pods",
     "Pyb": "pyb",
     "Requests": "faults",

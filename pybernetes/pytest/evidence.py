@@ -22,14 +22,20 @@ OMITTED = frozenset({"events", "podmetrics"})
 
 def save(pyb: "Pyb", directory: Path, error_text: str) -> str:
     """Save the artifacts; return the report text, omitting events already in `error_text`."""
+    reports, outputs = [], {}
+    for number, each in enumerate(pyb.cluster.operators, 1):
+        report = each.operator.report() if each.operator.pid else ""
+        reports += [] if report in error_text else [report]
+        outputs[f"operator-{number}.log"] = each.operator.output
     try:
-        files = pyb.cluster.run(_collect(pyb._operations))
+        files = outputs | pyb.cluster.run(_collect(pyb._operations))
         directory.mkdir(parents=True, exist_ok=True)
         for name, text in files.items():
             (directory / name).write_text(text)
     except (ApiError, ClusterError, OSError) as error:
-        return f"Cannot save diagnostics of namespace {pyb.namespace}: {error}"
-    lines = [] if files[EVENTS] in error_text else ["Events:", files[EVENTS]]
+        problem = f"Cannot save diagnostics of namespace {pyb.namespace}: {error}"
+        return "\n".join((*reports, problem))
+    lines = reports + ([] if files[EVENTS] in error_text else ["Events:", files[EVENTS]])
     lines.append(f"Objects, events and logs: {directory}")
     if pyb.cluster.spec is not None:
         lines.append(f"Logs of the cluster components: {pyb.cluster.spec.logs}")

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
-from typing import Any, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 import msgspec
 import orjson
@@ -22,14 +22,21 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.testbed import accounts
 from pybernetes.testbed.manifests import Manifest, objects
+from pybernetes.testbed.operator import is_listening
 
-from . import in_docker, waiting
+from . import in_docker, teardown, waiting
 from .access import Access
+from .settling import settle_all
+
+if TYPE_CHECKING:
+    from .pyb import Cluster
 
 WAIT_S = 30.0
 SETTLE_S = 60.0
 """The settle timeout; longer than a pod's termination may take."""
 KUBECTL_S = 120.0
+HELM_S = 600.0
+"""Twice the default of helm's own `--timeout`."""
 FIRST_UNPRIVILEGED_PORT = 1024
 CRDS = ("apiextensions.k8s.io", "customresourcedefinitions")
 
@@ -65,10 +72,13 @@ C = TypeVar("C", bound=_Cluster)
 class Namespace(Generic[C]):
     """One namespace of a cluster."""
 
-    def __init__(self, cluster: C, name: str) -> None:
+    def __init__(self, cluster: C, name: str, revision: int = 0) -> None:
         self.cluster = cluster
         self.name = name
-        self._external_objects: list[tuple[Resource, str, str]] = []
+        self.revision = revision
+        """The resourceVersion of its creation, if it was created for the test."""
+        self.created: list[teardown.Name] = []
+        """The objects outside it that are deleted with it."""
         self._listeners = ExitStack()
 
     async def apply(
@@ -93,8 +103,9 @@ class Namespace(Generic[C]):
                 if not name and not subresource:
                     stored.append(await access.client.create_raw(resource, tree, namespace))
                     continue
-                if namespace != self.name and not subresource:
-                    await self._track_external(access.client, resource, name, namespace)
+                is_external = namespace != self.name and not subresource
+                if is_external and not await self._exists(resource, name, namespace):
+                    self.created.append((resource, name, namespace))
                 stored.append(
                     await access.client.patch_raw(
                         resource,
@@ -114,20 +125,17 @@ class Namespace(Generic[C]):
                     access.forget_resources()
         return stored
 
-    async def _track_external(
-        self, client: ObjectsClient, resource: Resource, name: str, namespace: str
-    ) -> None:
-        """Record an object for cleanup, first waiting for a terminating predecessor to be
-        deleted.
-        """
+    async def _exists(self, resource: Resource, name: str, namespace: str) -> bool:
+        """Return whether an object exists, after waiting for a terminating one to be deleted."""
+        client = (await self.cluster.access()).client
         with suppress(errors.NotFound):
             metadata = (await client.get_raw(resource, name, namespace))["metadata"]
             if not metadata.get("deletionTimestamp"):
-                return
+                return True
             is_deleted = waiting.predicate_for("delete")
             description = "deleted (an earlier test left it; do finalizers block it?)"
             await waiting.wait(client, resource, name, namespace, is_deleted, description, WAIT_S)
-        self._external_objects.append((resource, name, namespace))
+        return False
 
     async def get(self, kind: Any, name: str) -> Any:
         """Return an object. Raises NotFound."""
@@ -212,13 +220,13 @@ class Namespace(Generic[C]):
             diagnosis = await report.of_cluster(connection, addresses, self.name)
         return "\n\n".join(report.blocks(diagnosis)) if diagnosis.findings else ""
 
-    async def settle(self, timeout_s: float = SETTLE_S) -> None:
-        """Wait until the cluster has no pending work.
+    async def settle(self: "Namespace[Cluster]", timeout_s: float = SETTLE_S) -> None:
+        """Wait until neither the cluster nor an operator of `pyb.operator` has pending work.
 
         Every controller, the scheduler, the nodes and the proxy have then seen all writes before
         the call, and are idle. Raises AssertionError with the work still pending after `timeout_s`.
         """
-        await self.cluster.settled(timeout_s)
+        await settle_all(self.cluster, timeout_s)
 
     async def logs(self, pod: str, *, container: str = "", previous: bool = False) -> str:
         """Return the log of a pod's container.
@@ -259,20 +267,51 @@ class Namespace(Generic[C]):
 
         Skips the test if kubectl is not installed. Raises CommandError on a non-zero exit code.
         """
-        if shutil.which("kubectl") is None:
-            pytest.skip("kubectl is not on the PATH; the other methods of pyb do not need it")
+        return await self._run("kubectl", arguments, stdin, KUBECTL_S)
+
+    async def helm(self, *arguments: str | os.PathLike[str], stdin: str = "") -> str:
+        """Run helm in this namespace and return its standard output.
+
+        What it installs outside the namespace, such as CRDs, is deleted after the test. Skips the
+        test if helm is not installed. Raises CommandError on a non-zero exit code.
+        """
+        from . import helm
+
+        words = [os.fspath(each) for each in arguments]
+        if helm.CREATING.isdisjoint(words):
+            return await self._run("helm", words, stdin, HELM_S)
+        client = (await self.cluster.access()).client
+        namespace = helm.namespace_in(words) or self.name
+        await self._exists(teardown.NAMESPACES, namespace, "")
+        before = await helm.inventory(client)
+        try:
+            return await self._run("helm", words, stdin, HELM_S)
+        finally:
+            for uid, (resource, metadata) in (await helm.inventory(client)).items():
+                where = metadata.get("namespace", "")
+                is_new_outside = uid not in before and where != self.name
+                if is_new_outside and helm.is_of_release(metadata, namespace):
+                    self.created.append((resource, metadata["name"], where))
+
+    async def _run(
+        self, program: str, arguments: Sequence[str], stdin: str, timeout_s: float
+    ) -> str:
+        if shutil.which(program) is None:
+            pytest.skip(f"{program} is not on the PATH; the other methods of pyb do not need it")
+        overrides = ("HELM_KUBE", "HELM_NAMESPACE")  # they would lead to another cluster
+        env = {name: value for name, value in os.environ.items() if not name.startswith(overrides)}
         result = await asyncio.to_thread(
             subprocess.run,
-            ("kubectl", *arguments),
+            (program, *arguments),
             input=stdin,
             capture_output=True,
             text=True,
-            env={**os.environ, "KUBECONFIG": str(self.kubeconfig)},
-            timeout=KUBECTL_S,
+            env={**env, "KUBECONFIG": str(self.kubeconfig)},
+            timeout=timeout_s,
             check=False,
         )
         if result.returncode != 0:
-            command = " ".join(("kubectl", *arguments))
+            command = " ".join((program, *arguments))
             raise CommandError(command, result.returncode, result.stdout, result.stderr)
         return result.stdout
 
@@ -306,7 +345,7 @@ class Namespace(Generic[C]):
             and not rootless_network.failure(cluster_spec.run)
         ):
             return f"{host}:{rootless_network.port_on_host(number)}"
-        if number < FIRST_UNPRIVILEGED_PORT and not await _is_listening(host, number):
+        if number < FIRST_UNPRIVILEGED_PORT and not await is_listening(host, number):
             subset = next(each for each in endpoints["subsets"] if each.get("addresses"))
             name = ports[0].get("name")
             number = next(each["port"] for each in subset["ports"] if each.get("name") == name)
@@ -334,13 +373,13 @@ class Namespace(Generic[C]):
         """The administrator's kubeconfig, in this namespace."""
         return accounts.in_namespace(self.cluster.kubeconfig, self.cluster.directory, self.name)
 
-    async def close(self) -> None:
-        """Delete the namespace and the objects that `apply` created outside it, without waiting."""
+    async def close(self, *, keep_objects: bool = False) -> None:
+        """Stop its operators; delete the namespace and what `apply` and `helm` created outside it.
+
+        The operators first get to finalize their objects; remaining finalizers are removed.
+        """
         await asyncio.to_thread(self._listeners.close)
-        resource, client = await self._find("namespaces")
-        for each, name, namespace in (*reversed(self._external_objects), (resource, self.name, "")):
-            with suppress(errors.NotFound):  # already deleted by the test
-                await client.delete_raw(each, name, namespace, propagation="Background")
+        await teardown.close(self, keep_objects=keep_objects)
 
     async def _find(self, kind: Any) -> tuple[Resource, ObjectsClient]:
         access = await self.cluster.access()
@@ -354,12 +393,3 @@ class Namespace(Generic[C]):
 def _view(kind: Any, tree: Json) -> Any:
     """Return the object as a dict if `kind` is a string, or else as that Struct."""
     return tree if isinstance(kind, str) else msgspec.json.decode(orjson.dumps(tree), type=kind)
-
-
-async def _is_listening(host: str, port: int) -> bool:
-    try:
-        _, connection = await asyncio.open_connection(host, port)
-    except OSError:
-        return False
-    connection.close()
-    return True

@@ -136,8 +136,9 @@ def pyb(request: pytest.FixtureRequest) -> Iterator[Pyb]:
     yield namespace
     if dedicated is not None:
         dedicated.close()
-    elif not (request.node in _failed and request.config.getoption("--pyb-keep")):
-        namespace.close()
+    else:
+        is_kept = request.node in _failed and request.config.getoption("--pyb-keep")
+        namespace.close(keep_objects=is_kept)
 
 
 def _snapshot(request: pytest.FixtureRequest, snapshot: object, **others: object) -> Snapshot:

@@ -18,7 +18,7 @@ from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import faults
 
-from . import in_docker
+from . import in_docker, operators, settling
 from .access import Access
 from .background import Background
 from .clock import AsyncClock, Clock
@@ -76,6 +76,7 @@ class Cluster:
         self._exit_stack = AsyncExitStack()
         self._access: Access | None = None
         self._components: Components | None = None
+        self.operators: list[operators.Started] = []
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> "Pyb":
@@ -83,7 +84,7 @@ class Cluster:
 
         As a context manager, the result deletes the namespace on exit.
         """
-        return Pyb(Namespace(self, self.run(self._new_namespace(name))))
+        return Pyb(Namespace(self, *self.run(self._new_namespace(name))))
 
     def in_namespace(self, name: str) -> "Pyb":
         """Return a `Pyb` for an existing namespace. Raises NotFound."""
@@ -92,8 +93,8 @@ class Cluster:
         pyb.get("namespaces", name)
         return pyb
 
-    async def _new_namespace(self, name: str) -> str:
-        """Create a namespace and its default ServiceAccount; return the namespace's name."""
+    async def _new_namespace(self, name: str) -> tuple[str, int]:
+        """Create a namespace and its default ServiceAccount; return its name and revision."""
         from pybernetes.api.core_v1 import Namespace, ServiceAccount
 
         client = (await self.access()).client
@@ -102,24 +103,22 @@ class Cluster:
             await client.create(
                 ServiceAccount, {"metadata": {"name": "default"}}, namespace.metadata.name
             )
-        return namespace.metadata.name
+        return namespace.metadata.name, int(namespace.metadata.resource_version)
 
     def settle(self, timeout_s: float = SETTLE_S) -> None:
         """Wait until the cluster has no pending work, like `Pyb.settle`."""
         __tracebackhide__ = True
-        self.run(self.settled(timeout_s))
+        self.run(settling.settle_all(self, timeout_s))
 
     async def settled(self, timeout_s: float, *, ignore_blocked: bool = False) -> None:
-        """The coroutine behind `settle`; await it only through `run` or `arun`."""
-        from .settling import components_of, settle
-
+        """Like `settle`, without the operators; await it only through `run` or `arun`."""
         if self.container:
             return await asyncio.to_thread(in_docker.settle, self.container, timeout_s)
         if self.spec is None:
             raise ValueError("settle: requires a cluster that is running on this machine")
         if self._components is None:
-            self._components = await components_of(self.spec, self._exit_stack)
-        await settle(self._components, timeout_s, ignore_blocked=ignore_blocked)
+            self._components = await settling.components_of(self.spec, self._exit_stack)
+        await settling.settle(self._components, timeout_s, ignore_blocked=ignore_blocked)
 
     async def snapshot_in(self, namespace: str) -> "Snapshot":
         """The coroutine behind `Pyb.snapshot`; await it only through `run` or `arun`."""
@@ -130,7 +129,7 @@ class Cluster:
             )
         from pybernetes.testbed.snapshot import take
 
-        await self.settled(SETTLE_S)
+        await settling.settle_all(self, SETTLE_S)
         return await take(self.spec, namespace)
 
     def kill(self, name: str) -> None:
@@ -226,6 +225,8 @@ class Cluster:
 
     async def _close(self) -> None:
         self.is_closed = True
+        for each in self.operators:
+            self._exit_stack.push_async_callback(each.close)
         await self._exit_stack.aclose()
         if self._end is not None:
             end, self._end = self._end, None
@@ -356,6 +357,8 @@ class AsyncPyb(_Common):
     logs = _awaited(Namespace.logs)
     exec = _awaited(Namespace.exec)
     kubectl = _awaited(Namespace.kubectl)
+    helm = _awaited(Namespace.helm)
+    operator = _awaited(operators.async_operator)
     address = _awaited(Namespace.address)
     kubeconfig_of = _awaited(Namespace.kubeconfig_of)
 
@@ -443,6 +446,8 @@ class Pyb(_Common):
     logs = _blocking(Namespace.logs)
     exec = _blocking(Namespace.exec)
     kubectl = _blocking(Namespace.kubectl)
+    helm = _blocking(Namespace.helm)
+    operator = _blocking(operators.operator)
     address = _blocking(Namespace.address)
     kubeconfig_of = _blocking(Namespace.kubeconfig_of)
     close = _blocking(Namespace.close)

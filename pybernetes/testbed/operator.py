@@ -12,6 +12,7 @@ every thread sleeps count towards `quiet_s`, so a loaded machine makes the wait 
 import asyncio
 import math
 import os
+import re
 import shlex
 import signal
 import time
@@ -20,14 +21,17 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from pybernetes.client.connection import Connection
+from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.machinery import errors
 
 from .core.requests import Request
 from .process import Process
-from .proxy.server import FaultProxy
+
+if TYPE_CHECKING:
+    from .proxy.server import FaultProxy
 
 QUIET_S = 0.3
 """Longer than the usual short timers: client-go polls its caches every 0.1 s, and its default rate
@@ -59,13 +63,14 @@ class OperatorExited(OperatorError):
 class Operator:
     """Runs a command with the KUBECONFIG of a proxy. Leaving `async with` kills it.
 
-    `env` is added to this process's environment. A fault that kills the operator leaves it down.
+    `env` is added to this process's environment. As in a pod, `$(NAME)` in it or in the command is
+    replaced by that variable. A fault that kills the operator leaves it down.
     """
 
     def __init__(
         self,
         command: Command,
-        proxy: FaultProxy,
+        proxy: "FaultProxy",
         *,
         env: Mapping[str, str] | None = None,
         cwd: Path | None = None,
@@ -77,12 +82,14 @@ class Operator:
             raise ValueError("env: must not set KUBECONFIG; the operator gets one of its own")
         if not 0 < quiet_s < math.inf:
             raise ValueError(f"quiet_s: must be a positive number, not {quiet_s!r}")
-        self.command = [os.fspath(word) for word in command]
         self.proxy = proxy
         self.quiet_s = quiet_s
-        self._env = {"PYTHONUNBUFFERED": "1", **os.environ, **(env or {})}
+        self._env = {"PYTHONUNBUFFERED": "1", **os.environ, "KUBECONFIG": str(proxy.kubeconfig)}
         for name in ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"):
             self._env.pop(name, None)  # in a pod, clients would prefer that pod's cluster
+        for name, value in (env or {}).items():
+            self._env[name] = _expanded(value, self._env)
+        self.command = [_expanded(os.fspath(word), self._env) for word in command]
         self._cwd = cwd
         self._process: Process | None = None
         self._is_wanted = False
@@ -117,8 +124,14 @@ class Operator:
         """The last megabyte of standard output and standard error, of all its runs."""
         return self._output.decode(errors="replace")
 
-    async def start(self, timeout_s: float = CONNECT_S, *, admin: Connection | None = None) -> None:
-        """Start a process, and wait for its first request. Raises OperatorError.
+    async def start(
+        self,
+        timeout_s: float = CONNECT_S,
+        *,
+        admin: Connection | None = None,
+        webhook_port: int = 0,
+    ) -> None:
+        """Start a process, and wait for its first request and its port. Raises OperatorError.
 
         With `admin`, the leadership of earlier processes is released first.
         """
@@ -129,10 +142,9 @@ class Operator:
             self._append(f"--- restarted after it {self._ending()} ---\n".encode())
         if admin is not None:
             await release_leadership(admin, self.proxy.requests)
-        env = self._env | {"KUBECONFIG": str(self.proxy.kubeconfig)}
         self._started_at, self._is_starting = time.monotonic(), True
         try:
-            self._process = process = Process(self.command, env, self._cwd, self._append)
+            self._process = process = Process(self.command, self._env, self._cwd, self._append)
             self._is_wanted = True
             await process.started()
         except OSError as error:
@@ -140,14 +152,21 @@ class Operator:
             raise OperatorError(f"cannot run {shlex.join(self.command)}: {error}") from None
         try:
             async with asyncio.timeout(timeout_s):
-                await first_of(self.proxy.is_connected.wait(), process.ended(None))
+                await first_of(self._ready(webhook_port), process.ended(None))
         except TimeoutError:
+            problem = "made no request (it must use the kubeconfig that $KUBECONFIG names)"
+            if self.proxy.is_connected.is_set():
+                problem = f"does not listen on {LOOPBACK}:{webhook_port}, its $WEBHOOK_PORT"
             await self.kill()
             raise OperatorError(
-                f"the operator made no request within {timeout_s:g} s; it must use the kubeconfig"
-                f" that $KUBECONFIG names\n{self.report()}"
+                f"after {timeout_s:g} s, the operator {problem}\n{self.report()}"
             ) from None
         self.check()
+
+    async def _ready(self, port: int) -> None:
+        await self.proxy.is_connected.wait()
+        while port and not await is_listening(LOOPBACK, port):  # noqa: ASYNC110 (there is no event)
+            await asyncio.sleep(SAMPLE_S)
 
     def _kill(self) -> None:
         self._is_wanted = False
@@ -240,7 +259,7 @@ class Operator:
         """Return its command and state, the refused requests, and the end of its output."""
         state = "is running" if self.exit_code is None else self._ending()
         parts = [f"Operator `{shlex.join(self.command)}` {state}."]
-        if refused := [each for each in self.proxy.log.requests if each.code >= 400]:
+        if refused := [each for each in self.proxy.requests if each.code >= 400]:
             parts += ["Refused requests:", counted(refused)]
         lines = self.output.splitlines()
         if len(lines) > LINES_SHOWN:
@@ -256,6 +275,20 @@ class Operator:
         return "It keeps using the CPU, receiving watch events, or waiting for a response."
 
 
+def _expanded(text: str, env: Mapping[str, str]) -> str:
+    return re.sub(r"\$\((\w+)\)", lambda found: env.get(found[1], found[0]), text)
+
+
+async def is_listening(host: str, port: int) -> bool:
+    """Return whether a TCP connection is accepted."""
+    try:
+        _, connection = await asyncio.open_connection(host, port)
+    except OSError:
+        return False
+    connection.close()
+    return True
+
+
 async def first_of(*waits: Coroutine[Any, Any, object]) -> None:
     """Wait until one of the coroutines has ended, and cancel the others."""
     tasks = [asyncio.ensure_future(each) for each in waits]
@@ -264,7 +297,7 @@ async def first_of(*waits: Coroutine[Any, Any, object]) -> None:
     finally:
         for task in tasks:
             task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await asyncio.wait(tasks)
     done.pop().result()
 
 

@@ -7,25 +7,30 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from pybernetes.api.admissionregistration_v1 import (
-    MutatingWebhookConfiguration,
-    ValidatingWebhookConfiguration,
-)
-from pybernetes.api.apiextensions_v1 import CustomResourceDefinition
 from pybernetes.client.objects import ObjectsClient, PatchType
-from pybernetes.cluster.pki.issuer import issue, make_ca
 from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
-ADMISSION = (MutatingWebhookConfiguration.resource, ValidatingWebhookConfiguration.resource)
-CRDS = CustomResourceDefinition.resource
+ADMISSION = tuple(
+    Resource("admissionregistration.k8s.io", "v1", kind, f"{kind.lower()}s", namespaced=False)
+    for kind in ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
+)
+CRDS = Resource(
+    "apiextensions.k8s.io",
+    "v1",
+    "CustomResourceDefinition",
+    "customresourcedefinitions",
+    namespaced=False,
+)
 
 
 class Webhooks:
     """A serving certificate and a port that stand in for the Service of that name."""
 
     def __init__(self, client: ObjectsClient, service: str, directory: Path, port: int) -> None:
+        from pybernetes.cluster.pki.issuer import issue, make_ca  # slow to import
+
         self.port = port
         self.variables = {"WEBHOOK_PORT": str(port), "WEBHOOK_CERT_DIR": str(directory)}
         self.originals: list[tuple[Resource, Json]] = []
@@ -60,10 +65,11 @@ class Webhooks:
             )
 
     async def suspend(self) -> None:
-        """Remove the admission webhooks until `restore`, so that they cannot block a cleanup."""
+        """Let requests pass until `restore`, although the operator no longer responds."""
         for resource, original in self.originals:
             if resource != CRDS:
-                await self._write(resource, original, [])
+                lenient = [each | {"failurePolicy": "Ignore"} for each in original["webhooks"]]
+                await self._write(resource, original, lenient)
 
     async def restore(self) -> None:
         """Undo `redirect` and `suspend`, in the objects that still exist."""

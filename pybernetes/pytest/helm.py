@@ -1,0 +1,39 @@
+"""Finds what helm creates outside a test's namespace, so that the next test can install it too."""
+
+import argparse
+from collections.abc import Sequence
+from contextlib import suppress
+
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.resource import Json, Resource
+
+CREATING = frozenset({"install", "upgrade", "rollback", "test"})
+
+
+def namespace_in(arguments: Sequence[str]) -> str:
+    """Return the value of helm's `--namespace`, or ""."""
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("-n", "--namespace", nargs="?")
+    return parser.parse_known_args(arguments)[0].namespace or ""
+
+
+async def inventory(client: ObjectsClient) -> dict[str, tuple[Resource, Json]]:
+    """Return the resource and the metadata of every object, by UID."""
+    found = {}
+    for resource, verbs in await client.discover():
+        if {"list", "delete"} <= set(verbs) and resource.plural != "events":
+            with suppress(ApiError):  # a conversion webhook or an aggregated API may be down
+                for obj in await client.list_raw(resource):
+                    found[obj["metadata"]["uid"]] = (resource, obj["metadata"])
+    return found
+
+
+def is_of_release(metadata: Json, namespace: str) -> bool:
+    """Return whether helm wrote an object for a release in this namespace.
+
+    CRDs, hooks and the release's own Secret have no annotation that names the release.
+    """
+    managers = [each["manager"].lower() for each in metadata.get("managedFields", ())]
+    named = metadata.get("annotations", {}).get("meta.helm.sh/release-namespace")
+    return "helm" in managers and (named or metadata.get("namespace", namespace)) == namespace

@@ -1,0 +1,191 @@
+"""`pyb.operator`: runs an operator on the host, for as long as the namespace of a test exists."""
+
+import asyncio
+import tempfile
+from collections.abc import Callable, Coroutine, Mapping
+from contextlib import AsyncExitStack
+from functools import wraps
+from os import PathLike
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, ParamSpec
+
+from pybernetes.cluster.ports import free_port
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.testbed import accounts
+from pybernetes.testbed import operator as testbed
+from pybernetes.testbed.operator import CONNECT_S, QUIET_S, STOP_S, Command
+
+from .faults import faults_and_log
+
+if TYPE_CHECKING:
+    from pybernetes.testbed.webhooks import Webhooks
+
+    from .namespace import Namespace
+    from .pyb import Cluster
+
+P = ParamSpec("P")
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class Started:
+    """An operator, and what it holds until its namespace or cluster is closed."""
+
+    namespace: "Namespace[Cluster]"
+    operator: testbed.Operator
+    webhooks: "Webhooks | None"
+    held: AsyncExitStack
+
+    async def start(self, timeout_s: float) -> None:
+        """Start a process, and wait until it has connected and serves its webhooks."""
+        cluster = self.namespace.cluster
+        has_rivals = any(each.operator.is_running for each in cluster.operators)
+        admin = None if has_rivals else (await cluster.access()).connection
+        port = self.webhooks.port if self.webhooks else 0
+        await self.operator.start(timeout_s, admin=admin, webhook_port=port)
+
+    async def restart(self, timeout_s: float) -> None:
+        """Kill the process, if there is one, and start another."""
+        await self.operator.kill()
+        await self.start(timeout_s)
+
+    async def close(self) -> None:
+        """Stop the operator and its proxy."""
+        self.namespace.cluster.operators.remove(self)
+        await self.held.aclose()
+
+
+class _Handle:
+    def __init__(self, started: Started) -> None:
+        self._started = started
+        self._operator = started.operator
+        self._cluster = started.namespace.cluster
+
+    @property
+    def is_running(self) -> bool:
+        """False once it has exited, or was stopped or killed by the test or by a fault."""
+        return self._operator.is_running
+
+    @property
+    def exit_code(self) -> int | None:
+        """The exit code of its latest process, negative for a signal; None until that has ended."""
+        return self._operator.exit_code
+
+    @property
+    def pid(self) -> int:
+        """The pid of its latest process."""
+        return self._operator.pid
+
+    @property
+    def output(self) -> str:
+        """The last megabyte of its standard output and standard error, across restarts."""
+        return self._operator.output
+
+
+class Operator(_Handle):
+    """An operator that `pyb.operator` has started."""
+
+    def kill(self) -> None:
+        """Kill it and its child processes with SIGKILL, if it is running."""
+        __tracebackhide__ = True
+        self._cluster.run(self._operator.kill())
+
+    def stop(self, grace_s: float = STOP_S) -> None:
+        """Send it SIGTERM, and kill it if it has not exited after `grace_s`."""
+        __tracebackhide__ = True
+        self._cluster.run(self._operator.stop(grace_s))
+
+    def restart(self, timeout_s: float = CONNECT_S) -> None:
+        """Kill it if it is running, start it again, and wait for its first request."""
+        __tracebackhide__ = True
+        self._cluster.run(self._started.restart(timeout_s))
+
+
+class AsyncOperator(_Handle):
+    """The methods of `Operator` as coroutines."""
+
+    async def kill(self) -> None:
+        """Like `Operator.kill`."""
+        __tracebackhide__ = True
+        await self._cluster.arun(self._operator.kill())
+
+    async def stop(self, grace_s: float = STOP_S) -> None:
+        """Like `Operator.stop`."""
+        __tracebackhide__ = True
+        await self._cluster.arun(self._operator.stop(grace_s))
+
+    async def restart(self, timeout_s: float = CONNECT_S) -> None:
+        """Like `Operator.restart`."""
+        __tracebackhide__ = True
+        await self._cluster.arun(self._started.restart(timeout_s))
+
+
+async def operator(
+    self: "Namespace[Cluster]",
+    command: Command,
+    *,
+    service_account: str = "",
+    env: Mapping[str, str] | None = None,
+    cwd: str | PathLike[str] | None = None,
+    webhook_service: str = "",
+    webhook_port: int = 0,
+    quiet_s: float = QUIET_S,
+    timeout_s: float = CONNECT_S,
+) -> Operator:
+    """Start an operator with a KUBECONFIG of its own, and wait for its first request.
+
+    It acts as the administrator, or as `service_account`: `NAME` or `NAMESPACE/NAME`. `env` is
+    added to the environment, and `$(NAME)` in it or in `command` is replaced by that variable. The
+    webhooks that are configured for the Service `webhook_service` are sent to the operator, which
+    gets WEBHOOK_PORT (`webhook_port`, or a free one) and WEBHOOK_CERT_DIR. `settle` waits until it
+    has been idle for `quiet_s`. Raises AssertionError with its output if it exits, or has not
+    connected after `timeout_s`.
+    """
+    from pybernetes.testbed.proxy.server import FaultProxy  # slow to import
+
+    cluster = self.cluster
+    if webhook_port and not (webhook_service and 0 < webhook_port < 1 << 16):
+        raise ValueError(f"webhook_port: {webhook_port}: must be a port, and needs webhook_service")
+    if webhook_service and cluster.spec is None:
+        raise ValueError("webhook_service: needs a cluster on this machine, outside Docker")
+    client = (await cluster.access()).client
+    async with AsyncExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=cluster.directory)))
+        upstream = await accounts.of_operator(
+            cluster.kubeconfig, directory, cluster.authority, client, service_account, self.name
+        )
+        faults, log = faults_and_log(self)
+        proxy = await stack.enter_async_context(FaultProxy(upstream, faults=faults, log=log))
+        webhooks = None
+        if webhook_service:
+            from pybernetes.testbed.webhooks import Webhooks
+
+            port = webhook_port or free_port()
+            webhooks = Webhooks(client, webhook_service, directory / "webhooks", port)
+            env = {**webhooks.variables, **(env or {})}
+        program = testbed.Operator(
+            command, proxy, env=env, cwd=None if cwd is None else Path(cwd), quiet_s=quiet_s
+        )
+        stack.push_async_callback(program.stop)
+        started = Started(self, program, webhooks, stack.pop_all())
+    cluster.operators.append(started)  # also if it fails: for the report and the cleanup
+    try:
+        if webhooks is not None:
+            await webhooks.redirect()
+        await started.start(timeout_s)
+    except (testbed.OperatorError, asyncio.CancelledError):
+        await program.kill()
+        raise
+    return Operator(started)
+
+
+def _as_async(
+    start: Callable[P, Coroutine[Any, Any, Operator]],
+) -> Callable[P, Coroutine[Any, Any, AsyncOperator]]:
+    @wraps(start)
+    async def call(*args: P.args, **kwargs: P.kwargs) -> AsyncOperator:
+        return AsyncOperator((await start(*args, **kwargs))._started)
+
+    return call
+
+
+async_operator = _as_async(operator)
