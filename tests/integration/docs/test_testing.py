@@ -1,4 +1,4 @@
-"""The examples of docs/testing.md and the README pass: each is a file of one pytest run."""
+"""The examples of the testing pages and the README pass: each is a file of a pytest run."""
 
 import re
 
@@ -8,8 +8,7 @@ from tests.support.paths import ROOT
 
 pytest_plugins = "pytester"
 
-TEXT = (ROOT / "docs" / "testing.md").read_text() + (ROOT / "README.md").read_text()
-EXAMPLES = re.findall(r"```(?:python|yaml)\n(?:# (\S+)\n)?(.*?)```\n", TEXT, re.DOTALL)
+EXAMPLE = re.compile(r"```(?:python|yaml)\n(?:# (\S+)\n)?(.*?)```\n", re.DOTALL)
 
 SETTINGS = """
 [pytest]
@@ -21,9 +20,11 @@ filterwarnings = error
 
 @pytest.mark.timeout(600)
 @pytest.mark.usefixtures("kubectl", "helm")
-def test_every_example_passes(pytester: pytest.Pytester) -> None:
+@pytest.mark.parametrize("pages", ["docs/testing.md README.md", "docs/operators.md"])
+def test_every_example_passes(pytester: pytest.Pytester, pages: str) -> None:
+    examples = EXAMPLE.findall("".join((ROOT / page).read_text() for page in pages.split()))
     (pytester.path / "pytest.ini").write_text(SETTINGS)
-    for number, (name, text) in enumerate(EXAMPLES):
+    for number, (name, text) in enumerate(examples):
         (pytester.path / (name or f"test_example_{number}.py")).write_text(text)
     run = pytester.runpytest_subprocess()
-    run.assert_outcomes(passed=sum(text.count("def test_") for _, text in EXAMPLES))
+    run.assert_outcomes(passed=sum(text.count("def test_") for _, text in examples))
