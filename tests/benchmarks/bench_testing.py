@@ -1,6 +1,6 @@
 """Operator tests: the start of a test from a snapshot, and the exploration of the example.
 
-pytest also runs this file, for its fixture and its test.
+pytest also runs this file, for its fixture and its tests.
 """
 
 import os
@@ -10,6 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from xml.etree import ElementTree
@@ -22,7 +23,7 @@ from tests.support.local_cluster import PYBERNETES
 from tests.support.paths import ROOT
 
 OBJECTS = 1000
-TESTS = 20
+TESTS = 10
 SAMPLE_S = 0.05
 EXAMPLE = ROOT / "examples" / "operator"
 OPERATOR = (sys.executable, str(EXAMPLE / "controller.py"))
@@ -42,30 +43,40 @@ def installed(pyb_factory: Clusters) -> Snapshot:
 
 @pytest.mark.parametrize("_number", range(TESTS))
 @pytest.mark.pybernetes(snapshot="installed")
-def test_from_snapshot(pyb: Pyb, _number: int) -> None:
-    pyb.delete("secret", "object-0")  # fails unless the test has a fresh copy
+class TestFromSnapshot:
+    """Each test fails unless it has a fresh copy. A deletion makes the next start slower."""
+
+    def test_that_adds_and_changes_objects(self, pyb: Pyb, _number: int) -> None:
+        assert "new" not in pyb.get("configmap", "object-1")["data"]
+        pyb.patch("configmap", "object-1", {"data": {"new": "yes"}})
+        pyb.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "new"}})
+
+    def test_that_deletes_one_of_them(self, pyb: Pyb, _number: int) -> None:
+        pyb.delete("secret", "object-0")
 
 
-class Durations:
-    """A pytest plugin that notes how long the phases of each test take."""
+class Setups:
+    """A pytest plugin that notes how long the setup of each test takes."""
 
     def __init__(self) -> None:
-        self.seconds: dict[str, list[float]] = {}
+        self.costs: dict[str, list[tuple[float, float]]] = {}
 
-    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        self.seconds.setdefault(report.when, []).append(report.duration)
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_setup(self, item: pytest.Function) -> Iterator[None]:
+        started_s, cpu_s = time.monotonic(), time.process_time()
+        yield
+        cost = time.monotonic() - started_s, time.process_time() - cpu_s
+        self.costs.setdefault(item.originalname, []).append(cost)
 
 
 def snapshots() -> None:
-    durations = Durations()
-    if code := pytest.main(
-        [__file__, "-qq", "--noconftest", "-p", "no:cacheprovider"], [durations]
-    ):
+    setups = Setups()
+    if code := pytest.main([__file__, "-qq", "--noconftest", "-p", "no:cacheprovider"], [setups]):
         sys.exit(code)
-    setup, teardown = (durations.seconds[phase][1:-1] for phase in ("setup", "teardown"))
-    print(f"A test from a snapshot of {OBJECTS} objects: starts in", end=" ")
-    print(f"{statistics.median(setup):.3f} s (max {max(setup):.3f} s),", end=" ")
-    print(f"ends in {statistics.median(teardown):.3f} s", flush=True)
+    print(f"Median start of a test from a snapshot of {OBJECTS} objects:")
+    for name, costs in setups.costs.items():
+        wall_s, cpu_s = map(statistics.median, zip(*costs[1:], strict=True))
+        print(f"  after a {name.replace('_', ' ')}: {wall_s:.3f} s, CPU {cpu_s:.3f} s")
 
 
 def operator_ticks(root: int) -> dict[int, int]:
