@@ -190,6 +190,10 @@ bench-machines: clients  ## measure joining, failover beside etcd, upgrades, mem
 bench-console: clients  ## measure the console in Chromium, with up to 5,000 nodes and 50,000 pods (11 minutes)
 	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tests/benchmarks/bench_console.py
 
+.PHONY: bench-testing
+bench-testing: setup  ## measure `pybernetes explore` on the example, and tests that start from a snapshot
+	$(BIN)/python tests/benchmarks/bench_testing.py
+
 .PHONY: mixin-queries
 mixin-queries: setup  ## list the empty dashboard queries of kubernetes-mixin (KUBE_PROMETHEUS=DIR, as root)
 	PATH="$(CURDIR)/.clients/bin:$$PATH" $(BIN)/python tools/mixin_queries.py '$(KUBE_PROMETHEUS)'
