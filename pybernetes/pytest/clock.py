@@ -1,20 +1,26 @@
 """`pyb.clock`: reads the time of a dedicated cluster, and moves it forward."""
 
+from collections.abc import Coroutine
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
 from pybernetes.component.timers import MovableClock
 from pybernetes.machinery import durations
 
 from .namespace import SETTLE_S
 
-if TYPE_CHECKING:
-    from .pyb import Cluster
-
 Duration = float | str | timedelta
 
 OFFSET_MAX = timedelta(days=36_500)
 """How far a clock can be ahead: about 100 years. Go's durations overflow at 292."""
+
+
+class _Cluster(Protocol):
+    def run(self, work: Coroutine[Any, Any, None]) -> None: ...
+
+    async def arun(self, work: Coroutine[Any, Any, None]) -> None: ...
+
+    async def settled(self, timeout_s: float, *, ignore_blocked: bool) -> None: ...
 
 
 def parse(duration: Duration, offset: timedelta) -> timedelta:
@@ -41,7 +47,7 @@ def parse(duration: Duration, offset: timedelta) -> timedelta:
 class Clock:
     """The time of a dedicated cluster: `pyb.clock`."""
 
-    def __init__(self, cluster: "Cluster", clock: object) -> None:
+    def __init__(self, cluster: _Cluster, clock: object) -> None:
         __tracebackhide__ = True
         if not isinstance(clock, MovableClock):
             raise ValueError(
