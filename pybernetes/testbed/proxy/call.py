@@ -223,13 +223,14 @@ class Call:
         await client.write(answer.exchange.rest)
 
         async def copy(source: Pipe, target: Pipe) -> None:
-            while data := await source.read():
-                await target.write(data)
-            raise ConnectionError
+            with suppress(OSError):
+                while data := await source.read():
+                    await target.write(data)
 
-        try:
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(copy(client, answer.connection))
-                tasks.create_task(copy(answer.connection, client))
-        except* OSError:
-            await answer.connection.finish()
+        async with asyncio.TaskGroup() as tasks:
+            pairs = ((client, answer.connection), (answer.connection, client))
+            copying = [tasks.create_task(copy(*pair)) for pair in pairs]
+            await asyncio.wait(copying, return_when=asyncio.FIRST_COMPLETED)
+            for task in copying:
+                task.cancel()
+        await answer.connection.finish()

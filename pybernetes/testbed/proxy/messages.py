@@ -135,7 +135,8 @@ def has_changed(verb: str, response: Content, revision_before: int) -> bool:
 
 def take_events(buffer: bytearray, *, is_protobuf: bool) -> list[bytes]:
     """Remove the complete watch events from the start of a buffer, and return them."""
-    events, start = [], 0
+    events: list[bytes] = []
+    start = 0
     while True:
         if is_protobuf:
             body = start + wire.FRAME_HEAD_BYTES

@@ -20,6 +20,7 @@ from pybernetes.machinery.errors import Unauthorized
 from pybernetes.transport.http import request as http
 from pybernetes.transport.http.front import GRPC, Front
 from pybernetes.transport.http.reply import Reply
+from pybernetes.transport.log import NullOutput, write_to
 
 from ..core.faults import Fault, Faults, SetFault
 from ..core.requests import Request, RequestLog
@@ -175,6 +176,7 @@ class FaultProxy:
                     port.set_result(number)
                 await stop.wait()
             finally:
+                write_to(NullOutput())  # it is no news that open watches are aborted
                 await front.drain(0)
                 for task in self._calls:
                     task.cancel()
