@@ -1,0 +1,141 @@
+"""Follows every change of a cluster through one watch of its store."""
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from typing import Any
+
+import grpc
+import orjson
+
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component.rpc_channel import dial
+from pybernetes.machinery.errors import qualified
+from pybernetes.machinery.resource import Json
+from pybernetes.operations.backup import etcd, stores
+from pybernetes.rpc.etcd import kv_pb2
+from pybernetes.rpc.etcd import rpc_pb2 as pb
+from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
+from pybernetes.testbed.core.states import (
+    VOLATILE_RESOURCES,
+    Ignores,
+    Key,
+    State,
+    is_derived,
+    words_of,
+)
+
+
+def decode(path: bytes, value: bytes) -> tuple[Key, Json] | None:
+    """Return the object in a record of the store; None for other records and volatile objects."""
+    _, root, first, second, *_ = *path.decode(errors="replace").split("/"), "", "", ""
+    if root != "registry" or not value.startswith(b"{") or first in VOLATILE_RESOURCES:
+        return None
+    obj = orjson.loads(value)
+    group = obj.get("apiVersion", "").rpartition("/")[0]
+    plural = second if group else first
+    if "kind" not in obj or plural in VOLATILE_RESOURCES:
+        return None
+    names = (obj["metadata"].get(each, "") for each in ("namespace", "name"))
+    return Key(qualified(group, plural), obj["kind"], *names), obj
+
+
+class Observer:
+    """The changes since the watch began. `start` has the objects of the cluster's snapshot."""
+
+    def __init__(
+        self, channel: grpc.aio.Channel, start: Mapping[Key, Json], ignores: Ignores
+    ) -> None:
+        self._channel, self._start, self._ignores = channel, start, ignores
+        self._revision = 0
+        self._progress = asyncio.Event()
+        self._changed: dict[Key, Json | None] = {}
+        self._existing = set(start)
+        self._deleted: set[Key] = set()
+        self._words: set[str] = set()
+        self._derived: dict[Key, Json | None] = {}
+        self.resources: set[str] = set()
+        """The resources of the changed objects; the caller may clear it."""
+        self.last_change = (time.monotonic(), Key("", "", "", ""))
+        """The time and the object of the latest change that is not ignored."""
+        self.has_changed = asyncio.Event()
+        """Set by each such change; the caller clears it."""
+
+    async def _current_revision(self) -> int:
+        request = pb.RangeRequest(key=etcd.REGISTRY[0])
+        response = await pb_grpc.KVStub(self._channel).Range(request, timeout=etcd.CALL_S)
+        return int(response.header.revision)
+
+    async def _follow(self, call: Any) -> None:
+        while (response := await call.read()) is not grpc.aio.EOF and not response.canceled:
+            for event in response.events:
+                self._note(event)
+                self._revision = event.kv.mod_revision
+            self._progress.set()
+        raise ClusterError("the store ended the watch")
+
+    def _note(self, event: Any) -> None:
+        is_deleted = event.type == kv_pb2.Event.DELETE
+        found = decode(event.kv.key, (event.prev_kv if is_deleted else event.kv).value)
+        if found is None:
+            return
+        key, obj = found[0], None if is_deleted else found[1]
+        self._words.update(words_of(f"{key.namespace} {key.name}"))
+        if self._ignores.hides(key):
+            return
+        if key in self._derived or is_derived(found[1]):
+            self._derived[key] = obj
+        else:
+            old, self._changed[key] = self._changed.get(key, self._start.get(key)), obj
+            if is_deleted and key in self._existing:
+                self._deleted.add(key)
+            if old and obj and self._ignores.fields(key, old) == self._ignores.fields(key, obj):
+                return
+        self.resources.add(key.resource)
+        self.last_change = (time.monotonic(), key)
+        self.has_changed.set()
+
+    async def catch_up(self) -> None:
+        """Wait until every write before the call has been seen."""
+        revision = await self._current_revision()
+        while self._revision < revision:
+            self._progress.clear()
+            await self._progress.wait()
+
+    def state(self) -> State:
+        """Return the current state."""
+        return State(dict(self._changed), frozenset(self._deleted), frozenset(self._words))
+
+    def objects(self) -> list[Json]:
+        """Return all objects except volatile ones, and changes of those that are ignored."""
+        objects = {**self._start, **self._changed, **self._derived}
+        return [each for each in objects.values() if each is not None]
+
+    def end_step(self) -> None:
+        """Count deletions from here."""
+        self._deleted.clear()
+        self._existing = {key for key, obj in {**self._start, **self._changed}.items() if obj}
+
+
+@asynccontextmanager
+async def observing(
+    spec: ClusterSpec, start: Mapping[Key, Json], ignores: Ignores, tasks: asyncio.TaskGroup
+) -> AsyncIterator[Observer]:
+    """Observe a cluster for the duration of a block, in a task of `tasks`."""
+    servers = stores.servers(spec)
+    async with dial(servers.addresses[0], servers.tls, keepalive=False) as channel:
+        observer = Observer(channel, start, ignores)
+        observer._revision = await observer._current_revision()
+        first, last = etcd.ALL_KEYS  # so that every revision has an event
+        create = pb.WatchCreateRequest(
+            key=first, range_end=last, start_revision=observer._revision + 1, prev_kv=True
+        )
+        call = pb_grpc.WatchStub(channel).Watch()
+        await call.write(pb.WatchRequest(create_request=create))
+        following = tasks.create_task(observer._follow(call))
+        try:
+            yield observer
+        finally:
+            following.cancel()
+            call.cancel()
