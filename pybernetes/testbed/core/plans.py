@@ -7,9 +7,10 @@ from dataclasses import replace
 from pybernetes.machinery.dataclass import dataclass
 
 from .faults import Action, Fault
+from .reference import Difference
 from .report import Step
 from .requests import Request
-from .states import VOLATILE_RESOURCES, masked_name
+from .states import VOLATILE_RESOURCES, State, masked_name
 
 KINDS = ("kill", "fail", "downtime", "lost-response", "stale-view", "late-watch")
 """The kinds of plan, those that find the most bugs first."""
@@ -31,6 +32,8 @@ class Activity:
     requests: tuple[Request, ...]
     changed: frozenset[str]
     """The resources of the objects that anybody changed."""
+    notes: tuple[tuple[float, str], ...] = ()
+    """What was done to the operator, and when, by `time.monotonic`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +59,31 @@ class Plan:
         number = f" (#{fault.occurrence})" if fault.occurrence > 1 else ""
         write = f"{fault.verb} {fault.resource} {name}".rstrip() + number
         return f"{_ON_WRITES[self.kind][1].format(write)} in {steps}"
+
+
+@dataclass(frozen=True, slots=True)
+class Attempt:
+    """One run of a plan. It ends at the first step that differs."""
+
+    plan: Plan
+    activities: tuple[Activity, ...]
+    trace: tuple[State, ...]
+    """The state at each comparison."""
+    previous: int
+    """The last step that matched."""
+    differences: tuple[Difference, ...]
+    has_fired: bool = True
+    has_restarted: bool = False
+    """Whether the operator was killed by the fault or exited, and was started again."""
+    waited_s: float = 0.0
+    blocked_s: float = 0.0
+    """The duration of a step that waited for the operator to start again."""
+    duration_s: float = 0.0
+
+    @property
+    def step(self) -> int:
+        """The step at which it ended."""
+        return len(self.activities) - 1
 
 
 def is_compared_write(request: Request) -> bool:

@@ -13,7 +13,18 @@ from typing import Literal
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
-from .states import MASK, Fields, Ignores, Key, Path, State, format_path, masked_name, masking, words_of
+from .states import (
+    MASK,
+    Fields,
+    Ignores,
+    Key,
+    Path,
+    State,
+    format_path,
+    masked_name,
+    masking,
+    words_of,
+)
 
 VALUE_LENGTH_MAX = 70
 _ENUMERATED = re.compile(r'true|false|"([A-Z][a-z]{2,})+"')
@@ -25,7 +36,9 @@ _NO_OBJECT = Key("", "", "", "")
 class Difference:
     """One way in which a run is wrong."""
 
-    type: Literal["missing", "extra", "field", "recreated", "busy", "invariant", "scenario"]
+    type: Literal[
+        "missing", "extra", "field", "recreated", "busy", "crash", "invariant", "scenario"
+    ]
     key: Key = _NO_OBJECT
     """The object; generated words in its name are `*`."""
     path: Path = ()
@@ -44,7 +57,9 @@ class Difference:
 
     def __str__(self) -> str:
         if self.type == "field":
-            values = f"is {_shown(self.found, self.key)}, expected {_shown(self.expected, self.key)}"
+            values = (
+                f"is {_shown(self.found, self.key)}, expected {_shown(self.expected, self.key)}"
+            )
             return f"{self.key}: {format_path(self.path)} {values}"
         if self.type in ("missing", "extra") and "*" in self.key.name:
             return f"{self.key}: there are {self.found[0]}, expected {self.expected[0]}"
@@ -173,7 +188,9 @@ class Reference:
                 counts = (str(groups[0].count),), (str(group.count),)
                 is_missing = group.count < groups[0].count
                 found.append(Difference("missing" if is_missing else "extra", key, (), *counts))
-        return sorted(found, key=lambda each: (each.type == "field", each.path[:1] == ("metadata",)))
+        return sorted(
+            found, key=lambda each: (each.type == "field", each.path[:1] == ("metadata",))
+        )
 
     def _field_differences(
         self, key: Key, group: _Group, references: list[_Group]

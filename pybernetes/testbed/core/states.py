@@ -44,7 +44,10 @@ _BUILT_IN_IGNORES = (
     "*:metadata.annotations.control-plane.alpha.kubernetes.io/leader",
     "*:status.*bservedGeneration",
     "*:status.*esourceVersion",
-    *(f"{each}.apps:status" for each in ("deployments", "replicasets", "statefulsets", "daemonsets")),
+    *(
+        f"{each}.apps:status"
+        for each in ("deployments", "replicasets", "statefulsets", "daemonsets")
+    ),
     *(f"{each}:status" for each in ("pods", "nodes", "jobs.batch", "cronjobs.batch")),
     "horizontalpodautoscalers.autoscaling:status",
     "pods:spec.nodeName",

@@ -1,7 +1,7 @@
 """Follows every change of a cluster through one watch of its store."""
 
 import asyncio
-import time
+from collections import Counter
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
@@ -26,6 +26,8 @@ from pybernetes.testbed.core.states import (
     words_of,
 )
 
+from .tasks import in_background
+
 
 def decode(path: bytes, value: bytes) -> tuple[Key, Json] | None:
     """Return the object in a record of the store; None for other records and volatile objects."""
@@ -48,32 +50,45 @@ class Observer:
         self, channel: grpc.aio.Channel, start: Mapping[Key, Json], ignores: Ignores
     ) -> None:
         self._channel, self._start, self._ignores = channel, start, ignores
-        self._revision = 0
+        self.revision = 0
+        """The revision up to which changes have been seen."""
         self._progress = asyncio.Event()
         self._changed: dict[Key, Json | None] = {}
         self._existing = set(start)
         self._deleted: set[Key] = set()
         self._words: set[str] = set()
         self._derived: dict[Key, Json | None] = {}
-        self.resources: set[str] = set()
-        """The resources of the changed objects; the caller may clear it."""
-        self.last_change = (time.monotonic(), Key("", "", "", ""))
-        """The time and the object of the latest change that is not ignored."""
+        self.changes: Counter[Key] = Counter()
+        """How often each object has changed in a way that is not ignored; the caller clears it."""
+        self.has_seen_kopf = False
         self.has_changed = asyncio.Event()
         """Set by each such change; the caller clears it."""
 
-    async def _current_revision(self) -> int:
+    async def current_revision(self) -> int:
+        """Return the store's revision."""
         request = pb.RangeRequest(key=etcd.REGISTRY[0])
         response = await pb_grpc.KVStub(self._channel).Range(request, timeout=etcd.CALL_S)
         return int(response.header.revision)
 
-    async def _follow(self, call: Any) -> None:
-        while (response := await call.read()) is not grpc.aio.EOF and not response.canceled:
-            for event in response.events:
-                self._note(event)
-                self._revision = event.kv.mod_revision
-            self._progress.set()
-        raise ClusterError("the store ended the watch")
+    async def follow(self) -> None:
+        """Note the changes after `revision`, until cancelled. Raises ClusterError."""
+        first, last = etcd.ALL_KEYS  # so that every revision has an event
+        create = pb.WatchCreateRequest(
+            key=first, range_end=last, start_revision=self.revision + 1, prev_kv=True
+        )
+        call = pb_grpc.WatchStub(self._channel).Watch()
+        try:
+            await call.write(pb.WatchRequest(create_request=create))
+            while (response := await call.read()) is not grpc.aio.EOF and not response.canceled:
+                for event in response.events:
+                    self._note(event)
+                    self.revision = event.kv.mod_revision
+                self._progress.set()
+        except grpc.RpcError as error:
+            raise ClusterError(f"the cluster of a run has failed: {error.details()}") from None
+        finally:
+            call.cancel()
+        raise ClusterError("the cluster of a run has ended the watch of its store")
 
     def _note(self, event: Any) -> None:
         is_deleted = event.type == kv_pb2.Event.DELETE
@@ -82,6 +97,7 @@ class Observer:
             return
         key, obj = found[0], None if is_deleted else found[1]
         self._words.update(words_of(f"{key.namespace} {key.name}"))
+        self.has_seen_kopf |= b"kopf" in event.kv.value and b"last-handled-conf" in event.kv.value
         if self._ignores.hides(key):
             return
         if key in self._derived or is_derived(found[1]):
@@ -92,14 +108,13 @@ class Observer:
                 self._deleted.add(key)
             if old and obj and self._ignores.fields(key, old) == self._ignores.fields(key, obj):
                 return
-        self.resources.add(key.resource)
-        self.last_change = (time.monotonic(), key)
+        self.changes[key] += 1
         self.has_changed.set()
 
     async def catch_up(self) -> None:
         """Wait until every write before the call has been seen."""
-        revision = await self._current_revision()
-        while self._revision < revision:
+        revision = await self.current_revision()
+        while self.revision < revision:
             self._progress.clear()
             await self._progress.wait()
 
@@ -120,22 +135,12 @@ class Observer:
 
 @asynccontextmanager
 async def observing(
-    spec: ClusterSpec, start: Mapping[Key, Json], ignores: Ignores, tasks: asyncio.TaskGroup
+    spec: ClusterSpec, start: Mapping[Key, Json], ignores: Ignores
 ) -> AsyncIterator[Observer]:
-    """Observe a cluster for the duration of a block, in a task of `tasks`."""
+    """Observe a cluster for the duration of a block."""
     servers = stores.servers(spec)
     async with dial(servers.addresses[0], servers.tls, keepalive=False) as channel:
         observer = Observer(channel, start, ignores)
-        observer._revision = await observer._current_revision()
-        first, last = etcd.ALL_KEYS  # so that every revision has an event
-        create = pb.WatchCreateRequest(
-            key=first, range_end=last, start_revision=observer._revision + 1, prev_kv=True
-        )
-        call = pb_grpc.WatchStub(channel).Watch()
-        await call.write(pb.WatchRequest(create_request=create))
-        following = tasks.create_task(observer._follow(call))
-        try:
+        observer.revision = await observer.current_revision()
+        async with in_background(observer.follow()):
             yield observer
-        finally:
-            following.cancel()
-            call.cancel()

@@ -1,5 +1,7 @@
 """The input of an exploration: a scenario and its options."""
 
+import json
+import math
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 
@@ -7,12 +9,16 @@ from pybernetes.client.connection import Connection
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.testbed.core.plans import KINDS
 from pybernetes.testbed.core.report import Step
 
 TIME_LIMIT_S = 600.0
 QUIET_S = 1.0
 SETTLE_S = 60.0
-REFERENCES = 3
+REFERENCES, REFERENCES_MAX = 3, 16
+JOBS_MAX = 48
+"""Each run needs two of the host's networks."""
+RETRY_S, KOPF_RETRY_S = 5.0, 60.0
 
 
 class ExploreError(Exception):
@@ -27,6 +33,8 @@ class Target:
     connection: Connection
     """The administrator's connection, which bypasses the faults."""
     namespace: str
+    settle: Callable[[], Awaitable[object]]
+    """Waits for the cluster and the operator within a step."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +61,8 @@ class Options:
     """The namespace of the scenario and of the operator's kubeconfig; it is created if needed."""
     service_account: str = ""
     """Run the operator as this ServiceAccount, `NAME` or `NAMESPACE/NAME`."""
+    webhook_service: str = ""
+    """The Service whose webhooks the operator serves, as in `pyb.operator`."""
     env: Mapping[str, str] | None = None
     cwd: Path | None = None
     time_limit_s: float = TIME_LIMIT_S
@@ -64,9 +74,44 @@ class Options:
     """The longest time that the operator may take to connect, or stay busy after a step."""
     references: int = REFERENCES
     jobs: int | None = None
-    """The number of runs that work at once. None uses all cores."""
+    """The number of runs that work at once. None uses all cores; with 1, only one exists."""
     faults: Sequence[str] = ()
     """The kinds of fault to try, out of `plans.KINDS`. Empty means all."""
     ignore: Sequence[str] = ()
     """What not to compare: `KIND[/NAME][:FIELD]`, with `*` as a wildcard."""
     invariants: Sequence[Invariant] = ()
+
+    def __post_init__(self) -> None:
+        for name in ("time_limit_s", "retry_delay_s", "quiet_s", "settle_s"):
+            value = getattr(self, name)
+            is_unset = name == "retry_delay_s" and value in (None, 0)
+            if not is_unset and not (isinstance(value, int | float) and 0 < value < math.inf):
+                raise ValueError(f"{name}: Invalid value: {value!r}: must be a positive number")
+        if self.quiet_s * 2 > self.settle_s:
+            raise ValueError("the quiet time must be at most half of the time for a step to settle")
+        for name, least, most in (("references", 2, REFERENCES_MAX), ("jobs", 1, JOBS_MAX)):
+            if (value := getattr(self, name)) not in range(least, most + 1) and (
+                name != "jobs" or value is not None
+            ):
+                raise ValueError(f"{name}: Invalid value: {value!r}: must be {least} to {most}")
+        for name in ("faults", "ignore", "invariants"):
+            if isinstance(value := getattr(self, name), str) or not isinstance(value, Sequence):
+                raise ValueError(f"{name}: Invalid value: {value!r}: must be a list")
+        if unknown := [each for each in self.faults if each not in KINDS]:
+            raise ValueError(
+                f"faults: Unsupported value: {unknown[0]!r}: supported values: {', '.join(KINDS)}"
+            )
+        if not all(map(callable, self.invariants)):
+            raise ValueError("invariants: each must be a function of the list of all objects")
+
+    def call(self, command: Sequence[str]) -> str:
+        """Return the call that starts the operator in a normal test."""
+        values = {
+            "service_account": self.service_account,
+            "webhook_service": self.webhook_service,
+            "env": dict(self.env or {}),
+            "cwd": str(self.cwd or ""),
+            "quiet_s": self.quiet_s > QUIET_S and self.quiet_s,
+        }
+        given = (f", {name}={json.dumps(value)}" for name, value in values.items() if value)
+        return f"pyb.operator({json.dumps([*map(str, command)])}{''.join(given)})"

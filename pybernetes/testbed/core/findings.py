@@ -1,0 +1,124 @@
+"""Findings: which failed plans have the same cause, their timeline, and the test that shows it."""
+
+from collections.abc import Iterator, Sequence
+from itertools import groupby
+
+from .plans import Attempt, Plan, is_compared_write
+from .reference import Difference, Race, Reference
+from .report import Finding, Step
+from .reproduction import Start, reproduction
+from .requests import Request
+
+DIFFERENCES_SHOWN = 5
+REQUESTS_SHOWN = 3
+"""The operator's writes that a timeline shows before a fault, and at the end of a step."""
+LINE_LENGTH_MAX = 160
+
+_OF_OBJECTS = ("missing", "extra", "field", "recreated")
+_FAULTS = {
+    "kill_after": "the operator is killed before it gets the response",
+    "fail": "injected",
+    "lose_response": "the response is lost",
+}
+
+
+def judged_again(
+    attempt: Attempt, reference: Reference, *, only_objects: bool = False
+) -> list[Difference]:
+    """Return an attempt's differences from a reference that may have learned more since."""
+    others = [each for each in attempt.differences if each.type not in _OF_OBJECTS]
+    objects = []
+    if len(others) < len(attempt.differences):
+        objects = reference.differences(attempt.trace[-1], attempt.step, attempt.previous)
+    return objects if only_objects else objects + others
+
+
+def is_same_cause(one: Attempt, other: Attempt) -> bool:
+    """Return whether two attempts failed in the same way, after similar faults."""
+    first, second = ({each.symptom for each in attempt.differences} for attempt in (one, other))
+    if not (first <= second or second <= first):
+        return False
+    a, b = one.plan, other.plan
+    if a.fault and b.fault and (a.fault.verb, a.fault.resource) == (b.fault.verb, b.fault.resource):
+        return a.kind == b.kind or first == second
+    if one.has_restarted and other.has_restarted:
+        return first == second or a.first == b.first
+    return a.kind == b.kind and (a.fault is None or (first == second and a.first == b.first))
+
+
+def of_attempt(
+    attempt: Attempt, differences: Sequence[Difference], plans: Sequence[Plan], start: Start
+) -> Finding:
+    """Return the finding of a confirmed attempt, and of the plans with the same cause."""
+    waited = f", still after {attempt.waited_s:.0f} s" if attempt.waited_s else ""
+    timeline = (*_timeline(attempt), f"result{waited}:", *_indented(differences))
+    names = dict.fromkeys(map(str, (attempt.plan, *plans)))
+    summary = str(differences[0]).partition("\n")[0]
+    code = tuple(reproduction(attempt, differences[0], start))
+    return Finding(f"{attempt.plan}: {summary}", timeline, code, tuple(names))
+
+
+def of_races(races: Sequence[Race], steps: Sequence[Step]) -> list[Finding]:
+    """Return one finding for each step after which undisturbed runs begin to disagree."""
+    found = []
+    for step, group in groupby(sorted(races, key=lambda each: each.step), lambda each: each.step):
+        ordered = sorted(group, key=lambda each: each.path[:1] == ("metadata",))
+        timeline = (
+            *map(_heading, range(step + 1), steps),
+            "result, without any fault:",
+            *_indented(ordered),
+            "If that is intended, ignore these fields.",
+        )
+        found.append(Finding(f"race: {ordered[0]}", timeline))
+    return found
+
+
+def of_violation(step: int, difference: Difference, steps: Sequence[Step]) -> Finding:
+    """Return the finding for something that goes wrong in an undisturbed run."""
+    timeline = (*map(_heading, range(step + 1), steps), "result:", *_indented([difference]))
+    summary = str(difference).partition("\n")[0]
+    return Finding(f"without any fault: {summary}", timeline)
+
+
+def late_note(changes: Sequence[str]) -> str:
+    """Return the note on fields that changed in an undisturbed run that waited longer."""
+    heading = "Not compared, because it changes after a step seems over; raise the quiet time:"
+    return "\n".join((heading, *(f"  {each}" for each in _indented(changes))))
+
+
+def _heading(number: int, step: Step) -> str:
+    return f"step {number}: {step.name}" if number else step.name
+
+
+def _indented(items: Sequence[object]) -> list[str]:
+    lines = [line for each in items[:DIFFERENCES_SHOWN] for line in str(each).splitlines()]
+    if len(items) > DIFFERENCES_SHOWN:
+        lines.append(f"and {len(items) - DIFFERENCES_SHOWN} more")
+    return [f"  {line}" for line in lines]
+
+
+def _timeline(attempt: Attempt) -> Iterator[str]:
+    for number, activity in enumerate(attempt.activities):
+        if number or not attempt.plan.first:
+            yield _heading(number, activity.step)
+        if number < attempt.plan.first:
+            continue
+        entries = [(time, text, True) for time, text in activity.notes]
+        entries += [
+            (each.time, _described(each), each.fault in _FAULTS)
+            for each in activity.requests
+            if is_compared_write(each)
+        ]
+        for is_event, group in groupby(sorted(entries), key=lambda each: each[2]):
+            lines = [text for text, _ in groupby(text for _, text, _ in group)]
+            if not is_event and len(lines) > REQUESTS_SHOWN + 1:
+                lines[:-REQUESTS_SHOWN] = [f"{len(lines) - REQUESTS_SHOWN} other writes"]
+            yield from (f"  {line}" for line in lines)
+
+
+def _described(request: Request) -> str:
+    name = "/".join(filter(None, (request.namespace, request.name)))
+    text = f"{request.verb} {request.target} {name}".rstrip()
+    if request.fault in _FAULTS:
+        return f"{text}: {request.code}, {_FAULTS[request.fault]}"
+    return f"{text}: {request.code or 'no response'} {request.message}".rstrip()[:LINE_LENGTH_MAX]

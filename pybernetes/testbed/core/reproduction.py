@@ -1,0 +1,148 @@
+"""The lines of a normal test that fails for the same reason as a plan."""
+
+import json
+import math
+from collections.abc import Iterator
+
+from pybernetes.machinery.dataclass import dataclass
+
+from .plans import Attempt
+from .reference import Difference
+from .states import MASK, Key, Path
+
+SETTLE = "pyb.settle()"
+_FUNCTIONS = ("fnmatch.fnmatch", "json.loads", "threading.Timer", "time.sleep")
+
+
+@dataclass(frozen=True, slots=True)
+class Start:
+    """How the test begins."""
+
+    code: tuple[str, ...]
+    operator: str
+    """The call that starts the operator."""
+    namespace: str
+
+
+def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list[str]:
+    """Return the body of the test."""
+    lines = [*start.code]
+    objects = _objects(difference.key, start.namespace)
+    uids = f'{{each["metadata"]["uid"] for each in {objects}}}'
+    plan, is_recreated = attempt.plan, difference.type == "recreated"
+    for number, activity in enumerate(attempt.activities):
+        if number == plan.first:
+            lines += [
+                f"fault = {plan.fault.line(start.namespace)}" if plan.fault else "operator.kill()"
+            ]
+        step = activity.step.code.splitlines() if number else [f"operator = {start.operator}"]
+        is_compared = number == attempt.previous and is_recreated
+        if number == plan.last:
+            lines += _last_step(attempt, step, [f"uids = {uids}"] if is_compared else [])
+        else:
+            lines += [*step, SETTLE, *([f"uids = {uids}"] if is_compared else [])]
+    if is_recreated:
+        lines.append(f"assert {uids} == uids")
+    else:
+        lines += _assertion(difference, start.namespace, math.ceil(attempt.waited_s) or 1)
+    used = (each for each in _FUNCTIONS if any(f"{each}(" in line for line in lines))
+    return [*(f"import {each.partition('.')[0]}" for each in used), *lines]
+
+
+def _last_step(attempt: Attempt, step: list[str], after: list[str]) -> Iterator[str]:
+    """Yield the step at which a plan ends; `after` belongs where that step matched."""
+    kind, restart = attempt.plan.kind, ["operator.restart()"]
+    if attempt.blocked_s:
+        action = "fault.remove" if kind == "late-watch" else "operator.restart"
+        yield f"threading.Timer({math.ceil(attempt.blocked_s)}, {action}).start()"
+    yield from step
+    if kind == "stale-view":
+        yield from (SETTLE, *after, *restart, SETTLE, "fault.remove()", SETTLE)
+        return
+    if not attempt.blocked_s:
+        if kind == "late-watch":
+            yield from (SETTLE, "fault.remove()")
+        elif kind == "downtime":
+            yield from (SETTLE, *restart)
+        else:
+            yield from ("fault.wait()", *(restart if attempt.has_restarted else ()))
+    yield from (SETTLE, *after)
+
+
+def _objects(key: Key, namespace: str) -> str:
+    """Return an expression for the list of the objects that a masked key stands for."""
+    resource, name = json.dumps(key.resource), json.dumps(key.name)
+    if key.namespace in ("", namespace):
+        listed = f"pyb.list({resource})"
+    else:
+        scope = "-A" if "*" in key.namespace else f"-n={key.namespace}"
+        listed = f'json.loads(pyb.kubectl("get", {resource}, "{scope}", "-o=json"))["items"]'
+    found = 'o["metadata"]["name"]'
+    test = f"fnmatch.fnmatch({found}, {name})" if "*" in key.name else f"{found} == {name}"
+    return f"[o for o in {listed} if {test}]"
+
+
+def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[str]:
+    key = difference.key
+    if difference.type == "invariant":
+        return [f"# now check the invariant {difference.path[0]}"]
+    if difference.type not in ("missing", "extra", "field"):
+        return []  # one of the lines before fails
+    resource, name = json.dumps(key.resource), json.dumps(key.name)
+    condition = {"missing": '"create"', "extra": '"delete"'}.get(difference.type)
+    predicate = "" if condition else _predicate(difference)
+    if "*" not in key.name and key.namespace in ("", namespace):
+        until = condition or f"lambda o: {predicate}"
+        return [f"pyb.wait({resource}, {name}, {until}, timeout_s={timeout_s})"]
+    if condition and "*" not in key.namespace + key.name:
+        flags = f'"--for={condition[1:]}, "-n={key.namespace}", "--timeout={timeout_s}s"'
+        return [f'pyb.kubectl("wait", {resource}, {name}, {flags})']
+    quantifier = "any" if difference.expected else "all"
+    check = f"{quantifier}({predicate} for o in objects)"
+    return [
+        f"time.sleep({timeout_s})  # the operator's retry delay",
+        f"objects = {_objects(key, namespace)}",
+        f"assert len(objects) == {difference.expected[0]}" if condition else f"assert {check}",
+    ]
+
+
+def _predicate(difference: Difference) -> str:
+    """Return a condition on the object `o` that the reference meets, and the run does not."""
+    values, is_list = _values(difference.path)
+    expected, found = (
+        [json.loads(each) for each in texts if MASK not in each]
+        for texts in (difference.expected, difference.found)
+    )
+    is_text = any(isinstance(each, str) and "\n" in each for each in (*expected, *found))
+    if is_text:
+        values = f"str({values})"
+        expected, found = ([str(each).strip() for each in texts] for texts in (expected, found))
+    if expected:
+        literal = _literal(expected[0])
+        return f"{literal} in {values}" if is_list or is_text else f"{values} == {literal}"
+    if found and (is_list or is_text or difference.expected):
+        literal = _literal(found[0])
+        return f"{literal} not in {values}" if is_list or is_text else f"{values} != {literal}"
+    if is_list:
+        return f"any({values})" if difference.expected else f"not any({values})"
+    return f"{values} is not None" if difference.expected else f"{values} is None"
+
+
+def _literal(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False) if isinstance(value, str) else repr(value)
+
+
+def _values(path: Path) -> tuple[str, bool]:
+    """Return an expression for the value at a path, and whether it is a list of all such values."""
+    value, loops = "o", []
+    for index, part in enumerate(path):
+        if isinstance(part, str):
+            following = path[index + 1 : index + 2]
+            default = "" if not following else ", {}" if isinstance(following[0], str) else ", []"
+            value += f".get({_literal(part)}{default})"
+        else:
+            item = f"item{len(loops) or ''}"
+            test = f" if {item}.get({_literal(part[0])}) == {_literal(part[1])}" if part else ""
+            loops.append(f" for {item} in {value}{test}")
+            value = item
+    return (f"[{value}{''.join(loops)}]", True) if loops else (value, False)
