@@ -34,16 +34,24 @@ def judged_again(
 
 
 def is_same_cause(one: Attempt, other: Attempt) -> bool:
-    """Return whether two attempts failed in the same way, after similar faults."""
+    """Return whether two attempts probably show the same bug.
+
+    They do if the same is wrong after the same step, or if similar faults do similar damage.
+    """
     first, second = ({each.symptom for each in attempt.differences} for attempt in (one, other))
     if not (first <= second or second <= first):
         return False
     a, b = one.plan, other.plan
-    if a.fault and b.fault and (a.fault.verb, a.fault.resource) == (b.fault.verb, b.fault.resource):
-        return a.kind == b.kind or first == second
-    if one.has_restarted and other.has_restarted:
-        return first == second or a.first == b.first
-    return a.kind == b.kind and (a.fault is None or (first == second and a.first == b.first))
+    if a.kind == b.kind and (
+        _target(a) == _target(b) or (a.first, one.step) == (b.first, other.step)
+    ):
+        return True
+    is_single_step = a.first == a.last and b.first == b.last  # missing several is a bug of its own
+    return is_single_step and first == second and one.step == other.step
+
+
+def _target(plan: Plan) -> tuple[str, str] | None:
+    return (plan.fault.verb, plan.fault.resource) if plan.fault else None
 
 
 def of_attempt(
