@@ -205,6 +205,9 @@ class Cluster:
     async def _while_alive(self, work: Coroutine[Any, Any, R]) -> R:
         if self._life is None:
             return await work
+        if self.is_closed:  # it may be serving another test by now
+            work.close()
+            raise ClusterError("this cluster has been closed")
         if self._clock is not None:
             clocks.use_cluster_clock(self._clock)  # for diagnoses and snapshots
         task = asyncio.get_running_loop().create_task(work)

@@ -5,12 +5,12 @@ objects are deleted, as by force, and objects that no component reconciles get t
 After any other change, such as a deleted object or a scaled Deployment, a rewind fails.
 """
 
-import re
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from typing import Any
 
 import grpc
+import orjson
 
 from pybernetes.client.settle import Components, NotSettledError
 from pybernetes.cluster.spec import ClusterSpec
@@ -20,6 +20,7 @@ from pybernetes.operations.backup import etcd, stores
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.rpc.etcd.kv_pb2 import KeyValue
+from pybernetes.services.apiserver.flow_control.config_controller import MANAGER
 
 CHANGES_MAX = 1_000
 """With more changed keys, a new cluster is about as cheap."""
@@ -27,13 +28,33 @@ ROUNDS_MAX = 4
 """A controller may replace a deleted object before it sees that the owner is deleted too."""
 SETTLE_S = 20.0
 
-HEARTBEATS = b"/registry/coordination.k8s.io/leases/kube-node-lease/"
-PLAIN_DATA = re.compile(
-    rb"/registry/(configmaps|secrets|coordination\.k8s\.io|[^/]+\.[^/]+(?<!\.k8s\.io))/"
+UNSETTLED = (
+    b"/registry/coordination.k8s.io/leases/kube-node-lease/",
+    b"/registry/storage.k8s.io/csinodes/",
+    b"/registry/flowcontrol.apiserver.k8s.io/",
 )
-"""The keys of ConfigMaps, Secrets, Leases, and custom resources outside Kubernetes' own groups."""
+"""The keys that services write even after the cluster has settled."""
+SERVICES = frozenset({"nodeagent", "simulated-nodes", MANAGER})
+"""Their field managers."""
 CONTAINERS = (b"/registry/namespaces/", b"/registry/apiextensions.k8s.io/")
 """The keys that are deleted after their contents."""
+
+
+def is_housekeeping(key: bytes, value: bytes) -> bool:
+    """Return whether an object is one that only a service has written, at a time of its own."""
+    if not key.startswith(UNSETTLED):
+        return False
+    entries = orjson.loads(value)["metadata"].get("managedFields", ())
+    managers = {each.get("manager") for each in entries}
+    return bool(managers) and managers <= SERVICES
+
+
+def is_plain_data(key: bytes) -> bool:
+    """Return whether a key is a ConfigMap, a Secret, a leader's Lease or a third party's CR."""
+    group = key.split(b"/")[2]
+    if b"." in group and not group.endswith(b".k8s.io"):
+        return True
+    return group in (b"configmaps", b"secrets", b"coordination.k8s.io")
 
 
 class Rewinder:
@@ -65,7 +86,8 @@ class Rewinder:
                 if writes is None:
                     return False
                 if number and not writes:
-                    self._revision = current.header.revision  # older ones get compacted
+                    # older revisions get compacted
+                    self._revision, self._count = current.header.revision, current.count
                     return True
                 for start in range(0, len(writes), etcd.TXN_KEYS):
                     batch = pb.TxnRequest(success=writes[start : start + etcd.TXN_KEYS])
@@ -77,22 +99,26 @@ class Rewinder:
 
     async def _undoing(self, changed: Sequence[KeyValue], count: int) -> list[pb.RequestOp] | None:
         """Return the writes that undo the changes, or None if there are none that can."""
-        added = [each for each in changed if each.create_revision > self._revision]
-        if count - len(added) != self._count:
+        added = sum(each.create_revision > self._revision for each in changed)
+        if count - added != self._count:  # something was deleted
             return None
         writes = []
-        for each in changed:
-            if each.create_revision <= self._revision and not each.key.startswith(HEARTBEATS):
-                request = pb.RangeRequest(key=each.key, revision=self._revision)
-                (old,) = (await self._kv.Range(request, timeout=etcd.CALL_S)).kvs
-                if not PLAIN_DATA.match(each.key):
-                    return None
-                if old.value != each.value:
-                    put = pb.PutRequest(key=old.key, value=old.value)
-                    writes.append(pb.RequestOp(request_put=put))
-        added.sort(key=lambda each: (each.key.startswith(CONTAINERS), each.create_revision))
-        deletions = (pb.DeleteRangeRequest(key=each.key) for each in added)
-        return [*writes, *(pb.RequestOp(request_delete_range=each) for each in deletions)]
+        for each in sorted(
+            changed, key=lambda e: (e.key.startswith(CONTAINERS), e.create_revision)
+        ):
+            if is_housekeeping(each.key, each.value):
+                continue
+            if each.create_revision > self._revision:
+                deletion = pb.DeleteRangeRequest(key=each.key)
+                writes.append(pb.RequestOp(request_delete_range=deletion))
+                continue
+            if not is_plain_data(each.key):
+                return None
+            request = pb.RangeRequest(key=each.key, revision=self._revision)
+            (old,) = (await self._kv.Range(request, timeout=etcd.CALL_S)).kvs
+            if old.value != each.value:
+                writes.append(pb.RequestOp(request_put=pb.PutRequest(key=old.key, value=old.value)))
+        return writes
 
     async def _range(self, **options: Any) -> Any:
         request = pb.RangeRequest(key=etcd.REGISTRY[0], range_end=etcd.REGISTRY[1], **options)
