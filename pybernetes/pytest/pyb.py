@@ -460,8 +460,12 @@ class Pyb(_Common):
 
     def __exit__(
         self,
-        _type: type[BaseException] | None,
+        error_type: type[BaseException] | None,
         _error: BaseException | None,
         _traceback: TracebackType | None,
     ) -> None:
-        self.close()
+        try:
+            if error_type is None:
+                self.faults.clear()
+        finally:
+            self.close()

@@ -98,3 +98,5 @@ def test_a_fault_must_fire_unless_it_is_discarded(pyb: Pyb, request: pytest.Fixt
     pyb.faults.end_watch("pods")
     with pytest.raises(AssertionError, match=r'^pyb.faults.end_watch\("pods"\) never fired[^\n]*$'):
         plugin.pytest_runtest_call(request.node)
+    with pytest.raises(AssertionError, match="never fired"), pyb.cluster.namespace() as other:
+        other.faults.end_watch("pods")
