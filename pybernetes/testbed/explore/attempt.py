@@ -43,6 +43,7 @@ class _Driver:
         self._quiet_s, self._patience_s = setting.options.quiet_s, patience_s
         self._slots, self._token = slots, token
         self._steps = len(baseline.activities[0])
+        self._final = max(n * bool(each.changed) for n, each in enumerate(baseline.activities[0]))
         self._trace: list[State] = []
         self._step, self._previous = 0, -1
         """The current step, and the last one that was compared."""
@@ -91,7 +92,7 @@ class _Driver:
             return []
         if step == plan.last:
             return await self._end_plan()
-        return await self._compare(self._quiet_s if step == self._steps - 1 else MATCH_QUIET_S)
+        return await self._compare(self._quiet_s if step == self._final else MATCH_QUIET_S)
 
     async def _disturb(self) -> None:
         run, fault = self._run, self._plan.fault

@@ -2,7 +2,7 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from dataclasses import field
 
@@ -20,6 +20,7 @@ from ..core.reference import Difference
 from ..core.report import Outcome, Progress, Report, Result
 from ..core.reproduction import Start
 from ..core.states import Ignores, is_derived
+from ..operator import Command
 from ..settling import settle
 from ..snapshot import Snapshot, take
 from .attempt import REPEATS, attempt
@@ -37,7 +38,7 @@ CONFIRMATION_S = 10.0
 
 async def explore(
     scenario: Scenario,
-    command: Sequence[str],
+    command: Command,
     options: Options,
     origin: ClusterSpec | Snapshot = EMPTY,
     *,

@@ -96,7 +96,7 @@ class Baseline:
         """Wait until an undisturbed step is over; return whether the operator repeats a write."""
         repeated = await run.rest(self._setting.options.quiet_s)
         requests = run.operator.proxy.requests
-        self._is_kopf |= "kopf" in " ".join(self._setting.command) or run.observer.has_seen_kopf
+        self._is_kopf |= "kopf" in " ".join(run.operator.command) or run.observer.has_seen_kopf
         if not any(each.verb == "watch" for each in requests):
             repeated = await run.rest(self.patience_s)  # it may not have polled yet
         return repeated is not None

@@ -22,7 +22,7 @@ from ..core.reference import Difference
 from ..core.report import Step
 from ..core.requests import Request
 from ..core.states import Ignores, Key
-from ..operator import Operator, OperatorError, OperatorExited, first_of
+from ..operator import Command, Operator, OperatorError, OperatorExited, first_of
 from ..proxy.server import FaultProxy
 from ..settling import components_of
 from ..snapshot import Snapshot
@@ -41,8 +41,8 @@ POLLS = 3
 """An operator that has made a request this often since the last change only polls."""
 CHANGES_MAX = 200
 """An object that changes this often during one step never stops changing."""
-CLUSTER_S = 5.0
-"""After a fault, a controller may retry for ever, as for a pod whose Secret is missing."""
+ANSWER_S = 5.0
+"""The extra time for a cluster that does not settle to say why."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class Setting:
     """What all runs of an exploration share."""
 
     scenario: Scenario
-    command: Sequence[str]
+    command: Command
     options: Options
     pool: ClusterPool
     snapshot: Snapshot
@@ -174,7 +174,7 @@ class Run:
         """
         began = time.monotonic()
         try:
-            async with asyncio.timeout(self._options.settle_s + CLUSTER_S):
+            async with asyncio.timeout(self._options.settle_s + ANSWER_S):
                 while True:
                     await self._is_up.wait()
                     await self._settle_cluster()
@@ -201,12 +201,9 @@ class Run:
 
     async def _settle_cluster(self) -> None:
         try:
-            await self._components.settle(
-                CLUSTER_S if self.is_disturbed else self._options.settle_s
-            )
+            await self._components.settle(self._options.settle_s, ignore_blocked=True)
         except NotSettledError as error:
-            if not self.is_disturbed:
-                raise Stuck(Difference("busy", message=str(error))) from None
+            raise Stuck(Difference("busy", message=str(error))) from None
         await self.observer.catch_up()
 
     async def _idle(self, quiet_s: float, since: float) -> None:
@@ -271,7 +268,7 @@ async def running(setting: Setting) -> AsyncIterator[Run]:
             env = {**webhooks.variables, **env}
             await webhooks.redirect()
         components = await components_of(spec, stack)
-        await components.settle()
+        await components.settle(ignore_blocked=True)
         observer = await enter(observing(spec, setting.start, setting.ignores))
         proxy = await enter(FaultProxy(upstream))
         operator = await enter(Operator(setting.command, proxy, env=env, cwd=options.cwd))

@@ -104,7 +104,7 @@ class Options:
         if not all(map(callable, self.invariants)):
             raise ValueError("invariants: each must be a function of the list of all objects")
 
-    def call(self, command: Sequence[str]) -> str:
+    def call(self, command: Sequence[object]) -> str:
         """Return the call that starts the operator in a normal test."""
         values = {
             "service_account": self.service_account,

@@ -1,0 +1,155 @@
+"""`pyb.explore`: runs a scenario function once for each single fault."""
+
+import asyncio
+import inspect
+import tempfile
+import traceback
+import warnings
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from os import PathLike
+from pathlib import Path
+from typing import TYPE_CHECKING, NoReturn
+
+import pytest
+
+from pybernetes.testbed.core.report import Outcome, Report, Step
+from pybernetes.testbed.explore import scenario as defaults
+from pybernetes.testbed.explore.scenario import ExploreError, Invariant, Options, Scenario, Target
+from pybernetes.testbed.operator import Command
+
+from .namespace import Namespace
+
+if TYPE_CHECKING:
+    from .pyb import Cluster, Pyb
+
+END = Step("the end of the scenario", "next(steps, None)")
+
+
+async def explore(
+    self: "Namespace[Cluster]",
+    scenario: "Callable[[Pyb], object]",
+    command: Command,
+    *,
+    service_account: str = "",
+    env: Mapping[str, str] | None = None,
+    cwd: str | PathLike[str] | None = None,
+    webhook_service: str = "",
+    ignore: Sequence[str] = (),
+    invariants: Sequence[Invariant] = (),
+    faults: Sequence[str] = (),
+    time_limit_s: float = defaults.TIME_LIMIT_S,
+    retry_delay_s: float | None = None,
+    quiet_s: float = defaults.QUIET_S,
+    settle_s: float = defaults.SETTLE_S,
+    references: int = defaults.REFERENCES,
+    jobs: int | None = None,
+    check: bool = True,
+) -> Report:
+    """Run a scenario and an operator once for each single fault, in copies of this cluster.
+
+    `scenario` gets a `Pyb` for this namespace in a copy, and each `yield` in it ends a step. Raises
+    AssertionError with the report if there are findings, or if the time limit leaves plans untried;
+    with `check=False` the report is only returned. docs/explore.md describes the options.
+    """
+    from pybernetes.testbed.explore import engine  # slow to import
+
+    options = Options(
+        namespace=self.name,
+        service_account=service_account,
+        webhook_service=webhook_service,
+        env=env,
+        cwd=None if cwd is None else Path(cwd),
+        ignore=ignore,
+        invariants=invariants,
+        faults=faults,
+        time_limit_s=time_limit_s,
+        retry_delay_s=retry_delay_s,
+        quiet_s=quiet_s,
+        settle_s=settle_s,
+        references=references,
+        jobs=jobs,
+    )
+    if any(each.operator.is_running for each in self.cluster.operators):
+        raise ValueError("explore: starts the operator itself; stop that of pyb.operator first")
+    snapshot = await self.cluster.snapshot_in(self.name, verb="explore")
+    try:
+        report = await engine.explore(_scenario(self.cluster, scenario), command, options, snapshot)
+    except ExploreError as error:
+        if isinstance(error.__cause__, pytest.skip.Exception):
+            raise error.__cause__ from None
+        raise AssertionError(str(error)) from None
+    if check and (report.findings or not report.is_complete):
+        raise AssertionError(report.text)
+    if check and (report.notes or any(e.outcome is not Outcome.PASSED for e in report.results)):
+        warnings.warn(pytest.PytestWarning(report.text), stacklevel=1)
+    return report
+
+
+def _scenario(cluster: "Cluster", function: "Callable[[Pyb], object]") -> Scenario:
+    is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
+    if is_async or not callable(function):
+        raise ValueError("scenario: must be a function of a Pyb, and not an async one")
+    name = getattr(function, "__name__", "scenario")
+    if inspect.isgeneratorfunction(function):
+        return Scenario(partial(_steps, cluster, function, END), code=(f"steps = {name}(pyb)",))
+    return Scenario(partial(_steps, cluster, function, Step(name, f"{name}(pyb)")))
+
+
+async def _steps(
+    parent: "Cluster", scenario: "Callable[[Pyb], object]", last: Step, target: Target
+) -> AsyncGenerator[Step, None]:
+    """Run a scenario in one copy of a cluster, one step at a time."""
+    from .pyb import Cluster, Pyb  # which imports this module
+
+    class Copy(Cluster):
+        async def settled(self, timeout_s: float, *, ignore_blocked: bool = False) -> None:
+            await target.settle()
+
+        @property
+        def clock(self) -> NoReturn:
+            raise ValueError("clock: cannot be used in a scenario; advance it before exploring")
+
+    def all_steps(pyb: Pyb) -> Iterator[Step]:
+        if inspect.isgenerator(result := scenario(pyb)):
+            for name in result:
+                line = result.gi_frame.f_lineno if result.gi_frame else 0
+                yield Step(str(name or f"up to line {line}"), "next(steps)")
+        yield last
+
+    is_over = asyncio.Event()
+
+    async def live() -> None:
+        await is_over.wait()
+
+    with tempfile.TemporaryDirectory(dir=parent.directory) as directory:
+        spec, life = target.spec, asyncio.ensure_future(live())
+        cluster = Copy(spec.kubeconfig, Path(directory), parent._background, spec=spec, life=life)
+        steps = all_steps(Pyb(Namespace(cluster, target.namespace)))
+        thread = ThreadPoolExecutor(1, "scenario")
+        try:
+            while True:
+                step = asyncio.wrap_future(thread.submit(next, steps, None))
+                try:
+                    await asyncio.wait((step,))
+                finally:
+                    step.cancel()
+                if (error := step.exception()) is not None:
+                    raise ExploreError(_failure(error, scenario)) from error
+                if (result := step.result()) is None:
+                    return
+                yield result
+        finally:
+            is_over.set()  # ends a call in progress; later ones raise ClusterError
+            thread.shutdown(wait=False)
+            await life
+            await cluster._close()
+
+
+def _failure(error: BaseException, scenario: object) -> str:
+    """Describe an exception with the line of the scenario that raised it."""
+    frames = traceback.walk_tb(error.__traceback__)
+    code = getattr(scenario, "__code__", None)
+    where = "".join(f" in line {line}" for frame, line in frames if frame.f_code is code)
+    return f"the scenario fails{where}: {type(error).__name__}: {error}"
