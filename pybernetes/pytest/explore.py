@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, NoReturn
+from typing import Any
 
 import pytest
 
@@ -21,15 +21,15 @@ from pybernetes.testbed.operator import Command
 
 from .namespace import Namespace
 
-if TYPE_CHECKING:
-    from .pyb import Cluster, Pyb
+Function = Callable[[Any], object]
+"""A scenario: a function, or a generator function, of a `Pyb`."""
 
 END = Step("the end of the scenario", "next(steps, None)")
 
 
 async def explore(
-    self: "Namespace[Cluster]",
-    scenario: "Callable[[Pyb], object]",
+    self: Namespace[Any],
+    scenario: Function,
     command: Command,
     *,
     service_account: str = "",
@@ -87,7 +87,7 @@ async def explore(
     return report
 
 
-def _scenario(cluster: "Cluster", function: "Callable[[Pyb], object]") -> Scenario:
+def _scenario(cluster: Any, function: Function) -> Scenario:
     is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function)
     if is_async or not callable(function):
         raise ValueError("scenario: must be a function of a Pyb, and not an async one")
@@ -98,20 +98,15 @@ def _scenario(cluster: "Cluster", function: "Callable[[Pyb], object]") -> Scenar
 
 
 async def _steps(
-    parent: "Cluster", scenario: "Callable[[Pyb], object]", last: Step, target: Target
+    parent: Any, scenario: Function, last: Step, target: Target
 ) -> AsyncGenerator[Step, None]:
     """Run a scenario in one copy of a cluster, one step at a time."""
-    from .pyb import Cluster, Pyb  # which imports this module
 
-    class Copy(Cluster):
-        async def settled(self, timeout_s: float, *, ignore_blocked: bool = False) -> None:
-            await target.settle()
+    async def settled(timeout_s: float, *, ignore_blocked: bool = False) -> None:
+        await target.settle()
 
-        @property
-        def clock(self) -> NoReturn:
-            raise ValueError("clock: cannot be used in a scenario; advance it before exploring")
-
-    def all_steps(pyb: Pyb) -> Iterator[Step]:
+    def all_steps(cluster: Any) -> Iterator[Step]:
+        pyb = cluster.in_namespace(target.namespace)
         if inspect.isgenerator(result := scenario(pyb)):
             for name in result:
                 line = result.gi_frame.f_lineno if result.gi_frame else 0
@@ -125,8 +120,9 @@ async def _steps(
 
     with tempfile.TemporaryDirectory(dir=parent.directory) as directory:
         spec, life = target.spec, asyncio.ensure_future(live())
-        cluster = Copy(spec.kubeconfig, Path(directory), parent._background, spec=spec, life=life)
-        steps = all_steps(Pyb(Namespace(cluster, target.namespace)))
+        cluster = type(parent)(spec.kubeconfig, Path(directory), parent._background, spec=spec, life=life)
+        cluster.settled = settled  # which also waits for this run's operator
+        steps = all_steps(cluster)
         thread = ThreadPoolExecutor(1, "scenario")
         try:
             while True:

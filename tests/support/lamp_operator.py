@@ -1,0 +1,63 @@
+"""A small operator for tests of `pyb.explore`, whose first argument chooses its bug.
+
+The ConfigMap `switch` says whether a lamp is on. While it is, there is one Secret with a generated
+name and a random content. The operator exits on any error.
+"""
+
+import json
+import os
+import secrets
+import sys
+import time
+from contextlib import suppress
+from typing import Any
+from urllib.error import HTTPError
+
+from widget_operator import Api  # type: ignore[import-not-found]
+
+POLL_S = 0.05
+
+
+def reconcile(api: Any, base: str, switch: Any, bug: str) -> None:
+    lamps = api.call("GET", f"{base}/secrets?labelSelector=lamp")["items"]
+    is_on = switch["data"]["lamp"] == "on"
+    if bug == "never-settles":
+        api.call("PATCH", f"{base}/configmaps/switch", {"data": {"seen": secrets.token_hex()}})
+    if is_on and not lamps:
+        metadata = {"name": f"lamp-{secrets.token_hex(5)}", "labels": {"lamp": phase(bug)}}
+        content = {"password": secrets.token_urlsafe(), "since": str(int(time.time()))}
+        with suppress(*[HTTPError] * (bug == "ignores-errors")):
+            api.call("POST", f"{base}/secrets", {"metadata": metadata, "stringData": content})
+    for lamp in lamps if not is_on else ():
+        api.call("DELETE", f"{base}/secrets/{lamp['metadata']['name']}")
+
+
+def phase(bug: str) -> str:
+    """With a race, only the first of all processes is late."""
+    if bug == "race":
+        with suppress(FileExistsError):
+            os.mkdir(os.environ["FIRST"])
+            return "Pending"
+    return "Running"
+
+
+def main(bug: str) -> None:
+    api = Api()
+    base = f"/api/v1/namespaces/{api.namespace}"
+    switches = f"{base}/configmaps?fieldSelector=metadata.name%3Dswitch"
+    while True:
+        listed = api.call("GET", switches + "&resourceVersion=0" * (bug == "trusts-its-cache"))
+        for switch in listed["items"]:
+            reconcile(api, base, switch, bug)
+        if bug == "polls":
+            time.sleep(POLL_S)
+            continue
+        since = listed["metadata"]["resourceVersion"]
+        with api.open("GET", f"{switches}&watch=true&resourceVersion={since}") as events:
+            for event in map(json.loads, events):
+                if event["type"] in ("ADDED", "MODIFIED"):
+                    reconcile(api, base, event["object"], bug)
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
