@@ -13,6 +13,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from pybernetes.testbed.core.report import Report as Report
     from pybernetes.testbed.snapshot import Snapshot as Snapshot
 
     from .clock import AsyncClock as AsyncClock
@@ -44,6 +45,7 @@ _MODULES = {
     "Operator": "operators",
     "Pods": "pods",
     "Pyb": "pyb",
+    "Report": ".testbed.core.report",
     "Requests": "faults",
     "Snapshot": ".testbed.snapshot",
 }

@@ -120,7 +120,9 @@ async def _steps(
 
     with tempfile.TemporaryDirectory(dir=parent.directory) as directory:
         spec, life = target.spec, asyncio.ensure_future(live())
-        cluster = type(parent)(spec.kubeconfig, Path(directory), parent._background, spec=spec, life=life)
+        cluster = type(parent)(
+            spec.kubeconfig, Path(directory), parent._background, spec=spec, life=life
+        )
         cluster.settled = settled  # which also waits for this run's operator
         steps = all_steps(cluster)
         thread = ThreadPoolExecutor(1, "scenario")

@@ -18,7 +18,7 @@ from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import faults
 
-from . import in_docker, operators, settling
+from . import explore, in_docker, operators, settling
 from .access import Access
 from .background import Background
 from .clock import AsyncClock, Clock
@@ -120,11 +120,11 @@ class Cluster:
             self._components = await settling.components_of(self.spec, self._exit_stack)
         await settling.settle(self._components, timeout_s, ignore_blocked=ignore_blocked)
 
-    async def snapshot_in(self, namespace: str) -> "Snapshot":
+    async def snapshot_in(self, namespace: str, verb: str = "snapshot") -> "Snapshot":
         """The coroutine behind `Pyb.snapshot`; await it only through `run` or `arun`."""
         if self.spec is None or self._life is None:
             raise ValueError(
-                "snapshot: needs a dedicated cluster: one of pyb_factory(), or"
+                f"{verb}: needs a dedicated cluster: one of pyb_factory(), or"
                 ' pytest.mark.pybernetes(isolation="cluster")'
             )
         from pybernetes.testbed.snapshot import take
@@ -362,6 +362,7 @@ class AsyncPyb(_Common):
     kubectl = _awaited(Namespace.kubectl)
     helm = _awaited(Namespace.helm)
     operator = _awaited(operators.async_operator)
+    explore = _awaited(explore.explore)
     address = _awaited(Namespace.address)
     kubeconfig_of = _awaited(Namespace.kubeconfig_of)
 
@@ -451,6 +452,7 @@ class Pyb(_Common):
     kubectl = _blocking(Namespace.kubectl)
     helm = _blocking(Namespace.helm)
     operator = _blocking(operators.operator)
+    explore = _blocking(explore.explore)
     address = _blocking(Namespace.address)
     kubeconfig_of = _blocking(Namespace.kubeconfig_of)
     close = _blocking(Namespace.close)
