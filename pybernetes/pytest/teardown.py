@@ -120,10 +120,12 @@ class _Teardown:
         crds = await self._client.list_raw(CRDS)
         if not self.operators:
             return [_stored(each) for each in crds if each["metadata"]["name"] in self._crds]
+        rules = self.operators[0].operator.proxy.log.rules()  # they share it
+        used = {(rule["apiGroups"][0], rule["resources"][0]) for rule in rules}
         found = {
             (resource.group, resource.plural): resource
-            for resource, verbs in await self._client.discover()
-            if {"list", "patch"} <= set(verbs) and resource.plural != "events"
+            for resource, _ in await self._client.discover()
+            if (resource.group, resource.plural) in used
             if resource not in (CRDS, NAMESPACES)  # deleted last
         }
         found |= {(each.group, each.plural): each for each in map(_stored, crds)}

@@ -45,7 +45,7 @@ def _has_condition(obj: Json, name: str, status: str) -> bool:
     return False
 
 
-class _Attempts:
+class Attempts:
     """A predicate that is false while a field that it reads is missing."""
 
     def __init__(self, test: Predicate) -> None:
@@ -77,7 +77,7 @@ async def wait(
 
     Raises AssertionError with the timeout, the result of `diagnose`, the last state and the events.
     """
-    test = attempts = _Attempts(test)
+    test = attempts = Attempts(test)
     selector = f"metadata.name={name}"
     last: Json | None = None
     final_state: Json = {}

@@ -88,7 +88,7 @@ class Operator:
         for name in ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"):
             self._env.pop(name, None)  # in a pod, clients would prefer that pod's cluster
         for name, value in (env or {}).items():
-            self._env[name] = _expanded(value, self._env)
+            self._env[name] = _expanded(str(value), self._env)
         self.command = [_expanded(os.fspath(word), self._env) for word in command]
         self._cwd = cwd
         self._process: Process | None = None
@@ -302,9 +302,10 @@ async def first_of(*waits: Coroutine[Any, Any, object]) -> None:
 
 
 def counted(requests: Iterable[Request]) -> str:
-    """Return the most frequent requests, one per line."""
-    counts = Counter(str(each) for each in requests)
-    lines = [f"  {count} x {text}" for text, count in counts.most_common(REQUESTS_SHOWN)]
+    """Return the most frequent requests, one per line; a 404 is often routine, and comes last."""
+    counts = Counter((each.code == errors.NotFound.http_code, str(each)) for each in requests)
+    ranked = sorted(counts.most_common(), key=lambda each: each[0][0])
+    lines = [f"  {count} x {text}" for (_, text), count in ranked[:REQUESTS_SHOWN]]
     if len(counts) > REQUESTS_SHOWN:
         lines.append(f"  and {len(counts) - REQUESTS_SHOWN} others")
     return "\n".join(lines)

@@ -87,13 +87,13 @@ class Process:
         A thread that waits for a CPU has work. Without /proc, no thread is seen.
         """
         has_work, ticks = False, 0
-        threads = reaper.threads(self._reaper.pid)
-        for thread in threads:  # grows by the threads of each child
-            if fields := reaper.read(f"{thread}/stat").rpartition(b")")[2].split():
-                has_work |= fields[0] not in RESTING
-                ticks += int(fields[11]) + int(fields[12])
-            for child in reaper.children(thread):
-                threads += reaper.threads(child)
+        pids = [self._reaper.pid, self.pid]
+        for pid in pids:  # grows by the children of each
+            for thread in reaper.threads(pid):
+                if fields := reaper.read(f"{thread}/stat").rpartition(b")")[2].split():
+                    has_work |= fields[0] not in RESTING
+                    ticks += int(fields[11]) + int(fields[12])
+                pids += [child for child in reaper.children(thread) if child not in pids]
         return has_work, ticks
 
     def _read_output(self) -> None:

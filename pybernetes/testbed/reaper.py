@@ -42,7 +42,7 @@ def send(pid: int, number: int) -> None:
     """Signal a process, or with a negative pid a group, unless it is gone."""
     try:  # noqa: SIM105 (contextlib is slow to import)
         os.kill(pid, number)
-    except ProcessLookupError:
+    except (ProcessLookupError, PermissionError):  # macOS refuses a group of zombies
         pass
 
 

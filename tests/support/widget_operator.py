@@ -21,7 +21,7 @@ from urllib.request import HTTPSHandler, ProxyHandler, Request, build_opener
 import yaml
 
 FINALIZER = "example.com/widget"
-RENEW_S = 0.1
+RENEW_S = 0.2
 
 
 class Api:
@@ -80,13 +80,12 @@ def lead(api: Api) -> None:
         api.call("POST", leases, {"metadata": {"name": "widgets"}})
     if holder := api.call("GET", f"{leases}/widgets").get("spec", {}).get("holderIdentity"):
         sys.exit(f"the leader is {holder}")
-    claim = {"spec": {"holderIdentity": str(os.getpid())}}
-    api.call("PATCH", f"{leases}/widgets", claim)
+    lease = api.call("PATCH", f"{leases}/widgets", {"spec": {"holderIdentity": str(os.getpid())}})
 
     def renew() -> None:
         while True:
             time.sleep(RENEW_S)
-            api.call("PATCH", f"{leases}/widgets", claim)
+            api.call("PUT", f"{leases}/widgets", lease)
 
     threading.Thread(target=renew, daemon=True).start()
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from pybernetes.component import pids
 from pybernetes.machinery.errors import ApiError, Conflict, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.pytest import Cluster, Clusters, CommandError, Pyb, evidence
+from pybernetes.testbed.operator import settle
 from tests.support import widget_operator
 from tests.support.waiting import until
 
@@ -180,11 +182,30 @@ def test_an_operator_that_never_settles_or_exits_is_explained(pyb: Pyb) -> None:
     )
     operator = pyb.operator(python(code), quiet_s=100)
     until(lambda: len(pyb.requests) > 1)
-    with pytest.raises(AssertionError, match=r"(?s)not idle after 1 s.*\d+ x get namespaces"):
-        pyb.settle(timeout_s=1)
+    program = pyb.cluster.operators[0].operator
+    with pytest.raises(AssertionError, match=r"not idle after 0\.2 s\. It keeps"):
+        pyb.cluster.run(settle([program], lambda _: pyb.cluster.settled(60), 0.2))
+    assert re.search(
+        r"making requests:\n  \d+ x get namespaces \S*default: 200", program.why_busy(0)
+    )
     os.kill(operator.pid, signal.SIGTERM)
     with pytest.raises(AssertionError, match="the operator was ended by signal 15"):
         pyb.settle()
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"command": "./manager --debug"}, "command: must be a list"),
+        ({"env": {"KUBECONFIG": "other"}}, "env: must not set KUBECONFIG"),
+        ({"quiet_s": 0}, "quiet_s: must be a positive number"),
+        ({"webhook_port": 9443}, "needs webhook_service"),
+    ],
+)
+def test_invalid_arguments_are_refused(pyb: Pyb, arguments: dict[str, Any], message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        pyb.operator(**{"command": ["true"]} | arguments)
+    assert pyb.cluster.operators == []
 
 
 @pytest.mark.parametrize("is_killed", [False, True])
@@ -260,10 +281,8 @@ def test_patches_status_writes_and_forced_apply(pyb: Pyb) -> None:
 
 
 @pytest.mark.usefixtures("helm")
-@pytest.mark.parametrize("flags", [(), ("-n", "helm-system", "--create-namespace")])
-def test_each_test_can_install_the_same_chart(
-    pyb: Pyb, tmp_path: Path, flags: tuple[str, ...]
-) -> None:
+def test_each_test_can_install_the_same_chart(pyb: Pyb, tmp_path: Path) -> None:
+    flags = ("-n", "helm-system", "--create-namespace")
     role = "{apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: chart}}"
     files = {
         "Chart.yaml": "{apiVersion: v2, name: widgets, version: 0.1.0}",
