@@ -52,9 +52,6 @@ class Clusters:
         self._background = Background()
         self._clusters: list[Cluster] = []
         self._numbers = count(1)
-        self._last = ExitStack()
-        """What is closed after the clusters."""
-        self._last.callback(self._background.close)
 
     def __call__(
         self,
@@ -125,18 +122,21 @@ class Clusters:
     def restore(self, snapshot: "Snapshot") -> Cluster:
         """Return a settled in-process cluster with the settings and objects of a `Pyb.snapshot`.
 
-        It may be a cluster that was closed before, with its changes undone.
+        When it is closed, it may stay up until `stop_idle`, so that the next call can reuse it.
         """
         _require_linux()
         return self._in_process(self._background.run(self._host.acquire(snapshot)))
+
+    def stop_idle(self) -> None:
+        """Stop the cluster that is kept for `restore`. Raises ClusterError if it has crashed."""
+        if "_host" in vars(self):
+            self._background.run(self._host.close())
 
     @cached_property
     def _host(self) -> "Host":
         from pybernetes.testbed.host import Host  # Linux only
 
-        host = Host(self._directory)
-        self._last.callback(lambda: self._background.run(host.close()))
-        return host
+        return Host(self._directory)
 
     def _in_process(self, running: "Running") -> Cluster:
         scratch = self._next_directory()  # its own, because copies have the same namespaces
@@ -218,7 +218,9 @@ class Clusters:
 
     def close(self) -> None:
         """Stop the running clusters. Raises ClusterError if any of them had crashed."""
-        with self._last, ExitStack() as stack:
+        with ExitStack() as stack:
+            stack.callback(self._background.close)
+            stack.callback(self.stop_idle)
             for cluster in self._clusters:
                 stack.callback(cluster.close)
 

@@ -125,7 +125,9 @@ def pyb(request: pytest.FixtureRequest) -> Iterator[Pyb]:
     options = _cluster_options(request.node.get_closest_marker("pybernetes"))
     if options and "snapshot" in options:
         snapshot = _snapshot(request, **options)
-        dedicated = request.getfixturevalue("pyb_factory").restore(snapshot)
+        factory = request.getfixturevalue("pyb_factory")
+        (request.node.getparent(pytest.Module) or request.node).addfinalizer(factory.stop_idle)
+        dedicated = factory.restore(snapshot)
         namespace = dedicated.in_namespace(snapshot.namespace)
     else:
         dedicated = None if options is None else request.getfixturevalue("pyb_factory")(**options)

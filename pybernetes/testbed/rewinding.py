@@ -24,7 +24,7 @@ from pybernetes.services.apiserver.flow_control.config_controller import MANAGER
 
 CHANGES_MAX = 1_000
 """With more changed keys, a new cluster is about as cheap."""
-ROUNDS_MAX = 4
+ROUNDS_MAX = 5
 """A controller may replace a deleted object before it sees that the owner is deleted too."""
 SETTLE_S = 20.0
 

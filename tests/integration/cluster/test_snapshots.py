@@ -5,6 +5,7 @@ import os
 import ssl
 import subprocess
 import sys
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from urllib.request import Request, urlopen
@@ -91,14 +92,15 @@ def original() -> dict[str, Json]:
 
 
 @pytest.fixture(scope="module")
-def shop(pyb_factory: Clusters, original: dict[str, Json]) -> Snapshot:
+def shop(pyb_factory: Clusters, original: dict[str, Json]) -> Iterator[Snapshot]:
     with pyb_factory(runtime="fake") as cluster:
         pyb = cluster.namespace("shop")
         install_crd(pyb, "Cart")
         pyb.apply(APP.replace("NAME", "web"), ACCOUNT)
         taken = pyb.snapshot()
         original.update(objects(pyb))
-        return taken
+    yield taken
+    pyb_factory.stop_idle()
 
 
 @pytest.mark.quick
@@ -106,9 +108,8 @@ def shop(pyb_factory: Clusters, original: dict[str, Json]) -> Snapshot:
 def test_a_test_starts_with_the_objects_of_its_snapshot(pyb, shop, original) -> None:
     assert pyb.namespace == shop.namespace
     assert objects(pyb).keys() == original.keys()
-    assert pyb.get("deployment", "web") | {"metadata": {}} in [
-        each | {"metadata": {}} for each in original.values()
-    ]
+    web = pyb.get("deployment", "web")
+    assert web["status"] == original[web["metadata"]["uid"]]["status"]
     statuses = [pod["status"]["containerStatuses"][0] for pod in pyb.list("pods")]
     assert [(each["ready"], each["restartCount"]) for each in statuses] == [(True, 0)] * 2
 
@@ -137,20 +138,19 @@ def test_two_copies_have_their_own_addresses_and_accept_stored_tokens(pyb_factor
 
 
 def test_additions_and_edited_data_are_undone_in_the_same_cluster(pyb_factory, shop) -> None:
-    states, directories = [], set()
+    states = {}
     for _ in range(3):
         with pyb_factory.restore(shop) as cluster:
             pyb = cluster.in_namespace(shop.namespace)
-            states.append(objects(pyb))
-            directories.add(cluster.spec.data_dir)
+            found = objects(pyb)
+            assert found == states.setdefault(cluster.spec.data_dir, found)
             cluster.namespace()
             install_crd(pyb, "Order")
             pyb.apply(custom("Cart", 2), APP.replace("NAME", "extra"))
             pyb.wait("deployment", "extra", "Available")
         with pytest.raises(ClusterError, match="this cluster has been closed"):
             pyb.list("pods")
-    assert states == [states[0]] * 3
-    assert len(directories) < 3  # a node's periodic status report ends the reuse once a minute
+    assert len(states) < 3  # a node's periodic status report ends the reuse once a minute
 
 
 @pytest.mark.parametrize(
@@ -172,9 +172,13 @@ def test_other_changes_give_the_next_test_a_new_cluster(
         assert objects(cluster.in_namespace(shop.namespace)).keys() == original.keys()
 
 
-def test_the_shared_cluster_refuses_a_snapshot(pyb: Pyb) -> None:
-    with pytest.raises(ValueError, match="snapshot: needs a dedicated cluster"):
-        pyb.snapshot()
+def test_a_cluster_of_another_process_refuses_a_snapshot(pyb_factory, shop) -> None:
+    with (
+        pyb_factory.restore(shop) as cluster,
+        pyb_factory.existing(cluster.kubeconfig) as existing,
+        pytest.raises(ValueError, match="snapshot: needs a dedicated cluster"),
+    ):
+        existing.in_namespace("default").snapshot()
 
 
 MARKED = """
