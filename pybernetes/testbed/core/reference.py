@@ -22,13 +22,12 @@ from .states import (
     State,
     format_path,
     masked_name,
-    masking,
     words_of,
 )
 
 VALUE_LENGTH_MAX = 70
-_ENUMERATED = re.compile(r'true|false|"([A-Z][a-z]{2,})+"')
-"""Values such as a phase, which are never random."""
+_ENUMERATED = re.compile(r'true|false|\d|"([A-Z][a-z]{2,})+"')
+"""Values such as a phase or a small count, which are never random."""
 _NO_OBJECT = Key("", "", "", "")
 
 
@@ -47,6 +46,8 @@ class Difference:
     found: tuple[str, ...] = ()
     """The values that the reference lacks, or the number of objects."""
     message: str = ""
+    reference: tuple[str, ...] = ()
+    """All values of the field in the reference."""
 
     @property
     def symptom(self) -> tuple[object, ...]:
@@ -104,11 +105,16 @@ class _Group:
 class Reference:
     """The expected state after each step.
 
-    Each run is the list of its states; it may end early. `start` has the snapshot's objects.
+    Each run is the list of its states; it may end early. `start` has the snapshot's objects. The
+    first `together` runs were simultaneous, so they may share a value that depends on the time.
     """
 
     def __init__(
-        self, start: Mapping[Key, Json], runs: Sequence[Sequence[State]], ignores: Ignores
+        self,
+        start: Mapping[Key, Json],
+        runs: Sequence[Sequence[State]],
+        ignores: Ignores,
+        together: int = 1,
     ) -> None:
         self._start, self._runs, self._ignores = start, runs, ignores
         counts = Counter(word for run in runs for word in run[-1].words)
@@ -125,7 +131,9 @@ class Reference:
             for step in range(max(map(len, runs)))
         ]
         disagreements = [*self._disagreements()]
-        self._random = {(each.key, each.path) for each in disagreements if _is_random(each)}
+        self._random = {
+            (each.key, each.path) for each in disagreements if _is_random(each, together)
+        }
         races: dict[tuple[Key, Path], Race] = {}
         for each in disagreements:
             is_varying = len({len(values) for values in each.values}) > 1
@@ -139,13 +147,13 @@ class Reference:
         return key if key in self._start else Key(key.resource, key.kind, *names)
 
     def _view(self, state: State, touched: Collection[Key]) -> dict[Key, _Group]:
-        mask = masking(state.words - self.stable)
+        words = state.words - self.stable
         groups: dict[Key, _Group] = {}
         for key, obj in ({key: self._start[key] for key in touched} | {**state.changed}).items():
             if obj is not None:
                 group = groups.setdefault(self._masked(key), _Group())
                 group.count += 1
-                for path, values in self._ignores.fields(key, obj, mask).items():
+                for path, values in self._ignores.fields(key, obj, words).items():
                     group.fields[path] = tuple(sorted(group.fields.get(path, ()) + values))
         return groups
 
@@ -209,14 +217,15 @@ class Reference:
                 lacking = lacking or Counter([MASK] * (len(expected) - len(values)))
             else:
                 lacking -= Counter(values)
-            yield Difference("field", key, path, tuple(lacking), tuple(surplus))
+            yield Difference("field", key, path, tuple(lacking), tuple(surplus), reference=expected)
 
 
-def _is_random(race: Race) -> bool:
+def _is_random(race: Race, together: int) -> bool:
     """Return whether every run has a value of its own."""
+    values = race.values[together - 1 :] if len(set(race.values[:together])) == 1 else race.values
     return (
         bool(race.path)
-        and len(set(race.values)) == len(race.values)
-        and len({len(each) for each in race.values}) == 1
-        and not all(_ENUMERATED.fullmatch(value) for each in race.values for value in each)
+        and len(set(values)) == len(values)
+        and len({len(each) for each in values}) == 1
+        and not all(_ENUMERATED.fullmatch(value) for each in values for value in each)
     )

@@ -109,20 +109,18 @@ def _assertion(difference: Difference, namespace: str, timeout_s: int) -> list[s
 def _predicate(difference: Difference) -> str:
     """Return a condition on the object `o` that the reference meets, and the run does not."""
     values, is_list = _values(difference.path)
-    expected, found = (
-        [json.loads(each) for each in texts if MASK not in each]
-        for texts in (difference.expected, difference.found)
-    )
-    is_text = any(isinstance(each, str) and "\n" in each for each in (*expected, *found))
-    if is_text:
-        values = f"str({values})"
-        expected, found = ([str(each).strip() for each in texts] for texts in (expected, found))
-    if expected:
-        literal = _literal(expected[0])
-        return f"{literal} in {values}" if is_list or is_text else f"{values} == {literal}"
-    if found and (is_list or is_text or difference.expected):
-        literal = _literal(found[0])
-        return f"{literal} not in {values}" if is_list or is_text else f"{values} != {literal}"
+    for text in (*difference.expected, *difference.found):
+        if MASK not in text:
+            value, count = json.loads(text), difference.reference.count(text)
+            if isinstance(value, str) and value.endswith("\n") and not is_list:
+                return f'({values} or "").splitlines().count({_literal(value[:-1])}) == {count}'
+            if isinstance(value, str) and value.endswith("\n"):
+                lines = f'"\\n".join(filter(None, {values})).splitlines()'
+                return f"{lines}.count({_literal(value[:-1])}) == {count}"
+            if is_list:
+                return f"{values}.count({_literal(value)}) == {count}"
+            if count or difference.expected:
+                return f"{values} {'==' if count else '!='} {_literal(value)}"
     if is_list:
         return f"any({values})" if difference.expected else f"not any({values})"
     return f"{values} is not None" if difference.expected else f"{values} is None"

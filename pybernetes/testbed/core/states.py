@@ -4,9 +4,11 @@ An object becomes a set of fields, each with a sorted tuple of values, so the or
 not matter. What differs between any two runs, such as UIDs, times and addresses, is masked.
 """
 
+import base64
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any, NamedTuple
 
 from pybernetes.machinery.dataclass import dataclass
@@ -50,6 +52,7 @@ _BUILT_IN_IGNORES = (
     ),
     *(f"{each}:status" for each in ("pods", "nodes", "jobs.batch", "cronjobs.batch")),
     "horizontalpodautoscalers.autoscaling:status",
+    "nodes:metadata.annotations.pybernetes.io/*",
     "pods:spec.nodeName",
     "persistentvolumeclaims:metadata.annotations.volume.kubernetes.io/selected-node",
     "persistentvolumes:spec.nodeAffinity",
@@ -60,6 +63,7 @@ _BUILT_IN_IGNORES = (
 _NATURAL = re.compile(
     r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"  # a UID
     r"|\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?"
+    r"|(?<![\d:])\d\d:\d\d:\d\d(?:\.\d+)?(?![\d:])"
     r"|(?<!\d)20\d\d[01]\d[0-3]\d[-_Tt]?\d{4}(?:\d\d)?(?!\d)"  # a time as part of a name
     r"|(?<![\d.])1[6-9]\d{8}(?:\d{3}){0,3}(?:\.\d+)?(?!\d)"  # Unix time, in s to ns
     r"|(?<![\d.])127\.(?!0\.0\.)\d+\.\d+\.\d+"  # the address of a pod or a Service
@@ -68,6 +72,7 @@ _NATURAL = re.compile(
 _WORD = re.compile(r"[A-Za-z0-9]+")
 _IGNORE = re.compile(r"([\w.*-]+)(?:/([^:\s]+))?(?::(\S+))?")
 _ITEM_KEYS = ("name", "type")
+CACHED_MAX = 4096
 RANDOM_LENGTH_MIN = 5
 """A shorter generated word is masked only in names, since values may contain it by chance."""
 
@@ -116,15 +121,11 @@ def masked_name(name: str, stable: frozenset[str]) -> str:
     return _WORD.sub(lambda word: word[0] if word[0] in stable else "*", _NATURAL.sub("*", name))
 
 
-def masking(random_words: Iterable[str] = ()) -> Callable[[str], str]:
-    """Return a function that masks what differs by nature, and some generated words, in a text."""
-    long = {each for each in random_words if len(each) >= RANDOM_LENGTH_MIN}
-
-    def mask(text: str) -> str:
-        text = _NATURAL.sub(MASK, text)
-        return _WORD.sub(lambda word: MASK if word[0] in long else word[0], text) if long else text
-
-    return mask
+def _mask(random_words: frozenset[str], text: str) -> str:
+    text = _NATURAL.sub(MASK, text)
+    if not any(word in text for word in random_words):
+        return text
+    return _WORD.sub(lambda word: MASK if word[0] in random_words else word[0], text)
 
 
 def format_path(path: Path) -> str:
@@ -159,6 +160,7 @@ class Ignores:
 
     def __init__(self, patterns: Sequence[str] = ()) -> None:
         self._rules = [_Ignore(each) for each in (*patterns, *_BUILT_IN_IGNORES)]
+        self._cache: dict[tuple[int, object], tuple[Json, Fields]] = {}
         self.unused = set(patterns)
         """The user's patterns that have not matched anything yet."""
 
@@ -168,12 +170,29 @@ class Ignores:
         self.unused -= rules
         return bool(rules)
 
-    def fields(self, key: Key, obj: Json, mask: Callable[[str], str] = str) -> Fields:
-        """Return the fields of an object that are not ignored."""
+    def fields(self, key: Key, obj: Json, random_words: Iterable[str] | None = None) -> Fields:
+        """Return the fields of an object that are not ignored; the caller must not change them.
+
+        With `random_words`, those are masked, and so is everything that differs by nature.
+        """
+        words = None
+        if random_words is not None:
+            words = frozenset(each for each in random_words if len(each) >= RANDOM_LENGTH_MIN)
+        if (id(obj), words) not in self._cache:
+            if len(self._cache) >= CACHED_MAX:
+                self._cache.clear()
+            mask = str if words is None else partial(_mask, words)
+            self._cache[id(obj), words] = (obj, self._fields(key, obj, mask))
+        return self._cache[id(obj), words][1]
+
+    def _fields(self, key: Key, obj: Json, mask: Callable[[str], str]) -> Fields:
         rules = [(each.text, each.field) for each in self._rules if each.selects(key)]
         values: dict[Path, list[str]] = {}
         metadata = {name: each for name, each in obj["metadata"].items() if name != "managedFields"}
-        for path, value in _leaves(obj | {"metadata": metadata}, (), mask):
+        obj = obj | {"metadata": metadata}
+        if key.resource == "secrets" and obj.get("data"):
+            obj["data"] = {name: _secret(each, mask) for name, each in obj["data"].items()}
+        for path, value in _leaves(obj, (), mask):
             values.setdefault(path, []).append(value)
         kept = {}
         for path, each in values.items():
@@ -183,6 +202,12 @@ class Ignores:
             if not matching:
                 kept[path] = tuple(sorted(each))
         return kept
+
+
+def _secret(encoded: str, mask: Callable[[str], str]) -> str:
+    """Return a Secret's value decoded if base64 would hide something that has to be masked."""
+    text = base64.b64decode(encoded).decode(errors="replace")
+    return encoded if mask(text) == text else text
 
 
 def _leaves(tree: Any, path: Path, mask: Callable[[str], str]) -> Iterator[tuple[Path, str]]:
@@ -198,7 +223,7 @@ def _leaves(tree: Any, path: Path, mask: Callable[[str], str]) -> Iterator[tuple
             ]
             yield from _leaves(item, (*path, names[0] if names else ()), mask)
     elif isinstance(tree, str):
-        for line in tree.splitlines(keepends=True) or [""]:
+        for line in [f"{each}\n" for each in tree.splitlines()] if "\n" in tree else [tree]:
             yield path, json.dumps(mask(line), ensure_ascii=False)
     elif tree is not None:
         yield path, mask(json.dumps(tree))

@@ -69,6 +69,8 @@ class _Driver:
                 self._step += 1
         except Stuck as stuck:
             differences = [stuck.difference]
+            if stuck.difference.type == "scenario" and self._is_holding:
+                self._fault = None  # the plan does not apply
         return Attempt(
             self._plan,
             (*run.activities, run.activity())[: self._steps],
@@ -198,7 +200,7 @@ class _Driver:
         """
         run, baseline = self._run, self._baseline
         seen: set[object] = set()
-        began = deadline = time.monotonic()
+        deadline = time.monotonic()
         while True:
             is_last = bool(seen) and time.monotonic() >= deadline
             repeated = await run.rest(self._quiet_s if is_last else quiet_s)
@@ -214,7 +216,7 @@ class _Driver:
                 seen.add(progress)
                 deadline = now + self._patience_s
             elif is_last:
-                self._waited_s = now - began
+                self._waited_s = self._patience_s
                 return found
             async with self._slots.lent(self._token):
                 await run.wait_for_change(max(0, deadline - now))

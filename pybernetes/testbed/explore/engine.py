@@ -19,7 +19,7 @@ from ..core.plans import KINDS, Attempt, Plan, plans_of
 from ..core.reference import Difference
 from ..core.report import Outcome, Progress, Report, Result
 from ..core.reproduction import Start
-from ..core.states import Ignores, is_derived
+from ..core.states import Ignores
 from ..operator import Command
 from ..settling import settle
 from ..snapshot import Snapshot, take
@@ -57,8 +57,10 @@ async def explore(
         try:
             async with limit:
                 snapshot = await _set_up(pool, origin, scenario, options)
-                records = filter(None, (decode(each.key, each.value) for each in snapshot.records))
-                start = {key: obj for key, obj in records if not is_derived(obj)}
+                records = filter(
+                    None, (decode(each.key, each.value, snapshot.spec) for each in snapshot.records)
+                )
+                start = dict(records)
                 setting = Setting(scenario, command, options, pool, snapshot, start, ignores)
                 baseline = Baseline(setting)
                 for count in (
@@ -191,9 +193,10 @@ class _Exploration:
             if tried.has_fired:
                 self._record(tried, Outcome.NOT_RUN, f"differed, but was not repeated: {detail}")
                 return tried
-            if plan.kind == "downtime" and len(tried.activities) > plan.first:
-                detail = "the scenario needs the operator during these steps"
-            elif findings.judged_again(tried, self._baseline.reference, only_objects=True):
+            if plan.kind in ("downtime", "late-watch") and tried.step >= plan.first:
+                detail = f"the scenario needs the operator; {detail}" if detail else ""
+                break
+            if findings.judged_again(tried, self._baseline.reference, only_objects=True):
                 self._baseline.add(tried.trace)  # it differs without a fault
         self._record(tried, Outcome.NOT_FIRED, detail)
         return None

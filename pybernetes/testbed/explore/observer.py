@@ -18,6 +18,7 @@ from pybernetes.rpc.etcd import kv_pb2
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
 from pybernetes.testbed.core.states import (
+    MASK,
     VOLATILE_RESOURCES,
     Ignores,
     Key,
@@ -29,12 +30,12 @@ from pybernetes.testbed.core.states import (
 from .tasks import in_background
 
 
-def decode(path: bytes, value: bytes) -> tuple[Key, Json] | None:
+def decode(path: bytes, value: bytes, spec: ClusterSpec) -> tuple[Key, Json] | None:
     """Return the object in a record of the store; None for other records and volatile objects."""
     _, root, first, second, *_ = *path.decode(errors="replace").split("/"), "", "", ""
     if root != "registry" or not value.startswith(b"{") or first in VOLATILE_RESOURCES:
         return None
-    obj = orjson.loads(value)
+    obj = orjson.loads(value.replace(f"{spec.data_dir}/".encode(), f"{MASK}/".encode()))
     group = obj.get("apiVersion", "").rpartition("/")[0]
     plural = second if group else first
     if "kind" not in obj or plural in VOLATILE_RESOURCES:
@@ -47,9 +48,14 @@ class Observer:
     """The changes since the watch began. `start` has the objects of the cluster's snapshot."""
 
     def __init__(
-        self, channel: grpc.aio.Channel, start: Mapping[Key, Json], ignores: Ignores
+        self,
+        spec: ClusterSpec,
+        channel: grpc.aio.Channel,
+        start: Mapping[Key, Json],
+        ignores: Ignores,
     ) -> None:
         self._channel, self._start, self._ignores = channel, start, ignores
+        self._spec = spec
         self.revision = 0
         """The revision up to which changes have been seen."""
         self._progress = asyncio.Event()
@@ -92,7 +98,7 @@ class Observer:
 
     def _note(self, event: Any) -> None:
         is_deleted = event.type == kv_pb2.Event.DELETE
-        found = decode(event.kv.key, (event.prev_kv if is_deleted else event.kv).value)
+        found = decode(event.kv.key, (event.prev_kv if is_deleted else event.kv).value, self._spec)
         if found is None:
             return
         key, obj = found[0], None if is_deleted else found[1]
@@ -140,7 +146,7 @@ async def observing(
     """Observe a cluster for the duration of a block."""
     servers = stores.servers(spec)
     async with dial(servers.addresses[0], servers.tls, keepalive=False) as channel:
-        observer = Observer(channel, start, ignores)
+        observer = Observer(spec, channel, start, ignores)
         observer.revision = await observer.current_revision()
         async with in_background(observer.follow()):
             yield observer

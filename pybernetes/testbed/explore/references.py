@@ -38,6 +38,7 @@ class Baseline:
         self.repeats_writes = False
         """Whether the operator keeps making writes that have no effect."""
         self._is_kopf = False
+        self._together = 1
 
     @property
     def patience_s(self) -> float:
@@ -53,7 +54,8 @@ class Baseline:
         self._learn()
 
     def _learn(self) -> None:
-        self.reference = Reference(self._setting.start, self._traces, self._setting.ignores)
+        setting = self._setting
+        self.reference = Reference(setting.start, self._traces, setting.ignores, self._together)
 
     async def record(self, count: int) -> None:
         """Make reference runs, which take each step together. Raises ExploreError."""
@@ -63,6 +65,7 @@ class Baseline:
                 runs.append(await stack.enter_async_context(running(self._setting)))
             traces: list[list[State]] = [[] for _ in runs]
             self._traces += traces
+            self._together = count
             await _each(runs, Run.start)
             while True:
                 await self._settle(runs, traces)
