@@ -43,6 +43,7 @@ def add_command(commands: Commands) -> None:
     option("--namespace", "NAME", "namespace of the scenario and the operator (default: default)")
     help = "run the operator as this ServiceAccount of setup/ (default: as an administrator)"
     option("--service-account", "[NAMESPACE/]NAME", help)
+    option("--webhook-service", "NAME", "send the webhooks of this Service to the operator")
     help = "objects or a field not to compare; * is a wildcard; can be repeated"
     option("--ignore", "KIND[/NAME][:FIELD]", help, action="append")
     help = "any of kill, fail, downtime, lost-response, stale-view, late-watch (default: all)"
@@ -54,7 +55,7 @@ def add_command(commands: Commands) -> None:
         "--quiet-time", "quiet_s", "a step is over after this long without activity (default 1)"
     )
     help = "longest time that the operator may take to connect, or for a step (default 60)"
-    duration("--step-timeout", "settle_s", help)
+    duration("--settle-timeout", "settle_s", help)
     option("--references", "N", "number of undisturbed runs (default 3)", type=int)
     option("--jobs", "N", "number of runs that work at once (default: one per core)", type=int)
 
@@ -93,10 +94,9 @@ def _report(arguments: argparse.Namespace) -> "Report":
         )
     import asyncio
     import signal
-    import tempfile
-    from dataclasses import fields, replace
+    from dataclasses import fields
 
-    from pybernetes.testbed import clusters, directory
+    from pybernetes.testbed import directory
     from pybernetes.testbed.explore.engine import explore
     from pybernetes.testbed.explore.scenario import Options
 
@@ -105,23 +105,19 @@ def _report(arguments: argparse.Namespace) -> "Report":
     given = (each.name for each in fields(Options) if each.name in arguments)
     options = Options(**{name: getattr(arguments, name) for name in given})
 
-    async def run(scratch: Path, display: Display) -> "Report":
+    async def run(display: Display) -> "Report":
         task = asyncio.current_task()
         assert task is not None
         for number in (signal.SIGTERM, signal.SIGHUP):  # clean up as after Ctrl-C
             if signal.getsignal(number) != signal.SIG_IGN:
                 task.get_loop().add_signal_handler(number, task.cancel)
-        template = replace(clusters.EMPTY, data_dir=scratch)
-        return await explore(scenario, command, options, template, on_progress=display.show)
+        return await explore(scenario, command, options, on_progress=display.show)
 
-    with (
-        tempfile.TemporaryDirectory(prefix="pybernetes-explore-") as scratch,
-        Display(sys.stderr) as display,
-    ):
-        try:
-            return asyncio.run(run(Path(scratch), display))
-        except asyncio.CancelledError:
-            raise KeyboardInterrupt from None
+    try:
+        with Display(sys.stderr) as display:
+            return asyncio.run(run(display))
+    except asyncio.CancelledError:
+        raise KeyboardInterrupt from None
 
 
 def _command(words: Sequence[str], parsed: Sequence[str]) -> Sequence[str]:
