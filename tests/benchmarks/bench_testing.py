@@ -41,17 +41,17 @@ def installed(pyb_factory: Clusters) -> Snapshot:
         return pyb.snapshot()
 
 
-@pytest.mark.parametrize("_number", range(TESTS))
+@pytest.mark.parametrize("number", range(TESTS))
 @pytest.mark.pybernetes(snapshot="installed")
 class TestFromSnapshot:
     """Each test fails unless it has a fresh copy. A deletion makes the next start slower."""
 
-    def test_that_adds_and_changes_objects(self, pyb: Pyb, _number: int) -> None:
+    def test_that_adds_and_changes_objects(self, pyb: Pyb, number: int) -> None:
         assert "new" not in pyb.get("configmap", "object-1")["data"]
         pyb.patch("configmap", "object-1", {"data": {"new": "yes"}})
         pyb.apply({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "new"}})
 
-    def test_that_deletes_one_of_them(self, pyb: Pyb, _number: int) -> None:
+    def test_that_deletes_one_of_them(self, pyb: Pyb, number: int) -> None:
         pyb.delete("secret", "object-0")
 
 
