@@ -63,6 +63,7 @@ def describe(method: str, path: str, query: Query, body: bytes) -> Request:
     content = content_of(body) if verb == "create" and not parsed.name else Content()
     generated = content.generate_name and content.generate_name + RANDOM
     stores = parsed.group not in _REVIEWS and parsed.subresource not in _STORE_NOTHING
+    is_dry_run = "dryRun" in query or (method == "DELETE" and _asks_for_dry_run(body))
     return Request(
         verb,
         parsed.group,
@@ -70,10 +71,18 @@ def describe(method: str, path: str, query: Query, body: bytes) -> Request:
         parsed.subresource,
         parsed.namespace,
         parsed.name or content.name or generated,
-        is_write=verb in WRITE_VERBS and stores and "dryRun" not in query,
+        is_write=verb in WRITE_VERBS and stores and not is_dry_run,
         generate_name=content.generate_name,
         allows_stale=verb == "list" and query.text("resourceVersion") == "0",
     )
+
+
+def _asks_for_dry_run(delete_options: bytes) -> bool:
+    with suppress(ValueError, IndexError, AttributeError):
+        if delete_options.startswith(wire.PREFIX):
+            return 5 in parts(wire.unwrap(delete_options).raw)  # the number of the field dryRun
+        return bool(orjson.loads(delete_options).get("dryRun"))
+    return False
 
 
 def content_of(body: bytes) -> Content:

@@ -92,7 +92,7 @@ class WatchRelay:
         kind, revision = messages.read_event(event, is_protobuf=self._is_protobuf)
         self._log.saw(self._request, revision)
         is_work = kind != "BOOKMARK" and not self._request.is_heartbeat
-        if is_work:
+        if kind != "BOOKMARK":
             for each in self._faults.selecting(self._request, "delay_watch"):
                 self._faults.hit(each)
         self._events.append((time.monotonic(), event, is_work))

@@ -59,6 +59,12 @@ def test_a_post_is_a_write_if_it_stores_something(path: str, query: Query, is_wr
     assert messages.describe("POST", path, query, b"{}").is_write is is_write
 
 
+@pytest.mark.parametrize(("options", "is_write"), [({}, True), ({"dryRun": ["All"]}, False)])
+def test_a_delete_asks_for_a_dry_run_in_its_body(options: Json, is_write: bool) -> None:
+    for body in (orjson.dumps(options), protobuf("DeleteOptions", options)):
+        assert messages.describe("DELETE", f"{PODS}/web", NO_QUERY, body).is_write is is_write
+
+
 @pytest.mark.parametrize("is_protobuf", [False, True])
 def test_events_are_taken_whole_however_they_arrive(is_protobuf: bool) -> None:
     pod = {"metadata": {"resourceVersion": "7"}}
