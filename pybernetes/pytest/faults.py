@@ -1,8 +1,8 @@
 """`pyb.faults` and `pyb.requests`: what happens to an operator's requests, and what they were."""
 
 import asyncio
-from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from collections.abc import Callable, Coroutine, Iterator
+from typing import Any, Protocol, Self, TypeVar
 from weakref import WeakKeyDictionary
 
 from pybernetes.machinery.errors import qualified
@@ -11,9 +11,7 @@ from pybernetes.testbed.core import faults as core
 from pybernetes.testbed.core.faults import ANY, Fault, SetFault
 from pybernetes.testbed.core.requests import SUBRESOURCES, Request, RequestLog
 
-if TYPE_CHECKING:
-    from .namespace import Namespace
-    from .pyb import Cluster
+from .access import Access
 
 R = TypeVar("R")
 
@@ -27,10 +25,20 @@ def faults_and_log(namespace: object) -> tuple[core.Faults, RequestLog]:
     return _shared.setdefault(namespace, (core.Faults(), RequestLog()))
 
 
+class _Cluster(Protocol):
+    def run(self, work: Coroutine[Any, Any, R]) -> R: ...
+    async def access(self) -> Access: ...
+
+
+class _Namespace(Protocol):
+    @property
+    def cluster(self) -> _Cluster: ...
+
+
 class _View:
     """Blocking access to state that belongs to the event loop of the proxies."""
 
-    def __init__(self, namespace: "Namespace[Cluster]") -> None:
+    def __init__(self, namespace: _Namespace) -> None:
         self._namespace = namespace
         self._cluster = namespace.cluster
         self._faults, self._log = faults_and_log(namespace)
@@ -62,7 +70,7 @@ class _View:
 class ActiveFault(_View):
     """A fault that has been set. As a context manager, it is removed on exit."""
 
-    def __init__(self, namespace: "Namespace[Cluster]", state: SetFault) -> None:
+    def __init__(self, namespace: _Namespace, state: SetFault) -> None:
         super().__init__(namespace)
         self._state = state
 
