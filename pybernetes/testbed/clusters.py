@@ -72,7 +72,7 @@ class _Worker:
         with theirs:
             process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-P", "-m", f"{__package__}.cluster_worker"),
-                stdin=theirs,
+                stdin=theirs.fileno(),
                 start_new_session=True,  # Ctrl-C is for the parent, which then closes the pool
             )
         return cls(process, Channel(*await asyncio.open_connection(sock=ours)))
