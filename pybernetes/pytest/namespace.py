@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
+from typing import Any, Generic, Protocol, TypeVar
 
 import msgspec
 import orjson
@@ -16,7 +16,6 @@ import pytest
 
 from pybernetes.client.objects import ObjectsClient, PatchType
 from pybernetes.client.raw import JsonPatch
-from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component import rootless_network
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
@@ -25,11 +24,6 @@ from pybernetes.testbed.manifests import Manifest, objects
 from pybernetes.testbed.operator import is_listening
 
 from . import in_docker, teardown, waiting
-from .access import Access
-from .settling import settle_all
-
-if TYPE_CHECKING:
-    from .pyb import Cluster
 
 WAIT_S = 30.0
 SETTLE_S = 60.0
@@ -52,17 +46,14 @@ class CommandError(AssertionError):
         self.code, self.stdout, self.stderr = code, stdout, stderr
 
 
-class _Cluster(Protocol):
+class _Cluster(teardown.Cluster, Protocol):
     """The part of `Cluster` that a namespace uses."""
 
     kubeconfig: Path
     directory: Path
-    spec: ClusterSpec | None
-    container: str
 
     @property
     def authority(self) -> Path | None: ...
-    async def access(self) -> Access: ...
     async def settled(self, timeout_s: float) -> None: ...
 
 
@@ -220,13 +211,13 @@ class Namespace(Generic[C]):
             diagnosis = await report.of_cluster(connection, addresses, self.name)
         return "\n\n".join(report.blocks(diagnosis)) if diagnosis.findings else ""
 
-    async def settle(self: "Namespace[Cluster]", timeout_s: float = SETTLE_S) -> None:
+    async def settle(self, timeout_s: float = SETTLE_S) -> None:
         """Wait until neither the cluster nor an operator of `pyb.operator` has pending work.
 
         Every controller, the scheduler, the nodes and the proxy have then seen all writes before
         the call, and are idle. Raises AssertionError with the work still pending after `timeout_s`.
         """
-        await settle_all(self.cluster, timeout_s)
+        await self.cluster.all_settled(timeout_s)
 
     async def logs(self, pod: str, *, container: str = "", previous: bool = False) -> str:
         """Return the log of a pod's container.

@@ -7,58 +7,34 @@ from contextlib import AsyncExitStack
 from functools import wraps
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ParamSpec
+from typing import Any, ParamSpec
 
 from pybernetes.cluster.ports import free_port
-from pybernetes.machinery.dataclass import dataclass
 from pybernetes.testbed import accounts
 from pybernetes.testbed import operator as testbed
 from pybernetes.testbed.operator import CONNECT_S, QUIET_S, STOP_S, Command
+from pybernetes.testbed.webhooks import Webhooks
 
 from .faults import faults_and_log
-
-if TYPE_CHECKING:
-    from pybernetes.testbed.webhooks import Webhooks
-
-    from .namespace import Namespace
-    from .pyb import Cluster
+from .namespace import Namespace
+from .teardown import Started
 
 P = ParamSpec("P")
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Started:
-    """An operator, and what it holds until its namespace or cluster is closed."""
-
-    namespace: "Namespace[Cluster]"
-    operator: testbed.Operator
-    webhooks: "Webhooks | None"
-    held: AsyncExitStack
-
-    async def start(self, timeout_s: float) -> None:
-        """Start a process, and wait until it has connected and serves its webhooks."""
-        cluster = self.namespace.cluster
-        has_rivals = any(each.operator.is_running for each in cluster.operators)
-        admin = None if has_rivals else (await cluster.access()).connection
-        port = self.webhooks.port if self.webhooks else 0
-        await self.operator.start(timeout_s, admin=admin, webhook_port=port)
-
-    async def restart(self, timeout_s: float) -> None:
-        """Kill the process, if there is one, and start another."""
-        await self.operator.kill()
-        await self.start(timeout_s)
-
-    async def close(self) -> None:
-        """Stop the operator and its proxy."""
-        self.namespace.cluster.operators.remove(self)
-        await self.held.aclose()
-
-
 class _Handle:
-    def __init__(self, started: Started) -> None:
+    def __init__(self, namespace: Namespace[Any], started: Started) -> None:
+        self._namespace = namespace
+        self._cluster = namespace.cluster
         self._started = started
         self._operator = started.operator
-        self._cluster = started.namespace.cluster
+
+    async def _restart(self, timeout_s: float) -> None:
+        await self._operator.kill()
+        has_rivals = any(each.operator.is_running for each in self._cluster.operators)
+        admin = None if has_rivals else (await self._cluster.access()).connection
+        port = self._started.webhooks.port if self._started.webhooks else 0
+        await self._operator.start(timeout_s, admin=admin, webhook_port=port)
 
     @property
     def is_running(self) -> bool:
@@ -97,7 +73,7 @@ class Operator(_Handle):
     def restart(self, timeout_s: float = CONNECT_S) -> None:
         """Kill it if it is running, start it again, and wait for its first request."""
         __tracebackhide__ = True
-        self._cluster.run(self._started.restart(timeout_s))
+        self._cluster.run(self._restart(timeout_s))
 
 
 class AsyncOperator(_Handle):
@@ -116,11 +92,11 @@ class AsyncOperator(_Handle):
     async def restart(self, timeout_s: float = CONNECT_S) -> None:
         """Like `Operator.restart`."""
         __tracebackhide__ = True
-        await self._cluster.arun(self._started.restart(timeout_s))
+        await self._cluster.arun(self._restart(timeout_s))
 
 
 async def operator(
-    self: "Namespace[Cluster]",
+    self: Namespace[Any],
     command: Command,
     *,
     service_account: str = "",
@@ -157,8 +133,6 @@ async def operator(
         proxy = await stack.enter_async_context(FaultProxy(upstream, faults=faults, log=log))
         webhooks = None
         if webhook_service:
-            from pybernetes.testbed.webhooks import Webhooks
-
             port = webhook_port or free_port()
             webhooks = Webhooks(client, webhook_service, directory / "webhooks", port)
             env = {**webhooks.variables, **(env or {})}
@@ -168,14 +142,16 @@ async def operator(
         stack.push_async_callback(program.stop)
         started = Started(self, program, webhooks, stack.pop_all())
     cluster.operators.append(started)  # also if it fails: for the report and the cleanup
+    started.held.callback(cluster.operators.remove, started)
+    handle = Operator(self, started)
     try:
         if webhooks is not None:
             await webhooks.redirect()
-        await started.start(timeout_s)
+        await handle._restart(timeout_s)
     except (testbed.OperatorError, asyncio.CancelledError):
         await program.kill()
         raise
-    return Operator(started)
+    return handle
 
 
 def _as_async(
@@ -183,7 +159,8 @@ def _as_async(
 ) -> Callable[P, Coroutine[Any, Any, AsyncOperator]]:
     @wraps(start)
     async def call(*args: P.args, **kwargs: P.kwargs) -> AsyncOperator:
-        return AsyncOperator((await start(*args, **kwargs))._started)
+        blocking = await start(*args, **kwargs)
+        return AsyncOperator(blocking._namespace, blocking._started)
 
     return call
 

@@ -17,8 +17,9 @@ from pybernetes.component import clock as clocks
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.operations import faults
+from pybernetes.testbed.operator import settle
 
-from . import explore, in_docker, operators, settling
+from . import explore, in_docker, operators, settling, teardown
 from .access import Access
 from .background import Background
 from .clock import AsyncClock, Clock
@@ -76,7 +77,7 @@ class Cluster:
         self._exit_stack = AsyncExitStack()
         self._access: Access | None = None
         self._components: Components | None = None
-        self.operators: list[operators.Started] = []
+        self.operators: list[teardown.Started] = []
         self.is_closed = False
 
     def namespace(self, name: str = "test") -> "Pyb":
@@ -108,10 +109,14 @@ class Cluster:
     def settle(self, timeout_s: float = SETTLE_S) -> None:
         """Wait until the cluster has no pending work, like `Pyb.settle`."""
         __tracebackhide__ = True
-        self.run(settling.settle_all(self, timeout_s))
+        self.run(self.all_settled(timeout_s))
+
+    async def all_settled(self, timeout_s: float) -> None:
+        """The coroutine behind `settle`; await it only through `run` or `arun`."""
+        await settle([each.operator for each in self.operators], self.settled, timeout_s)
 
     async def settled(self, timeout_s: float, *, ignore_blocked: bool = False) -> None:
-        """Like `settle`, without the operators; await it only through `run` or `arun`."""
+        """Like `all_settled`, without the operators; await it only through `run` or `arun`."""
         if self.container:
             return await asyncio.to_thread(in_docker.settle, self.container, timeout_s)
         if self.spec is None:
@@ -129,7 +134,7 @@ class Cluster:
             )
         from pybernetes.testbed.snapshot import take
 
-        await settling.settle_all(self, SETTLE_S)
+        await self.all_settled(SETTLE_S)
         return await take(self.spec, namespace)
 
     def kill(self, name: str) -> None:
@@ -229,7 +234,7 @@ class Cluster:
     async def _close(self) -> None:
         self.is_closed = True
         for each in self.operators:
-            self._exit_stack.push_async_callback(each.close)
+            self._exit_stack.push_async_callback(each.held.aclose)
         await self._exit_stack.aclose()
         if self._end is not None:
             end, self._end = self._end, None

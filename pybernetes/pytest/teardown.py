@@ -4,20 +4,18 @@ import asyncio
 import re
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Protocol
 
 from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery import errors
+from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
-from pybernetes.testbed.operator import first_of, release_leadership
-from pybernetes.testbed.webhooks import ADMISSION, CRDS
+from pybernetes.testbed.operator import Operator, first_of, release_leadership
+from pybernetes.testbed.webhooks import ADMISSION, CRDS, Webhooks
 
 from . import waiting
-from .settling import settle_all
-
-if TYPE_CHECKING:
-    from .namespace import Namespace
-    from .operators import Started
+from .access import Access
 
 FINALIZE_S = 10.0
 """How long the operators of `pyb.operator` may work on finalizers."""
@@ -33,7 +31,40 @@ Name = tuple[Resource, str, str]
 """An object's resource, name and namespace."""
 
 
-async def close(namespace: "Namespace[Any]", *, keep_objects: bool = False) -> None:
+@dataclass(frozen=True, slots=True, eq=False)
+class Started:
+    """An operator, and what it holds until its namespace or cluster is closed."""
+
+    namespace: object
+    operator: Operator
+    webhooks: Webhooks | None
+    held: AsyncExitStack
+
+
+class Cluster(Protocol):
+    """The part of a cluster that a teardown uses."""
+
+    spec: ClusterSpec | None
+    container: str
+    operators: list[Started]
+
+    async def access(self) -> Access:
+        """Return the administrator's connection."""
+
+    async def all_settled(self, timeout_s: float) -> None:
+        """Wait until the cluster and its operators are idle."""
+
+
+class _Namespace(Protocol):
+    name: str
+    revision: int
+    created: list[Name]
+
+    @property
+    def cluster(self) -> Cluster: ...
+
+
+async def close(namespace: _Namespace, *, keep_objects: bool = False) -> None:
     """Stop a namespace's operators, and delete it and its objects elsewhere.
 
     Without operators and CRDs, this takes one request for each of those objects.
@@ -41,7 +72,7 @@ async def close(namespace: "Namespace[Any]", *, keep_objects: bool = False) -> N
     teardown = _Teardown(namespace, (await namespace.cluster.access()).client)
     async with AsyncExitStack() as stack:
         for each in teardown.operators:
-            stack.push_async_callback(each.close)
+            stack.push_async_callback(each.held.aclose)
             if each.webhooks is not None:
                 stack.push_async_callback(each.webhooks.restore)
             for fault in each.operator.proxy.faults.all:
@@ -53,15 +84,13 @@ async def close(namespace: "Namespace[Any]", *, keep_objects: bool = False) -> N
 
 
 class _Teardown:
-    def __init__(self, namespace: "Namespace[Any]", client: ObjectsClient) -> None:
+    def __init__(self, namespace: _Namespace, client: ObjectsClient) -> None:
         self._namespace = namespace
         self._cluster = namespace.cluster
         self._client = client
         self._owned: list[Name] = [*reversed(namespace.created), (NAMESPACES, namespace.name, "")]
         self._crds = {name for resource, name, _ in self._owned if resource == CRDS}
-        self.operators: list[Started] = [
-            each for each in self._cluster.operators if each.namespace is namespace
-        ]
+        self.operators = [each for each in self._cluster.operators if each.namespace is namespace]
 
     async def run(self) -> None:
         # An operator needs its RBAC rules and its CRDs to finalize, so those are deleted last.
@@ -100,7 +129,7 @@ class _Teardown:
             connection = (await self._cluster.access()).connection
             await release_leadership(connection, self.operators[0].operator.proxy.requests)
 
-    async def _webhooks_of_this_test(self, started: "Started") -> list[Name]:
+    async def _webhooks_of_this_test(self, started: Started) -> list[Name]:
         """Return the admission configurations for an operator that are newer than the namespace."""
         found = [
             (resource, each.name, "")
@@ -157,7 +186,7 @@ class _Teardown:
         if self._cluster.spec is None and not self._cluster.container:
             await asyncio.sleep(FINALIZE_S)  # a remote cluster cannot be settled
         else:
-            await settle_all(self._cluster, FINALIZE_S)
+            await self._cluster.all_settled(FINALIZE_S)
 
     async def _gone(self, names: Sequence[Name], timeout_s: float) -> None:
         loop, is_deleted = asyncio.get_running_loop(), waiting.predicate_for("delete")

@@ -320,11 +320,13 @@ async def settle(
 
     `settle_cluster` gets the remaining time, and raises its own error.
     """
+    if not operators:
+        return await settle_cluster(timeout_s)
     deadline = time.monotonic() + timeout_s
     busy = operators
     while (left_s := deadline - time.monotonic()) > 0:
         totals = [each.proxy.log.total for each in operators]
-        await settle_cluster(max(left_s, min(timeout_s, LAST_ROUND_S)))
+        await settle_cluster(max(round(left_s, 1), min(timeout_s, LAST_ROUND_S)))
         with suppress(TimeoutError):
             async with asyncio.timeout(deadline - time.monotonic()):
                 for operator in operators:
@@ -333,7 +335,7 @@ async def settle(
                         break
                 else:
                     if not any(map(_has_worked, operators, totals)):
-                        return
+                        return None
     since = deadline - timeout_s / 2
     reasons = "\n".join(f"{each.why_busy(since)}\n{each.report()}" for each in busy)
     raise OperatorError(f"the operator is not idle after {timeout_s:g} s. {reasons}")
