@@ -75,6 +75,8 @@ class Attempt:
     has_fired: bool = True
     has_restarted: bool = False
     """Whether the operator was killed by the fault or exited, and was started again."""
+    has_churned: bool = False
+    """Whether it kept writing for as long as its watch was held back."""
     waited_s: float = 0.0
     blocked_s: float = 0.0
     """The duration of a step that waited for the operator to start again."""

@@ -52,16 +52,17 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
 def _last_step(attempt: Attempt, step: list[str], after: list[str]) -> Iterator[str]:
     """Yield the step at which a plan ends; `after` belongs where that step matched."""
     kind, restart = attempt.plan.kind, ["operator.restart()"]
+    held = "time.sleep(1)" if attempt.has_churned else SETTLE
     if attempt.blocked_s:
         action = "fault.remove" if kind == "late-watch" else "operator.restart"
         yield f"threading.Timer({math.ceil(attempt.blocked_s)}, {action}).start()"
     yield from step
     if kind == "stale-view":
-        yield from (SETTLE, *after, *restart, SETTLE, "fault.remove()", SETTLE)
+        yield from (SETTLE, *after, *restart, held, "fault.remove()", SETTLE)
         return
     if not attempt.blocked_s:
         if kind == "late-watch":
-            yield from (SETTLE, "fault.remove()")
+            yield from (held, "fault.remove()")
         elif kind == "downtime":
             yield from (SETTLE, *restart)
         else:

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from contextlib import suppress
 
 from ..core.faults import SetFault
 from ..core.plans import Attempt, Plan
@@ -10,12 +11,14 @@ from ..core.states import State
 from ..operator import first_of
 from .references import Baseline
 from .run import Run, Setting, Stuck, running
-from .tasks import Slots, task_group
+from .tasks import Slots
 
 MATCH_QUIET_S = 0.15
 """The quiet time after a step that matches and has no fault."""
 REPEATS = ("repeats",)
 """The path of the difference that the operator repeats a write without effect."""
+OUTDATED_CHANGES_MAX = 20
+"""A watch catches up at the latest when an object has changed this often."""
 BLOCKED_S = 2.0
 """A step that goes on for this long after its last write is waiting for the operator."""
 
@@ -48,7 +51,7 @@ class _Driver:
         self._step, self._previous = 0, -1
         """The current step, and the last one that was compared."""
         self._fault: SetFault | None = None
-        self._is_down = self._has_fired = False
+        self._is_down = self._has_fired = self._has_churned = False
         self._waited_s = self._blocked_s = 0.0
         run.on_settle = self._on_settle
 
@@ -79,6 +82,7 @@ class _Driver:
             tuple(differences),
             has_fired=self._is_fired,
             has_restarted=run.restarts > 0,
+            has_churned=self._has_churned,
             waited_s=self._waited_s,
             blocked_s=self._blocked_s,
             duration_s=time.monotonic() - began,
@@ -109,17 +113,21 @@ class _Driver:
     async def _perform(self) -> None:
         run, began, restarts = self._run, time.monotonic(), self._run.restarts
         run.step = self._baseline.activities[0][self._step].step
-        was_down = self._is_down
-        async with task_group() as tasks:
-            performing = tasks.create_task(run.next_step())
-            if self._is_down or self._is_holding:
+        was_held = self._is_down or self._is_holding
+        performing = asyncio.ensure_future(run.next_step())
+        try:
+            if was_held:
                 await first_of(asyncio.wait((performing,)), self._until_blocked())
                 if not performing.done():
                     await self._release()
-        if not performing.result():
+            has_step = await performing
+        finally:
+            performing.cancel()
+            await asyncio.gather(performing, return_exceptions=True)
+        if not has_step:
             message = "the scenario ended earlier than in undisturbed runs"
             raise Stuck(Difference("scenario", message=message))
-        if run.restarts > restarts or was_down != self._is_down:
+        if run.restarts > restarts or was_held != (self._is_down or self._is_holding):
             self._blocked_s = time.monotonic() - began
 
     async def _until_blocked(self) -> None:
@@ -142,9 +150,28 @@ class _Driver:
             run.note("the operator starts again")
             await run.start()
         elif self._fault is not None and self._is_holding:
-            await run.rest(self._quiet_s)
-            run.note(f"the watch events of {self._fault.fault.resource} arrive only now")
-            run.operator.proxy.faults.remove(self._fault)
+            await self._catch_up(self._fault)
+
+    async def _catch_up(self, fault: SetFault) -> None:
+        """Let the operator act on its outdated cache, and then deliver the watch events.
+
+        It may rightly never rest: the garbage collector removes what it makes for a deleted owner.
+        """
+        run, changes = self._run, self._run.observer.changes
+
+        async def churns() -> None:
+            changes.clear()
+            while max(changes.values(), default=0) < OUTDATED_CHANGES_MAX:  # noqa: ASYNC110
+                await asyncio.sleep(MATCH_QUIET_S)
+
+        has_rested = False
+        with suppress(Stuck):  # what is still wrong afterwards is found then
+            await first_of(churns(), run.rest(self._quiet_s))
+            has_rested = max(changes.values(), default=0) < OUTDATED_CHANGES_MAX
+        self._has_churned = not has_rested
+        changes.clear()
+        run.note(f"its watch of {fault.fault.resource} catches up")
+        run.operator.proxy.faults.remove(fault)
 
     async def _on_settle(self) -> None:
         """A scenario that settles within a step may go on to check the operator's work."""
@@ -165,9 +192,7 @@ class _Driver:
             await run.kill()
             run.note(f"the operator restarts, and lists {self._fault.fault.resource} as they were")
             await run.start()
-            await run.rest(self._quiet_s)
-            run.note("its watch catches up")
-            run.operator.proxy.faults.remove(self._fault)
+            await self._catch_up(self._fault)
             differences = await self._compare(self._quiet_s)
         return differences
 

@@ -39,7 +39,7 @@ LIVENESS_S = 0.1
 RESTARTS_MAX = 5
 POLLS = 3
 """An operator that has made a request this often since the last change only polls."""
-CHANGES_MAX = 200
+CHANGES_MAX = 100
 """An object that changes this often during one step never stops changing."""
 ANSWER_S = 5.0
 """The extra time for a cluster that does not settle to say why."""
