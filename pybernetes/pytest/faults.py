@@ -12,6 +12,7 @@ from pybernetes.testbed.core.faults import ANY, Fault, SetFault
 from pybernetes.testbed.core.requests import SUBRESOURCES, Request, RequestLog
 
 from .access import Access
+from .teardown import Started
 
 R = TypeVar("R")
 
@@ -26,6 +27,8 @@ def faults_and_log(namespace: object) -> tuple[core.Faults, RequestLog]:
 
 
 class _Cluster(Protocol):
+    operators: list[Started]
+
     def run(self, work: Coroutine[Any, Any, R]) -> R: ...
     async def access(self) -> Access: ...
 
@@ -246,6 +249,13 @@ class Faults(_View):
 class Requests(_View):
     """The requests of the operators that `pyb.operator` runs, as an iterable of `Request`."""
 
+    def _check_owner(self) -> None:
+        """Refuse to give an empty result for an operator that a module's fixture has started."""
+        __tracebackhide__ = True
+        owners = [each.namespace for each in self._cluster.operators]
+        if owners and self._namespace not in owners:
+            raise ValueError("requests: use those of the Pyb that started the operator")
+
     def filter(
         self, verb: str = ANY, resource: str = ANY, *, name: str = "", namespace: str = ""
     ) -> list[Request]:
@@ -263,6 +273,7 @@ class Requests(_View):
 
     def rules(self) -> list[Json]:
         """Return the RBAC rules that allow these requests, as in a Role."""
+        self._check_owner()
         return self._on_loop(self._log.rules)
 
     def clear(self) -> None:
@@ -272,6 +283,7 @@ class Requests(_View):
     def __iter__(self) -> Iterator[Request]:
         """Raises AssertionError if requests were dropped, rather than give a wrong result."""
         __tracebackhide__ = True
+        self._check_owner()
         total, kept = self._on_loop(lambda: (self._log.total, list(self._log.requests)))
         if total > len(kept):
             raise AssertionError(
@@ -281,6 +293,7 @@ class Requests(_View):
         return iter(kept)
 
     def __len__(self) -> int:
+        self._check_owner()
         return self._log.total
 
     def __repr__(self) -> str:

@@ -127,15 +127,15 @@ class _Teardown:
                 await each.webhooks.suspend()
         if self.operators and len(self.operators) == len(self._cluster.operators):
             connection = (await self._cluster.access()).connection
-            await release_leadership(connection, self.operators[0].operator.proxy.requests)
+            await release_leadership(connection, self.operators[0].operator.proxy.log)
 
     async def _webhooks_of_this_test(self, started: Started) -> list[Name]:
         """Return the admission configurations for an operator that are newer than the namespace."""
         found = [
             (resource, each.name, "")
-            for each in started.operator.proxy.requests
+            for each in started.operator.proxy.log.claims.values()
             for resource in ADMISSION
-            if each.target == f"{resource.plural}.{resource.group}" and each.code == 201
+            if each.resource == resource.plural
         ]
         for resource, obj in started.webhooks.originals if started.webhooks else ():
             if resource in ADMISSION and _revision(obj) > self._namespace.revision > 0:

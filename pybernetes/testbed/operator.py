@@ -27,7 +27,7 @@ from pybernetes.client.connection import Connection
 from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.machinery import errors
 
-from .core.requests import Request
+from .core.requests import Request, RequestLog
 from .process import Process
 
 if TYPE_CHECKING:
@@ -141,7 +141,7 @@ class Operator:
             await self.kill()
             self._append(f"--- restarted after it {self._ending()} ---\n".encode())
         if admin is not None:
-            await release_leadership(admin, self.proxy.requests)
+            await release_leadership(admin, self.proxy.log)
         self._started_at, self._is_starting = time.monotonic(), True
         try:
             self._process = process = Process(self.command, self._env, self._cwd, self._append)
@@ -347,19 +347,14 @@ def _has_worked(operator: Operator, total_before: int) -> bool:
     return not all(each.is_heartbeat for each in latest)
 
 
-async def release_leadership(admin: Connection, requests: Iterable[Request]) -> None:
-    """Free the Leases and kopf peerings that these requests wrote.
+async def release_leadership(admin: Connection, log: RequestLog) -> None:
+    """Free the Leases and kopf peerings that an operator has written.
 
     A new process would otherwise wait until the claim of its dead predecessor has expired.
     """
-    written = {
-        (each.target, each.namespace, each.name)
-        for each in requests
-        if each.is_heartbeat and each.changed
-    }
-    for target, namespace, name in written:
+    for claim in [each for each in log.claims.values() if each.is_heartbeat]:
         with suppress(errors.NotFound, LookupError):
-            resource = await admin.resources.resolve(target.partition("/")[0])
+            resource = await admin.resources.resolve(f"{claim.resource}.{claim.group}")
             is_lease = resource.plural == "leases"
             patch = {"spec": {"holderIdentity": None}} if is_lease else {"status": None}
-            await admin.client.patch_raw(resource, name, patch, namespace)
+            await admin.client.patch_raw(resource, claim.name, patch, claim.namespace)

@@ -97,6 +97,9 @@ class RequestLog:
         """The number of requests since `clear`, including those that no longer fit."""
         self.revisions: dict[str, int] = {}
         """The highest resourceVersion seen, by API group: an aggregated API has its own."""
+        self.claims: dict[tuple[str, str, str], Request] = {}
+        """The writes that would hold others up after the operator's end: for leader election, and
+        the creation of webhook configurations. `clear` keeps them."""
         self._counts: Counter[tuple[str, ...]] = Counter()
         self._verbs: dict[tuple[str, str], set[str]] = {}
 
@@ -121,6 +124,10 @@ class RequestLog:
         """Record a request with its outcome."""
         self.requests.append(request)
         self.total += 1
+        is_webhook = request.resource.endswith("webhookconfigurations") and request.code == 201
+        is_claim = request.changed and (request.is_heartbeat or is_webhook)
+        if is_claim and len(self.claims) < COUNTERS_MAX:
+            self.claims[request.target, request.namespace, request.name] = request
         if request.resource and request.verb and len(self._verbs) < COUNTERS_MAX:
             resource = "/".join(filter(None, (request.resource, request.subresource)))
             verbs = self._verbs.setdefault((request.group, resource), set())

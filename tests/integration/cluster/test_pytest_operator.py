@@ -90,6 +90,11 @@ def python(code: str) -> list[str]:
     return [sys.executable, "-c", code]
 
 
+def with_api(code: str) -> list[str]:
+    api = f"runpy.run_path({widget_operator.__file__!r})['Api']()"
+    return python(f"import runpy, signal; api = {api}\n{code}")
+
+
 def names(pyb: Pyb, kind: str) -> list[str]:
     return [each["metadata"]["name"] for each in pyb.list(kind)]
 
@@ -126,6 +131,7 @@ def test_an_operator_settles_restarts_and_finalizes(
         operator.kill()
         assert (operator.is_running, operator.exit_code) == (False, -signal.SIGKILL)
         test.apply(widget("b"))
+        test.requests.clear()
         operator.restart()  # it would exit if its predecessor still held the Lease
         test.wait("widget", "b", lambda found: found["status"]["phase"] == "Ready")
         assert operator.output.count(f"starting in {tmp_path.name} hello\n") == 2
@@ -176,11 +182,8 @@ def test_an_operator_that_does_not_start_is_explained(
 
 
 def test_an_operator_that_never_settles_or_exits_is_explained(pyb: Pyb) -> None:
-    code = (
-        f"import runpy; api = runpy.run_path({widget_operator.__file__!r})['Api']()\n"
-        "while True: api.call('GET', '/api/v1/namespaces/default')"
-    )
-    operator = pyb.operator(python(code), quiet_s=100)
+    loop = with_api("while True: api.call('GET', '/api/v1/namespaces/default')")
+    operator = pyb.operator(loop, quiet_s=100)
     until(lambda: len(pyb.requests) > 1)
     program = pyb.cluster.operators[0].operator
     with pytest.raises(AssertionError, match=r"not idle after 0\.2 s\. It keeps"):
@@ -228,6 +231,16 @@ def test_webhooks_run_on_the_host_and_do_not_outlast_the_test(
     pyb.wait("crd", CRD_NAME, "delete")
 
 
+def test_webhooks_that_an_operator_registered_are_deleted(pyb: Pyb) -> None:
+    path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
+    with pyb.cluster.namespace() as test:
+        test.operator(with_api(f"api.call('POST', {path!r}, {WEBHOOKS!r}); signal.pause()"))
+        until(test.requests.writes)
+        test.requests.clear()
+        assert names(pyb, "validatingwebhookconfigurations") == ["widgets"]
+    assert names(pyb, "validatingwebhookconfigurations") == []
+
+
 def test_webhooks_that_a_module_installed_are_restored(pyb: Pyb, command: list[str]) -> None:
     _, installed = pyb.apply(crd(), WEBHOOKS)
     with pyb.cluster.namespace() as test:
@@ -258,6 +271,9 @@ def test_an_operator_of_a_module_serves_each_test(
         test.apply(widget("a"))
         test.settle()
         assert test.get("widget", "a")["status"] == {"phase": "Ready"}
+        assert len(pyb.requests.writes()) == 2
+        with pytest.raises(ValueError, match="the Pyb that started the operator"):
+            test.requests.writes()
     pyb.wait("namespace", test.namespace, "delete")
     assert set(finalized.read_text().split()) == {"a"}
 

@@ -189,8 +189,8 @@ def test_importing_the_plugin_loads_no_other_pybernetes_module() -> None:
 OLD_PYTEST_ON_WINDOWS = """
 import sys, pytest
 new = pytest.hookimpl
-pytest.hookimpl = lambda hookwrapper=False, optionalhook=False: new(
-    hookwrapper=hookwrapper, optionalhook=optionalhook
+pytest.hookimpl = lambda hookwrapper=False, optionalhook=False, trylast=False: new(
+    hookwrapper=hookwrapper, optionalhook=optionalhook, trylast=trylast
 )
 for name in "CallInfo Config Mark Parser StashKey TerminalReporter TestReport".split():
     delattr(pytest, name)
