@@ -12,8 +12,16 @@ from .report import Step
 from .requests import Request
 from .states import VOLATILE_RESOURCES, State, masked_name
 
-KINDS = ("kill", "fail", "downtime", "lost-response", "stale-view", "late-watch")
-"""The kinds of plan, those that find the most bugs first."""
+_WRITE = "a write that the operator makes in every run"
+KINDS = {
+    "kill": _WRITE,
+    "fail": _WRITE,
+    "downtime": "a step that changes an object",
+    "lost-response": _WRITE,
+    "stale-view": "an operator that lists with resourceVersion=0",
+    "late-watch": "a watch of a resource that a step changes",
+}
+"""The kinds of plan, those that find the most bugs first, and what each needs."""
 SPAN_STEPS_MAX = 3
 """The most consecutive steps that the operator misses in one plan."""
 
@@ -107,7 +115,7 @@ def plans_of(
     for plan in plans:
         target = (plan.fault.verb, plan.fault.resource) if plan.fault else plan.first
         seen[similar := (plan.kind, target, plan.last - plan.first)] += 1
-        ranks[plan] = (seen[similar] + (plan.last - plan.first) // 2, KINDS.index(plan.kind))
+        ranks[plan] = (seen[similar] + (plan.last - plan.first) // 2, [*KINDS].index(plan.kind))
     return sorted(ranks, key=ranks.__getitem__)
 
 
@@ -134,8 +142,8 @@ def _writes(requests: Sequence[Request], stable: frozenset[str]) -> dict[tuple[F
     for index, write in enumerate(writes):
         if write.changed:
             name = f"{write.generate_name}*" if write.generate_name else write.name
-            names = (masked_name(each, stable) for each in (name, write.namespace))
-            selector = Fault("fail", write.verb, write.target, *names)
+            name, namespace = (masked_name(each, stable) for each in (name, write.namespace))
+            selector = Fault("fail", write.verb, write.target, name, namespace)
             effective[selector] += 1
             found[selector, effective[selector]] = sum(map(selector.selects, writes[: index + 1]))
     return found

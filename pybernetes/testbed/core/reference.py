@@ -183,7 +183,7 @@ class Reference:
             for key in each.deleted
         }
         deleted = set(map(self._masked, state.deleted)) - may_be_deleted
-        found = []
+        found: list[Difference] = []
         for key in sorted({key for view in (*views, actual) for key in view}):
             groups = [view.get(key, _Group()) for view in views]
             group = actual.get(key, _Group())

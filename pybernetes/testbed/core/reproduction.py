@@ -133,7 +133,8 @@ def _literal(value: object) -> str:
 
 def _values(path: Path) -> tuple[str, bool]:
     """Return an expression for the value at a path, and whether it is a list of all such values."""
-    value, loops = "o", []
+    value = "o"
+    loops: list[str] = []
     for index, part in enumerate(path):
         if isinstance(part, str):
             following = path[index + 1 : index + 2]

@@ -122,8 +122,8 @@ class _Driver:
                     await self._release()
             has_step = await performing
         finally:
-            performing.cancel()
-            await asyncio.gather(performing, return_exceptions=True)
+            if performing.cancel():
+                await asyncio.wait((performing,))
         if not has_step:
             message = "the scenario ended earlier than in undisturbed runs"
             raise Stuck(Difference("scenario", message=message))

@@ -15,7 +15,7 @@ from pybernetes.machinery.errors import AlreadyExists, ApiError
 
 from ..clusters import EMPTY, ClusterPool
 from ..core import findings
-from ..core.plans import KINDS, Attempt, Plan, plans_of
+from ..core.plans import KINDS, Attempt, Plan, is_compared_write, plans_of
 from ..core.reference import Difference
 from ..core.report import Outcome, Progress, Report, Result
 from ..core.reproduction import Start
@@ -139,12 +139,18 @@ class _Exploration:
         confirmed = sum(each.confirmed is not None for each in self._causes)
         self._on_progress(Progress(self._done, len(self._plans), confirmed, self._slots.waiting))
 
+    def _unplanned(self) -> list[str]:
+        """Describe the requested kinds of fault that have no plan."""
+        kinds = set(self._setting.options.faults) - {each.kind for each in self._plans}
+        return [f"{kind} needs {KINDS[kind]}" for kind in sorted(kinds)]
+
     async def run(self) -> None:
+        requests = [request for each in self._baseline.activities[0] for request in each.requests]
+        if not any(each.changed and is_compared_write(each) for each in requests):
+            message = "the operator changed no object in the undisturbed runs"
+            raise ExploreError(f"{message}\n{self._baseline.operator_report}")
         if not self._plans:
-            raise ExploreError(
-                "there is no fault to try: the operator makes no write and has no watch that the"
-                " chosen kinds of fault apply to"
-            )
+            raise ExploreError(f"there is no fault to try: {'; '.join(self._unplanned())}")
         self._show()
         async with task_group() as self._tasks:
             for plan in self._plans:
@@ -266,6 +272,7 @@ class _Exploration:
         notes = [
             f"The ignore pattern {each} matched nothing." for each in sorted(setting.ignores.unused)
         ]
+        notes += [f"Not tried: {each}." for each in self._unplanned()]
         if late := [str(races[each]) for each in races if each in self._late]:
             notes.append(findings.late_note(late))
         return Report(tuple(found), tuple(self._results.values()), duration_s, tuple(notes))

@@ -82,7 +82,7 @@ class Observer:
         create = pb.WatchCreateRequest(
             key=first, range_end=last, start_revision=self.revision + 1, prev_kv=True
         )
-        call = pb_grpc.WatchStub(self._channel).Watch()
+        call: Any = pb_grpc.WatchStub(self._channel).Watch()
         try:
             await call.write(pb.WatchRequest(create_request=create))
             while (response := await call.read()) is not grpc.aio.EOF and not response.canceled:

@@ -17,6 +17,8 @@ R = TypeVar("R")
 
 RETRY_MARGIN = 1.1
 """Retry delays have jitter."""
+LINGER, LINGERS_MAX = 1.5, 5
+"""A reference waits this many quiet times more for a timer, but not for ever for a periodic one."""
 PORT_ADVICE = (
     "Several copies of the operator run at once. Turn off the ports that it listens on, or run one"
     " job at a time."
@@ -27,6 +29,8 @@ class Baseline:
     """What the operator does without faults. It grows with every undisturbed run."""
 
     reference: Reference
+    operator_report: str
+    """The refused requests and the output of a reference run."""
 
     def __init__(self, setting: Setting) -> None:
         self._setting = setting
@@ -76,6 +80,7 @@ class Baseline:
                     run.observer.end_step()
                 if not all(goes_on := await _each(runs, Run.next_step)):
                     break
+        self.operator_report = runs[0].operator.report()
         self.activities += [run.activities for run in runs]
         if any(goes_on) or len(set(map(len, self.activities))) > 1:
             raise ExploreError("the scenario must have the same number of steps in every run")
@@ -97,11 +102,18 @@ class Baseline:
 
     async def rest(self, run: Run) -> bool:
         """Wait until an undisturbed step is over; return whether the operator repeats a write."""
-        repeated = await run.rest(self._setting.options.quiet_s)
-        requests = run.operator.proxy.requests
+        options = self._setting.options
+        repeated = await run.rest(options.quiet_s)
         self._is_kopf |= "kopf" in " ".join(run.operator.command) or run.observer.has_seen_kopf
-        if not any(each.verb == "watch" for each in requests):
-            repeated = await run.rest(self.patience_s)  # it may not have polled yet
+        if not any(each.verb == "watch" for each in run.operator.proxy.requests):
+            return (
+                await run.rest(min(self.patience_s, options.settle_s / 2)) is not None
+            )  # it polls
+        for _ in range(LINGERS_MAX):
+            await run.wait_for_change(options.quiet_s * LINGER)
+            if not run.observer.has_changed.is_set():
+                break
+            repeated = await run.rest(options.quiet_s)
         return repeated is not None
 
 
