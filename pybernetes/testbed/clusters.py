@@ -18,7 +18,7 @@ import pickle
 import socket
 import sys
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
@@ -78,19 +78,20 @@ class _Worker:
         return cls(process, Channel(*await asyncio.open_connection(sock=ours)))
 
     async def request(self, message: object, timeout_s: float) -> Any:
-        """Return the worker's response. Raises ClusterError."""
+        """Return the worker's response, or else dismiss it. Raises ClusterError."""
         self._channel.send(message)
-        try:
-            async with asyncio.timeout(timeout_s):
-                response = await self._channel.receive()
-        except EOFError:
-            raise ClusterError("the cluster's process exited unexpectedly") from None
-        except TimeoutError:
-            raise ClusterError(
-                f"the cluster's process did not respond in {timeout_s:g} s"
-            ) from None
-        if isinstance(response, ClusterError):
-            raise response
+        with ExitStack() as on_failure:
+            on_failure.callback(self.dismiss)
+            try:
+                async with asyncio.timeout(timeout_s):
+                    response = await self._channel.receive()
+            except EOFError:
+                response = ClusterError("the cluster's process exited unexpectedly")
+            except TimeoutError:
+                response = ClusterError(f"the cluster's process did not respond in {timeout_s:g} s")
+            if isinstance(response, ClusterError):
+                raise response
+            on_failure.pop_all()
         return response
 
     def dismiss(self) -> None:
@@ -123,19 +124,11 @@ class ClusterPool:
             self._workers.append(started := await _Worker.start())
             self._idle.append(started)
         worker = self._idle.pop()
-        try:
-            spec = await worker.request(origin, START_S)
-        except BaseException:
-            worker.dismiss()
-            raise
+        spec = await worker.request(origin, START_S)
         try:
             yield spec
         finally:
-            try:
-                await worker.request(None, STOP_S)
-            except BaseException:
-                worker.dismiss()
-                raise
+            await worker.request(None, STOP_S)
             self._idle.append(worker)
 
     async def __aenter__(self) -> Self:

@@ -112,11 +112,10 @@ class Host:
                     unless_rewound.pop_all()
                     return spare
         running = await self.start(origin)
-        try:
+        async with AsyncExitStack() as on_failure:
+            on_failure.push_async_callback(running.stop)
             await running.prepare()
-        except BaseException:
-            await running.stop()
-            raise
+            on_failure.pop_all()
         return running
 
     async def release(self, running: Running) -> None:
