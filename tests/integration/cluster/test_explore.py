@@ -1,0 +1,64 @@
+"""`pybernetes explore` without pytest. The tutorial's test covers a whole exploration."""
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from pybernetes.component import pids
+from tests.support.local_cluster import PYBERNETES
+from tests.support.paths import ROOT
+from tests.support.waiting import until
+
+EXAMPLE = ROOT / "examples" / "operator"
+
+
+def explore(tmp_path: Path, scenario: Path, *command: str) -> "subprocess.Popen[str]":
+    (tmp_path / "pytest.py").write_text("raise ImportError('pytest is not installed')")
+    (tmp_path / "tmp").mkdir()
+    variables = {"PYTHONPATH": str(tmp_path), "TMPDIR": str(tmp_path / "tmp"), "no_proxy": "*"}
+    return subprocess.Popen(
+        [PYBERNETES, "explore", "--jobs=1", scenario, "--", *command],
+        env=os.environ | variables,
+        stderr=subprocess.PIPE,
+        text=True,
+    )
+
+
+def test_sigterm_leaves_no_operator_and_no_files(tmp_path: Path) -> None:
+    file = tmp_path / "started"
+    script = f'echo $$ "$@" > {file}.new && mv {file}.new {file} && exec sleep 600'
+    with explore(tmp_path, EXAMPLE / "scenario", "sh", "-c", script, "sh", "--", "-v") as process:
+        try:
+            until(file.exists)
+        finally:
+            process.send_signal(signal.SIGTERM)
+        assert process.communicate()[1].endswith("\npybernetes: interrupted\n")
+    pid, *arguments = file.read_text().split()
+    assert (process.returncode, arguments) == (130, ["--", "-v"])
+    assert not pids.start_time(int(pid))
+    assert list((tmp_path / "tmp").iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("kind: Database, spec: {pubilc: true}", "pubilc"),
+        ("kind: Table", "no kind Table in example.com/v1"),
+    ],
+)
+def test_a_refused_object_is_reported_with_its_file(tmp_path: Path, text: str, cause: str) -> None:
+    """The CRD's file comes last, but it is installed first."""
+    setup = tmp_path / "scenario" / "setup"
+    setup.mkdir(parents=True)
+    (setup / "crds").symlink_to(EXAMPLE / "scenario" / "setup")
+    (setup / "a.yaml").write_text(f"{{apiVersion: example.com/v1, metadata: {{name: a}}, {text}}}")
+    (setup.parent / "1.yaml").symlink_to(EXAMPLE / "scenario" / "1-create.yaml")
+    with explore(tmp_path, setup.parent, sys.executable) as process:
+        message = process.communicate()[1].splitlines()[-1]
+    assert process.returncode == 2
+    assert message.startswith(f"pybernetes: {setup / 'a.yaml'}: ")
+    assert cause in message
