@@ -1,7 +1,9 @@
 """A small operator for tests of `pyb.explore`, whose first argument chooses its bug.
 
 The ConfigMap `switch` says whether a lamp is on. While it is, there is one Secret with a generated
-name and a random content. The operator exits on any error.
+name and a random content. The operator exits when a response is lost.
+
+`careless` ignores errors and trusts a stale list. `race` also polls instead of watching.
 """
 
 import json
@@ -26,8 +28,12 @@ def reconcile(api: Any, base: str, switch: Any, bug: str) -> None:
     if is_on and not lamps:
         metadata = {"name": f"lamp-{secrets.token_hex(5)}", "labels": {"lamp": phase(bug)}}
         content = {"password": secrets.token_urlsafe(), "since": str(int(time.time()))}
-        with suppress(*[HTTPError] * (bug == "ignores-errors")):
-            api.call("POST", f"{base}/secrets", {"metadata": metadata, "stringData": content})
+        lamp = {"metadata": metadata, "stringData": content}
+        try:
+            api.call("POST", f"{base}/secrets", lamp)
+        except HTTPError:
+            if bug != "careless":
+                api.call("POST", f"{base}/secrets", lamp)
     for lamp in lamps if not is_on else ():
         api.call("DELETE", f"{base}/secrets/{lamp['metadata']['name']}")
 
@@ -46,10 +52,10 @@ def main(bug: str) -> None:
     base = f"/api/v1/namespaces/{api.namespace}"
     switches = f"{base}/configmaps?fieldSelector=metadata.name%3Dswitch"
     while True:
-        listed = api.call("GET", switches + "&resourceVersion=0" * (bug == "trusts-its-cache"))
+        listed = api.call("GET", switches + "&resourceVersion=0" * (bug == "careless"))
         for switch in listed["items"]:
             reconcile(api, base, switch, bug)
-        if bug == "polls":
+        if bug == "race":
             time.sleep(POLL_S)
             continue
         since = listed["metadata"]["resourceVersion"]

@@ -8,6 +8,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import field
+from os.path import commonprefix
 from typing import Literal
 
 from pybernetes.machinery.dataclass import dataclass
@@ -58,10 +59,8 @@ class Difference:
 
     def __str__(self) -> str:
         if self.type == "field":
-            values = (
-                f"is {_shown(self.found, self.key)}, expected {_shown(self.expected, self.key)}"
-            )
-            return f"{self.key}: {format_path(self.path)} {values}"
+            found, expected = _shown((self.found, self.expected))
+            return f"{self.key}: {format_path(self.path)} is {found}, expected {expected}"
         if self.type in ("missing", "extra") and "*" in self.key.name:
             return f"{self.key}: there are {self.found[0]}, expected {self.expected[0]}"
         return {
@@ -83,15 +82,20 @@ class Race:
     """The values in each run."""
 
     def __str__(self) -> str:
-        counts = Counter(_shown(each, self.key) for each in self.values)
-        shown = ", ".join(f"{value} in {count}" for value, count in counts.most_common())
+        values, counts = zip(*Counter(self.values).most_common(), strict=True)
+        shown = ", ".join(map("{} in {}".format, _shown(values), counts))
         subject = format_path(self.path) or "the number of objects"
         return f"{self.key}: {subject} is {shown} of {len(self.values)} runs"
 
 
-def _shown(values: tuple[str, ...], key: Key) -> str:
-    text = ", ".join(values) or "not set"
-    return text if len(text) <= VALUE_LENGTH_MAX else text[:VALUE_LENGTH_MAX] + MASK
+def _shown(fields: Sequence[tuple[str, ...]]) -> list[str]:
+    """Return some values of a field; long ones are cut around their first difference."""
+    texts = [", ".join(each) or "not set" for each in fields]
+    start = 0
+    if max(map(len, texts)) > VALUE_LENGTH_MAX:
+        start = max(0, len(commonprefix(texts)) - VALUE_LENGTH_MAX // 3)
+    end = start + VALUE_LENGTH_MAX
+    return [MASK * (start > 0) + each[start:end] + MASK * (len(each) > end) for each in texts]
 
 
 @dataclass(slots=True)

@@ -44,6 +44,7 @@ _BUILT_IN_IGNORES = (
     "*:metadata.annotations.deployment.kubernetes.io/revision",
     "*:metadata.annotations.deprecated.daemonset.template.generation",
     "*:metadata.annotations.control-plane.alpha.kubernetes.io/leader",
+    "*:metadata.annotations.*/last-*-configuration",  # copies of other fields, by kubectl and kopf
     "*:status.*bservedGeneration",
     "*:status.*esourceVersion",
     *(

@@ -59,6 +59,14 @@ def test_what_differs_by_nature_matches_even_if_the_references_agree(one: Any, o
     assert differences(learn(widget(x=one), widget(x=one)), widget(x=other)) == []
 
 
+def test_long_values_are_shown_where_they_differ() -> None:
+    one, other = (widget(x="a" * 100 + each) for each in ("on", "off"))
+    same = "…" + "a" * 22
+    assert differences(learn(one, one), other) == [
+        f'Widget ns/a: x is {same}off", expected {same}on"'
+    ]
+
+
 def test_a_time_is_masked_inside_a_secret() -> None:
     def secret(text: bytes) -> Objects:
         data = {"since": base64.b64encode(text).decode()}

@@ -1,0 +1,118 @@
+"""`pyb.explore`, with an operator that has one bug at a time."""
+
+import sys
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from pybernetes.component import pids
+from pybernetes.machinery.resource import Json
+from pybernetes.pytest import Clusters, Pyb
+from pybernetes.testbed.core.report import Finding, Outcome
+from tests.support.paths import ROOT
+
+pytestmark = pytest.mark.pybernetes(runtime="fake")
+
+FAST: dict[str, Any] = {"quiet_s": 0.2, "retry_delay_s": 0.1, "references": 2, "jobs": 2}
+
+
+def command(bug: str) -> list[str]:
+    return [sys.executable, str(ROOT / "tests/support/lamp_operator.py"), bug]
+
+
+def switch(state: str) -> Json:
+    metadata = {"name": "switch"}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"lamp": state}}
+
+
+def switch_on(pyb: Pyb) -> Iterator[str]:
+    pyb.apply(switch("on"))
+    yield "switch on"
+
+
+def test_each_bug_is_found_once_and_its_lines_fail_until_it_is_fixed(
+    pyb: Pyb, pyb_factory: Clusters
+) -> None:
+    pyb.apply(switch("off"))
+    report = pyb.explore(switch_on, command("careless"), check=False, **FAST)
+    assert {each.plan.replace(pyb.namespace, "NS"): each.outcome for each in report.results} == {
+        "kill after create secrets NS/lamp-* in step 1": Outcome.PASSED,
+        "create secrets NS/lamp-* fails with 500 in step 1": Outcome.FAILED,
+        "downtime during step 1": Outcome.PASSED,
+        "the response to create secrets NS/lamp-* is lost in step 1": Outcome.PASSED,
+        "restart on a view of configmaps that lacks step 1": Outcome.FAILED,
+        "late watch of configmaps in step 1": Outcome.PASSED,
+    }
+    assert [each.timeline[-1].replace(pyb.namespace, "NS") for each in report.findings] == [
+        "  Secret NS/lamp-*: there are 0, expected 1",
+        "  Secret NS/lamp-* was deleted and created again; undisturbed runs keep it",
+    ]
+    start = pyb.snapshot()
+
+    def run(finding: Finding, bug: str) -> int:
+        """Return the number of lines that run without a failed assertion."""
+        with pyb_factory.restore(start) as cluster:
+            names = {"pyb": cluster.in_namespace(pyb.namespace), "switch_on": switch_on}
+            for number, line in enumerate(finding.code):
+                try:
+                    exec(line.replace("careless", bug), names)
+                except AssertionError:
+                    return number
+        return len(finding.code)
+
+    ignored, stale = report.findings
+    assert run(ignored, "careless") == len(ignored.code) - 1
+    assert run(ignored, "none") == len(ignored.code)
+    assert run(stale, "careless") == len(stale.code) - 1
+
+
+def test_a_race_and_a_violated_invariant_fail_the_test_but_no_plan(
+    pyb: Pyb, tmp_path: Path
+) -> None:
+    def scenario(pyb: Pyb) -> None:
+        pyb.apply(switch("on"))
+        while not pyb.list("secrets", "lamp"):
+            pyb.settle()
+
+    def stays_dark(objects: Sequence[Json]) -> bool:
+        return not any(each["metadata"]["name"].startswith("lamp-") for each in objects)
+
+    options = FAST | {"env": {"FIRST": str(tmp_path / "first")}, "invariants": [stays_dark]}
+    with pytest.raises(AssertionError) as failure:
+        pyb.explore(scenario, command("race"), faults=["downtime"], **options)
+    lines = str(failure.value).replace(pyb.namespace, "NS").splitlines()
+    assert lines[0].startswith("1. race: Secret NS/lamp-*: metadata.labels.lamp is ")
+    assert "2. without any fault: invariant stays_dark is violated: it returned False" in lines
+    assert lines[-1].endswith("Plans: 1 passed.")
+
+
+def test_an_operator_that_never_settles_is_named(pyb: Pyb) -> None:
+    with pytest.raises(
+        AssertionError, match=r"step 1, without any fault: (writes never|the operator is not)"
+    ):
+        pyb.explore(switch_on, command("never-settles"), **FAST | {"jobs": 1})
+
+
+def test_an_operator_that_crashes_leaves_nothing_running(pyb: Pyb, tmp_path: Path) -> None:
+    script = f"sleep 600 & echo $! >> {tmp_path}/pids; echo no license; exit 3"
+    with pytest.raises(AssertionError, match=r"(?s)startup.*exited with code 3.*no license"):
+        pyb.explore(switch_on, ["sh", "-c", script], **FAST | {"jobs": 1})
+    assert not pids.start_time(int((tmp_path / "pids").read_text()))
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"references": 1}, "references: Invalid value: 1: must be 2 to 16"),
+        ({"faults": ["kil"]}, "faults: Unsupported value: 'kil'"),
+        ({"ignore": "Secret"}, "ignore: Invalid value: 'Secret': must be a list"),
+        ({"time_limit_s": float("nan")}, "time_limit_s: Invalid value: nan"),
+        ({}, "explore: needs a dedicated cluster"),
+    ],
+)
+@pytest.mark.pybernetes(isolation="namespace")
+def test_bad_input_is_refused(pyb: Pyb, options: dict[str, Any], message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        pyb.explore(switch_on, command("none"), **options)
