@@ -93,7 +93,7 @@ def _shown(fields: Sequence[tuple[str, ...]]) -> list[str]:
     texts = [", ".join(each) or "not set" for each in fields]
     start = 0
     if max(map(len, texts)) > VALUE_LENGTH_MAX:
-        start = max(0, len(commonprefix(texts)) - VALUE_LENGTH_MAX // 3)
+        start = max(0, len(commonprefix(texts)) - VALUE_LENGTH_MAX // 3)  # noqa: RUF071
     end = start + VALUE_LENGTH_MAX
     return [MASK * (start > 0) + each[start:end] + MASK * (len(each) > end) for each in texts]
 
