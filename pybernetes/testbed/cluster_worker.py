@@ -1,15 +1,19 @@
-"""The worker process of `clusters.ClusterPool`. Its standard input is a socket to the pool."""
+"""The fork server and workers of `clusters.ClusterPool`. Standard input is a socket to the pool."""
 
 import asyncio
 import gc
 import os
 import socket
+import sys
 from contextlib import suppress
+from functools import partial
+from importlib import import_module
 from pathlib import Path
 from tempfile import mkdtemp
 
 import uvloop
 
+from pybernetes.cluster import forks, preload, programs
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.component.run import GC_THRESHOLDS
 from pybernetes.services.nodeagent.images.folders import remove
@@ -27,9 +31,7 @@ async def _host_clusters(pool: Channel, host: Host) -> None:
         running = await host.acquire(await pool.receive())
         try:
             pool.send(running.spec)
-            if previous is None:
-                gc.freeze()  # mostly modules and their caches
-            elif running.spec != previous:
+            if previous not in (None, running.spec):
                 gc.collect()
             previous = running.spec
             await pool.receive()
@@ -38,9 +40,10 @@ async def _host_clusters(pool: Channel, host: Host) -> None:
         pool.send(None)
 
 
-async def _serve(directory: Path) -> None:
+async def _serve(descriptor: int, directory: Path) -> int:
     write_to(NullOutput())
-    pool = Channel(*await asyncio.open_connection(sock=socket.socket(fileno=os.dup(0))))
+    os.set_inheritable(descriptor, False)
+    pool = Channel(*await asyncio.open_connection(sock=socket.socket(fileno=descriptor)))
     host = Host(directory)
     try:
         with suppress(EOFError):
@@ -48,15 +51,30 @@ async def _serve(directory: Path) -> None:
         await host.close()
     except ClusterError as error:
         pool.send(ClusterError(str(error).partition("; its log: ")[0]))  # that file is removed
+        return 1
+    return 0
+
+
+def _work(descriptor: int, directory: Path) -> int:
+    return uvloop.run(_serve(descriptor, directory))
 
 
 def main() -> None:
-    """Serve the pool, and leave no files."""
+    """Fork a worker for each socket that the pool sends, and leave no files."""
     gc.set_threshold(*GC_THRESHOLDS)
-    directory = Path(mkdtemp(prefix="pybernetes-cluster-"))
+    preload.load(programs.MODULES)
+    import_module("pybernetes.cluster.pki.issuer")
+    gc.freeze()
+    directory, workers = Path(mkdtemp(prefix="pybernetes-clusters-")), list[int]()
     try:
-        uvloop.run(_serve(directory))
+        with socket.socket(fileno=sys.stdin.fileno()) as pool:
+            while descriptors := socket.recv_fds(pool, 1, 1)[1]:
+                work = partial(_work, descriptors[0], directory / str(len(workers)))
+                workers.append(forks.fork(work))
+                os.close(descriptors[0])
     finally:
+        for pid in workers:
+            forks.wait(pid)
         remove(directory)
         with suppress(OSError):  # then nothing could be registered either
             private_dirs.prune()

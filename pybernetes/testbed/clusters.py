@@ -8,13 +8,16 @@
         async with pool.fresh(installed) as spec:
             ...
 
-A worker process hosts one in-process cluster after another, so only its first pays for imports.
-The two sides exchange pickles over a socket. When that closes, as it does when the parent is
-killed, the worker stops its cluster, removes its files and exits.
+The pool has a fork server, which imports the services once and forks a worker for each socket that
+it is sent. A worker hosts one in-process cluster after another, and exchanges pickles with the
+pool. When the sockets close, as they do when the parent is killed, the workers stop their clusters
+and the server removes their files.
 """
 
 import asyncio
+import os
 import pickle
+import signal
 import socket
 import sys
 from collections.abc import AsyncIterator
@@ -36,7 +39,11 @@ LENGTH_BYTES = 4
 
 
 class Channel:
-    """One end of the connection between the pool and a worker."""
+    """One end of the connection between the pool and a worker.
+
+    The worker responds to an origin with the spec of its cluster, and to None, which ends the use
+    of that cluster, with None.
+    """
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
@@ -60,57 +67,50 @@ class Channel:
         self._writer.close()
 
 
-class _Worker:
-    """A worker process. It responds to an origin with a spec, and to None with None."""
-
-    def __init__(self, process: asyncio.subprocess.Process, channel: Channel) -> None:
-        self._process, self._channel = process, channel
-
-    @classmethod
-    async def start(cls) -> "_Worker":
-        ours, theirs = socket.socketpair()
-        with theirs:
-            process = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-P", "-m", f"{__package__}.cluster_worker"),
-                stdin=theirs.fileno(),
-                start_new_session=True,  # Ctrl-C is for the parent, which then closes the pool
-            )
-        return cls(process, Channel(*await asyncio.open_connection(sock=ours)))
-
-    async def request(self, message: object, timeout_s: float) -> Any:
-        """Return the worker's response, or else dismiss it. Raises ClusterError."""
-        self._channel.send(message)
-        with ExitStack() as on_failure:
-            on_failure.callback(self.dismiss)
-            try:
-                async with asyncio.timeout(timeout_s):
-                    response = await self._channel.receive()
-            except EOFError:
-                response = ClusterError("the cluster's process exited unexpectedly")
-            except TimeoutError:
-                response = ClusterError(f"the cluster's process did not respond in {timeout_s:g} s")
-            if isinstance(response, ClusterError):
-                raise response
-            on_failure.pop_all()
-        return response
-
-    def dismiss(self) -> None:
-        self._channel.close()
-
-    async def wait(self) -> None:
-        with suppress(TimeoutError):
-            await asyncio.wait_for(self._process.wait(), STOP_S)
-        if self._process.returncode is None:
-            self._process.kill()
-            await self._process.wait()
+async def _request(worker: Channel, message: object, timeout_s: float) -> Any:
+    """Return a worker's response, or else dismiss it. Raises ClusterError."""
+    worker.send(message)
+    with ExitStack() as on_failure:
+        on_failure.callback(worker.close)
+        try:
+            async with asyncio.timeout(timeout_s):
+                response = await worker.receive()
+        except EOFError:
+            response = ClusterError("the cluster's process exited unexpectedly")
+        except TimeoutError:
+            response = ClusterError(f"the cluster's process did not respond in {timeout_s:g} s")
+        if isinstance(response, ClusterError):
+            raise response
+        on_failure.pop_all()
+    return response
 
 
 class ClusterPool:
     """An async context manager that has one worker process for each cluster in use."""
 
     def __init__(self) -> None:
-        self._workers: list[_Worker] = []
-        self._idle: list[_Worker] = []
+        self._workers: list[Channel] = []
+        self._idle: list[Channel] = []
+
+    async def __aenter__(self) -> Self:
+        self._control, theirs = socket.socketpair()
+        with theirs:
+            self._server = await asyncio.create_subprocess_exec(
+                *(sys.executable, "-P", "-m", f"{__package__}.cluster_worker"),
+                stdin=theirs.fileno(),
+                start_new_session=True,  # Ctrl-C is for the parent, which then closes the pool
+            )
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self._control.close()
+        for worker in self._workers:
+            worker.close()
+        try:
+            await asyncio.wait_for(self._server.wait(), STOP_S)
+        except TimeoutError:
+            os.killpg(self._server.pid, signal.SIGKILL)
+            await self._server.wait()
 
     @asynccontextmanager
     async def fresh(self, origin: "Snapshot | ClusterSpec" = EMPTY) -> AsyncIterator[ClusterSpec]:
@@ -120,22 +120,17 @@ class ClusterPool:
         be rewound for the next one. Raises ClusterError if it cannot start, and at the end of the
         block if it has crashed.
         """
-        if not self._idle:
-            self._workers.append(started := await _Worker.start())
-            self._idle.append(started)
-        worker = self._idle.pop()
-        spec = await worker.request(origin, START_S)
+        worker = self._idle.pop() if self._idle else await self._new_worker()
+        spec = await _request(worker, origin, START_S)
         try:
             yield spec
         finally:
-            await worker.request(None, STOP_S)
+            await _request(worker, None, STOP_S)
             self._idle.append(worker)
 
-    async def __aenter__(self) -> Self:
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        for worker in self._workers:
-            worker.dismiss()
-        for worker in self._workers:
-            await worker.wait()
+    async def _new_worker(self) -> Channel:
+        ours, theirs = socket.socketpair()
+        with theirs, suppress(ConnectionError):  # the first request reports that nobody responds
+            socket.send_fds(self._control, [b"\0"], [theirs.fileno()])
+        self._workers.append(worker := Channel(*await asyncio.open_connection(sock=ours)))
+        return worker

@@ -5,6 +5,7 @@ objects are deleted, as by force, and objects that no component reconciles get t
 After any other change, such as a deleted object or a scaled Deployment, a rewind fails.
 """
 
+import re
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from typing import Any
@@ -36,6 +37,7 @@ UNSETTLED = (
 """The keys that services write even after the cluster has settled."""
 SERVICES = frozenset({"nodeagent", "simulated-nodes", MANAGER})
 """Their field managers."""
+_TIMES = re.compile(rb'"(lastHeartbeatTime|time)":"[^"]*"')
 CONTAINERS = (b"/registry/namespaces/", b"/registry/apiextensions.k8s.io/")
 """The keys that are deleted after their contents."""
 
@@ -47,6 +49,11 @@ def is_housekeeping(key: bytes, value: bytes) -> bool:
     entries = orjson.loads(value)["metadata"].get("managedFields", ())
     managers = {each.get("manager") for each in entries}
     return bool(managers) and managers <= SERVICES
+
+
+def is_heartbeat(key: bytes, old: bytes, new: bytes) -> bool:
+    """Return whether a change is only a Node's periodic status report."""
+    return key.startswith(b"/registry/nodes/") and _TIMES.sub(b"", old) == _TIMES.sub(b"", new)
 
 
 def is_plain_data(key: bytes) -> bool:
@@ -112,11 +119,12 @@ class Rewinder:
                 deletion = pb.DeleteRangeRequest(key=each.key)
                 writes.append(pb.RequestOp(request_delete_range=deletion))
                 continue
-            if not is_plain_data(each.key):
-                return None
             request = pb.RangeRequest(key=each.key, revision=self._revision)
             (old,) = (await self._kv.Range(request, timeout=etcd.CALL_S)).kvs
-            if old.value != each.value:
+            if not is_plain_data(each.key):
+                if not is_heartbeat(each.key, old.value, each.value):
+                    return None
+            elif old.value != each.value:
                 writes.append(pb.RequestOp(request_put=pb.PutRequest(key=old.key, value=old.value)))
         return writes
 

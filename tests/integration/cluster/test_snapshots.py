@@ -150,7 +150,7 @@ def test_additions_and_edited_data_are_undone_in_the_same_cluster(pyb_factory, s
             pyb.wait("deployment", "extra", "Available")
         with pytest.raises(ClusterError, match="this cluster has been closed"):
             pyb.list("pods")
-    assert len(states) < 3  # a node's periodic status report ends the reuse once a minute
+    assert len(states) < 3  # a rewind may time out on a stalled machine
 
 
 @pytest.mark.parametrize(
@@ -263,7 +263,7 @@ asyncio.run(main())
 """
 
 
-def test_a_worker_exits_and_removes_its_files_when_its_parent_is_killed(tmp_path: Path) -> None:
+def test_a_pool_exits_and_removes_its_files_when_its_parent_is_killed(tmp_path: Path) -> None:
     with subprocess.Popen(
         (sys.executable, "-c", PARENT),
         env={**os.environ, "TMPDIR": str(tmp_path)},
@@ -272,7 +272,7 @@ def test_a_worker_exits_and_removes_its_files_when_its_parent_is_killed(tmp_path
         text=True,
     ) as parent:
         assert Path(parent.stdout.readline().strip()).is_relative_to(tmp_path)
-        (worker,) = Path(f"/proc/{parent.pid}/task/{parent.pid}/children").read_text().split()
+        (server,) = Path(f"/proc/{parent.pid}/task/{parent.pid}/children").read_text().split()
         parent.kill()
     until(lambda: list(tmp_path.iterdir()), [])
-    assert run_dir.wait_gone(int(worker), STALL_S)
+    assert run_dir.wait_gone(int(server), STALL_S)
