@@ -27,6 +27,7 @@ from pybernetes.testbed.core.states import (
     words_of,
 )
 
+from ..rewinding import is_housekeeping
 from .tasks import in_background
 
 
@@ -34,6 +35,8 @@ def decode(path: bytes, value: bytes, spec: ClusterSpec) -> tuple[Key, Json] | N
     """Return the object in a record of the store; None for other records and volatile objects."""
     _, root, first, second, *_ = *path.decode(errors="replace").split("/"), "", "", ""
     if root != "registry" or not value.startswith(b"{") or first in VOLATILE_RESOURCES:
+        return None
+    if is_housekeeping(path, value):
         return None
     obj = orjson.loads(value.replace(f"{spec.data_dir}/".encode(), f"{MASK}/".encode()))
     group = obj.get("apiVersion", "").rpartition("/")[0]
