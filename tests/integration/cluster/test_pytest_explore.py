@@ -13,7 +13,7 @@ from pybernetes.pytest import Clusters, Pyb
 from pybernetes.testbed.core.report import Finding, Outcome
 from tests.support.paths import ROOT
 
-pytestmark = pytest.mark.pybernetes(runtime="fake")
+pytestmark = [pytest.mark.pybernetes(runtime="fake"), pytest.mark.timeout(600)]
 
 FAST: dict[str, Any] = {"quiet_s": 0.2, "retry_delay_s": 0.1, "references": 2, "jobs": 2}
 
