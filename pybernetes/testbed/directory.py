@@ -56,7 +56,8 @@ def _quoted(text: str) -> str:
 
 def read(directory: Path) -> tuple[list[File], list[File]]:
     """Return the files of the setup, and the steps. Raises ValueError and OSError."""
-    setup, steps = [], []
+    setup: list[File] = []
+    steps = []
     for path in _entries(directory):
         if not path.is_dir():
             steps.append(_file(path))
