@@ -57,7 +57,7 @@ def add_command(commands: Commands) -> None:
     help = "longest time that the operator may take to connect, or for a step (default 60)"
     duration("--settle-timeout", "settle_s", help)
     option("--references", "N", "number of undisturbed runs (default 3)", type=int)
-    option("--jobs", "N", "number of runs that work at once (default: one per core)", type=int)
+    option("--jobs", "N", "number of runs that work at once (default: two per core)", type=int)
 
 
 def _explore(arguments: argparse.Namespace) -> int:
