@@ -55,7 +55,8 @@ class Connection:
 
     async def finish(self) -> None:
         """Close after what was written has been sent."""
-        self.writer.close()
+        if not self.writer.is_closing():  # after a second `close`, asyncio's TLS `abort` fails
+            self.writer.close()
         with suppress(OSError):  # the other side was faster
             await self.writer.wait_closed()
 
