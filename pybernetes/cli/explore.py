@@ -96,6 +96,8 @@ def _report(arguments: argparse.Namespace) -> "Report":
     import signal
     from dataclasses import fields
 
+    import uvloop
+
     from pybernetes.testbed import directory
     from pybernetes.testbed.explore.engine import explore
     from pybernetes.testbed.explore.scenario import Options
@@ -115,7 +117,7 @@ def _report(arguments: argparse.Namespace) -> "Report":
 
     try:
         with Display(sys.stderr) as display:
-            return asyncio.run(run(display))
+            return uvloop.run(run(display))
     except asyncio.CancelledError:
         raise KeyboardInterrupt from None
 
