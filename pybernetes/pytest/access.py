@@ -10,8 +10,8 @@ import orjson
 from pybernetes.client.connection import Connection, open_connection
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Resource
+from pybernetes.testbed.accounts import FIELD_MANAGER
 
-FIELD_MANAGER = "pybernetes-pytest"
 READ_S = 300.0
 EXEC_PROTOCOL = "v5.channel.k8s.io"
 STDIN, STDOUT, STDERR, STATUS, CLOSE = 0, 1, 2, 3, 255

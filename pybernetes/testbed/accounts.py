@@ -9,6 +9,8 @@ from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.machinery.service_accounts import groups_of, user_of
 
+FIELD_MANAGER = "pybernetes-pytest"
+"""That of `pyb` and of scenarios, so that a step can apply an object of its snapshot again."""
 TOKEN_S = 24 * 3600
 
 _ACCOUNTS = Resource("", "v1", "ServiceAccount", "serviceaccounts", namespaced=True)

@@ -193,13 +193,6 @@ class Operator:
         finally:
             await self.kill()
 
-    async def restart(
-        self, timeout_s: float = CONNECT_S, *, admin: Connection | None = None
-    ) -> None:
-        """Kill it if it is running, and `start` it again."""
-        self._kill()
-        await self.start(timeout_s, admin=admin)
-
     def check(self) -> None:
         """Raise OperatorExited if it has exited by itself."""
         if self._is_wanted and self.exit_code is not None:

@@ -125,8 +125,7 @@ def _timeline(attempt: Attempt) -> Iterator[str]:
 
 
 def _described(request: Request) -> str:
-    name = "/".join(filter(None, (request.namespace, request.name)))
-    text = f"{request.verb} {request.target} {name}".rstrip()
+    text = f"{request.verb} {request.target} {request.full_name}".rstrip()
     if request.fault in _FAULTS:
         return f"{text}: {request.code}, {_FAULTS[request.fault]}"
     return f"{text}: {request.code or 'no response'} {request.message}".rstrip()[:LINE_LENGTH_MAX]

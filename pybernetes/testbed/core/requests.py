@@ -26,7 +26,7 @@ COUNTERS_MAX: Final = 100_000
 """The combinations of verb and object whose occurrences are counted; then counting restarts."""
 SUMMARY_MAX: Final = 20
 
-_HEARTBEATS: Final = ("leases", "kopfpeerings", "clusterkopfpeerings")
+HEARTBEATS: Final = ("leases", "kopfpeerings", "clusterkopfpeerings")
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +80,7 @@ class Request:
     @property
     def is_heartbeat(self) -> bool:
         """Whether it belongs to leader election, which continues in an idle operator."""
-        return self.resource in _HEARTBEATS
+        return self.resource in HEARTBEATS
 
     def __str__(self) -> str:
         text = " ".join(filter(None, (self.verb, self.target, self.full_name)))

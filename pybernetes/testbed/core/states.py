@@ -14,6 +14,8 @@ from typing import Any, NamedTuple
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
+from .requests import HEARTBEATS
+
 Path = tuple[str | tuple[str, ...], ...]
 """Keys, and for a list either `(key, value)`, which selects an item, or `()` for all items."""
 Fields = dict[Path, tuple[str, ...]]
@@ -22,12 +24,7 @@ Fields = dict[Path, tuple[str, ...]]
 MASK = "…"
 """Replaces the part of a value that differs by nature."""
 
-VOLATILE_RESOURCES = frozenset(
-    (
-        *("events", "leases", "kopfpeerings", "clusterkopfpeerings", "ipaddresses"),
-        "controllerrevisions",
-    )
-)
+VOLATILE_RESOURCES = frozenset((*HEARTBEATS, "events", "ipaddresses", "controllerrevisions"))
 """Resources that record history or liveness, or an allocation."""
 
 _DERIVED = {

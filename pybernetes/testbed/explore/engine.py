@@ -13,6 +13,7 @@ from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 
+from ..accounts import FIELD_MANAGER
 from ..clusters import EMPTY, ClusterPool
 from ..core import findings
 from ..core.plans import KINDS, Attempt, Plan, is_compared_write, plans_of
@@ -26,7 +27,7 @@ from ..snapshot import Snapshot, take
 from .attempt import REPEATS, attempt
 from .observer import decode
 from .references import Baseline
-from .run import FIELD_MANAGER, Setting
+from .run import Setting
 from .scenario import ExploreError, Options, Scenario, Target
 from .tasks import Slots, task_group
 

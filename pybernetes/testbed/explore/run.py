@@ -16,6 +16,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import accounts
+from ..accounts import FIELD_MANAGER
 from ..clusters import ClusterPool
 from ..core.plans import Activity, is_compared_write
 from ..core.reference import Difference
@@ -32,8 +33,6 @@ from .scenario import ExploreError, Options, Scenario, Target
 from .tasks import in_background
 
 STARTUP = Step("the operator starts")
-FIELD_MANAGER = "pybernetes-pytest"
-"""That of `pyb`, so that a step can apply an object of the snapshot again."""
 LIVENESS_S = 0.1
 """How often the operator's process is checked, and the first delay of a restart."""
 RESTARTS_MAX = 5

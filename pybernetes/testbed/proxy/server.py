@@ -86,11 +86,6 @@ class FaultProxy:
         """
         return self.faults.add(fault, max(self.log.revisions.values(), default=0))
 
-    @property
-    def fired(self) -> tuple[Fault, ...]:
-        """The faults that have hit something."""
-        return tuple(each.fault for each in self.faults.all if each.hits)
-
     async def idle(self, quiet_s: float) -> None:
         """Wait, without a deadline, for `quiet_s` seconds without a request or a watch event.
 
