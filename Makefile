@@ -176,6 +176,10 @@ console: setup  ## open the web console of the local cluster
 bench: setup  ## run the benchmarks of docs/performance.md, except images and CEL (25 minutes)
 	for it in cluster node process controllers scheduler kube_scheduler scale autoscaler store apiserver custom restart rbac state_metrics http transport proxy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
 
+.PHONY: bench-chart
+bench-chart: setup  ## draw the chart of docs/performance.md from docs/ratios.json
+	$(BIN)/python tests/benchmarks/ratios.py
+
 bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_APISERVER=FILE, 3 minutes)
 	$(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)'
 
