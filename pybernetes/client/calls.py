@@ -302,9 +302,9 @@ class Calls:
         request = pb.AskRequest(path=path)
         return (await self._call(self._stub.Ask, request, self._timeout_s)).object
 
-    async def discover(self) -> Sequence[pb.ApiResource]:
-        """Return every resource that the server offers."""
-        request = pb.DiscoverRequest()
+    async def discover(self, non_empty_in: str = "") -> Sequence[pb.ApiResource]:
+        """Return the resources that the server offers."""
+        request = pb.DiscoverRequest(non_empty_in=non_empty_in)
         reply = await self._read(self._stub.Discover, request)
         return reply.resources
 

@@ -253,9 +253,19 @@ class RawObjects:
         """GET a path, including its query, from an aggregated API server; return the JSON."""
         return _json(await self._calls.ask(path))
 
-    async def discover(self) -> Sequence[tuple[Resource, tuple[str, ...]]]:
-        """Return every resource that the server offers, each with its verbs."""
-        return [(each.resource, each.verbs) for each in await self.api_resources()]
+    async def discover(
+        self, *, non_empty_in: str = ""
+    ) -> Sequence[tuple[Resource, tuple[str, ...]]]:
+        """Return every resource that the server offers, each with its verbs.
+
+        With `non_empty_in`, the server may omit resources that store no object in that namespace,
+        but keeps APIServices if an aggregated API server is registered. This requires permission
+        to list all resources there.
+        """
+        return [
+            (Resource(r.group, r.version, r.kind, r.resource, r.namespaced), tuple(r.verbs))
+            for r in await self._calls.discover(non_empty_in)
+        ]
 
     async def api_resources(self) -> Sequence[ApiResource]:
         """Return every resource that the server offers, with its verbs and short names."""

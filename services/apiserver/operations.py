@@ -1,9 +1,10 @@
 """The operations of the API on any resource and subresource, for REST and gRPC alike."""
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import islice
 
 import orjson
 
@@ -130,6 +131,15 @@ class Operations:
         if resource_type is None and "." in group:
             await self._watches.catch_up()
         return resource_type or self.resources.find(group, version, plural)
+
+    async def non_empty_in(self, namespace: str) -> Sequence[ResourceType]:
+        """Return the resources with objects in a namespace, and APIServices if one is remote."""
+        api_services = self.resources.find("apiregistration.k8s.io", "v1", "apiservices")
+        # a consistent list brings all caches up to date, and with them the served CRDs
+        registered = await self._reader.list(api_services, Selection(), ListOptions())
+        found = [each for each in self.resources.all() if self._reader.has_any(each, namespace)]
+        is_aggregated = any(b'"service"' in entry.raw for entry in registered.items)
+        return [*found, api_services] if is_aggregated else found
 
     async def get(self, target: Target, resource_version: str = "") -> bytes:
         """Return an object, or a subresource of it, as JSON."""
@@ -379,7 +389,7 @@ class Operations:
 
         try:
             async with asyncio.TaskGroup() as tasks:
-                for _ in range(DELETES_MAX):
+                for _ in islice(list_result.items, DELETES_MAX):
                     tasks.create_task(work())
         except* ApiError as failures:
             failure = failures.exceptions[0]

@@ -32,6 +32,9 @@ from .core.ownership import adoption_patch
 CONCURRENCY_MAX = 64
 """The most concurrent requests of one batch, counted separately for creates and other writes."""
 
+COLLECTIONS_MAX = 8
+"""The most resources of one namespace that are deleted concurrently."""
+
 
 class ContentsRemain(errors.Internal):
     """Some content of a namespace could not be deleted; `failures` has one message per resource."""
@@ -198,19 +201,25 @@ class Performer:
     async def _delete_contents(self, contents: tuple[Resource, ...], namespace: str) -> None:
         """Delete all that can be deleted, then raise ContentsRemain if something could not."""
         failures: list[str] = []
-        for content in contents:
+
+        async def delete(content: Resource) -> None:
             try:
                 await self._client.delete_collection_raw(
                     content, namespace, propagation="Background"
                 )
             except errors.NotFound:  # the resource was just removed
-                continue
+                return
             except errors.ApiError as error:
                 failures.append(error.message)
             else:
                 self._log.info("contents deleted", namespace=namespace, resource=content.plural)
+
+        for start in range(0, len(contents), COLLECTIONS_MAX):
+            async with asyncio.TaskGroup() as tasks:
+                for content in contents[start : start + COLLECTIONS_MAX]:
+                    tasks.create_task(delete(content))
         if failures:
-            raise ContentsRemain(failures)
+            raise ContentsRemain(sorted(failures))
 
     async def _finalize(self, namespace: Namespace, record_write: RecordWrite) -> None:
         name = namespace.metadata.name

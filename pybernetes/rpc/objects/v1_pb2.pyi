@@ -543,12 +543,20 @@ Global___AskRequest: _TypeAlias = AskRequest  # noqa: Y015
 class DiscoverRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    NON_EMPTY_IN_FIELD_NUMBER: _builtins.int
+    non_empty_in: _builtins.str
+    """If set, the reply has only the resources that store objects in this namespace, and APIServices
+    if an aggregated API server may store more. It reflects every write acknowledged before the
+    call, and requires `list` on all resources of the namespace. Older servers ignore the field.
+    """
     def __init__(
         self,
+        *,
+        non_empty_in: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["non_empty_in", b"non_empty_in"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -124,6 +124,16 @@ class Reader:
         matching = [entry for entry in list_result.items if fields.match(entry)]
         return replace(list_result, segments=tuple(cut(matching)), remaining=None)
 
+    def has_any(self, served: ResourceType, namespace: str) -> bool:
+        """Return whether the cache has an object in a namespace, readable or not."""
+        if not served.resource.namespaced or "watch" not in served.verbs:
+            return False
+        stored = versions.stored_as(served)
+        prefix = paths.collection(stored, namespace)
+        return any(self._caches.of(stored).segments(prefix)) or any(
+            key.startswith(prefix) for key in self._caches.unreadable.of(stored)
+        )
+
     async def _list(
         self, served: ResourceType, selection: Selection, options: ListOptions
     ) -> Listed:

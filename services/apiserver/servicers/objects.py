@@ -225,9 +225,16 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
             return pb.ObjectReply(object=body)
 
     async def Discover(self, request: pb.DiscoverRequest, context: Context) -> pb.DiscoverReply:
-        """Return every resource that is served."""
-        async with self._discovery(context):
-            resources = self._operations.resources.all()
+        """Return every resource that is served, or those with objects in a namespace."""
+        if namespace := request.non_empty_in:
+            everything = pb.ResourceRef(group="*", version="*", resource="*", namespace=namespace)
+            async with self._call(everything, "list", context, None) as call:
+                check_segments(everything)
+                resources = await self._operations.non_empty_in(namespace)
+                call.responded(200)
+        else:
+            async with self._discovery(context):
+                resources = self._operations.resources.all()
         return pb.DiscoverReply(
             resources=[
                 pb.ApiResource(

@@ -1,5 +1,7 @@
 """The namespace controller, which empties terminating namespaces."""
 
+from collections.abc import Sequence
+
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
@@ -9,13 +11,16 @@ from ...config import Config
 from ...core.namespaces import namespace
 from ...perform import ContentsRemain
 from ..parts import ControllerContext, Loop
-from .extension_servers import list_extension_objects
+from .extension_servers import API_SERVICES, ExtensionObjects, list_extension_objects
 
 DEBOUNCE_S = 0.1
 """The debounce delay between a deletion in a terminating namespace and its reconcile."""
 
 LIVE_READ_COST = 5
 """The cost of an object listed from the API server, relative to a cached one."""
+
+WORKERS_MIN = 32
+"""Minimum workers: concurrent requests share the store's reads and disk writes."""
 
 _REQUIRED_VERBS = frozenset({"list", "deletecollection"})
 
@@ -28,11 +33,15 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
         obj = caches.namespaces.get("", name)
         if obj is None or obj.metadata.deletion_timestamp is None:
             return None
-        contents, failures = await _contents(context.client, name)
+        # never from a cache: a missed object would not be deleted
+        discovered = await context.client.discover(non_empty_in=name)
+        contents, failures = await _contents(context.client, name, discovered)
         last_error = controller.queue.failure(name)
         if isinstance(last_error, ContentsRemain):
             failures += last_error.failures
-        aggregated = await list_extension_objects(context.client, name)
+        aggregated = ExtensionObjects({}, ())
+        if any(resource == API_SERVICES for resource, _ in discovered):
+            aggregated = await list_extension_objects(context.client, name)
         contents |= {
             key: _summarize(key, remaining) for key, remaining in aggregated.objects.items()
         }
@@ -46,6 +55,7 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
         reconcile=namespace.reconcile,
         keys=lambda: [obj.metadata.name for obj in caches.namespaces.list()],
         needs=(caches.namespaces,),
+        workers_min=WORKERS_MIN,
         size=lambda observed: (
             LIVE_READ_COST * sum(remaining.count for remaining in observed.contents.values())
         ),
@@ -69,16 +79,13 @@ def namespace_deletions(context: ControllerContext, _: Config) -> Loop:
 
 
 async def _contents(
-    client: ObjectsClient, name: str
+    client: ObjectsClient, name: str, discovered: Sequence[tuple[Resource, tuple[str, ...]]]
 ) -> tuple[dict[Resource, namespace.RemainingObjects], tuple[str, ...]]:
-    """Return the remaining objects, and any list errors.
-
-    This lists from the API server, not a cache: a missed object would never be deleted.
-    """
+    """Return the remaining objects, and any list errors."""
     contents = {}
     failures: list[str] = []
     visited: set[tuple[str, str]] = set()
-    for resource, verbs in await client.discover():
+    for resource, verbs in discovered:
         key = (resource.group, resource.plural)
         if not resource.namespaced or "/" in resource.plural or not _REQUIRED_VERBS.issubset(verbs):
             continue
@@ -87,10 +94,8 @@ async def _contents(
         visited.add(key)
         try:
             remaining = await client.list_raw(resource, name)
-        except errors.NotFound:  # the resource was just removed
-            continue
-        except (errors.Unavailable, errors.Timeout):
-            raise
+        except (errors.NotFound, errors.Unavailable, errors.Timeout):
+            raise  # NotFound: a CRD has changed, and another version may serve the objects
         except errors.ApiError as error:
             failures.append(error.message)
             continue

@@ -8,7 +8,7 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
 
-_API_SERVICES = Resource(
+API_SERVICES = Resource(
     "apiregistration.k8s.io", "v1", "APIService", "apiservices", namespaced=False
 )
 _REQUIRED_VERBS = frozenset({"list", "deletecollection"})
@@ -27,7 +27,7 @@ async def list_extension_objects(client: ObjectsClient, namespace: str) -> Exten
     """List a namespace's objects on the server of each APIService."""
     objects: dict[Resource, list[Json]] = {}
     undiscovered = []
-    for api_service in await client.list_raw(_API_SERVICES):
+    for api_service in await client.list_raw(API_SERVICES):
         spec = api_service["spec"]
         if "service" not in spec:
             continue
