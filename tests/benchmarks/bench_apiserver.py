@@ -24,6 +24,7 @@ import orjson
 import uvloop
 
 from pybernetes.component.tls import client_ssl_context
+from pybernetes.testbed import reaper
 from tests.support import interpreter
 from tests.support.api_session import MERGE
 from tests.support.apiserver_process import ADMIN, ApiServerProcess, running_apiserver
@@ -188,9 +189,17 @@ def cpu_s(pid: int) -> float:
     return total_ns / 1e9
 
 
+def process_tree(root: int) -> list[int]:
+    """Return a process and its descendants."""
+    pids = [root]
+    for pid in pids:
+        pids += [child for thread in reaper.threads(pid) for child in reaper.children(thread)]
+    return pids
+
+
 @dataclass
 class Result:
-    """One measurement. CPU is per request, or per event and watcher."""
+    """One measurement. CPU is per request, or per event and watcher, and includes workers."""
 
     per_s: float
     p50_ms: float
@@ -233,14 +242,15 @@ class Bench:
 
     async def measured(self, work: Awaitable[list[float]]) -> Result:
         """Measure `work`, which returns the latency of each operation in seconds."""
-        pids = (*self.pids(), os.getpid())
-        before = [cpu_s(pid) for pid in pids]
+        groups = (*map(process_tree, self.pids()), [os.getpid()])
+        before = [sum(map(cpu_s, pids)) for pids in groups]
         started = time.perf_counter()
         times = await work
         elapsed_s = time.perf_counter() - started
         count = len(times)
         used = [
-            (cpu_s(pid) - start_s) / count * 1e6 for pid, start_s in zip(pids, before, strict=True)
+            (sum(map(cpu_s, pids)) - start_s) / count * 1e6
+            for pids, start_s in zip(groups, before, strict=True)
         ]
         times.sort()
         return Result(
@@ -358,7 +368,7 @@ class Bench:
         return result
 
     def memory(self, label: str) -> None:
-        api, store = map(memory_mib, self.pids())
+        api, store = (sum(map(memory_mib, process_tree(pid))) for pid in self.pids())
         print(f"memory {label}: apiserver {api:.0f} MiB, store {store:.0f} MiB")
 
     def ready(self) -> None:

@@ -5,11 +5,12 @@ Run: .venv/bin/python tests/benchmarks/bench_controllers.py [--only job,change] 
 kube-controller-manager is found on the PATH or set with --kube-controller-manager=PATH. Each run
 gets a fresh Pybernetes API server and a fake node whose pods start instantly. The two alternate,
 and the ratio is the Pybernetes median divided by the Kubernetes median. Both run without leader
-election and without client rate limits.
+election and without client rate limits. NAMESPACES=3000 deletes more than 300 namespaces.
 """
 
 import argparse
 import asyncio
+import os
 import shutil
 import statistics
 import tempfile
@@ -19,6 +20,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+import ratios
 import uvloop
 from bench_apiserver import cpu_s
 from controller_load import (
@@ -26,6 +28,8 @@ from controller_load import (
     BenchEnv,
     Start,
     bench_env,
+    create_namespaces,
+    delete_namespaces,
     fake_node,
     kube_controller_manager,
     pybernetes_controller,
@@ -49,6 +53,7 @@ TURNS = 3
 PODS, PARALLELISM = 1_000, 50
 ORDINALS = 50
 CRONJOBS = 200
+NAMESPACES = int(os.environ.get("NAMESPACES", "300"))
 FEW, MANY = 100, 10_000
 CHANGES, CHANGE_TURNS = 500, 5
 IDLE_S = 10.0
@@ -151,6 +156,15 @@ async def run_cronjobs(env: BenchEnv, start: Start) -> tuple[float, float]:
     raise AssertionError("the watch ended")
 
 
+async def run_namespaces(env: BenchEnv, start: Start) -> tuple[float, float]:
+    """Delete many namespaces, after the deletion of one shows that the controller is up."""
+    with running(env, start, "namespace-controller") as (pid, _):
+        await delete_namespaces(env.client, await create_namespaces(env.client, 1))
+        names = await create_namespaces(env.client, NAMESPACES)
+        before_s = cpu_s(pid)
+        return await delete_namespaces(env.client, names), cpu_s(pid) - before_s
+
+
 def replicaset(name: str) -> Json:
     """Return a ReplicaSet with zero replicas."""
     spec = {"replicas": 0, "selector": SELECTOR, "template": template()}
@@ -173,6 +187,7 @@ SCENARIOS: dict[str, tuple[str, Callable[[BenchEnv, Start], Coroutine[Any, Any, 
     "job": (f"a Job of {PODS:,} pods, {PARALLELISM} at once", run_job),
     "statefulset": (f"a StatefulSet of {ORDINALS}, in order", run_statefulset),
     "cronjob": (f"the Jobs of {CRONJOBS} CronJobs that are due", run_cronjobs),
+    "namespaces": (f"time to delete {NAMESPACES:,} namespaces", run_namespaces),
     "idle": (f"all loops idle, for {IDLE_S:.0f} s", run_idle),
 }
 """Each scenario's title and function. The function returns a measurement and CPU seconds."""
@@ -194,10 +209,10 @@ async def compare(scratch: Path, name: str, controllers: Mapping[str, Start], tu
     summary = ", ".join(
         f"{label} {figure:.2f} {unit} (CPU {cpu:.2f} s)" for label, (figure, cpu) in medians.items()
     )
-    if len(medians) > 1:
-        (pybernetes, _), (upstream, _) = medians.values()
-        summary += f"; ratio {pybernetes / upstream:.2f}"
     print(f"{title}: {summary}", flush=True)
+    if len(results) > 1:
+        values = [own / peer for (own, _), (peer, _) in zip(*results.values(), strict=True)]
+        ratios.record(title, "kube-controller-manager", values, higher_is_better=False)
 
 
 IDLE: dict[str, tuple[type[Kind], Callable[[str], Json]]] = {

@@ -1,9 +1,10 @@
-"""Compare our API server and store with kube-apiserver and etcd: creates, watches and reads.
+"""Compare our API server and store with kube-apiserver and etcd: writes, watches and reads.
 
 Run: make bench-api KUBE_APISERVER=FILE    (about 3 minutes)
 
 Both pairs run at once and alternate under the same load generator, over TLS with an admin's client
 certificate. Each figure is the median of the rounds, and each ratio is Pybernetes / Kubernetes.
+`--worker-cost` instead compares our API server with one worker and with two.
 """
 
 import argparse
@@ -12,22 +13,35 @@ import os
 import resource
 import shutil
 import statistics
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import astuple, dataclass
 from functools import partial
 
 import orjson
+import ratios
 import uvloop
-from bench_apiserver import PODS_PATH, WATCHERS, Bench, Result, for_seconds, request, unique_pod
+from bench_apiserver import (
+    PODS_PATH,
+    WATCHERS,
+    Bench,
+    Result,
+    for_seconds,
+    process_tree,
+    request,
+    unique_pod,
+)
 from control_plane import ControlPlane, running
 from http2_load import grpc_call, repeat, rest_get
 
-from pybernetes.component.tls import client_ssl_context
 from pybernetes.services.apiserver.servicers.descriptors import message_class
 from tests.support import interpreter
-from tests.support.apiserver_process import ADMIN
+from tests.support.api_session import APPLY, MERGE
+from tests.support.local_cluster import memory_mib
 
 TURN_S = 2.0
+CLIENTS = (16, 64)
+PODS_PER_CLIENT = 8
+EVENTS = 50
 NUMBERS = itertools.count(1)
 
 
@@ -48,8 +62,69 @@ async def creates(bench: Bench, clients: int, kind: str = "pods") -> Result:
     return await bench.run(clients, lambda _: for_seconds(TURN_S, requests))
 
 
+def merge_patch(path: str, _: bytes) -> Callable[[int], bytes]:
+    body = b'{"metadata":{"labels":{"revision":"%d"}}}'
+    return lambda number: request("PATCH", path, body % number, kind=MERGE)
+
+
+def status_update(path: str, manifest: bytes) -> Callable[[int], bytes]:
+    """Put the whole pod, as UpdateStatus of client-go does, but without a resourceVersion."""
+    pod = orjson.loads(manifest)
+    since = "2026-01-01T00:00:00Z"
+    pod["status"] = {
+        "phase": "Running",
+        "conditions": [
+            {"type": each, "status": "True", "lastTransitionTime": since}
+            for each in ("PodScheduled", "Initialized", "ContainersReady", "Ready")
+        ],
+        "containerStatuses": [
+            {"name": each["name"], "image": each["image"], "containerID": "containerd://%d"}
+            | {"ready": True, "state": {"running": {"startedAt": since}}}
+            for each in pod["spec"]["containers"]
+        ],
+    }
+    body = orjson.dumps(pod)
+    return lambda number: request("PUT", f"{path}/status", body % (number, number))
+
+
+def apply(path: str, manifest: bytes) -> Callable[[int], bytes]:
+    """Apply the whole manifest with a new annotation value."""
+    body = manifest.replace(b"f" * 64, b"%064d")
+    return lambda number: request("PATCH", f"{path}?fieldManager=bench", body % number, kind=APPLY)
+
+
+async def updates(bench: Bench, change: Callable[[str, bytes], Callable[[int], bytes]]) -> Result:
+    """Let each client change its own unique pods in turn."""
+    clients = CLIENTS[0]
+    numbers = itertools.islice(NUMBERS, clients * PODS_PER_CLIENT)
+    pods = [(f"{PODS_PATH}/unique-{number}", unique_pod(number)) for number in numbers]
+    first = (apply(*pod)(0) for pod in pods)
+    await bench.run(clients, lambda _: first)
+    changes, counter = [change(*pod) for pod in pods], itertools.count(1)
+
+    def requests(client: int) -> Iterator[bytes]:
+        for each in for_seconds(TURN_S, itertools.cycle(changes[client::clients])):
+            yield each(next(counter))
+
+    def revision() -> int:
+        _, listed = bench.server.request("GET", "/api/v1/namespaces")
+        return int(listed["metadata"]["resourceVersion"])
+
+    before = revision()
+    result = await bench.run(clients, requests)
+    assert revision() - before >= next(counter) - 1, "a request did not change its pod"
+    return result
+
+
+UPDATES = {
+    "merge patches": merge_patch,
+    "status updates": status_update,
+    "server-side applies": apply,
+}
+
+
 async def watches(bench: Bench) -> Result:
-    return await bench.watch(f"watched-{next(NUMBERS)}")
+    return await bench.watch(f"watched-{next(NUMBERS)}", EVENTS)
 
 
 async def gets(bench: Bench, clients: int) -> Result:
@@ -72,7 +147,6 @@ class Case:
     """Target ratios by Result field: a minimum for rates, a maximum for costs."""
 
 
-CLIENTS = (16, 64)
 CASES = {
     "create": [
         Case(
@@ -83,45 +157,73 @@ CASES = {
         for kind in CREATED
         for n in CLIENTS
     ],
+    "update": [
+        Case(f"{title}, {CLIENTS[0]} clients", partial(updates, change=change), {"per_s": 2.0})
+        for title, change in UPDATES.items()
+    ],
     "watch": [Case(f"{WATCHERS:,} watchers", watches, {"apiserver_us": 0.7, "p99_ms": 1.0})],
     "get": [
         Case(f"gRPC Get to protobuf GET, {n} clients", partial(gets, clients=n), {"per_s": 3.0})
         for n in CLIENTS
     ],
 }
-FIGURES = {"per_s": "per second", "apiserver_us": "CPU per event", "p99_ms": "p99 latency"}
+FIGURES = {"per_s": "", "apiserver_us": ": CPU per event", "p99_ms": ": p99 latency"}
 
 
 def median(results: list[Result]) -> Result:
     return Result(*map(statistics.median, zip(*map(astuple, results), strict=True)))
 
 
-async def compare(case: Case, local: Bench, upstream: Bench, rounds: int) -> list[str]:
-    """Print both sides' results; return one row for each target."""
+async def compare(case: Case, local: Bench, upstream: Bench, rounds: int) -> None:
+    """Print both sides' results, and record a ratio for each target."""
     pairs = [(await case.run(local), await case.run(upstream)) for _ in range(rounds)]
     print(f"{case.title} (load average {os.getloadavg()[0]:.1f})")
     print(f"  ours   {median([own for own, _ in pairs])}")
     print(f"  theirs {median([peer for _, peer in pairs])}", flush=True)
-    rows = []
     for figure, target in case.targets.items():
-        ratios = [getattr(own, figure) / getattr(peer, figure) for own, peer in pairs]
-        ratio = statistics.median(ratios)
-        is_met = ratio >= target if figure == "per_s" else ratio <= target
-        rows.append(
-            f"{f'{case.title}: {FIGURES[figure]}':<62}{ratio:>5.2f}  "
-            f"({min(ratios):.2f} to {max(ratios):.2f})  "
-            f"target {target:.1f} {'met' if is_met else 'MISSED'}"
+        ratios.record(
+            case.title + FIGURES[figure],
+            "kube-apiserver",
+            [getattr(own, figure) / getattr(peer, figure) for own, peer in pairs],
+            higher_is_better=figure == "per_s",
+            target=target,
         )
-    return rows
 
 
 async def measure(cases: list[Case], local: Bench, upstream: Bench, rounds: int) -> None:
     for bench in (local, upstream):
-        bench.server.add_namespace("default")
         bench.server.request("POST", PODS_PATH, unique_pod(0))
         await creates(bench, 4)  # warm up both control planes
-    rows = [row for case in cases for row in await compare(case, local, upstream, rounds)]
-    print("\nours / kube-apiserver", *rows, sep="\n")
+    for case in cases:
+        await compare(case, local, upstream, rounds)
+
+
+async def create_pods(bench: Bench, count: int = 1_500) -> Result:
+    """Create a fixed number of unique pods, so that servers that are compared hold as many."""
+    requests = (request("POST", PODS_PATH, unique_pod(next(NUMBERS))) for _ in range(count))
+    return await bench.run(CLIENTS[0], lambda _: requests)
+
+
+def worker_cost(rounds: int) -> None:
+    with running() as one, running(workers=2) as two:
+        benches = {"1 worker ": one.bench(), "2 workers": two.bench()}
+
+        def memory(title: str) -> None:
+            pids = [process_tree(each.pid("apiserver")) for each in (one, two)]
+            first, second = (sum(map(memory_mib, each)) for each in pids)
+            print(f"a further worker, {title}: {second - first:.0f} MiB more than {first:.0f} MiB")
+
+        memory("idle")
+        runs = [
+            [uvloop.run(create_pods(each)) for each in benches.values()] for _ in range(1 + rounds)
+        ]
+        memory(f"with {next(NUMBERS) // 2:,} pods")
+    runs = runs[1:]  # the first round is a warm-up
+    for index, title in enumerate(benches):
+        print(title, median([run[index] for run in runs]))
+    for name in ("apiserver_us", "store_us"):
+        more = sorted(round(getattr(two, name) - getattr(one, name)) for one, two in runs)
+        print(f"a further worker, for each create: {name} {statistics.median(more):+.0f} {more}")
 
 
 def main() -> None:
@@ -129,7 +231,13 @@ def main() -> None:
     parser.add_argument("--kube-apiserver", default="kube-apiserver", metavar="FILE")
     parser.add_argument("--only", nargs="+", choices=CASES, default=list(CASES))
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--workers", type=int, default=len(os.sched_getaffinity(0)))
+    parser.add_argument("--worker-cost", action="store_true")
     arguments = parser.parse_args()
+    print(interpreter.machine())
+    if arguments.worker_cost:
+        worker_cost(arguments.rounds)
+        return
     peer = shutil.which(arguments.kube_apiserver)
     if peer is None:
         parser.exit(2, f"{arguments.kube_apiserver} not found: set KUBE_APISERVER to its binary\n")
@@ -137,13 +245,9 @@ def main() -> None:
         parser.exit(2, "etcd not found in PATH: install it (Debian: etcd-server)\n")
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # a socket per watcher
-    print(interpreter.machine())
-    with running() as local, running(peer) as upstream:
-        benches = [
-            Bench(each, client_ssl_context(each.certificates[ADMIN])) for each in (local, upstream)
-        ]
+    with running(workers=arguments.workers) as local, running(peer) as upstream:
         cases = [case for name in arguments.only for case in CASES[name]]
-        uvloop.run(measure(cases, *benches, rounds=arguments.rounds))
+        uvloop.run(measure(cases, local.bench(), upstream.bench(), arguments.rounds))
 
 
 if __name__ == "__main__":

@@ -2,9 +2,9 @@
 
 Run: .venv/bin/python tests/benchmarks/bench_kube_scheduler.py [--nodes 5000] [--pods 10000]
 
-kube-scheduler is found on the PATH or set with --kube-scheduler=PATH. Each run gets a fresh
-Pybernetes API server with the same nodes and pods, and no client rate limit. Time is measured from
-the first binding to the last.
+kube-scheduler is found on the PATH or set with --kube-scheduler=PATH. The schedulers take turns on
+one Pybernetes API server, with new pods and no client rate limit. Time is measured from the first
+binding to the last. The quickest comparison is `--only plain --pods 2000`.
 """
 
 import argparse
@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import ratios
 import uvloop
 import yaml
 from bench_apiserver import cpu_s
@@ -120,28 +121,30 @@ def running(env: BenchEnv, start: Start) -> Iterator[int]:
             process.wait()
 
 
-async def measure(start: Start, pod: Callable[[int], Json], nodes: int, pods: int) -> float:
+async def add_nodes(env: BenchEnv, count: int) -> None:
+    await run_concurrently(env.client.create(Node, node(each)) for each in range(count))
+    ready = {"spec": {"taints": []}}  # remove the not-ready taint, as a controller would
+    await run_concurrently(env.client.patch(Node, f"node-{each}", ready) for each in range(count))
+
+
+async def measure(env: BenchEnv, start: Start, pod: Callable[[int], Json], pods: int) -> float:
     """Print a scheduler's measurements; return its throughput in pods per second."""
-    with tempfile.TemporaryDirectory() as directory:
-        async with bench_env(Path(directory) / "api") as env:
-            await run_concurrently(env.client.create(Node, node(each)) for each in range(nodes))
-            ready = {"spec": {"taints": []}}  # remove the not-ready taint, as a controller would
-            await run_concurrently(
-                env.client.patch(Node, f"node-{each}", ready) for each in range(nodes)
-            )
-            await env.fill(Pod, (pod(each) for each in range(pods)))
-            async with env.events(Pod) as events:
-                with running(env, start) as pid:
-                    placed, started_s = set[str](), 0.0
-                    async for event in events:
-                        if event.type != "BOOKMARK" and event.object.spec.node_name:
-                            started_s = started_s or time.perf_counter()
-                            placed.add(event.object.metadata.name)
-                            if len(placed) == pods:
-                                break
-                    rate = pods / (time.perf_counter() - started_s)
-                    each_ms = 1000 * cpu_s(pid) / pods
-                    memory = memory_mib(pid)
+    await env.fill(Pod, (pod(each) for each in range(pods)))
+    async with env.events(Pod) as events:
+        with running(env, start) as pid:
+            placed, started_s = set[str](), 0.0
+            async for event in events:
+                if event.type != "BOOKMARK" and event.object.spec.node_name:
+                    started_s = started_s or time.perf_counter()
+                    placed.add(event.object.metadata.name)
+                    if len(placed) == pods:
+                        break
+            rate = pods / (time.perf_counter() - started_s)
+            each_ms = 1000 * cpu_s(pid) / pods
+            memory = memory_mib(pid)
+    await run_concurrently(
+        env.client.delete(Pod, name, NAMESPACE, grace_period_s=0) for name in placed
+    )
     print(f"  {rate:7.0f} pods/s  {each_ms:6.2f} ms of CPU each, start included  {memory:5.0f} MiB")
     return rate
 
@@ -152,16 +155,27 @@ async def main() -> None:
     parser.add_argument("--pods", type=int, default=10_000)
     parser.add_argument("--only", default=",".join(CASES), help="cases, separated by commas")
     parser.add_argument("--kube-scheduler", default=shutil.which("kube-scheduler"))
+    parser.add_argument("--rounds", type=int, default=1)
     args = parser.parse_args()
     print(interpreter.build())
-    for case in args.only.split(","):
-        print(f"{case}: {args.pods} pods in namespace {NAMESPACE}, {args.nodes} nodes")
-        rate = await measure(pybernetes_scheduler, CASES[case], args.nodes, args.pods)
-        if args.kube_scheduler:
-            peer = await measure(
-                kube_scheduler(args.kube_scheduler), CASES[case], args.nodes, args.pods
-            )
-            print(f"  ours divided by theirs: {rate / peer:.2f}")
+    starts = [pybernetes_scheduler]
+    if args.kube_scheduler:
+        starts.append(kube_scheduler(args.kube_scheduler))
+    with tempfile.TemporaryDirectory() as directory:
+        async with bench_env(Path(directory) / "api") as env:
+            await add_nodes(env, args.nodes)
+            for case in args.only.split(","):
+                title = f"binding {args.pods:,} {case} pods to {args.nodes:,} nodes"
+                print(title)
+                rounds = [
+                    [await measure(env, start, CASES[case], args.pods) for start in starts]
+                    for _ in range(args.rounds)
+                ]
+                if args.kube_scheduler:
+                    values = [own / peer for own, peer in rounds]
+                    ratios.record(
+                        title, "kube-scheduler", values, higher_is_better=True, target=3.0
+                    )
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ from pathlib import Path
 from xml.etree import ElementTree
 
 import pytest
+from bench_apiserver import process_tree
 
 from pybernetes.pytest import Clusters, Pyb, Snapshot
 from pybernetes.testbed import reaper
@@ -81,9 +82,8 @@ def snapshots() -> None:
 
 def operator_ticks(root: int) -> dict[int, int]:
     """Return the CPU time of each operator among the descendants of a process."""
-    pids, found = [root], {}
-    for pid in pids:
-        pids += [child for thread in reaper.threads(pid) for child in reaper.children(thread)]
+    found = {}
+    for pid in process_tree(root):
         is_operator = reaper.read(f"/proc/{pid}/cmdline").decode() == "\0".join((*OPERATOR, ""))
         if is_operator and (stat := reaper.read(f"/proc/{pid}/stat").rpartition(b")")[2].split()):
             found[pid] = int(stat[11]) + int(stat[12])

@@ -10,7 +10,11 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
-from tests.support.apiserver_process import ApiServerProcess
+from bench_apiserver import Bench
+
+from pybernetes.cluster.pki import issuer
+from pybernetes.component.tls import client_ssl_context
+from tests.support.apiserver_process import ADMIN, ApiServerProcess
 
 WAIT_S = 900
 BIN = Path(sys.executable).parent
@@ -20,12 +24,13 @@ class ControlPlane(ApiServerProcess):
     """An API server and its store (Pybernetes or Kubernetes), as standalone processes."""
 
     kube_apiserver = ""
+    programs = BIN
 
     def _start(self, name: str, command: Any) -> None:
         if name == "apiserver" and self.kube_apiserver:
             command = self._kube_apiserver()
         elif command[0] != "etcd":
-            command = [BIN / command[0], *command[1:]]
+            command = [self.programs / command[0], *command[1:]]
         with (self.directory / f"{name}.log").open("ab") as log:
             self._running[name] = subprocess.Popen(command, stdout=log, stderr=log)
 
@@ -34,22 +39,21 @@ class ControlPlane(ApiServerProcess):
 
     def _kube_apiserver(self) -> list[str]:
         tls = self.certificates["kube-apiserver"]
-        key = self.directory / "sa.key"
-        if not key.exists():
-            subprocess.run(
-                ["openssl", "genrsa", "-out", key, "2048"], check=True, capture_output=True
-            )
+        key, public_key = self.directory / "sa.key", self.directory / "sa.pub"
+        public_key.write_bytes(issuer.public_key(key))
         return [
             self.kube_apiserver,
             *(f"--etcd-servers=http://127.0.0.1:{self.store_port}", f"--secure-port={self.port}"),
             *("--bind-address=127.0.0.1", "--advertise-address=192.0.2.1"),
             *(f"--tls-cert-file={tls.cert}", f"--tls-private-key-file={tls.key}"),
             *(f"--client-ca-file={tls.ca}", "--authorization-mode=RBAC"),
-            f"--service-account-key-file={key}",
+            f"--service-account-key-file={public_key}",
             f"--service-account-signing-key-file={key}",
             "--service-account-issuer=https://kubernetes.default.svc",
             "--service-cluster-ip-range=10.96.0.0/16",
             "--endpoint-reconciler-type=none",
+            f"--disable-admission-plugins={self.disabled_plugins}",
+            *self.flags,
         ]
 
     def until(self, method: str, path: str, body: Any = None) -> Any:
@@ -70,21 +74,29 @@ class ControlPlane(ApiServerProcess):
                 assert process.poll() is None, self.log(name)[-2000:]
             time.sleep(0.05)
 
+    def bench(self) -> Bench:
+        self.add_namespace("default")
+        return Bench(self, client_ssl_context(self.certificates[ADMIN]))
+
     def total(self, of_process: Callable[[int], float]) -> float:
         return sum(of_process(process.pid) for process in self._running.values())
 
 
 @contextmanager
-def running(kube_apiserver: str = "") -> Iterator[ControlPlane]:
+def running(
+    kube_apiserver: str = "", *, workers: int = 1, programs: Path = BIN
+) -> Iterator[ControlPlane]:
     """Run the given kube-apiserver with etcd, or else Pybernetes, with default admission and flow
     control.
     """
     with tempfile.TemporaryDirectory() as directory:
         plane = ControlPlane(Path(directory), "etcd" if kube_apiserver else "pybernetes")
-        plane.kube_apiserver = kube_apiserver
+        plane.kube_apiserver, plane.programs = kube_apiserver, programs
         plane.disabled_plugins = ""
         plane.store_flags = (f"--quota-backend-bytes={8 << 30}",)
         plane.flags = ("--enable-priority-and-fairness=true",)
+        if workers > 1:
+            plane.flags += (f"--workers={workers}",)
         try:
             plane.start_store()
             plane.start_apiserver()

@@ -3,13 +3,14 @@
 import asyncio
 import subprocess
 import sys
+import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import ConfigMap, Namespace, Pod
 from pybernetes.client.kinds import T
 from pybernetes.client.objects import Event, ObjectsClient
 from pybernetes.client.settle import components
@@ -68,6 +69,32 @@ async def run_concurrently(calls: Iterable[Any]) -> None:
     async with asyncio.TaskGroup() as tasks:
         for _ in range(CONCURRENCY):
             tasks.create_task(one_by_one())
+
+
+async def create_namespaces(client: ObjectsClient, count: int) -> set[str]:
+    """Create namespaces with one ConfigMap each; return their names."""
+
+    async def create(name: str) -> None:
+        await client.create(Namespace, {"metadata": {"name": name}})
+        await client.create(ConfigMap, {"metadata": {"name": "a"}, "data": {"b": "c"}}, name)
+
+    names = {f"deleted-{number}" for number in range(count)}
+    await run_concurrently(map(create, names))
+    return names
+
+
+async def delete_namespaces(client: ObjectsClient, names: set[str]) -> float:
+    """Return the seconds from the first request until the last namespace is gone."""
+    since = (await client.list(Namespace)).resource_version
+    async with aclosing(client.watch(Namespace, resource_version=since)) as events:
+        started_s = time.perf_counter()
+        await run_concurrently(client.delete(Namespace, name) for name in names)
+        async for event in events:
+            if event.type == "DELETED":
+                names.remove(event.object.metadata.name)
+                if not names:
+                    return time.perf_counter() - started_s
+    raise AssertionError("the watch ended")
 
 
 Start = Callable[[BenchEnv, str], tuple[list[str], int]]

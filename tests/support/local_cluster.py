@@ -37,6 +37,7 @@ class LocalCluster:
     transport: str = ""
     """The transport; empty selects the default of `pybernetes up`."""
     images: str = "never"
+    program: Path = PYBERNETES
 
     @classmethod
     def of(cls, spec: ClusterSpec) -> Self:
@@ -51,7 +52,7 @@ class LocalCluster:
     def up_command(self) -> tuple[str | Path, ...]:
         """The `pybernetes up` command line."""
         return (
-            PYBERNETES,
+            self.program,
             "up",
             *self._data_dir_flag,
             *(f"--stores={self.stores}", f"--nodes={self.nodes}", f"--runtime={self.runtime}"),
@@ -63,7 +64,7 @@ class LocalCluster:
 
     def down(self, *, purge: bool = False) -> str:
         """Stop the cluster."""
-        return run(PYBERNETES, "down", *self._data_dir_flag, *(["--purge"] if purge else []))
+        return run(self.program, "down", *self._data_dir_flag, *(["--purge"] if purge else []))
 
     @property
     def _data_dir_flag(self) -> tuple[str, ...]:
@@ -73,6 +74,12 @@ class LocalCluster:
     def kubeconfig(self) -> Path:
         """The administrator's kubeconfig."""
         return self.data_dir / "kubeconfig"
+
+    @property
+    def admin(self) -> TlsFiles:
+        """The administrator's certificate."""
+        pki = self.spec.pki
+        return TlsFiles(pki / "ca.crt", pki / "admin.crt", pki / "admin.key")
 
     def kubectl(
         self, *arguments: str, stdin: str | None = None, timeout_s: float = COMMAND_TIMEOUT_S
@@ -113,13 +120,14 @@ class LocalCluster:
             for each in plan.processes(spec)
             if not each.name.startswith("store-")
         }
-        admin = TlsFiles(spec.pki / "ca.crt", spec.pki / "admin.crt", spec.pki / "admin.key")
         apiserver = addresses.pop("apiserver")
-        return components(apiserver, {name: addresses[name] for name in only or addresses}, admin)
+        return components(
+            apiserver, {name: addresses[name] for name in only or addresses}, self.admin
+        )
 
     def processes(self) -> dict[str, dict[str, Any]]:
         """Return the status of each process, by name."""
-        status = json.loads(run(PYBERNETES, "status", *self._data_dir_flag, "--json"))
+        status = json.loads(run(self.program, "status", *self._data_dir_flag, "--json"))
         return {process["name"]: process for process in status["processes"]}
 
     def memory_mib(self) -> dict[str, float]:
