@@ -18,6 +18,8 @@ from tests.support.waiting import until
 
 NODE, FLOODER = "system:node:node-1", "flooder"
 GROUP = "flowcontrol.apiserver.k8s.io"
+MAPS = "/api/v1/namespaces/default/configmaps"
+SCHEMA_HEADER = "X-Kubernetes-PF-FlowSchema-UID"
 RESTRICTIVE_CONFIG = [
     {
         "apiVersion": f"{GROUP}/v1",
@@ -85,24 +87,32 @@ def test_default_flow_schemas_are_created_and_restored(server: ApiServerProcess)
     until(lambda: "catch-all" in schemas())
 
 
-def test_request_flood_does_not_block_node_heartbeats(server: ApiServerProcess) -> None:
+@pytest.fixture(scope="module")
+def tight_uid(server: ApiServerProcess) -> str:
+    """Restrict the flooder; return the FlowSchema's UID once the server applies it."""
     server.kubectl(
         "apply", "-f", "-", stdin={"kind": "List", "apiVersion": "v1", "items": RESTRICTIVE_CONFIG}
     )
     binding = ("clusterrolebinding", FLOODER, "--clusterrole=edit", f"--user={FLOODER}")
     server.kubectl("create", *binding)
-    path = "/api/v1/namespaces/default/configmaps"
+    uid = server.kubectl("get", "flowschema", "tight", "-o", "jsonpath={.metadata.uid}")
+    until(lambda: server.exchange("GET", MAPS, user=FLOODER)[0].getheader(SCHEMA_HEADER), uid)
+    return uid
 
+
+def test_request_flood_does_not_block_node_heartbeats(
+    server: ApiServerProcess, tight_uid: str
+) -> None:
     def wave(number: int) -> Counter[int]:
         connection = server.connect(FLOODER)
         counts: Counter[int] = Counter()
         for each in range(20):
             body = f'{{"metadata": {{"name": "flood-{number}-{each}"}}}}'
-            connection.request("POST", path, body, {"Content-Type": "application/json"})
+            connection.request("POST", MAPS, body, {"Content-Type": "application/json"})
             response = connection.getresponse()
             response.read()
             assert (response.getheader("Retry-After") == "1") is (response.status == 429)
-            assert response.getheader("X-Kubernetes-PF-FlowSchema-UID")
+            assert response.getheader(SCHEMA_HEADER) == tight_uid
             counts[response.status] += 1
         connection.close()
         return counts
@@ -132,16 +142,13 @@ def test_request_flood_does_not_block_node_heartbeats(server: ApiServerProcess) 
     assert terminated == statuses[429]
 
 
+@pytest.mark.usefixtures("tight_uid")
 async def test_the_python_client_retries_rejected_calls(server: ApiServerProcess) -> None:
     def rejected() -> float:
         lines = server.request("GET", "/metrics")[1].splitlines()
         metric = 'apiserver_flowcontrol_rejected_requests_total{flow_schema="tight"'
         return sum(float(line.split()[-1]) for line in lines if line.startswith(metric))
 
-    server.kubectl(
-        "apply", "-f", "-", stdin={"kind": "List", "apiVersion": "v1", "items": RESTRICTIVE_CONFIG}
-    )
-    server.kubectl("create", "clusterrolebinding", "b", "--clusterrole=edit", f"--user={FLOODER}")
     before, created = rejected(), []
     async with dial(f"127.0.0.1:{server.port}", server.certificates[FLOODER]) as channel:
         client = ObjectsClient(channel, field_manager="test", timeout_s=50)
