@@ -33,7 +33,7 @@ SPEC_FIELDS = (
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
     *("load_balancer", "load_balancer_cidr", "ingress", "vxlan", "tls_sans", "etcd_servers"),
     *("cloud_provider", "provider_id", "controllers", *NODE_SIZE, *BACKUP_SCHEDULE),
-    *AUTOSCALING,
+    *("apiserver_workers", *AUTOSCALING),
 )
 
 IS_UP = "The cluster is up"
@@ -42,7 +42,7 @@ FULL = {"rootless_network": ISOLATED, "images": "always"}
 
 CONTROL_PLANE_ONLY = (
     *("stores", "api_port", "scheduler_config", "certificate_lifetime", "context", "ingress"),
-    *("tls_sans", "etcd_servers", "controllers", *BACKUP_SCHEDULE),
+    *("tls_sans", "etcd_servers", "controllers", "apiserver_workers", *BACKUP_SCHEDULE),
 )
 
 
@@ -154,6 +154,11 @@ def _add_size_flags(up: argparse.ArgumentParser) -> None:
     up.add_argument("--scale-down-delay", metavar="DURATION", help=help)
     help = "a node is needed while pods request this share of its CPU or memory (default 0.5)"
     up.add_argument("--scale-down-threshold", metavar="SHARE", type=float, help=help)
+    help = (
+        "API server processes behind its port (default 0: one, but half of the CPUs, at most 8,"
+        " with several machines or at least 1000 --simulated-nodes)"
+    )
+    up.add_argument("--apiserver-workers", metavar="N", type=int, help=help)
 
 
 def _add_machine_flags(up: argparse.ArgumentParser) -> None:

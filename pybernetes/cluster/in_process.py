@@ -130,7 +130,7 @@ class _Crashes:
 
 
 def _allocate_addresses(template: ClusterSpec, resources: ExitStack) -> ClusterSpec:
-    rootless = replace(template, privileged=False)
+    rootless = replace(template, privileged=False, apiserver_workers=1)
     spec, reserved = networks.choose(rootless, (), (), data_dirs.networks_last_used())
     for each in reserved:
         resources.enter_context(each)

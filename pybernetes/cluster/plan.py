@@ -409,10 +409,11 @@ def _stores(spec: ClusterSpec) -> Iterator[Process]:
 
 def _apiserver(spec: ClusterSpec) -> Process:
     components = ",".join(f"{name}={_address(spec, each)}" for name, each in COMPONENTS.items())
-    endpoint = spec.api_endpoint
+    endpoint, workers = spec.api_endpoint, spec.apiserver_workers
     flags = (
         f"--listen={spec.api_address}:{spec.api_port}",
         f"--grpc-listen={_address(spec, 'apiserver-grpc')}",
+        *((f"--workers={workers}",) if workers or spec.is_large else ()),
         f"--etcd-servers={store_endpoints(spec)}",
         f"--service-cidr={spec.service_cidr}",
         *((f"--extra-listen={endpoint}:{spec.api_port}",) if endpoint != spec.api_address else ()),

@@ -22,6 +22,8 @@ Earlier releases must refuse it, because they would start a store of their own.
 
 NODES_MAX = 200
 """Each node owns one /24 of the pod network."""
+LARGE_SIMULATED = 1_000
+"""From this many simulated nodes, the API server has several workers by default."""
 LOAD_BALANCER_BITS = 4
 """By default, load balancers use the last sixteenth of the Service network."""
 LOOPBACK = "127.0.0.1"
@@ -51,7 +53,7 @@ CHANGEABLE = (
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
     *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
     *("ingress", "vxlan", "machine", "tls_sans", "etcd_servers", "cloud_provider", "provider_id"),
-    "controllers",
+    *("controllers", "apiserver_workers"),
 )
 """The fields that `up` may change later; while it is up, only `nodes`, their size and backups."""
 
@@ -95,6 +97,8 @@ class ClusterSpec:
     api_address: str = LOOPBACK
     """The API server's address. Other hosts can join if they can reach it."""
     api_port: int = 6443
+    apiserver_workers: int = 0
+    """The API server's processes on this machine; 0: chosen by the cluster's size and the CPUs."""
     privileged: bool = True
     """Whether the cluster was created by root. A rootless cluster's addresses are all in 127/8."""
     pod_cidr: str = "10.244.0.0/16"
@@ -209,6 +213,11 @@ class ClusterSpec:
     def has_simulated(self) -> bool:
         """Whether the cluster runs an agent for simulated nodes."""
         return self.simulated_nodes is not None or bool(self.simulated_config)
+
+    @property
+    def is_large(self) -> bool:
+        """Whether the API server should use several CPUs by default."""
+        return bool(self.machine) or (self.simulated_nodes or 0) >= LARGE_SIMULATED
 
     @property
     def bridge(self) -> str:

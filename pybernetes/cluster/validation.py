@@ -12,6 +12,7 @@ from .spec import IMAGES, ISOLATED, NODES_MAX, ROOTLESS_NETWORKS, ClusterError, 
 STORES_ALLOWED = (1, 3, 5)
 SIMULATED_MAX = 8_000
 """Each simulated node owns one /24 of a separate network."""
+WORKERS_MAX = 64
 CERTIFICATE_LIFETIME_MIN_S = 10
 CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
 """The lifetime of a CA."""
@@ -69,6 +70,11 @@ def _validate_counts(spec: ClusterSpec) -> None:
         raise ClusterError(
             f"--simulated-nodes: Invalid value: {spec.simulated_nodes}: must be 0 to"
             f" {SIMULATED_MAX}"
+        )
+    if not 0 <= spec.apiserver_workers <= WORKERS_MAX:
+        raise ClusterError(
+            f"--apiserver-workers: Invalid value: {spec.apiserver_workers}: must be 0 to"
+            f" {WORKERS_MAX}"
         )
 
 

@@ -85,6 +85,11 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
     except configuration.ConfigError as error:
         sys.stderr.write(f"{program}: {error}\n")
         return 2
+    return run_with(program, settings, start)
+
+
+def run_with(program: str, settings: C, start: Start[C]) -> int:
+    """Like `run`, with settings that are already parsed."""
     raise_descriptor_limit(DESCRIPTORS)
     logs.configure(program)
     log = logs.get_logger("run")

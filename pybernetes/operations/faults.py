@@ -98,7 +98,8 @@ def _signal(spec: ClusterSpec, name: str, number: int) -> int:
     check_target(spec, name)
     if pid := _pid(spec, name):
         with suppress(ProcessLookupError):
-            os.kill(pid, number)
+            is_paused_with_workers = name == "apiserver" and number != signal.SIGKILL
+            (os.killpg if is_paused_with_workers else os.kill)(pid, number)
             return pid
     raise NotRunning(f"{name} is not running")
 

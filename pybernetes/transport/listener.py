@@ -11,6 +11,7 @@ import socket
 import ssl
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
+from contextvars import ContextVar
 from functools import partial
 from typing import Any, Final, Protocol
 from weakref import WeakKeyDictionary
@@ -30,6 +31,12 @@ ACCEPT_PAUSE_S: Final = 0.5
 """How long a listener pauses when out of descriptors or memory; clients wait in the backlog."""
 
 _EXHAUSTED: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+
+Distributor = Callable[[str, socket.socket], socket.socket | None]
+distributor: Final[ContextVar[Distributor]] = ContextVar(
+    "distributor", default=lambda _address, connection: connection
+)
+"""Gets each new connection of a TLS listener; returns None if another process will serve it."""
 
 log = get_logger("connections")
 
@@ -67,7 +74,8 @@ async def listen(
     sockets = (
         [arguments["sock"]] if "sock" in arguments else _bind(arguments["host"], arguments["port"])
     )
-    return _TlsListener(sockets, protocol, tls, anonymous, handshake_s)
+    distribute = partial(distributor.get(), address)
+    return _TlsListener(sockets, protocol, tls, anonymous, handshake_s, distribute)
 
 
 def _bind(host: str | None, port: int) -> list[socket.socket]:
@@ -97,8 +105,10 @@ class _TlsListener:
         tls: ssl.SSLContext,
         anonymous: AnonymousConnections,
         handshake_s: float,
+        distribute: Callable[[socket.socket], socket.socket | None],
     ) -> None:
         self.sockets = sockets
+        self._distribute = distribute
         self._loop = asyncio.get_running_loop()
         self._connect = partial(
             self._loop.connect_accepted_socket, protocol, ssl=tls, ssl_handshake_timeout=handshake_s
@@ -135,7 +145,7 @@ class _TlsListener:
     def _accept(self, listening: socket.socket) -> None:
         for _ in range(ACCEPTS_MAX):
             try:
-                connection, _address = listening.accept()
+                accepted, _address = listening.accept()
             except BlockingIOError:
                 return
             except OSError as error:
@@ -146,6 +156,8 @@ class _TlsListener:
                     self._loop.remove_reader(listening.fileno())
                     self._loop.call_later(ACCEPT_PAUSE_S, self._resume, listening)
                 return
+            if (connection := self._distribute(accepted)) is None:
+                continue
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             self._anonymous.add(connection, partial(_shut_down, connection))
             handshake = self._loop.create_task(self._connect(connection))

@@ -82,6 +82,7 @@ from .storage.etcd_timings import Timings
 from .storage.expiry import Leases
 from .system_objects import SystemObjects
 from .webhooks.client import Webhooks
+from .workers.coordination import Worker
 from .writing.eviction import Evictions
 from .writing.registry import Registry
 from .writing.removal import UnsafeDeletions
@@ -92,26 +93,29 @@ DRAIN_S = 2.0
 """Grace period for in-flight requests at shutdown; watches end immediately."""
 
 
-async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
-    """Wait for the store, then serve; return once both listeners are bound."""
+async def start(
+    config: Config,
+    tasks: asyncio.TaskGroup,
+    resources: AsyncExitStack,
+    join: Callable[[Caches], Worker] | None = None,
+) -> Service:
+    """Wait for the store, then serve. Workers 2 to N pass `join`."""
     tls, etcd_tls = _credentials(config)
     clock, ids, rng = cluster_clock(), SystemIds(), random.Random()
     served = ServedResources(schemes.load())
-    layout = paths.Layout(served.scheme)
-    vault = optional.vault(config, layout, clock, ids, tasks)
-    etcd = Etcd(config.etcd_servers, etcd_tls, timings=Timings(layout.owner), vault=vault)
+    etcd, caches = _storage(config, etcd_tls, served, clock, ids, tasks)
     resources.push_async_callback(etcd.close)
-    caches = Caches(etcd, layout, partial(_fields_of, served))
+    worker = join(caches) if join else optional.first_worker(config, caches, tasks)
     await _load(caches, tasks)
 
-    reader, watches = Reader(etcd, caches), Watches(caches)
+    reader, watches = Reader(etcd, caches), Watches(caches, worker)
     nodes = Nodes(served, reader, tls)
     resources.push_async_callback(nodes.close)
     webhooks = Webhooks(caches.of, nodes, clock, rng)
     resources.push_async_callback(webhooks.close)
     served.custom.converter = Conversions(webhooks, ids, tasks, caches.unreadable.unconverted)
 
-    transactor = _transactor(config, etcd, caches, clock, ids, rng)
+    transactor = _transactor(config, etcd, caches, worker, clock, ids, rng)
     hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
     registry, bare = (Registry(transactor, clock, ids, admission), Registry(transactor, clock, ids))
@@ -127,8 +131,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     bootstrap = _bootstrap(config, served, bare, caches, clock)
     addresses = partial(ensure_addresses, served, bare, caches, clock, config.service_cidr)
     seed = partial(_create_system_objects, addresses, roles, bootstrap, served, caches, tasks)
-    may_compact = bool(config.compaction_interval_s)
-    await (compacting_if_full(etcd, reader.forget, seed) if may_compact else seed())
+    await (compacting_if_full(etcd, reader.forget, seed) if config.compacts else seed())
 
     streams = Streams(operations, nodes, rng, tls)
     auditor = optional.auditor(config, clock, tasks, resources)
@@ -140,18 +143,17 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
         *(recorder, watches, caches, etcd.timings, VERSION, hooks.metrics),
         *(flow_control, identity.callers, crds),
     )
-    documents = _documents(config, served, caches, clock, Metrics(metrics.collect))
+    worker.own_metrics = Metrics(metrics.collect).text
+    documents = _documents(config, served, caches, clock, worker)
     handler = Handler(
-        operations,
-        documents,
-        _openid(config, identity),
-        *(streams, clock, identity.callers, identity.authorizers, auditor, flow_control),
+        *(operations, documents, _openid(config, identity), streams, clock),
+        *(identity.callers, identity.authorizers, auditor, flow_control),
     )
     http = HttpServer(
         *(config.rest_addresses, tls, handler, recorder, tasks, clock),
         *(rpc.accept, auditor, ids, gate.authenticate),
     )
-    await _listen(rpc, http, resources, rpc_binds=not config.shares_port)
+    await _listen(rpc, http, worker, resources, rpc_binds=not config.shares_port)
     if tls is not None:
         trust = ClusterTrust(served, bare, reader, watches, SystemClock(), tls, config)
         _supervise(tasks, "cluster-trust", trust.run)
@@ -159,12 +161,17 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     parts = (local, served, registry, caches, webhooks, clock, rng, tls, documents, metrics.outages)
     _supervise(tasks, "aggregator", partial(aggregator.run, Parts(*parts)))
     _compact(config, etcd, reader, tasks)
-    withdraw = _advertise(config, etcd, caches, bootstrap, tasks)
-    return Service(partial(_drain, documents.health, withdraw, caches, http, rpc))
+    withdraw = _advertise(config, etcd, caches, bootstrap, worker, tasks)
+    return Service(partial(_drain, documents.health, withdraw, caches, http, rpc, worker))
 
 
 def _advertise(
-    config: Config, etcd: Etcd, caches: Caches, bootstrap: Bootstrap, tasks: asyncio.TaskGroup
+    config: Config,
+    etcd: Etcd,
+    caches: Caches,
+    bootstrap: Bootstrap,
+    worker: Worker,
+    tasks: asyncio.TaskGroup,
 ) -> Callable[[], Awaitable[None]] | None:
     """Publish endpoints. With the lease reconciler, return a function that withdraws ours."""
     if config.endpoint_reconciler_type != "lease":
@@ -173,10 +180,12 @@ def _advertise(
     from .endpoint_reconciler import LeaseReconciler
     from .storage.quorum import watch_quorum
 
+    tasks.create_task(watch_quorum(etcd, caches), name="quorum")
+    if worker.number > 1:
+        return None
     server = config.advertise_address, config.advertise_port
     reconciler = LeaseReconciler(etcd, bootstrap, server, config.components)
     _supervise(tasks, "endpoints", reconciler.run)
-    tasks.create_task(watch_quorum(etcd, caches), name="quorum")
     return reconciler.withdraw
 
 
@@ -186,6 +195,20 @@ def _credentials(config: Config) -> tuple[TlsFiles | None, TlsFiles | None]:
         Signer(config.service_account_key).check()
     tls = tls_files(config.tls_ca, config.tls_cert, config.tls_key)
     return tls, tls_files(config.etcd_ca, config.etcd_cert, config.etcd_key)
+
+
+def _storage(
+    config: Config,
+    tls: TlsFiles | None,
+    served: ServedResources,
+    clock: Clock,
+    ids: Ids,
+    tasks: asyncio.TaskGroup,
+) -> tuple[Etcd, Caches]:
+    layout = paths.Layout(served.scheme)
+    vault = optional.vault(config, layout, clock, ids, tasks)
+    etcd = Etcd(config.etcd_servers, tls, timings=Timings(layout.owner), vault=vault)
+    return etcd, Caches(etcd, layout, partial(_fields_of, served))
 
 
 async def _load(caches: Caches, tasks: asyncio.TaskGroup) -> None:
@@ -202,12 +225,18 @@ async def _load(caches: Caches, tasks: asyncio.TaskGroup) -> None:
 
 
 def _transactor(
-    config: Config, etcd: Etcd, caches: Caches, clock: Clock, ids: Ids, rng: random.Random
+    config: Config,
+    etcd: Etcd,
+    caches: Caches,
+    worker: Worker,
+    clock: Clock,
+    ids: Ids,
+    rng: random.Random,
 ) -> Transactor:
     allocation = Allocation(
         lambda: ready_cidrs(caches), NodePorts(*config.node_ports), clock=clock, ids=ids, rng=rng
     )
-    return Transactor(etcd, caches, allocation, Leases(etcd, clock))
+    return Transactor(etcd, caches, allocation, Leases(etcd, clock), worker)
 
 
 def _supervise(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
@@ -216,14 +245,15 @@ def _supervise(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[
 
 def _compact(config: Config, etcd: Etcd, reader: Reader, tasks: asyncio.TaskGroup) -> None:
     """Start periodic compaction of the store, unless it is disabled."""
-    if config.compaction_interval_s:
+    if config.compacts:
         compacting = compact_regularly(etcd, config.compaction_interval_s, reader.forget)
         tasks.create_task(compacting, name="compaction")
 
 
 async def _listen(
-    rpc: RpcServer, http: HttpServer, resources: AsyncExitStack, *, rpc_binds: bool
+    rpc: RpcServer, http: HttpServer, worker: Worker, resources: AsyncExitStack, *, rpc_binds: bool
 ) -> None:
+    await worker.others_started()  # so that they get their share of the first connections
     await rpc.start(binds=rpc_binds)
     resources.push_async_callback(rpc.drain, 0.0)
     await http.start()
@@ -236,13 +266,16 @@ async def _drain(
     caches: Caches,
     http: HttpServer,
     rpc: RpcServer,
+    worker: Worker,
 ) -> None:
     health.stop()
     if withdraw is not None:
         await withdraw()
     caches.stop()
-    await http.drain(DRAIN_S)  # first, because gRPC calls may use its connections
-    await rpc.drain(DRAIN_S)
+    async with asyncio.TaskGroup() as draining:
+        draining.create_task(worker.stop_others())
+        await http.drain(DRAIN_S)  # first, because gRPC calls may use its connections
+        await rpc.drain(DRAIN_S)
 
 
 def _access_control(
@@ -359,10 +392,10 @@ def _documents(
     resources: ServedResources,
     caches: Caches,
     clock: Clock,
-    metrics: Metrics,
+    worker: Worker,
 ) -> Documents:
     targets = partial(scrape_targets, metrics_targets.parse(config.metrics_targets), caches)
-    return Documents(resources, Health.of(caches), clock, metrics.text, targets, config)
+    return Documents(resources, Health.of(caches), clock, worker.metrics, targets, config)
 
 
 def _openid(config: Config, identity: Identity) -> OpenId:

@@ -1,6 +1,7 @@
 """Settings of pybernetes-apiserver."""
 
 import ipaddress
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -12,8 +13,10 @@ from pybernetes.machinery.metrics_targets import parse as parse_targets
 from .admission.selection import enabled_plugins
 from .core.components import Endpoint, endpoints_of
 from .flow_control.options import FlowControlOptions
+from .workers import count
 
 PORT = 6443
+WORKERS_MAX = 64
 TOKEN_LIFETIME_MIN_S = 10
 """Differs: Kubernetes requires at least an hour, which is too long for testing renewal."""
 
@@ -36,6 +39,13 @@ class Config(FlowControlOptions):
     )
     grpc_listen: str = option(
         "127.0.0.1:6444", "gRPC address for the other components; may equal --listen"
+    )
+    workers: int = option(
+        1,
+        "processes that serve the same addresses, each with its own watch caches; 0 means half of"
+        f" the CPUs, at most {count.AUTOMATIC_MAX}",
+        minimum=0,
+        maximum=WORKERS_MAX,
     )
     etcd_servers: tuple[str, ...] = option(
         ("127.0.0.1:2379",), "store or etcd members, as host:port or URL"
@@ -151,6 +161,11 @@ class Config(FlowControlOptions):
                 raise ValueError('supported values: "master-count", "lease", "none"')
             if self.endpoint_reconciler_type == "lease" and not self.advertise_address:
                 raise ValueError("requires --advertise-address")
+        with checking("--workers", self.workers):
+            if self.workers > 1 and sys.platform != "linux":
+                raise ValueError("several workers require Linux")
+            if self.workers > 1 and not (self.tls_cert and self.service_account_key):
+                raise ValueError("several workers require --tls-cert and --service-account-key")
         enabled_plugins(self.enable_admission_plugins, self.disable_admission_plugins)
         endpoints_of(self.component_endpoints)
         parse_targets(self.metrics_targets)
@@ -179,6 +194,11 @@ class Config(FlowControlOptions):
         return (self.listen, self.extra_listen) if self.extra_listen else (self.listen,)
 
     @property
+    def compacts(self) -> bool:
+        """Whether this server compacts the store's history."""
+        return bool(self.compaction_interval_s)
+
+    @property
     def shares_port(self) -> bool:
         """Whether gRPC shares the REST port."""
         return self.grpc_listen == self.listen
@@ -195,7 +215,7 @@ class Config(FlowControlOptions):
 
 def _translated(config: Config) -> dict[str, object]:
     """Return the settings that were given in kube-apiserver's formats. Raises ValueError."""
-    settings: dict[str, object] = {}
+    settings: dict[str, object] = {"workers": config.workers or count.automatic()}
     host, _, port = config.listen.rpartition(":")
     if config.bind_address:
         with checking("--bind-address", config.bind_address):

@@ -1,6 +1,7 @@
 """Optional parts of the API server, enabled by its settings."""
 
 import asyncio
+import math
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
@@ -17,11 +18,21 @@ from .reading.watches import Watches
 from .served_resources import ServedResources
 from .storage import paths
 from .storage.cache import Caches
+from .workers.coordination import Worker
 from .writing.registry import Registry
 
 if TYPE_CHECKING:
     from .audit.auditor import Auditor
     from .storage.encryption.transformer import Transformer
+
+
+def first_worker(config: Config, caches: Caches, tasks: asyncio.TaskGroup) -> Worker:
+    """Return worker 1, and start the others, if there are any."""
+    if config.workers == 1:
+        return Worker(caches)
+    from .workers.pool import FirstWorker
+
+    return FirstWorker(config, caches, tasks)
 
 
 def vault(
@@ -62,10 +73,15 @@ def flow_control(
     clock: Clock,
     tasks: asyncio.TaskGroup,
 ) -> FlowControl:
-    """Set up API Priority and Fairness (APF), or plain in-flight limits if it is disabled."""
-    control = FlowControl(config.seats, caches.count)
+    """Set up API Priority and Fairness (APF), or plain in-flight limits if it is disabled.
+
+    Each worker gets an equal share of the limits.
+    """
+    reads = math.ceil(config.max_requests_inflight / config.workers)
+    writes = math.ceil(config.max_mutating_requests_inflight / config.workers)
+    control = FlowControl(reads + writes, caches.count)
     if not config.enable_priority_and_fairness:
-        control.use(*plain(config.max_requests_inflight, config.max_mutating_requests_inflight))
+        control.use(*plain(reads, writes))
         return control
     controller = ConfigController(control, served, registry, caches, watches, clock)
     tasks.create_task(restarted_on_error("flow-control", controller.run), name="flow-control")

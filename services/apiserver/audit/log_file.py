@@ -4,6 +4,7 @@ Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/audit/log, and lumber
 of rotated files.
 """
 
+import fcntl
 import gzip
 import os
 import shutil
@@ -26,7 +27,10 @@ log = get_logger("audit")
 
 
 class LogFile:
-    """Writes audit events synchronously, before the request continues."""
+    """Writes audit events synchronously, before the request continues.
+
+    The API server's workers share the file: each locks it to write or rotate it.
+    """
 
     def __init__(
         self,
@@ -45,7 +49,6 @@ class LogFile:
         self._age_max = age_max
         self._backups_max = backups_max
         self._compresses = compresses
-        self._size = 0
         self._file: IO[bytes] = sys.stdout.buffer if path == "-" else self._open()
         self._rotates = path != "-" and bytes_max > 0
 
@@ -53,11 +56,10 @@ class LogFile:
         """Append events. On a disk error they are dropped and the error is logged."""
         data = b"".join(orjson.dumps(event, option=orjson.OPT_APPEND_NEWLINE) for event in events)
         try:
-            if self._rotates and self._size and self._size + len(data) > self._bytes_max:
-                self._rotate()
-            self._file.write(data)
-            self._file.flush()
-            self._size += len(data)
+            if self._rotates:
+                self._write_rotating(data)
+            else:
+                self._append(data)
         except OSError as error:
             log.error("audit events lost", events=len(events), why=str(error))
 
@@ -68,16 +70,31 @@ class LogFile:
     def _open(self) -> IO[bytes]:
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         file = os.open(self._path, os.O_CREAT | os.O_APPEND | os.O_WRONLY, 0o600)
-        self._size = os.fstat(file).st_size
         return os.fdopen(file, "ab")
 
+    def _append(self, data: bytes) -> None:
+        self._file.write(data)
+        self._file.flush()
+
+    def _write_rotating(self, data: bytes) -> None:
+        while True:
+            fcntl.flock(self._file, fcntl.LOCK_EX)
+            try:
+                opened = os.fstat(self._file.fileno())
+                if self._path.exists() and os.path.samestat(opened, self._path.stat()):
+                    if not opened.st_size or opened.st_size + len(data) <= self._bytes_max:
+                        return self._append(data)
+                    self._rotate()
+            finally:
+                fcntl.flock(self._file, fcntl.LOCK_UN)
+            rotated, self._file = self._file, self._open()
+            rotated.close()
+
     def _rotate(self) -> None:
-        self._file.close()
         now = self._clock.now()
         stamp = f"{now.strftime(STAMP)}.{now.microsecond // 1000:03}"
         old = self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
         self._path.rename(old)
-        self._file = self._open()
         if self._compresses:
             with old.open("rb") as uncompressed, gzip.open(f"{old}.gz", "wb") as packed:
                 shutil.copyfileobj(uncompressed, packed)

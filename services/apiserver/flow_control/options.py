@@ -23,8 +23,3 @@ class FlowControlOptions(AuditOptions):
     max_mutating_requests_inflight: int = option(
         200, "maximum concurrent mutating requests", minimum=0
     )
-
-    @property
-    def seats(self) -> int:
-        """The total limit of concurrent requests."""
-        return self.max_requests_inflight + self.max_mutating_requests_inflight

@@ -56,7 +56,7 @@ class Documents:
         resources: ServedResources,
         health: Health,
         clock: Clock,
-        metrics: Callable[[], bytes],
+        metrics: Callable[[], Awaitable[bytes]],
         targets: Callable[[], bytes],
         config: Config,
     ) -> None:
@@ -104,7 +104,7 @@ class Documents:
             case ["version"]:
                 return self._plain("/version", lambda: VERSION, request)
             case ["metrics"]:
-                return Response(200, self._metrics(), METRICS_TYPE, (NO_CACHE,))
+                return Response(200, await self._metrics(), METRICS_TYPE, (NO_CACHE,))
             case ["metrics", "targets"]:
                 return Response(200, self._targets(), JSON_TYPE, (NO_CACHE,))
             case ["metrics", "slis"]:

@@ -11,6 +11,7 @@ from ..core.watching.list_rules import check_watch
 from ..core.watching.selection import Selection
 from ..core.writing import versions
 from ..storage.cache import Caches
+from ..workers.coordination import Worker
 from .reader import parse_version
 from .watching import EventCounter, Watch, WatchOptions
 
@@ -21,7 +22,8 @@ WATCH_MIN_S = 1800
 class Watches:
     """Opens watches on any resource."""
 
-    def __init__(self, caches: Caches, rng: random.Random | None = None) -> None:
+    def __init__(self, caches: Caches, worker: Worker, rng: random.Random | None = None) -> None:
+        self._worker = worker
         self._caches = caches
         self._rng = rng or random.Random()
         self._counters: dict[Resource, EventCounter] = {}
@@ -33,7 +35,9 @@ class Watches:
 
     async def request_progress(self) -> int:
         """Request a bookmark on every watch; return a revision that all of them will reach."""
-        return await self._caches.request_progress()
+        revision = await self._caches.fresh()
+        await self._worker.send_bookmarks(revision)
+        return revision
 
     async def catch_up(self) -> None:
         """Wait until the caches contain all earlier writes."""

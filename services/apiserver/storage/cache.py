@@ -321,12 +321,10 @@ class Caches:
         await self.reached(await self._store_revision(), CONSISTENT_READ_TIMEOUT_S)
         return self.revision
 
-    async def request_progress(self) -> int:
-        """Request a bookmark on every watch; return a revision as `fresh` does."""
-        revision = await self.fresh()
+    def send_bookmarks(self) -> None:
+        """Request a bookmark on every watch."""
         for cache in self._caches.values():
             cache.request_progress()
-        return revision
 
     async def reached(self, revision: int, timeout_s: float | None = REVISION_TIMEOUT_S) -> None:
         """Wait until the caches have reached a revision. Raises Timeout."""

@@ -7,7 +7,6 @@ made again. An error based on cached objects is raised only after the store conf
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
 from dataclasses import field
 from functools import partial
 
@@ -27,14 +26,12 @@ from ..storage.allocation import IP_ADDRESSES, Allocation
 from ..storage.cache import Caches
 from ..storage.etcd import Committed, Etcd, KeyValue, LeaseLostError, Refused, Transaction
 from ..storage.expiry import Leases
+from ..workers.coordination import Worker
 from .charge import Charge
 from .namespaces import NAMESPACES, check_open, is_certainly_active
 
 RETRY_S = 34.0
 """How long a write is retried on conflicts. Source: requestTimeoutUpperBound."""
-
-SELF_CONFIGURING_GROUPS = frozenset({"admissionregistration.k8s.io"})
-"""Groups that configure this server: a write returns only once the caches have it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +96,10 @@ class _Observed:
 class Transactor:
     """Commits decisions about single objects to the store."""
 
-    def __init__(self, etcd: Etcd, caches: Caches, allocation: Allocation, leases: Leases) -> None:
+    def __init__(
+        self, etcd: Etcd, caches: Caches, allocation: Allocation, leases: Leases, worker: Worker
+    ) -> None:
+        self._worker = worker
         self._etcd = etcd
         self._leases = leases
         self._caches = caches
@@ -166,9 +166,7 @@ class Transactor:
             if revision:
                 if charge is not None:
                     charge.stored(revision)
-                if resource.group in SELF_CONFIGURING_GROUPS:
-                    with suppress(Timeout):
-                        await self._caches.reached(revision)
+                await self._worker.committed(resource.group, revision)
                 return _outcome(state, decision, transaction, revision)
             assert isinstance(reply, Refused)
             self._observe_failure(state, reply)

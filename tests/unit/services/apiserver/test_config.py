@@ -2,6 +2,7 @@ import pytest
 
 from pybernetes.component.config import ConfigError, parse
 from pybernetes.services.apiserver.config import Config
+from pybernetes.services.apiserver.workers import count
 
 
 def read(flags: str = "", **environ: str) -> Config:
@@ -72,3 +73,19 @@ def test_an_invalid_value_is_rejected_with_its_flag(flags: str, message: str) ->
 def test_env_var_and_its_alias_must_not_conflict() -> None:
     with pytest.raises(ConfigError, match="TOKEN_FILE and .*TOKEN_AUTH_FILE are the same setting"):
         read(TOKEN_FILE="a", TOKEN_AUTH_FILE="b")
+
+
+def test_several_workers_need_tls_and_one_signing_key() -> None:
+    with pytest.raises(ConfigError, match="--tls-cert and --service-account-key"):
+        read("--workers=2 --tls-cert=a.pem")
+    assert read("--workers=2 --tls-cert=a.pem --service-account-key=b.pem").workers == 2
+
+
+@pytest.mark.parametrize(
+    ("cpus", "cpu_max", "workers"),
+    [(1, "", 1), (6, "max 100000", 3), (64, "", 8), (64, "450000 100000", 2), (8, "1 100000", 1)],
+)
+def test_the_automatic_number_of_workers_is_half_of_the_usable_cpus(
+    cpus: int, cpu_max: str, workers: int
+) -> None:
+    assert count.for_cpus(cpus, cpu_max) == workers

@@ -27,6 +27,7 @@ from pybernetes.services.apiserver.storage.etcd import (
     Transaction,
 )
 from pybernetes.services.apiserver.storage.expiry import Leases
+from pybernetes.services.apiserver.workers.coordination import Worker
 from pybernetes.services.apiserver.writing.namespaces import NAMESPACES
 from pybernetes.services.apiserver.writing.transact import (
     Decision,
@@ -116,7 +117,9 @@ class World:
             rng=random.Random(1),
         )
         leases = Leases(self.store, FakeClock())
-        self.transactor = Transactor(self.store, self.caches, allocation, leases)
+        self.transactor = Transactor(
+            self.store, self.caches, allocation, leases, Worker(self.caches)
+        )
 
     async def seed(self, resource: Resource, tree: Json) -> None:
         """Put an object into the store; the caches do not see it yet."""

@@ -1,0 +1,69 @@
+"""Runs one of workers 2 to N. Only the first worker starts this program."""
+
+import asyncio
+import ctypes
+import pickle
+import signal
+import socket
+import sys
+from contextlib import AsyncExitStack, suppress
+from functools import partial
+
+from pybernetes.component import crashes
+from pybernetes.component.run import Service, run_with
+from pybernetes.transport import activation
+
+from .. import app
+from ..config import Config
+from ..storage.cache import Caches
+from . import sockets
+from .coordination import CoordinatedWorker
+from .pool import Setup
+
+PR_SET_PDEATHSIG = 1
+
+
+def main() -> int:
+    """Run until SIGTERM, or until the first worker exits; return the exit code."""
+    ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    setup: Setup = pickle.load(sys.stdin.buffer)
+    control = socket.socket(fileno=setup.control)
+    control.setblocking(False)
+    inboxes: dict[str, socket.socket] = {
+        address: sockets.Inbox(descriptor, address, setup.closed)
+        for address, descriptor in setup.inboxes.items()
+    }
+
+    def notify(state: str) -> None:
+        with suppress(BlockingIOError):  # the first worker is paused
+            control.send(state.encode())
+
+    activation.activate(activation.Activation(inboxes, notify))
+    program = f"pybernetes-apiserver-worker-{setup.number}"
+    return run_with(program, setup.config, partial(_start, setup.number, control))
+
+
+async def _start(
+    number: int,
+    control: socket.socket,
+    config: Config,
+    tasks: asyncio.TaskGroup,
+    resources: AsyncExitStack,
+) -> Service:
+    def join(caches: Caches) -> CoordinatedWorker:
+        # The first worker answers when the others have, or have timed out.
+        ask_all = partial(sockets.ask, control, timeout_s=2 * sockets.ANSWER_S)
+        worker = CoordinatedWorker(caches, number, ask_all)
+        tasks.create_task(_answer(control, worker), name="answers")
+        return worker
+
+    return await app.start(config, tasks, resources, join)
+
+
+async def _answer(control: socket.socket, worker: CoordinatedWorker) -> None:
+    await sockets.listen(control, worker.answer, lambda _: None)
+    raise crashes.Fatal("the first worker has exited")
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,209 @@
+"""The first worker's extra duties: it supervises the others, and distributes connections."""
+
+import asyncio
+import os
+import pickle
+import signal
+import socket
+import sys
+from collections.abc import Mapping
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from typing import Final, TextIO
+
+from pybernetes.component import crashes
+from pybernetes.component.pids import thread_states
+from pybernetes.component.rpc_pair import Pair, chosen_pair
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport import activation, listener
+
+from ..config import Config
+from ..storage.cache import Caches
+from . import sockets
+from .coordination import CoordinatedWorker
+from .sockets import CHUNK_BYTES, Counted, log
+
+CHECK_S: Final = 1.0
+"""The interval of liveness checks. Limits count checks, so that a pause of all workers is safe."""
+UNRESPONSIVE_CHECKS: Final = 3
+"""After this many checks without a heartbeat, a worker gets no new connections or questions."""
+HUNG_IDLE_CHECKS: Final = 8
+HUNG_BUSY_CHECKS: Final = 120
+"""After this many, it is killed; later if it uses the CPU or the disk."""
+
+
+@dataclass(frozen=True, slots=True)
+class Setup:
+    """What a new worker reads from its standard input: settings and inherited descriptors."""
+
+    number: int
+    config: Config
+    control: int
+    closed: int
+    inboxes: Mapping[str, int]
+
+
+class _Load:
+    """The number of connections that a worker has open."""
+
+    def __init__(self) -> None:
+        self.closed = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        """Counts the connections that have ended since it was last read."""
+        self.opened = 0
+
+    def __call__(self) -> int:
+        with suppress(BlockingIOError):
+            self.opened -= os.eventfd_read(self.closed)
+        return self.opened
+
+
+@dataclass(slots=True)
+class _Child:
+    """One run of one of workers 2 to N."""
+
+    process: asyncio.subprocess.Process
+    control: socket.socket
+    inboxes: Mapping[str, socket.socket]
+    load: _Load
+    has_started: asyncio.Event
+    state: str = ""
+    """Its last report of SERVING or NOT_SERVING."""
+    silent_checks: int = 0
+
+    def note(self, state: str) -> None:
+        self.silent_checks = 0
+        if state != activation.ALIVE:
+            self.state = state
+        if state == activation.SERVING:
+            self.has_started.set()
+
+    def signal(self, *numbers: int) -> None:
+        with suppress(ProcessLookupError):  # it has already exited
+            for number in numbers:
+                self.process.send_signal(number)
+
+    async def kill_if_hung(self) -> None:
+        idle_checks = 0
+        while idle_checks < HUNG_IDLE_CHECKS and self.silent_checks < HUNG_BUSY_CHECKS:
+            await asyncio.sleep(CHECK_S)
+            self.silent_checks += 1
+            is_idle = self.silent_checks > 1 and not thread_states(self.process.pid) & {"R", "D"}
+            idle_checks = idle_checks + 1 if is_idle else 0
+        log.error("killing a worker that hangs", pid=self.process.pid)
+        self.signal(signal.SIGKILL)
+
+
+class FirstWorker(CoordinatedWorker):
+    """Worker 1, which runs workers 2 to N as child processes."""
+
+    def __init__(self, config: Config, caches: Caches, tasks: asyncio.TaskGroup) -> None:
+        super().__init__(caches, 1, self._gather_answers)
+        if chosen_pair() is Pair.GRPCIO or config.grpc_listen.startswith("unix:"):
+            config = replace(config, grpc_listen=config.listen)  # only this worker serves that one
+        self._config = config
+        self._load = _Load()
+        self._children: dict[int, _Child] = {}
+        self._have_started = {number: asyncio.Event() for number in range(2, config.workers + 1)}
+        self._is_stopping = False
+        self._keepers = [
+            tasks.create_task(self._keep_running(number), name=f"worker-{number}")
+            for number in self._have_started
+        ]
+        listener.distributor.set(self._distribute)
+
+    async def others_started(self) -> None:
+        for has_started in self._have_started.values():
+            await has_started.wait()
+
+    async def stop_others(self) -> None:
+        self._is_stopping = True
+        for child in self._children.values():
+            child.signal(signal.SIGTERM, signal.SIGCONT)
+        await asyncio.wait(self._keepers)
+
+    def _serving(self) -> list[_Child]:
+        serving = (each for each in self._children.values() if each.state == activation.SERVING)
+        return [each for each in serving if each.silent_checks < UNRESPONSIVE_CHECKS]
+
+    def _distribute(self, address: str, connection: socket.socket) -> socket.socket | None:
+        """Pass a connection to the worker that has the fewest; return it if that is this one."""
+        child = min(self._serving(), key=lambda each: each.load(), default=None)
+        if child is not None and child.load() <= self._load():
+            try:
+                socket.send_fds(child.inboxes[address], [b"c"], [connection.fileno()])
+            except OSError as error:  # it has just died, or its backlog is full
+                log.debug("a worker refused a connection", why=str(error))
+            else:
+                child.load.opened += 1
+                connection.close()
+                return None
+        self._load.opened += 1
+        return Counted(connection.detach(), self._load.closed)
+
+    async def _gather_answers(self, question: bytes) -> bytes:
+        async with asyncio.TaskGroup() as tasks:
+            others = [
+                tasks.create_task(sockets.ask(each.control, question)) for each in self._serving()
+            ]
+            own = await self.answer(question)
+        return own + b"".join(each.result() for each in others)
+
+    async def _keep_running(self, number: int) -> None:
+        """Restart a worker whenever it exits. One that fails to start stops the API server."""
+        while not self._is_stopping:
+            with ExitStack() as closing:
+                child = self._children[number] = await self._spawn(number, closing)
+                closing.callback(child.signal, signal.SIGKILL)
+                closing.callback(self._children.pop, number)
+                code = await self._supervise(child)
+            log.info("worker exited", worker=number, code=code)
+            if code > 0 and not child.state and not self._is_stopping:
+                raise crashes.Fatal(f"worker {number} could not start; its error is in the log")
+
+    async def _supervise(self, child: _Child) -> int:
+        """Serve a worker until it exits; return its exit code."""
+        if self._is_stopping:  # since it was spawned
+            child.signal(signal.SIGTERM)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(_copy_lines(child.process.stdout, sys.stdout))
+            tasks.create_task(_copy_lines(child.process.stderr, sys.stderr))
+            checking = tasks.create_task(child.kill_if_hung())
+            await sockets.listen(child.control, self._gather_answers, child.note)
+            code = await child.process.wait()
+            checking.cancel()
+        return code
+
+    async def _spawn(self, number: int, closing: ExitStack) -> _Child:
+        config, load, pipe = self._config, _Load(), asyncio.subprocess.PIPE
+        closing.callback(os.close, load.closed)
+        with ExitStack() as theirs:
+            kept, passed = {}, {}
+            for name in {"control", *config.rest_addresses, config.grpc_listen}:
+                here, there = sockets.pair()
+                kept[name] = closing.enter_context(here)
+                passed[name] = theirs.enter_context(there).fileno()
+            process = await asyncio.create_subprocess_exec(
+                *(sys.executable, "-P", "-m", __package__, str(number)),
+                pass_fds=(load.closed, *passed.values()),
+                env=os.environ,  # the process title may have overwritten the original
+                stdin=pipe,
+                stdout=pipe,
+                stderr=pipe,
+            )
+        assert process.stdin is not None
+        setup = Setup(number, config, passed.pop("control"), load.closed, passed)
+        process.stdin.write(pickle.dumps(setup))
+        process.stdin.close()
+        return _Child(process, kept.pop("control"), kept, load, self._have_started[number])
+
+
+async def _copy_lines(source: asyncio.StreamReader | None, target: TextIO) -> None:
+    """Copy whole lines, so that the output of workers is not mixed, and one process rotates it."""
+    pending = bytearray()
+    while source is not None and (chunk := await source.read(CHUNK_BYTES)):
+        lines, newline, rest = chunk.rpartition(b"\n")
+        if newline:
+            target.write((pending + lines + newline).decode(errors="replace"))
+            target.flush()
+            pending.clear()
+        pending += rest

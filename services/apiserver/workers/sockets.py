@@ -1,0 +1,116 @@
+"""Passes sockets between workers: clients' connections, and sockets that carry an answer."""
+
+import asyncio
+import errno
+import os
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, Final
+
+from pybernetes.component.logs import get_logger
+
+from .coordination import Answer
+
+ANSWER_S: Final = 4.0
+"""How long a worker may take to answer; longer than a cache waits for a revision."""
+MESSAGE_BYTES_MAX: Final = 256
+CHUNK_BYTES: Final = 1 << 16
+
+log = get_logger("workers")
+
+
+def pair() -> tuple[socket.socket, socket.socket]:
+    """Return two connected, non-blocking sockets that keep message boundaries."""
+    return socket.socketpair(type=socket.SOCK_SEQPACKET | socket.SOCK_NONBLOCK)
+
+
+class Counted(socket.socket):
+    """A client's connection that adds 1 to an eventfd when it ends."""
+
+    def __init__(self, descriptor: int, closed: int) -> None:
+        super().__init__(fileno=descriptor)
+        self._counter = closed
+
+    def close(self) -> None:
+        self._count()
+        super().close()
+
+    def detach(self) -> int:  # uvloop detaches the descriptor, and then closes it
+        self._count()
+        return super().detach()
+
+    def _count(self) -> None:
+        if self.fileno() >= 0:
+            os.eventfd_write(self._counter, 1)
+
+
+class Inbox(socket.socket):
+    """Acts as a listening socket, whose connections the first worker has accepted."""
+
+    def __init__(self, descriptor: int, address: str, closed: int) -> None:
+        super().__init__(fileno=descriptor)
+        self._address = address
+        self._counter = closed
+
+    def accept(self) -> tuple[socket.socket, Any]:
+        message, descriptors, *_ = socket.recv_fds(self, 1, 1)
+        if not message:  # the first worker has exited
+            raise BlockingIOError
+        if not descriptors:  # the kernel has closed it
+            os.eventfd_write(self._counter, 1)
+            raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
+        return Counted(descriptors[0], self._counter), None
+
+    def getsockname(self) -> tuple[str, int]:
+        host, _, port = self._address.rpartition(":")
+        return host, int(port)
+
+
+async def ask(control: socket.socket, question: bytes, timeout_s: float = ANSWER_S) -> bytes:
+    """Return the answer of the worker at the other end; empty if it has died or hangs."""
+    loop, chunks = asyncio.get_running_loop(), []
+    try:
+        ours, theirs = socket.socketpair(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK)
+        with ours:
+            with theirs:
+                socket.send_fds(control, [question], [theirs.fileno()])
+            async with asyncio.timeout(timeout_s):
+                while chunk := await loop.sock_recv(ours, CHUNK_BYTES):
+                    chunks.append(chunk)
+    except OSError as error:
+        log.warning("a worker did not answer", question=question.decode(), why=repr(error))
+    answer = b"".join(chunks)
+    return answer[:-1] if answer.endswith(b"\0") else b""
+
+
+async def listen(control: socket.socket, answer: Answer, note: Callable[[str], None]) -> None:
+    """Answer questions, and pass other messages to `note`, until the other end is closed."""
+    loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
+    async with asyncio.TaskGroup() as replies:
+        loop.add_reader(control.fileno(), is_readable.set)
+        try:
+            while await is_readable.wait():
+                try:
+                    message, descriptors, *_ = socket.recv_fds(control, MESSAGE_BYTES_MAX, 1)
+                except BlockingIOError:
+                    is_readable.clear()
+                    continue
+                except ConnectionResetError:
+                    return
+                if not message:
+                    return
+                if descriptors:
+                    os.set_inheritable(descriptors[0], False)
+                    replies.create_task(_reply(descriptors[0], answer, message), name="answer")
+                else:
+                    note(message.decode())
+        finally:
+            loop.remove_reader(control.fileno())
+
+
+async def _reply(descriptor: int, answer: Answer, question: bytes) -> None:
+    """Send an answer and a final NUL byte, which shows that it is complete."""
+    with socket.socket(fileno=descriptor) as asker, suppress(ConnectionError):
+        asker.setblocking(False)
+        await asyncio.get_running_loop().sock_sendall(asker, await answer(question) + b"\0")
