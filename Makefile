@@ -28,6 +28,8 @@ SEED ?= 1
 MINUTES ?= 10
 STORE ?= ours
 KUBE_APISERVER ?= kube-apiserver
+# Empty: `make bench-api` runs one API server worker for each core.
+WORKERS ?=
 # Tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
 PYTEST_LANES = $(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder
@@ -176,12 +178,23 @@ console: setup  ## open the web console of the local cluster
 bench: setup  ## run the benchmarks of docs/performance.md, except images and CEL (25 minutes)
 	for it in cluster node process controllers scheduler kube_scheduler scale autoscaler store apiserver custom restart rbac state_metrics http transport proxy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
 
-.PHONY: bench-chart
+.PHONY: bench-ratios bench-chart
+bench-ratios: export RECORD = 1
+bench-ratios: setup  ## measure the ratios of docs/performance.md and redraw its chart (BASELINE=CHECKOUT, as root, 10 minutes)
+	$(if $(BASELINE),,$(error set BASELINE to a checkout of an earlier release))
+	$(MAKE) bench-api
+	$(BIN)/python tests/benchmarks/bench_kube_scheduler.py --only plain --pods 2000 --rounds 3
+	$(BIN)/python tests/benchmarks/bench_controllers.py --only namespaces
+	$(BIN)/python tests/benchmarks/bench_store.py --only put --members 1
+	$(BIN)/python tests/benchmarks/bench_proxy.py bulk connections dns --rounds 3
+	$(BIN)/python tests/benchmarks/bench_baseline.py --baseline '$(BASELINE)' --kube-apiserver '$(KUBE_APISERVER)'
+	$(MAKE) bench-chart
+
 bench-chart: setup  ## draw the chart of docs/performance.md from docs/ratios.json
 	$(BIN)/python tests/benchmarks/ratios.py
 
-bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_APISERVER=FILE, 3 minutes)
-	$(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)'
+bench-api: setup  ## compare the API server with kube-apiserver on etcd (KUBE_APISERVER=FILE WORKERS=N, 3 minutes)
+	$(BIN)/python tests/benchmarks/bench_kube_apiserver.py --kube-apiserver '$(KUBE_APISERVER)' $(WORKERS:%=--workers %)
 
 bench-network: setup  ## compare Services, DNS and Ingress with HAProxy, CoreDNS and Traefik (as root)
 	for it in proxy ingress network_policy; do $(BIN)/python tests/benchmarks/bench_$$it.py || exit 1; done
