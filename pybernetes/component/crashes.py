@@ -17,7 +17,8 @@ LINK = "crash-reports"
 """A symlink in a cluster's run directory to the file of a collector that started later."""
 END = "\0"
 
-_links: list[Path] = []
+links: list[Path] = []
+"""The links through which this process reports."""
 
 
 class Fatal(Exception):
@@ -28,7 +29,7 @@ class Fatal(Exception):
 
 def report_through(link: Path) -> None:
     """Make this process and its forks also report to the collector at `link`."""
-    _links.append(link)
+    links.append(link)
 
 
 def report(program: str, error: BaseException) -> None:
@@ -36,7 +37,7 @@ def report(program: str, error: BaseException) -> None:
     import traceback
 
     text = f"{program} crashed (pid {os.getpid()}):\n{''.join(traceback.format_exception(error))}"
-    for path in (os.environ.get(VARIABLE, ""), *map(str, _links)):
+    for path in (os.environ.get(VARIABLE, ""), *map(str, links)):
         # Usually there is no collector. The traceback is in the process's log in any case.
         with suppress(OSError), open(os.open(path, os.O_WRONLY | os.O_APPEND), "wb", 0) as file:
             file.write((text + END).encode(errors="backslashreplace"))

@@ -27,6 +27,7 @@ def main() -> int:
     """Run until SIGTERM, or until the first worker exits; return the exit code."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
     setup: Setup = pickle.load(sys.stdin.buffer)
+    crashes.links.extend(setup.crash_links)
     control = socket.socket(fileno=setup.control)
     control.setblocking(False)
     inboxes: dict[str, socket.socket] = {

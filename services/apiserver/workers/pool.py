@@ -6,9 +6,10 @@ import pickle
 import signal
 import socket
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Final, TextIO
 
 from pybernetes.component import crashes
@@ -41,6 +42,7 @@ class Setup:
     control: int
     closed: int
     inboxes: Mapping[str, int]
+    crash_links: Sequence[Path]
 
 
 class _Load:
@@ -185,13 +187,13 @@ class FirstWorker(CoordinatedWorker):
             process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-P", "-m", __package__, str(number)),
                 pass_fds=(load.closed, *passed.values()),
-                env=os.environ,  # the process title may have overwritten the original
+                env={**os.environ},  # the process title may have overwritten the original
                 stdin=pipe,
                 stdout=pipe,
                 stderr=pipe,
             )
         assert process.stdin is not None
-        setup = Setup(number, config, passed.pop("control"), load.closed, passed)
+        setup = Setup(number, config, passed.pop("control"), load.closed, passed, crashes.links)
         process.stdin.write(pickle.dumps(setup))
         process.stdin.close()
         return _Child(process, kept.pop("control"), kept, load, self._have_started[number])
