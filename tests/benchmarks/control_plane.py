@@ -96,7 +96,8 @@ def running(
         plane.store_flags = (f"--quota-backend-bytes={8 << 30}",)
         plane.flags = ("--enable-priority-and-fairness=true",)
         if workers > 1:
-            plane.flags += (f"--workers={workers}",)
+            issuer.make_signing_key(key := plane.directory / "sa.key")
+            plane.flags += (f"--workers={workers}", f"--service-account-key={key}")
         try:
             plane.start_store()
             plane.start_apiserver()
