@@ -5,7 +5,7 @@ staging/src/k8s.io/apimachinery/pkg/util/validation/validation.go.
 """
 
 import re
-from functools import lru_cache
+from functools import cache, lru_cache
 
 DNS1123_LABEL_LENGTH_MAX = 63
 DNS1123_SUBDOMAIN_LENGTH_MAX = 253
@@ -66,6 +66,7 @@ Messages = tuple[str, ...]
 """Validation errors; empty if the name is valid."""
 
 
+@lru_cache(maxsize=_CACHE_ENTRIES)
 def dns1123_label(value: str) -> Messages:
     """Check a DNS label, such as a namespace or container name."""
     messages = _check(value, DNS1123_LABEL_LENGTH_MAX, _LABEL, _LABEL_RULE, "my-name", "123-abc")
@@ -126,6 +127,7 @@ def qualified_name(value: str) -> Messages:
     return tuple(messages)
 
 
+@lru_cache(maxsize=_CACHE_ENTRIES)
 def label_value(value: str) -> Messages:
     return _check(
         value, _NAME_LENGTH_MAX, _LABEL_VALUE, _LABEL_VALUE_RULE, "MyValue", "my_value", "12345"
@@ -155,7 +157,7 @@ def env_var_name(value: str) -> Messages:
     """Check the name of an environment variable."""
     if not value:
         return ("environment variable name must be non-empty",)
-    if any(not " " <= char <= "~" or char == "=" for char in value):
+    if not (value.isascii() and value.isprintable()) or "=" in value:
         return (_ENV_RULE,)
     return ()
 
@@ -216,14 +218,14 @@ def generated(base: str, suffix: str) -> str:
     return base[: _NAME_LENGTH_MAX - len(suffix)] + suffix
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+_compiled = cache(re.compile)
+
+
 def _check(value: str, length_max: int, regex: str, rule: str, *examples: str) -> Messages:
-    messages = []
-    if len(value) > length_max:
-        messages.append(_too_long(length_max))
-    if not re.fullmatch(regex, value):
-        messages.append(_regex_error(rule, regex, *examples))
-    return tuple(messages)
+    messages = (_too_long(length_max),) if len(value) > length_max else ()
+    if _compiled(regex).fullmatch(value):
+        return messages
+    return (*messages, _regex_error(rule, regex, *examples))
 
 
 def _too_long(length_max: int) -> str:

@@ -62,6 +62,11 @@ def duplicates(text: bytes) -> str:
     The text must have passed `load`. JSON that libyaml cannot parse, such as escaped surrogates, is
     not checked.
     """
+    with suppress(orjson.JSONDecodeError, orjson.JSONEncodeError):
+        # In JSON, a dropped duplicate lowers the number of colons, unless one was escaped.
+        written = orjson.dumps(orjson.loads(text))
+        if written.count(b":") == text.count(b":") and b"\\u003" not in text:
+            return ""
     from . import yaml_events
 
     return yaml_events.duplicates(text)

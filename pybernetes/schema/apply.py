@@ -5,12 +5,20 @@ No function modifies its input trees; results share the unchanged parts.
 Source: structured-merge-diff typed/{tofieldset,compare,merge,remove}.go.
 """
 
-from dataclasses import field
 from typing import Any, Final
 
 from pybernetes.machinery.dataclass import dataclass
 
-from .fieldsets import LEAF, SELF, Fields, is_member, member_step, node
+from .fieldsets import (
+    LEAF,
+    SELF,
+    Fields,
+    is_member,
+    member_step,
+    node,
+    sorted_steps,
+    with_sorted_steps,
+)
 from .shapes import ATOMIC, Shape, members, resolved, steps
 
 _MISSING: Final = object()
@@ -22,16 +30,22 @@ def fields_of(shape: Shape, value: Any) -> Fields:
     Raises ValueError for a list with items that have no keys.
     """
     result: Fields = {}
-    for step, part, below in steps(shape, value):
-        if step in result:
+    if shape.items is not None:
+        for step, item in steps(shape, value):
+            is_leaf = shape.items is ATOMIC or step in result
+            result[step] = LEAF if is_leaf else node({SELF: LEAF, **fields_of(shape.items, item)})
+        return with_sorted_steps(result)
+    children = shape.children
+    for name in sorted(members(value)):
+        part = value[name]
+        step, below = children.get(name) or shape.child(name)
+        if below.is_open:
+            below = resolved(below, part)
+        if below is ATOMIC or part is None or part == {}:
             result[step] = LEAF
-            continue
-        child_fields = LEAF if below is ATOMIC else fields_of(below, part)
-        is_item = shape.items is not None
-        is_map_key = not is_item and not shape.names(step[2:])
-        if below is ATOMIC or is_item or is_map_key or part is None or part == {}:
-            result[step] = node({SELF: LEAF, **child_fields})
-        elif child_fields:
+        elif not shape.names(name):
+            result[step] = node({SELF: LEAF, **fields_of(below, part)})
+        elif child_fields := fields_of(below, part):
             result[step] = child_fields
     return result
 
@@ -40,9 +54,9 @@ def fields_of(shape: Shape, value: Any) -> Fields:
 class Differences:
     """The fields that differ between two trees."""
 
-    changed: Fields = field(default_factory=dict)
+    changed: Fields
     """Added or modified fields."""
-    removed: Fields = field(default_factory=dict)
+    removed: Fields
 
 
 def compare(shape: Shape, old: Any, new: Any) -> Differences:
@@ -51,33 +65,34 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
     Equal subtrees, which are most of an object, are skipped. So an item without keys, or a non-list
     where a list belongs, raises ValueError only if it changed.
     """
-    result = Differences()
-    is_list = shape.items is not None
-    before = _indexed(shape, old) if is_list else members(old)
-    after = _indexed(shape, new) if is_list else members(new)
-    for name in {**before, **after}:
+    changed: Fields = {}
+    removed: Fields = {}
+    items, children = shape.items, shape.children
+    before = _indexed(shape, old) if items else members(old)
+    after = _indexed(shape, new) if items else members(new)
+    names = {**before, **after}
+    for name in sorted_steps(names) if items else sorted(names):
         old_value, new_value = before.get(name, _MISSING), after.get(name, _MISSING)
         if old_value == new_value:
             continue
-        step = name if is_list else member_step(name)
-        below = _shape_at(shape, step)
+        step, below = (name, items) if items else children.get(name) or shape.child(name)
         if old_value is _MISSING:
-            result.changed[step] = _all_fields(below, new_value)
+            changed[step] = _all_fields(below, new_value)
             continue
         if new_value is _MISSING:
-            result.removed[step] = _all_fields(below, old_value)
+            removed[step] = _all_fields(below, old_value)
             continue
         if below.is_open:
             below = resolved(below, old_value, new_value)
         if below is ATOMIC or (_is_empty(old_value) and _is_empty(new_value)):
-            result.changed[step] = LEAF
+            changed[step] = LEAF
             continue
         inner = compare(below, old_value, new_value)
         if inner.changed:
-            result.changed[step] = inner.changed
+            changed[step] = inner.changed
         if inner.removed:
-            result.removed[step] = inner.removed
-    return result
+            removed[step] = inner.removed
+    return Differences(changed, removed)
 
 
 def _all_fields(shape: Shape, value: Any) -> Fields:
@@ -88,20 +103,23 @@ def _all_fields(shape: Shape, value: Any) -> Fields:
         return LEAF
     result: Fields = {SELF: LEAF}
     if shape.items is not None:
-        for step, item in _indexed(shape, value).items():
-            result[step] = _all_fields(shape.items, item)
-        return result
-    for name, part in members(value).items():
-        below = shape.at(name)
-        result[f"f:{name}"] = LEAF if below is ATOMIC else _all_fields(below, part)
+        items = _indexed(shape, value)
+        for step in sorted_steps(items):
+            result[step] = _all_fields(shape.items, items[step])
+    elif shape.members is ATOMIC:
+        for name in sorted(members(value)):
+            result[f"f:{name}"] = LEAF
+    else:
+        children = shape.children
+        for name in sorted(members(value)):
+            step, below = children.get(name) or shape.child(name)
+            result[step] = LEAF if below is ATOMIC else _all_fields(below, value[name])
     return result
 
 
 def _indexed(shape: Shape, value: Any) -> dict[str, Any]:
-    by_key: dict[str, Any] = {}
-    for step, part, _ in steps(shape, value):
-        by_key.setdefault(step, part)
-    return by_key
+    """Return the items of a list by path element; of duplicates, the first."""
+    return dict(reversed(steps(shape, value)))
 
 
 def _shape_at(shape: Shape, step: str) -> Shape:
@@ -127,8 +145,8 @@ def merge(shape: Shape, live: Any, config: Any) -> Any:
         return _merge_lists(shape, live, config)
     result = dict(live)
     for name, part in config.items():
-        below = shape.at(name)
-        result[name] = merge(below, live.get(name), part) if name in live else part
+        _, below = shape.children.get(name) or shape.child(name)
+        result[name] = part if below is ATOMIC else merge(below, live.get(name), part)
     return result
 
 
@@ -138,8 +156,7 @@ def _merge_lists(shape: Shape, live: list[Any], config: list[Any]) -> list[Any]:
     An item that is duplicated in the live list is replaced, since its merge would be ambiguous.
     """
     assert shape.items is not None
-    left = [(step, item) for step, item, _ in steps(shape, live)]
-    right = [(step, item) for step, item, _ in steps(shape, config)]
+    left, right = steps(shape, live), steps(shape, config)
     live_items: dict[str, Any] = {}
     for step, item in left:
         live_items[step] = None if step in live_items else item
@@ -185,8 +202,8 @@ def remove(shape: Shape, value: Any, fields: Fields) -> Any:
     if shape.items is not None:
         remaining = [
             {} if part is None else part
-            for step, item, below in steps(shape, value)
-            if (part := _removed(below, item, fields.get(step))) is not _MISSING
+            for step, item in steps(shape, value)
+            if (part := _removed(shape.items, item, fields.get(step))) is not _MISSING
         ]
         return remaining or None
     result: dict[str, Any] = {}

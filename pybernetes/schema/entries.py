@@ -6,7 +6,6 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/intern
 
 import json
 from collections.abc import Iterable
-from dataclasses import field
 from functools import lru_cache
 from typing import Any, Final
 
@@ -63,8 +62,6 @@ class Owned:
     fields: Fields
     time: str
     """The time at which the fields last changed."""
-    is_ordered: bool = field(default=False, compare=False)
-    """Whether the fields come from a stored object, and so are already in serialization order."""
 
 
 Managers = dict[Manager, Owned]
@@ -73,7 +70,7 @@ Managers = dict[Manager, Owned]
 def read(entries: Any, *, is_stored: bool = False) -> Managers:
     """Parse managedFields entries; return none if any entry is malformed.
 
-    With `is_stored`, the field sets are not checked again: they were validated when written.
+    With `is_stored`, the field sets are not checked or sorted again.
     """
     by_manager: dict[str, tuple[Manager, Owned]] = {}
     for entry in entries or ():
@@ -88,7 +85,8 @@ def read(entries: Any, *, is_stored: bool = False) -> Managers:
             return {}
         if entry.get("fieldsType") != "FieldsV1" or not (is_stored or _is_set(fields)):
             return {}
-        by_manager[key.identity] = key, Owned(fields, entry.get("time") or "", is_stored)
+        fields = fields if is_stored else fieldsets.ordered(fields)
+        by_manager[key.identity] = key, Owned(fields, entry.get("time") or "")
     return dict(by_manager.values())
 
 
@@ -114,8 +112,7 @@ def write(managers: Managers) -> list[Json]:
         entry |= {"operation": key.operation, "apiVersion": key.api_version}
         if owned.time:
             entry["time"] = owned.time
-        fields = owned.fields if owned.is_ordered else fieldsets.ordered(owned.fields)
-        entry |= {"fieldsType": "FieldsV1", "fieldsV1": fields}
+        entry |= {"fieldsType": "FieldsV1", "fieldsV1": owned.fields}
         if key.subresource:
             entry["subresource"] = key.subresource
         entries.append(entry)

@@ -2,13 +2,14 @@
 
 `f:name` is a member of an object, `k:{…}` a list item by its keys, `v:…` a list item by its value.
 A field is in the set if it has no children, or has the child `.`. A set is its own JSON form, so no
-conversion is needed. Sets are immutable and may share parts.
+conversion is needed. Sets are immutable and may share parts. Their path elements are in
+Kubernetes' serialization order, which every function here preserves.
 
 Source: structured-merge-diff fieldpath/{set,serialize}.go.
 """
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
@@ -21,7 +22,7 @@ LEAF: Final[Fields] = {}
 _MEMBER: Final[Fields] = {SELF: LEAF}
 
 _KINDS: Final = ".fkvi"
-_ORDER: Final[tuple[set[type], ...]] = ({int, float}, {str}, {bool})
+_ORDER: Final[dict[type, int]] = {int: 0, float: 0, str: 1, bool: 2}
 """Values of different types are ordered by type."""
 
 Path: TypeAlias = tuple[str, ...]
@@ -35,7 +36,7 @@ def union(a: Fields, b: Fields) -> Fields:
     for step, below in b.items():
         existing = result.get(step)
         result[step] = below if existing is None else _joined(existing, below)
-    return result
+    return result if len(result) == len(a) else with_sorted_steps(result)
 
 
 def _joined(a: Fields, b: Fields) -> Fields:
@@ -53,7 +54,7 @@ def difference(a: Fields, b: Fields) -> Fields:
         other = b.get(step)
         if other is None:
             result[step] = below
-        elif step != SELF:
+        elif step != SELF and below != other:
             remaining = difference(below or _MEMBER, other or _MEMBER)
             if remaining:
                 result[step] = node(remaining)
@@ -101,14 +102,20 @@ def node(below: Fields) -> Fields:
 
 
 def ordered(fields: Fields) -> Fields:
-    """Return the set in Kubernetes' serialization order: `.` first, then children by name."""
-    steps = sorted(fields)
-    if len(steps) > 1 and steps[-2][0] in "kv":  # keys and values are not ordered as text
-        steps.sort(key=_rank)
-    result: Fields = {}
-    for step in steps:
-        below = fields[step]
-        result[step] = ordered(below) if below else LEAF
+    """Return a client's field set in serialization order."""
+    return {step: ordered(fields[step]) for step in sorted_steps(fields)}
+
+
+def with_sorted_steps(fields: Fields) -> Fields:
+    """Return the set in serialization order, given that its children already are."""
+    return {step: fields[step] for step in sorted_steps(fields)} if len(fields) > 1 else fields
+
+
+def sorted_steps(steps: Iterable[str]) -> list[str]:
+    """Return path elements in serialization order: `.` first, then children by name."""
+    result = sorted(steps)
+    if len(result) > 1 and result[-2][0] in "kv":  # keys and values are not ordered as text
+        result.sort(key=_rank)
     return result
 
 
@@ -129,19 +136,17 @@ def _rank(step: str) -> tuple[int, Any]:
     if step[0] not in "kv":
         return kind, step
     try:
-        decoded = json.loads(step[2:])
+        decoded = orjson.loads(step[2:])
     except ValueError:  # malformed by another writer
         return kind, (len(_ORDER), step)
     if isinstance(decoded, dict):
-        return kind, tuple((key, _value_rank(decoded[key])) for key in sorted(decoded))
+        return kind, tuple([(key, _value_rank(decoded[key])) for key in sorted(decoded)])
     return kind, _value_rank(decoded)
 
 
 def _value_rank(value: Any) -> tuple[int, Any]:
-    for rank, kind in enumerate(_ORDER):
-        if value.__class__ in kind:
-            return rank, value
-    return len(_ORDER), str(value)
+    rank = _ORDER.get(value.__class__)
+    return (len(_ORDER), str(value)) if rank is None else (rank, value)
 
 
 def path_text(path: Path) -> str:

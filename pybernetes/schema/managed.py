@@ -4,14 +4,11 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/intern
 structured-merge-diff merge/update.go.
 """
 
-from collections.abc import Callable, Mapping
-from typing import Any, Final
-
-import orjson
+from collections.abc import Callable
+from typing import Final
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.trimmed import trimmed
 
 from . import apply, fieldsets
 from .apply import Differences
@@ -22,16 +19,6 @@ from .types import Type
 
 BEFORE_APPLY: Final = "before-first-apply"
 """The manager assigned to the fields of an object that has no managedFields."""
-
-SPECS_MAX: Final = 512
-"""Size of each field set cache; the oldest entry is evicted when it is full."""
-
-BYTES_MAX: Final = 16 << 10
-"""Larger inputs are not cached."""
-
-_SPEC: Final = "spec"
-_SPEC_FIELDS: Final[dict[tuple[Type, bytes], Fields]] = {}
-_OUTLINES: Final[dict[tuple[Type, tuple[Any, ...]], Fields]] = {}
 
 _SYSTEM: Final[Fields] = {
     "f:apiVersion": LEAF,
@@ -72,16 +59,8 @@ class Conflicts(Exception):
 
 def created(type_: Type, new: Json, manager: Manager, now: str, ignored: Fields) -> Managers:
     """Return the managers of a new object: its creator owns every field that is set."""
-    spec = _spec_fields(type_, new)
-    rest = {key: value for key, value in _without_managers(new).items() if key != _SPEC}
-    outline, size = _outline(type_, rest)
-    cached = _OUTLINES.get((type_, outline))
-    if cached is None:
-        before = {key: value for key, value in empty(type_).items() if key != _SPEC}
-        cached = apply.compare(of_type(type_), before, rest).changed
-        cached = fieldsets.difference(cached, _SYSTEM)
-        _cache_fields(_OUTLINES, (type_, outline), cached, size)
-    fields = fieldsets.without({**cached, **spec}, ignored)
+    changed = apply.compare(of_type(type_), empty(type_), without_managers(new)).changed
+    fields = fieldsets.without(fieldsets.difference(changed, _SYSTEM), ignored)
     return {manager: Owned(fields, now)} if fields else {}
 
 
@@ -97,68 +76,6 @@ def inherited(supplied_managers: Managers, creators: Managers) -> Managers:
         elif fields:
             result[key] = Owned(fields, owned.time)
     return capped(result)
-
-
-def _outline(type_: Type, rest: Json) -> tuple[tuple[Any, ...], int]:
-    """Return the cache key for the field set of an object without its spec, and its size.
-
-    The key has the names in metadata and in maps such as `data`, but no values except lists.
-    Objects created by one controller therefore share a key.
-    """
-    parts: list[Any] = []
-    size = 0
-    for name, value in rest.items():
-        if value.__class__ is dict and _is_flat(type_, name):
-            names = tuple(value)
-            size += sum(map(len, names))
-            parts.append((name, names))
-            continue
-        if name != "metadata" or value.__class__ is not dict:
-            raw = trimmed(orjson.dumps(value))
-            size += len(raw)
-            parts.append((name, raw))
-            continue
-        for key, part in value.items():
-            kind = part.__class__
-            parts.append(key)
-            if kind is dict:
-                parts.append(tuple(part))
-            elif kind is list:
-                raw = trimmed(orjson.dumps(part))
-                size += len(raw)
-                parts.append(raw)
-            elif part is None:
-                parts.append(None)
-    return tuple(parts), size
-
-
-def _is_flat(type_: Type, name: str) -> bool:
-    """Return whether a member is a map of scalars."""
-    field = type_.fields.get(name)
-    return field is not None and field.map and field.type is None
-
-
-def _cache_fields(cache: dict[Any, Fields], key: Any, fields: Fields, size: int) -> None:
-    """Cache a field set, unless its input is too large."""
-    if size > BYTES_MAX:
-        return
-    if len(cache) >= SPECS_MAX:
-        del cache[next(iter(cache))]
-    cache[key] = fields
-
-
-def _spec_fields(type_: Type, new: Json) -> Fields:
-    """Return the field set of a new object's spec; cached, as a workload's pods share it."""
-    if _SPEC not in new:
-        return {}
-    raw = orjson.dumps(new[_SPEC])
-    key = (type_, raw)
-    cached = _SPEC_FIELDS.get(key)
-    if cached is None:
-        before = {_SPEC: empty(type_)[_SPEC]} if _SPEC in empty(type_) else {}
-        cached = apply.compare(of_type(type_), before, {_SPEC: new[_SPEC]}).changed
-        _cache_fields(_SPEC_FIELDS, (type_, trimmed(raw)), cached, len(raw))
-    return cached
 
 
 def updated(
@@ -209,7 +126,7 @@ def applied(
     shape = of_type(type_)
     versions = _Versions(type_, manager.api_version, convert, ignored)
     managers = _reconciled(versions, live, managers)
-    live, config = _without_managers(live), _without_managers(config)
+    live, config = without_managers(live), without_managers(config)
     applied_fields = fieldsets.without(apply.fields_of(shape, config), ignored)
     merged = apply.merge(shape, live, config)
     others = dict(managers)
@@ -253,7 +170,7 @@ class _Versions:
         if before is None or after is None:
             return None
         shape = of_type(after[0])
-        comparison = apply.compare(shape, _without_managers(before[1]), _without_managers(after[1]))
+        comparison = apply.compare(shape, without_managers(before[1]), without_managers(after[1]))
         if not self._ignored:
             return comparison
         return Differences(
@@ -305,7 +222,8 @@ def _after_write(
         if comparison is None:
             continue
         lost = fieldsets.intersection(owned.fields, comparison.changed)
-        conflicts += [Conflict(key, path) for path in fieldsets.paths(lost)]
+        if lost:
+            conflicts += [Conflict(key, path) for path in fieldsets.paths(lost)]
         fields = fieldsets.difference(fieldsets.difference(owned.fields, lost), comparison.removed)
         if fields:
             result[key] = owned if fields == owned.fields else Owned(fields, owned.time)
@@ -362,11 +280,13 @@ def _members(type_: Type, tree: Json) -> Fields:
     return apply.with_parents(shape, apply.fields_of(shape, tree))
 
 
-def _without_managers(obj: Json) -> Json:
+def without_managers(obj: Json) -> Json:
+    """Return an object without its managedFields; the other parts are shared."""
     metadata = obj.get("metadata")
-    if not isinstance(metadata, Mapping) or "managedFields" not in metadata:
+    if not isinstance(metadata, dict) or "managedFields" not in metadata:
         return obj
-    rest = {key: value for key, value in metadata.items() if key != "managedFields"}
+    rest = dict(metadata)
+    del rest["managedFields"]
     return {**obj, "metadata": rest}
 
 

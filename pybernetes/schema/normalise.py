@@ -10,7 +10,7 @@ its fields. Defaults that depend on other fields belong to the kinds' strategies
 """
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any, Final, Literal
 
@@ -21,21 +21,25 @@ from .spec_cache import SpecCache
 from .types import ABSENT, ZERO, Field, Problem, Scalar, Type
 
 
-def normalise(type_: Type, tree: Json) -> list[Problem]:
-    """Normalise `tree` in place; return its problems, starting with the one Go would report."""
+def normalise(type_: Type, tree: Json, unchanged: Iterable[str] = ()) -> list[Problem]:
+    """Normalise `tree` in place; return its problems, starting with the one Go would report.
+
+    `unchanged` names members that are as stored. They are skipped, except in custom resources.
+    """
     if type_.handling is not None:
         return type_.handling.normalise(tree)
     pending_problems: list[_PendingProblem] = []
-    key = _SPECS.key(type_, tree.get("spec")) if type_.kind is not None else None
-    cached = _SPECS.get(key) if key is not None else None
-    if cached is not None:
-        del tree["spec"]
-        _normaliser(type_)(tree, pending_problems)
-        tree["spec"] = cached
-    else:
-        _normaliser(type_)(tree, pending_problems)
-        if key is not None and not pending_problems:
-            _SPECS.add(key, tree["spec"])
+    done = {name: tree[name] for name in unchanged}
+    key = _SPECS.key(type_, tree.get("spec")) if type_.kind and "spec" not in done else None
+    if key is not None and (cached := _SPECS.get(key)) is not None:
+        done["spec"], key = cached, None
+    for name in done:
+        tree[name] = {}
+    _normaliser(type_)(tree, pending_problems)
+    if done:
+        tree.update(done)
+    if key is not None and not pending_problems:
+        _SPECS.add(key, tree["spec"])
     if not pending_problems:
         return []
     pending_problems.sort(key=lambda problem: not problem.ends)

@@ -3,7 +3,8 @@
 Source: structured-merge-diff typed/{tofieldset,compare,merge,remove}.go.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import field as dataclass_field
 from functools import cache
 from typing import Any, Final
 
@@ -30,6 +31,17 @@ class Shape:
     step: Step | None = None
     is_open: bool = False
     """Whether the value is schemaless: granular if it is an object, otherwise atomic."""
+    children: "dict[str, tuple[str, Shape]]" = dataclass_field(
+        default_factory=dict, init=False, repr=False
+    )
+    """The results of `child` for declared fields."""
+
+    def child(self, name: str) -> "tuple[str, Shape]":
+        """Return the path element and the shape of a member."""
+        child = member_step(name), self.at(name)
+        if self.names(name):
+            self.children[name] = child
+        return child
 
     def at(self, name: str) -> "Shape":
         """Return the shape of a member."""
@@ -140,21 +152,16 @@ def members(value: Any) -> dict[str, Any]:
     return value or {}
 
 
-def steps(shape: Shape, value: Any) -> Iterator[tuple[str, Any, Shape]]:
-    """Yield the path element, value and shape of each child of a granular value.
+def steps(shape: Shape, value: Any) -> list[tuple[str, Any]]:
+    """Return each item of an associative list with its path element.
 
     Raises ValueError if the value does not match the shape.
     """
-    if shape.items is not None:
-        assert shape.step is not None
-        if value and value.__class__ is not list:
-            raise ValueError(f"expected list, got {golang.pointer(value)}")
-        for item in value or ():
-            yield shape.step(item), item, shape.items
-    else:
-        for name, part in members(value).items():
-            below = shape.at(name)
-            yield member_step(name), part, resolved(below, part) if below.is_open else below
+    step = shape.step
+    assert step is not None
+    if value and value.__class__ is not list:
+        raise ValueError(f"expected list, got {golang.pointer(value)}")
+    return [(step(item), item) for item in value or ()]
 
 
 def empty(type_: Type) -> dict[str, Any]:

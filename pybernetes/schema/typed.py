@@ -5,7 +5,7 @@ Stricter than a create: no field is pruned, because the manager must own exactly
 Source: structured-merge-diff typed/{validate,helpers}.go.
 """
 
-from collections.abc import Iterator
+from collections.abc import Sequence
 from typing import Any, Final
 
 from . import golang
@@ -21,7 +21,7 @@ def faults(type_: Type, value: Any) -> list[str]:
     """Return a value's schema violations, each with its path."""
     if type_.handling is not None:
         return type_.handling.faults(value)
-    return [f"{path}: {reason}" if path else reason for path, reason in _object(type_, value, "")]
+    return [f"{path}: {reason}" if path else reason for path, reason in _object(type_, value)]
 
 
 def listed(messages: list[str]) -> str:
@@ -29,78 +29,80 @@ def listed(messages: list[str]) -> str:
     return messages[0] if len(messages) == 1 else "\n  ".join(["errors:", *messages])
 
 
-_Faults = Iterator[tuple[str, str]]
+_Faults = Sequence[tuple[str, str]]
+"""Violations, each with its path below the value. Paths are formatted only for violations."""
 
 
-def _object(type_: Type, value: Any, path: str) -> _Faults:
+def _below(part: str, found: _Faults) -> _Faults:
+    return [(part + path, reason) for path, reason in found]
+
+
+def _expected(kind: str, value: Any) -> _Faults:
+    return [("", f"expected {kind}, got {golang.pointer(value)}")]
+
+
+def _object(type_: Type, value: Any) -> _Faults:
     if value is None or type_.json in _ANY:
-        return
+        return ()
     if type_.json == "strings":
-        if not isinstance(value, list):
-            yield path, f"expected list, got {golang.pointer(value)}"
-        return
+        return () if isinstance(value, list) else _expected("list", value)
     if type_.json:
-        if isinstance(value, (dict, list)):
-            yield path, f"expected any scalar, got {golang.pointer(value)}"
-        return
+        return _expected("any scalar", value) if isinstance(value, (dict, list)) else ()
     if not isinstance(value, dict):
-        yield path, f"expected map, got {golang.pointer(value)}"
-        return
+        return _expected("map", value)
+    result: list[tuple[str, str]] = []
+    fields = type_.fields
     for name, part in value.items():
-        field = type_.fields.get(name)
+        field = fields.get(name)
         if field is None:
-            yield f"{path}.{name}", "field not declared in schema"
-            return
-        yield from _field(field, part, f"{path}.{name}")
+            return [*result, (f".{name}", "field not declared in schema")]
+        check = _map if field.map else _list if field.repeated else _one
+        if part is not None and (found := check(field, part)):
+            result += _below(f".{name}", found)
+    return result
 
 
-def _field(field: Field, value: Any, path: str) -> _Faults:
-    if value is None:
-        return
-    if field.map:
-        if not isinstance(value, dict):
-            yield path, f"expected map, got {golang.pointer(value)}"
-            return
-        for name, part in value.items():
-            yield from _one(field, part, f"{path}.{name}")
-    elif field.repeated:
-        if not isinstance(value, list):
-            yield path, f"expected list, got {golang.pointer(value)}"
-            return
-        yield from _items(field, value, path)
-    else:
-        yield from _one(field, value, path)
+def _map(field: Field, value: Any) -> _Faults:
+    if not isinstance(value, dict):
+        return _expected("map", value)
+    result: list[tuple[str, str]] = []
+    for name, part in value.items():
+        if found := _one(field, part):
+            result += _below(f".{name}", found)
+    return result
 
 
-def _items(field: Field, items: list[Any], path: str) -> _Faults:
+def _list(field: Field, items: Any) -> _Faults:
+    if not isinstance(items, list):
+        return _expected("list", items)
+    result: list[tuple[str, str]] = []
     to_step = shape_of(field).step
     seen: set[str] = set()
     for index, item in enumerate(items):
-        if to_step is None:
-            yield from _one(field, item, f"{path}[{index}]")
-            continue
         try:
-            step = to_step(item)
+            step = to_step(item) if to_step else ""
         except ValueError as error:
-            yield path, f"element {index}: {error}"
-            return
-        element = path_text((step,))
-        if step in seen:
-            yield path, f"duplicate entries for key {element}"
+            return [*result, ("", f"element {index}: {error}")]
+        if step and step in seen:
+            result.append(("", f"duplicate entries for key {path_text((step,))}"))
         seen.add(step)
-        yield from _one(field, item, path + element)
+        if found := _one(field, item):
+            result += _below(path_text((step,)) if step else f"[{index}]", found)
+    return result
 
 
-def _one(field: Field, value: Any, path: str) -> _Faults:
+def _one(field: Field, value: Any) -> _Faults:
     if field.type is not None:
-        yield from _object(field.type, value, path)
-    elif value is None:
-        return
-    elif field.scalar in _NUMBERS:
+        return _object(field.type, value)
+    if value is None:
+        return ()
+    if field.scalar in _NUMBERS:
         if isinstance(value, bool) or not isinstance(value, (int, float)):
-            yield path, f"expected numeric (int or float), got {golang.type_of(value)}"
+            return [("", f"expected numeric (int or float), got {golang.type_of(value)}")]
     elif field.scalar is Scalar.BOOL:
         if not isinstance(value, bool):
-            yield path, f"expected boolean, got {golang.pointer(value)}"
+            return _expected("boolean", value)
     elif not isinstance(value, str):
-        yield path, f"expected string, got &value.valueUnstructured{{Value:{golang.syntax(value)}}}"
+        got = f"&value.valueUnstructured{{Value:{golang.syntax(value)}}}"
+        return [("", f"expected string, got {got}")]
+    return ()

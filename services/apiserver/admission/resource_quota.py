@@ -118,10 +118,10 @@ class ResourceQuota:
         return None if self._has_any(attributes.namespace) else ""
 
     def _has_any(self, namespace: str) -> bool:
-        entries = self._caches.of(QUOTAS).select(
-            paths.collection(QUOTAS, namespace), Selection(namespace)
-        )
-        return next(entries, None) is not None
+        cache = self._caches.of(QUOTAS)
+        if not len(cache):
+            return False
+        return any(cache.select(paths.collection(QUOTAS, namespace), Selection(namespace)))
 
     def _quotas(self, namespace: str) -> Iterator[tuple[str, Json]]:
         """Yield the key and the latest known version of each quota."""

@@ -90,7 +90,7 @@ class Strategy:
     update_errors_first: ClassVar[bool] = False
     """Update errors, such as immutable fields, are reported before other validation errors."""
     validates_spec_only: ClassVar[bool] = False
-    """`validate` reads only the spec, so its result can be cached by spec."""
+    """`validate` reads only the spec, so it is skipped for a spec that is unchanged or cached."""
     allows_unqualified_finalizers: ClassVar[bool] = False
     """Finalizer names need not be qualified with a `/` path."""
     is_templated: ClassVar[bool] = False

@@ -1,4 +1,7 @@
-"""Accessors for JSON trees in which any field may be missing."""
+"""Accessors for JSON trees in which any field may be missing.
+
+One write calls them hundreds of times, so each handles a path of one key without calling `at`.
+"""
 
 from collections.abc import Mapping, Sequence
 from functools import cache
@@ -26,31 +29,31 @@ def _keys(path: str) -> tuple[str, ...]:
 
 def text(tree: Any, path: str) -> str:
     """Return the string at a path, "" if missing."""
-    value = at(tree, path)
+    value = tree.get(path) if type(tree) is dict and "." not in path else at(tree, path)
     return value if isinstance(value, str) else ""
 
 
 def count(tree: Any, path: str) -> int:
     """Return the integer at a path, 0 if missing."""
-    value = at(tree, path)
+    value = tree.get(path) if type(tree) is dict and "." not in path else at(tree, path)
     return value if isinstance(value, int) else 0
 
 
 def items(tree: Any, path: str) -> list[Any]:
     """Return the list at a path, empty if missing."""
-    value = at(tree, path)
+    value = tree.get(path) if type(tree) is dict and "." not in path else at(tree, path)
     return value if isinstance(value, list) else []
 
 
 def members(tree: Any, path: str) -> Json:
     """Return the object at a path, empty if missing."""
-    value = at(tree, path)
+    value = tree.get(path) if type(tree) is dict and "." not in path else at(tree, path)
     return value if isinstance(value, dict) else {}
 
 
 def indexed(tree: Any, path: str, base: str = "") -> Sequence[tuple[str, Any]]:
     """Return every item of a list with its own path, `spec.ports[0]`."""
-    value = at(tree, path)
+    value = tree.get(path) if type(tree) is dict and "." not in path else at(tree, path)
     if not isinstance(value, list):
         return ()
     return [(f"{base}{path}[{index}]", item) for index, item in enumerate(value)]
@@ -66,12 +69,15 @@ def ensure(tree: Json, key: str) -> Json:
 
 def without(tree: Mapping[str, Any], *keys: str) -> Json:
     """Return a shallow copy without some members."""
-    return {key: value for key, value in tree.items() if key not in keys}
+    rest = dict(tree)
+    for key in keys:
+        rest.pop(key, None)
+    return rest
 
 
 def bytes_of(entries: Mapping[str, str]) -> int:
     """Return the size of all keys and values of a map of strings."""
-    return sum(len(key.encode()) + len(value.encode()) for key, value in entries.items())
+    return len("".join([*entries, *entries.values()]).encode())
 
 
 def name_of(obj: Any) -> str:

@@ -204,16 +204,17 @@ def normalised(
     validation: FieldValidation,
     repeated: Sequence[str] = (),
     make_error: Callable[[str], ApiError] | None = None,
+    unchanged: Iterable[str] = (),
 ) -> Decoded:
     """Normalise a tree to its stored form. Raises BadRequest for schema violations.
 
     `repeated` holds the possible strict decoding errors of the source text; `make_error` overrides
-    the exception that is raised.
+    the exception that is raised; `unchanged` names the members that are as stored.
     """
     metadata = tree.get("metadata")
     if isinstance(metadata, dict) and metadata.get("managedFields") == []:
         metadata["managedFields"] = [{}]  # equivalent, but not dropped as empty
-    problems = normalise(type_, tree)
+    problems = normalise(type_, tree, unchanged)
     if not problems and not repeated:
         return Decoded(tree)
     new_error = make_error or partial(_unreadable, type_)

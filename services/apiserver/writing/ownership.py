@@ -179,10 +179,10 @@ def force_needs_apply() -> Exception:
 def set_managed_fields(new: Json, managed_fields: list[Json], old: Json | None = None) -> None:
     """Set an object's managedFields, keeping the old ones if only timestamps would change."""
     metadata = trees.ensure(new, "metadata")
-    before = _entries(old) if old is not None else None
     if (
-        before
-        and _without_managed_fields(new) == _without_managed_fields(old)
+        old is not None
+        and (before := _entries(old))
+        and managed.without_managers(new) == managed.without_managers(old)
         and _without_times(before) == _without_times(managed_fields)
     ):
         managed_fields = before
@@ -190,13 +190,6 @@ def set_managed_fields(new: Json, managed_fields: list[Json], old: Json | None =
         metadata["managedFields"] = managed_fields
     else:
         metadata.pop("managedFields", None)
-
-
-def _without_managed_fields(obj: Json | None) -> Json:
-    if obj is None:
-        return {}
-    metadata = trees.without(trees.members(obj, "metadata"), "managedFields")
-    return {**obj, "metadata": metadata}
 
 
 def _without_times(managed_fields: list[Json]) -> list[Json]:

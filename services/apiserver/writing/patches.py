@@ -13,15 +13,19 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest, Invalid, Unexplained, UnsupportedMediaType
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import golang
+from pybernetes.schema.managed import without_managers
 from pybernetes.schema.merge import MalformedPatchError, strategic_merge
 from pybernetes.schema.merge_lists import ListsOfListsError
 from pybernetes.schema.types import Type
 
+from ..core import trees
 from ..core.writing.patch_errors import converted
 from ..core.writing.patch_errors import refusal as refused
 from ..wire import json_bodies
 from ..wire.decode import Decoded, FieldValidation, normalised, tree_of
 from ..wire.json_bodies import JsonError
+
+_ENTRIES: Final = "metadata.managedFields"
 
 
 class PatchType(Enum):
@@ -75,20 +79,35 @@ class Patch:
                 return refused(golang.text(self._changes), converted(why))
             return refused(orjson.dumps(self.applied_to(old)).decode(), why)
 
-        patched = tree_of(self.applied_to(old), self._schema)
+        shared, entries = self._merged(old), trees.at(old, _ENTRIES)
+        # managedFields are half of an object, and are never modified in place
+        keeps_entries = entries and trees.at(shared, _ENTRIES) is entries
+        patched = tree_of(
+            _copy(without_managers(shared) if keeps_entries else shared), self._schema
+        )
         strict_errors = () if validation is FieldValidation.IGNORE else self._strict_errors
-        return normalised(patched, self._schema, validation, strict_errors, make_error)
+        unchanged = unchanged_members(shared, old)
+        decoded = normalised(
+            patched, self._schema, validation, strict_errors, make_error, unchanged
+        )
+        if keeps_entries:
+            decoded.tree["metadata"]["managedFields"] = entries
+        return decoded
 
     def applied_to(self, tree: Json) -> Json:
         """Return a patched deep copy of the tree. Raises BadRequest or Invalid."""
+        return _copy(self._merged(tree))
+
+    def _merged(self, tree: Json) -> Any:
+        """Return the patched tree, which shares its unchanged parts with `tree`."""
         match self._type:
             case PatchType.JSON:
-                patched = machinery_patch.apply_json_patch(tree, self._changes)
+                return machinery_patch.apply_json_patch(tree, self._changes)
             case PatchType.MERGE:
-                patched = machinery_patch.merge(tree, self._changes)
+                return machinery_patch.merge(tree, self._changes)
             case PatchType.STRATEGIC:
                 try:
-                    patched = strategic_merge(self._schema, tree, self._changes)
+                    return strategic_merge(self._schema, tree, self._changes)
                 except MalformedPatchError as error:
                     raise BadRequest(str(error)) from None
                 except ListsOfListsError:
@@ -97,13 +116,29 @@ class Patch:
                     raise Unexplained(str(error)) from None
             case PatchType.APPLY:
                 raise AssertionError("server-side apply is not handled as a plain patch")
-        try:
-            written = json_bodies.check(patched, 0)
-        except JsonError as error:
-            raise BadRequest(str(error)) from None
-        margin = json_bodies.DEPTH_MARGIN  # the brackets that `check` added
-        copied: Json = orjson.loads(memoryview(written)[margin:-margin])
-        return copied
+
+
+def unchanged_members(new: Any, old: Json) -> list[str]:
+    """Return which of `spec` and `status` a patch left as the same JSON: `true` is not `1`."""
+    return [
+        name
+        for name in ("spec", "status")
+        if (before := old.get(name))
+        and (
+            (after := trees.at(new, name)) is before or orjson.dumps(after) == orjson.dumps(before)
+        )
+    ]
+
+
+def _copy(patched: Any) -> Json:
+    """Return a deep copy. Raises BadRequest if the tree is too deep."""
+    try:
+        written = json_bodies.check(patched, 0)
+    except JsonError as error:
+        raise BadRequest(str(error)) from None
+    margin = json_bodies.DEPTH_MARGIN  # the brackets that `check` added
+    copied: Json = orjson.loads(memoryview(written)[margin:-margin])
+    return copied
 
 
 def _read(request: PatchRequest) -> tuple[Any, list[str]]:

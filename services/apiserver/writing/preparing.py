@@ -138,8 +138,9 @@ class Preparer:
         context = Context(now=self._clock.now(), subresource=subresource)
         comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
         strategy.prepare_for_update(new, comparable_old, context)
-        spec_key = self._validated.key(strategy, new)
-        is_validated = spec_key in self._validated
+        keeps_spec = strategy.validates_spec_only and new.get("spec") == old.get("spec")
+        spec_key = None if keeps_spec else self._validated.key(strategy, new)
+        is_validated = keeps_spec or spec_key in self._validated
         check_update(
             new,
             comparable_old,

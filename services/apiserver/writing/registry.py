@@ -29,7 +29,7 @@ from ..decision_runner import run_decision
 from ..request_notes import warn_on_error
 from ..wire.decode import FieldValidation, normalised
 from .apply_configurations import check_creatable, inconvertible
-from .patches import Patch, PatchRequest
+from .patches import Patch, PatchRequest, unchanged_members
 from .preparing import Options as Options
 from .preparing import Preparer
 from .removal import deleting
@@ -229,9 +229,9 @@ class Registry:
             tree, entries[:] = self._preparer.ownership.applied(
                 served, live, config, options.manager, part or subresource, force=options.force
             )
-            conversion_error = partial(inconvertible, config)
+            error, unchanged = partial(inconvertible, config), unchanged_members(tree, live)
             ignore = FieldValidation.IGNORE
-            return normalised(_copy(tree), served.type, ignore, make_error=conversion_error).tree
+            return normalised(_copy(tree), served.type, ignore, (), error, unchanged).tree
 
         def want(old: Json | None) -> Json:
             if old is None:

@@ -6,9 +6,9 @@ made again. An error based on cached objects is raised only after the store conf
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import field
-from functools import partial
+from itertools import chain, repeat
 
 import orjson
 
@@ -57,6 +57,7 @@ class Leave:
 
 Decision = Store | Remove | Leave
 Decide = Callable[[Json | None], Decision]
+Prepare = Callable[[Json | None], Awaitable[None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,14 +114,14 @@ class Transactor:
         decide: Decide,
         *,
         dry_run: bool = False,
-        prepare: Callable[[Json | None], Awaitable[None]] | None = None,
+        prepare: Prepare | None = None,
         review: Callable[[], Awaitable[None]] | None = None,
         charge: Charge | None = None,
     ) -> Outcome:
         """Decide and commit, retrying until the object is unchanged between the two.
 
         `decide` gets a private copy of the object with its resourceVersion, or None if it does not
-        exist. `prepare` is awaited before each decision with its own copy, and `review` after it;
+        exist. `prepare` is awaited before each decision with that copy, and `review` after it;
         network calls belong in these two. All three may raise an ApiError for the client. The
         updates in `charge` are committed together with the object.
         """
@@ -131,9 +132,7 @@ class Transactor:
         deadline_s = now() + RETRY_S
         while now() < deadline_s:
             try:
-                if prepare is not None:
-                    await prepare(state.found.tree() if state.found else None)
-                decision = await run_decision(partial(_decided, decide, state.found))
+                decision = await _decided(decide, prepare, state.found)
                 if review is not None:
                     await review()
                 unchanged = state.found if isinstance(decision, Leave) else None
@@ -281,8 +280,14 @@ def _own_revision(state: _Observed, transaction: Transaction, response: Refused)
     return record.created if is_ours else 0
 
 
-def _decided(decide: Decide, entry: Entry | None) -> Decision:
-    return decide(entry.tree() if entry else None)
+async def _decided(decide: Decide, prepare: Prepare | None, entry: Entry | None) -> Decision:
+    """Prepare and decide on one copy of the object; a repeated decision gets a new one."""
+    copies: Iterator[Json | None] = iter(entry.tree, None) if entry else repeat(None)
+    if prepare is not None:
+        first = next(copies)
+        await prepare(first)
+        copies = chain((first,), copies)
+    return await run_decision(lambda: decide(next(copies)))
 
 
 def _outcome(

@@ -55,10 +55,9 @@ class ConfigMaps(Strategy):
         data, binary = trees.members(obj, "data"), trees.members(obj, "binaryData")
         yield from _validate_keys("data", data)
         yield from _validate_keys("binaryData", binary)
-        for key in sorted(set(data) & set(binary)):
+        for key in sorted(data.keys() & binary.keys()):
             yield checks.invalid(f"data[{key}]", key, "duplicate of key present in binaryData")
-        size = sum(len(value.encode()) for value in data.values())
-        size += sum(_decoded_length(value) for value in binary.values())
+        size = len("".join(data.values()).encode()) + sum(map(_decoded_length, binary.values()))
         if size > BYTES_MAX:
             yield checks.too_long(checks.WHOLE, BYTES_MAX)
 

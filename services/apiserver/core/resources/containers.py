@@ -74,14 +74,16 @@ def validate_containers(spec: Json, field: str, volumes: Mapping[str, Json]) -> 
     """
     pod = _PodContext.of(spec, volumes)
     yield from _validate_regular(spec, field, pod)
-    yield from _validate_init(spec, field, pod)
-    yield from _validate_ephemeral(spec, field, pod)
+    if "initContainers" in spec:
+        yield from _validate_init(spec, field, pod)
+    if "ephemeralContainers" in spec:
+        yield from _validate_ephemeral(spec, field, pod)
 
 
 def validate_files(spec: Json, field: str) -> Causes:
     """Check that each env fileKeyRef refers to an emptyDir volume."""
     volumes = {each.get("name") or "": each for each in trees.items(spec, "volumes")}
-    for list_name in CONTAINER_LISTS:
+    for list_name in filter(spec.get, CONTAINER_LISTS):
         for path, container in trees.indexed(spec, list_name, f"{field}."):
             yield from validate_file_volumes(container, path, volumes)
 
@@ -94,19 +96,21 @@ def validate_images(spec: Json, field: str) -> Causes:
 
 
 def _validate_regular(spec: Json, field: str, pod: _PodContext) -> Causes:
-    if not trees.items(spec, "containers"):
+    regular = trees.indexed(spec, "containers", f"{field}.")
+    if not regular:
         yield checks.required(f"{field}.containers")
     seen: set[str] = set()
     ports: set[str] = set()
-    for path, container in trees.indexed(spec, "containers", f"{field}."):
+    for path, container in regular:
         yield from _validate_common(container, path, pod)
         name = container.get("name") or ""
         if name in seen:
             yield checks.duplicate(f"{path}.name", name)
         seen.add(name)
         yield from _validate_lifecycle_and_probes(container, path, pod)
-        yield from _validate_restarts(container, path)
-    for path, container in trees.indexed(spec, "containers", f"{field}."):
+        if "restartPolicy" in container or "restartPolicyRules" in container:
+            yield from _validate_restarts(container, path)
+    for path, container in regular:
         yield from _validate_host_ports(container, path, ports)
 
 
@@ -166,11 +170,7 @@ def _names_of(spec: Json, list_name: str) -> set[str]:
 
 
 def _validate_common(container: Json, field: str, pod: _PodContext) -> Causes:
-    name = container.get("name") or ""
-    if not name:
-        yield checks.required(f"{field}.name")
-    else:
-        yield from checks.named(f"{field}.name", name, names.dns1123_label)
+    yield from checks.required_name(f"{field}.name", container.get("name"), names.dns1123_label)
     if not container.get("image"):
         yield checks.required(f"{field}.image")
     key = "terminationMessagePolicy"
@@ -182,10 +182,10 @@ def _validate_common(container: Json, field: str, pod: _PodContext) -> Causes:
         f"{field}.imagePullPolicy", container.get("imagePullPolicy"), _PULL_POLICIES
     )
     yield from validate_resources(container.get("resources"), f"{field}.resources", pod.claims)
-    yield from validate_resize_policy(container, field, pod.restart_policy)
-    yield from validate_security(
-        container.get("securityContext"), f"{field}.securityContext", host_users=pod.host_users
-    )
+    if "resizePolicy" in container:
+        yield from validate_resize_policy(container, field, pod.restart_policy)
+    if context := container.get("securityContext"):
+        yield from validate_security(context, f"{field}.securityContext", host_users=pod.host_users)
 
 
 def _validate_image(container: Json, field: str) -> Causes:
@@ -197,11 +197,13 @@ def _validate_image(container: Json, field: str) -> Causes:
 
 
 def _validate_lifecycle_and_probes(container: Json, field: str, pod: _PodContext) -> Causes:
-    yield from validate_lifecycle(
-        container.get("lifecycle"), f"{field}.lifecycle", pod.grace_s, pod.operating_system
-    )
+    if hooks := container.get("lifecycle"):
+        yield from validate_lifecycle(
+            hooks, f"{field}.lifecycle", pod.grace_s, pod.operating_system
+        )
     for kind in PROBES:
-        yield from validate_probe(container.get(kind), f"{field}.{kind}", kind)
+        if kind in container:
+            yield from validate_probe(container[kind], f"{field}.{kind}", kind)
 
 
 def _validate_ports(container: Json, field: str) -> Causes:
@@ -227,13 +229,13 @@ def _validate_ports(container: Json, field: str) -> Causes:
 
 
 def _validate_host_ports(container: Json, field: str, used_ports: set[str]) -> Causes:
-    for path, port in trees.indexed(container, "ports", f"{field}."):
+    for index, port in enumerate(container.get("ports") or ()):
         number = port.get("hostPort")
         if not number:
             continue
         key = f"{port.get('protocol') or 'TCP'}/{port.get('hostIP') or ''}/{number}"
         if key in used_ports:
-            yield checks.duplicate(f"{path}.hostPort", key)
+            yield checks.duplicate(f"{field}.ports[{index}].hostPort", key)
         used_ports.add(key)
 
 

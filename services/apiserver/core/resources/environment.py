@@ -62,27 +62,26 @@ _DIVISORS: dict[str, tuple[Collection[str], str]] = {
 
 def validate_environment(container: Json, field: str) -> Causes:
     """Validate a container's `env` and `envFrom`."""
-    for path, variable in trees.indexed(container, "env", f"{field}."):
-        name = variable.get("name") or ""
-        if not name:
-            yield checks.required(f"{path}.name")
-        else:
-            yield from checks.named(f"{path}.name", name, names.env_var_name)
-        source = variable.get("valueFrom")
+    for index, variable in enumerate(trees.items(container, "env")):
+        name, source = variable.get("name") or "", variable.get("valueFrom")
+        if names.env_var_name(name):
+            yield from checks.required_name(f"{field}.env[{index}].name", name, names.env_var_name)
         if source is not None:
-            yield from _validate_source(source, f"{path}.valueFrom")
-            yield from _validate_choice(variable, source, f"{path}.valueFrom")
+            path = f"{field}.env[{index}].valueFrom"
+            yield from _validate_source(source, path)
+            yield from _validate_choice(variable, source, path)
     for path, source in trees.indexed(container, "envFrom", f"{field}."):
         yield from _validate_env_from(source, path, f"{field}.envFrom")
 
 
 def validate_file_volumes(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
     """Check that each of a container's fileKeyRefs refers to an emptyDir volume."""
-    for path, variable in trees.indexed(container, "env", f"{field}."):
-        source = trees.at(variable, "valueFrom.fileKeyRef")
+    for index, variable in enumerate(trees.items(container, "env")):
+        source = trees.at(variable, "valueFrom.fileKeyRef") if "valueFrom" in variable else None
         if not isinstance(source, dict):
             continue
-        name, path = source.get("volumeName") or "", f"{path}.valueFrom.fileKeyRef.volumeName"
+        name = source.get("volumeName") or ""
+        path = f"{field}.env[{index}].valueFrom.fileKeyRef.volumeName"
         if name not in volumes:
             yield checks.not_found(path, name)
         elif volumes[name].get("emptyDir") is None:

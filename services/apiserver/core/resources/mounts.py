@@ -19,9 +19,7 @@ _BLOCK_SOURCES = ("persistentVolumeClaim", "ephemeral")
 
 def validate_mounts(container: Json, field: str, volumes: Mapping[str, Json]) -> Causes:
     """Validate volumeMounts and volumeDevices against the pod's `volumes`."""
-    mounts = _paths_by_name(container, "volumeMounts", "mountPath")
     devices = _paths_by_name(container, "volumeDevices", "devicePath")
-    is_privileged = bool(trees.at(container, "securityContext.privileged"))
     seen: set[str] = set()
     for path, mount in trees.indexed(container, "volumeMounts", f"{field}."):
         name, container_path = mount.get("name") or "", mount.get("mountPath") or ""
@@ -33,9 +31,14 @@ def validate_mounts(container: Json, field: str, volumes: Mapping[str, Json]) ->
         if container_path in devices.values():
             text = "must not already exist as a path in volumeDevices"
             yield checks.invalid(f"{path}.mountPath", container_path, text)
-        yield from _validate_sub_path(mount, path, f"{field}.volumeMounts")
-        yield from _validate_modes(mount, f"{field}.volumeMounts", is_privileged=is_privileged)
-    yield from _validate_devices(container, field, volumes, mounts)
+        if "subPath" in mount or "subPathExpr" in mount:
+            yield from _validate_sub_path(mount, path, f"{field}.volumeMounts")
+        if "mountPropagation" in mount or "recursiveReadOnly" in mount:
+            is_privileged = bool(trees.at(container, "securityContext.privileged"))
+            yield from _validate_modes(mount, f"{field}.volumeMounts", is_privileged=is_privileged)
+    if devices:
+        mounts = _paths_by_name(container, "volumeMounts", "mountPath")
+        yield from _validate_devices(container, field, volumes, mounts)
 
 
 def _paths_by_name(container: Json, list_name: str, key: str) -> dict[str, str]:

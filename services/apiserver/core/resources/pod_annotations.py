@@ -55,11 +55,16 @@ def validate_annotations(annotations: Mapping[str, str], spec: Json, field: str)
                 yield checks.invalid(f"{field}[{key}]", value, text)
 
 
+def has_profiles(annotations: Mapping[str, str]) -> bool:
+    """Return whether any annotation may name a seccomp or AppArmor profile."""
+    return any(key.startswith((SECCOMP_OF_POD, SECCOMP, APP_ARMOR)) for key in annotations)
+
+
 def validate_annotations_match_fields(
     annotations: Mapping[str, str], spec: Json, field: str
 ) -> Causes:
     """Check that seccomp and AppArmor annotations match the fields of the pod spec at `field`."""
-    if not annotations:
+    if not has_profiles(annotations):
         return
     context = trees.members(spec, "securityContext")
     if SECCOMP_OF_POD in annotations:

@@ -30,6 +30,8 @@ def validate_pod_update(new: Json, old: Json) -> Causes:
     """Forbid changes to a pod's immutable spec fields and annotations."""
     yield from validate_annotation_update(trees.annotations_of(new), trees.annotations_of(old))
     after, before = trees.members(new, "spec"), trees.members(old, "spec")
+    if after == before:
+        return
     for list_name in ("containers", "initContainers"):
         if len(trees.items(after, list_name)) != len(trees.items(before, list_name)):
             text = "pod updates may not add or remove containers"

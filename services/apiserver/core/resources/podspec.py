@@ -3,7 +3,7 @@
 Source: Kubernetes pkg/apis/core/v1/defaults.go and pkg/apis/core/validation/validation.go.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from pybernetes.machinery import names, quantity
@@ -34,10 +34,9 @@ _CLASSES = {
 }
 
 
-def containers(spec: Any, *lists: str) -> Iterator[Json]:
-    """Yield the containers of a pod spec, of all lists or of those named."""
-    for list_name in lists or security.CONTAINER_LISTS:
-        yield from trees.items(spec, list_name)
+def containers(spec: Any, *lists: str) -> list[Json]:
+    """Return the containers of a pod spec, of all lists or of those named."""
+    return [each for name in lists or security.CONTAINER_LISTS for each in trees.items(spec, name)]
 
 
 def default_pod_spec(spec: Json) -> None:
@@ -49,7 +48,7 @@ def default_pod_spec(spec: Json) -> None:
         if resources:
             round_resources(resources)
     for volume in trees.items(spec, "volumes"):
-        if not set(volume) - _VOLUME_MEMBERS:
+        if volume.keys() <= _VOLUME_MEMBERS:
             volume["emptyDir"] = {}
         image = volume.get("image")
         if image is not None and not image.get("pullPolicy"):
@@ -86,7 +85,8 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
     """Validate the spec at `field` of a pod or pod template."""
     volumes, causes = validate_volumes(spec, field, is_pod=is_pod)
     yield from causes
-    yield from _validate_claims(spec, field)
+    if "resourceClaims" in spec:
+        yield from _validate_claims(spec, field)
     yield from validate_containers(spec, field, volumes)
     yield from validate_pod_resources(spec, field)
     yield from _validate_host_ports(spec, field, is_pod=is_pod)
@@ -94,15 +94,19 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
         f"{field}.restartPolicy", spec.get("restartPolicy"), _RESTARTS
     )
     yield from checks.required_one_of(f"{field}.dnsPolicy", spec.get("dnsPolicy"), dns.POLICIES)
-    yield from checks.labels(f"{field}.nodeSelector", trees.members(spec, "nodeSelector"))
+    if "nodeSelector" in spec:
+        yield from checks.labels(f"{field}.nodeSelector", trees.members(spec, "nodeSelector"))
     yield from security.validate_pod_security(spec, field)
-    yield from scheduling.validate_affinity(spec.get("affinity"), f"{field}.affinity")
+    if "affinity" in spec:
+        yield from scheduling.validate_affinity(spec["affinity"], f"{field}.affinity")
     yield from dns.validate_dns(spec, field)
     for path, gate in trees.indexed(spec, "readinessGates", f"{field}."):
         type_ = gate.get("conditionType")
         yield from checks.named(f"{path}.conditionType", type_, names.qualified_name)
-    yield from scheduling.validate_gates(spec, field)
-    yield from scheduling.validate_topology_spread(spec, field)
+    if "schedulingGates" in spec:
+        yield from scheduling.validate_gates(spec, field)
+    if "topologySpreadConstraints" in spec:
+        yield from scheduling.validate_topology_spread(spec, field)
     yield from security.validate_isolation(spec, field)
     yield from dns.validate_hostname_override(spec, field)
     yield from _validate_names(spec, field, _NAMES)
@@ -111,7 +115,8 @@ def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes
     )
     yield from _validate_names(spec, field, _HOSTNAMES)
     yield from scheduling.validate_tolerations(spec, field)
-    yield from dns.validate_aliases(spec, field)
+    if "hostAliases" in spec:
+        yield from dns.validate_aliases(spec, field)
     yield from _validate_names(spec, field, _CLASSES)
     if (policy := spec.get("preemptionPolicy")) is not None:
         yield from checks.required_one_of(f"{field}.preemptionPolicy", policy, _PREEMPTIONS)

@@ -49,7 +49,8 @@ def validate_probe(probe: Any, field: str, kind: str) -> Causes:
         return
     yield from _validate_handler(probe, field, _PROBE_HANDLERS, None)
     for key in _NUMBERS:
-        yield from checks.at_least(f"{field}.{key}", probe.get(key), 0)
+        if (probe.get(key) or 0) < 0:
+            yield from checks.at_least(f"{field}.{key}", probe[key], 0)
     grace_s, path = probe.get("terminationGracePeriodSeconds"), "terminationGracePeriodSeconds"
     if grace_s is not None and grace_s <= 0:
         yield checks.invalid(f"{field}.{path}", grace_s, "must be greater than 0")
@@ -78,12 +79,11 @@ def validate_lifecycle(
         yield from _validate_stop_signal(signal, f"{field}.stopSignal", operating_system)
 
 
-def validate_port_reference(port: Any, field: str) -> Causes:
+def validate_port_reference(port: Any, field: str) -> checks.Found:
     """Validate a port number or port name."""
     if isinstance(port, str):
-        yield from checks.named(field, port, names.port_name)
-    else:
-        yield from checks.port(field, port or 0)
+        return checks.named(field, port, names.port_name)
+    return checks.port(field, port or 0)
 
 
 def _validate_stop_signal(signal: str, field: str, operating_system: str | None) -> Causes:

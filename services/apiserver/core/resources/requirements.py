@@ -42,7 +42,8 @@ def validate_resources(resources: Any, field: str, claims: Collection[str]) -> C
     """Validate a container's resources; `claims` are the names in the pod's resourceClaims."""
     if isinstance(resources, dict):
         yield from _validate_amounts(resources, field, is_pod=False)
-        yield from _validate_claims(resources, f"{field}.claims", claims)
+        if "claims" in resources:
+            yield from _validate_claims(resources, f"{field}.claims", claims)
 
 
 def missing_pod_requests(spec: Json) -> dict[str, str]:
@@ -151,6 +152,8 @@ def is_extended(name: str) -> bool:
 
 def _validate_amounts(resources: Json, field: str, *, is_pod: bool) -> Causes:
     limits, requests = trees.members(resources, "limits"), trees.members(resources, "requests")
+    if _is_plainly_valid(limits, requests):
+        return
     for name, amount in limits.items():
         yield from _validate_amount(name, str(amount), f"{field}.limits[{name}]", is_pod=is_pod)
     for name, amount in requests.items():
@@ -159,6 +162,15 @@ def _validate_amounts(resources: Json, field: str, *, is_pod: bool) -> Causes:
     combined = {**limits, **requests}
     if any(map(_is_hugepages, combined)) and not any(name in combined for name in _COMPUTE):
         yield checks.forbidden(field, "HugePages require cpu or memory")
+
+
+def _is_plainly_valid(limits: Json, requests: Json) -> bool:
+    """Return whether there are only CPU and memory, with 0 <= request <= limit."""
+    for name, limit in (requests | limits).items():
+        request = quantity.parse(requests.get(name, 0))
+        if name not in _COMPUTE or not 0 <= request <= quantity.parse(limit):
+            return False
+    return True
 
 
 def _validate_against_limit(

@@ -93,12 +93,15 @@ def validate_security(context: Any, field: str, *, host_users: bool) -> Causes:
 def validate_pod_security(spec: Json, field: str) -> Causes:
     """Validate the securityContext of the pod spec at `field`."""
     context, field = trees.members(spec, "securityContext"), f"{field}.securityContext"
-    yield from _validate_ids(context, field, "fsGroup", "runAsUser", "runAsGroup")
-    for path, group in trees.indexed(context, "supplementalGroups", f"{field}."):
-        yield from checks.within(path, group, 0, _ID_MAX)
+    if context:
+        yield from _validate_ids(context, field, "fsGroup", "runAsUser", "runAsGroup")
+        for path, group in trees.indexed(context, "supplementalGroups", f"{field}."):
+            yield from checks.within(path, group, 0, _ID_MAX)
     if spec.get("shareProcessNamespace") and spec.get("hostPID"):
         text = "ShareProcessNamespace and HostPID cannot both be enabled"
         yield checks.invalid(f"{field}.shareProcessNamespace", True, text)
+    if not context:
+        return
     yield from _validate_sysctls(spec, context, f"{field}.sysctls")
     yield from _validate_choice(context, field, "fsGroupChangePolicy", ("Always", "OnRootMismatch"))
     yield from _validate_seccomp(context.get("seccompProfile"), f"{field}.seccompProfile")
@@ -110,7 +113,9 @@ def validate_pod_security(spec: Json, field: str) -> Causes:
 
 def validate_isolation(spec: Json, field: str) -> Causes:
     """Validate the constraints of HostProcess containers and of `hostUsers: false`."""
-    yield from _validate_host_process(spec, field)
+    holders = (spec, *(each for name in CONTAINER_LISTS for each in spec.get(name) or ()))
+    if any("windowsOptions" in (each.get("securityContext") or ()) for each in holders):
+        yield from _validate_host_process(spec, field)
     if has_host_users(spec):
         return
     for key, field_name in (

@@ -4,7 +4,7 @@ Source: Kubernetes pkg/apis/core/validation/validation.go (ValidateVolumes, vali
 validateProjectionSources).
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from pybernetes.machinery import names, quantity
@@ -27,6 +27,7 @@ KINDS: Final = (
 )
 """Volume sources in validation order; the first one that is set is used."""
 
+_RANKS = {kind: rank for rank, kind in enumerate(KINDS)}
 _CONFLICT_FIELD_NAMES = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}
 _SOURCE_FIELD_NAMES = {"gcePersistentDisk": "persistentDisk"}
 _FILE_MODE_MAX = 0o777
@@ -77,7 +78,8 @@ def validate_ephemeral_pvc_names(pod: Json) -> Causes:
 
 
 def _validate_source(volume: Json, path: str, *, is_pod: bool) -> Causes:
-    set_kinds = [kind for kind in KINDS if volume.get(kind) is not None]
+    set_kinds = [kind for kind in volume if kind in _RANKS and volume[kind] is not None]
+    set_kinds.sort(key=_RANKS.__getitem__)
     if not set_kinds:
         yield checks.required(path, sources.NONE)
         return
@@ -103,9 +105,9 @@ def _empty(source: Json, field: str) -> Causes:
         yield checks.forbidden(f"{field}.sizeLimit", text)
 
 
-def _mode(value: Any, field: str) -> Causes:
-    if value is not None and not 0 <= value <= _FILE_MODE_MAX:
-        yield checks.invalid(field, value, _FILE_MODE)
+def _mode(value: Any, field: str) -> checks.Found:
+    is_valid = value is None or 0 <= value <= _FILE_MODE_MAX
+    return () if is_valid else [checks.invalid(field, value, _FILE_MODE)]
 
 
 def _keys(key: str) -> Callable[[Json, str], Causes]:
@@ -160,7 +162,7 @@ def _projected(source: Json, field: str) -> Causes:
             # Errors in a token's path are reported at the volume.
             yield from _PROJECTIONS[kind](part, field if kind == "serviceAccountToken" else at, at)
             for value, file_path in _paths(kind, part):
-                if file_path in used_paths:
+                if file_path and file_path in used_paths:
                     yield checks.invalid(field, value, _SAME_PATH)
                 used_paths.add(file_path)
         if len(set_kinds) > 1:
@@ -168,8 +170,8 @@ def _projected(source: Json, field: str) -> Causes:
             yield checks.forbidden(path, text)
 
 
-def _paths(kind: str, part: Json) -> Iterator[tuple[str, str]]:
-    """Yield (value to report, path) for each file of a projection, to detect duplicates."""
+def _paths(kind: str, part: Json) -> list[tuple[str, str]]:
+    """Return (value to report, path) for each file of a projection, to detect duplicates."""
     if kind == "podCertificate":
         file_paths = [(part.get(key) or "", part.get(key) or "") for key in _KEY_PATHS]
     elif kind == "clusterTrustBundle":
@@ -178,7 +180,7 @@ def _paths(kind: str, part: Json) -> Iterator[tuple[str, str]]:
         name = part.get("name") or ""
         item_paths = [item.get("path") or "" for item in trees.items(part, "items")]
         file_paths = [(path if kind == "downwardAPI" else name, path) for path in item_paths]
-    yield from ((value, path) for value, path in file_paths if path)
+    return file_paths
 
 
 def _named(part: Json, _: str, field: str) -> Causes:

@@ -23,6 +23,8 @@ _HTTP_PATH: Final = r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+"
 STANDARD_FINALIZERS = frozenset({"kubernetes", "foregroundDeletion", "orphan"})
 
 Causes = Iterator[Cause]
+Found = Sequence[Cause]
+"""The result of the most frequent checks, for which a generator would be most of the cost."""
 NameRule = Callable[[str], names.Messages]
 
 
@@ -75,10 +77,11 @@ def too_many(field: str, item_count: int, items_max: int) -> Cause:
     return Cause(field, "FieldValueTooMany", message)
 
 
-def at_least(field: str, value: Any, minimum: int) -> Causes:
+def at_least(field: str, value: Any, minimum: int) -> Found:
     """Require a number, if set, to be at least `minimum`."""
     if isinstance(value, int) and value < minimum:
-        yield invalid(field, value, f"must be greater than or equal to {minimum}")
+        return [invalid(field, value, f"must be greater than or equal to {minimum}")]
+    return ()
 
 
 def positive(field: str, value: Any) -> Causes:
@@ -87,15 +90,16 @@ def positive(field: str, value: Any) -> Causes:
         yield invalid(field, value, "must be greater than zero")
 
 
-def within(field: str, value: Any, low: int, high: int) -> Causes:
+def within(field: str, value: Any, low: int, high: int) -> Found:
     """Require a number, if set, to be in an inclusive range."""
     if isinstance(value, int) and not low <= value <= high:
-        yield invalid(field, value, f"must be between {low} and {high}, inclusive")
+        return [invalid(field, value, f"must be between {low} and {high}, inclusive")]
+    return ()
 
 
-def port(field: str, number: int) -> Causes:
+def port(field: str, number: int) -> Found:
     """Require a valid port number."""
-    yield from within(field, number, 1, 65535)
+    return within(field, number, 1, 65535)
 
 
 def immutable(field: str, new: Any, old: Any) -> Causes:
@@ -104,26 +108,21 @@ def immutable(field: str, new: Any, old: Any) -> Causes:
         yield invalid(field, new, IMMUTABLE)
 
 
-def one_of(field: str, value: Any, supported: Iterable[str]) -> Causes:
+def one_of(field: str, value: Any, supported: Iterable[str]) -> Found:
     """Require a string, if set, to be one of the supported values."""
     if value and value not in (allowed := tuple(supported)):
-        yield not_supported(field, value, allowed)
+        return [not_supported(field, value, allowed)]
+    return ()
 
 
-def required_one_of(field: str, value: Any, supported: Iterable[str]) -> Causes:
+def required_one_of(field: str, value: Any, supported: Iterable[str]) -> Found:
     """Require a string to be set to one of the supported values."""
-    if not value:
-        yield required(field)
-    else:
-        yield from one_of(field, value, supported)
+    return one_of(field, value, supported) if value else [required(field)]
 
 
-def required_name(field: str, value: Any, rule: NameRule) -> Causes:
+def required_name(field: str, value: Any, rule: NameRule) -> Found:
     """Require a string to be set and to satisfy a name rule."""
-    if not value:
-        yield required(field)
-    else:
-        yield from named(field, value, rule)
+    return named(field, value, rule) if value else [required(field)]
 
 
 def all_or_some(field: str, items: Sequence[str], others: str, empty: str = "") -> Causes:
@@ -144,10 +143,10 @@ def unique(field: str, items: Sequence[Any]) -> Causes:
             yield duplicate(f"{field}[{index}]", item)
 
 
-def named(field: str, value: Any, rule: NameRule) -> Causes:
+def named(field: str, value: Any, rule: NameRule) -> Found:
     """Require a string to satisfy a name rule."""
-    for message in rule(value if isinstance(value, str) else ""):
-        yield invalid(field, value, message)
+    messages = rule(value if isinstance(value, str) else "")
+    return [invalid(field, value, message) for message in messages] if messages else ()
 
 
 def driver(field: str, name: str) -> Causes:
@@ -185,7 +184,8 @@ def descending_path(field: str, path: str) -> Causes:
     """Require a relative path without `..` segments."""
     if path.startswith("/"):
         yield invalid(field, path, "must be a relative path")
-    yield from no_backsteps(field, path)
+    if ".." in path:
+        yield from no_backsteps(field, path)
 
 
 def local_path(field: str, path: str) -> Causes:

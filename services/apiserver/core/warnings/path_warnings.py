@@ -21,24 +21,23 @@ def of_paths(volumes: Iterable[Json]) -> Iterator[str]:
     for volume in volumes:
         name = volume.get("name") or ""
         for kind in ("configMap", "secret", "downwardAPI"):
-            if key_items := trees.items(volume, f"{kind}.items"):
+            if kind in volume and (key_items := trees.items(volume[kind], "items")):
                 description = _describe(kind, volume[kind], of_volume=True)
                 yield from _overlaps(name, description, ((_path(item), "") for item in key_items))
-        sources = trees.items(volume, "projected.sources")
-        if any(not source for source in sources):
+        sources = trees.items(volume.get("projected"), "sources")
+        if not all(sources):
             yield f'volume "{name}" (Projected) has no sources provided'
         if len(sources) > 1:
-            parts = (part for source in sources for part in _parts(source))
-            yield from _overlaps(name, "Projected", parts)
+            yield from _overlaps(name, "Projected", _parts(sources))
 
 
-def _parts(source: Json) -> Iterator[_Path]:
-    for kind, part in source.items():
-        description = _describe(kind, part)
-        if kind in ("serviceAccountToken", "clusterTrustBundle"):
-            yield _path(part), description
-        else:
-            yield from ((_path(item), description) for item in trees.items(part, "items"))
+def _parts(sources: Iterable[Json]) -> Iterator[_Path]:
+    for source in sources:
+        for kind, part in source.items():
+            description = _describe(kind, part)
+            is_file = kind in ("serviceAccountToken", "clusterTrustBundle")
+            for item in (part,) if is_file else trees.items(part, "items"):
+                yield _path(item), description
 
 
 def _describe(kind: str, part: Json, *, of_volume: bool = False) -> str:

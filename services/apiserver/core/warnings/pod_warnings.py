@@ -4,17 +4,13 @@ Source: Kubernetes pkg/api/pod/warnings.go and pkg/api/node/util.go.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from functools import lru_cache
 from typing import Any, Final
-
-import orjson
 
 from pybernetes.machinery import names, quantity
 from pybernetes.machinery.resource import Json
-from pybernetes.machinery.trimmed import trimmed
 
 from .. import trees
-from ..resources.pod_annotations import APP_ARMOR, SECCOMP, SECCOMP_OF_POD
+from ..resources.pod_annotations import APP_ARMOR, SECCOMP, SECCOMP_OF_POD, has_profiles
 from ..resources.scheduling import PREFERRED, REQUIRED
 from ..resources.security import CONTAINER_LISTS
 from ..rules import ips
@@ -70,48 +66,35 @@ FIELD_NAMES: Final = {"storageos": "storageOS"}
 """Volume sources whose field name Kubernetes spells differently in warnings."""
 
 _MATCHES_NONE: Final = "a null labelSelector results in matching no pod"
-_BYTES_MAX: Final = 64 << 10  # larger templates are not cached
+_NODE_SELECTION: Final = frozenset({"nodeSelector", "affinity", "topologySpreadConstraints"})
 _IN_BYTES: Final = ("memory", "ephemeral-storage")
 
 
-def of_template(template: Json, field: str) -> tuple[str, ...]:
-    """Return the warnings for the pod template at `field`, or for a pod if `field` is "".
-
-    Results are cached, since all pods of a workload get the same warnings.
-    """
-    raw = orjson.dumps([trees.annotations_of(template), trees.members(template, "spec")])
-    return (
-        _cached_warnings(trimmed(raw), field)
-        if len(raw) <= _BYTES_MAX
-        else tuple(_warnings(raw, field))
-    )
-
-
-@lru_cache(maxsize=512)
-def _cached_warnings(raw: bytes, field: str) -> tuple[str, ...]:
-    return tuple(_warnings(raw, field))
-
-
-def _warnings(raw: bytes, field: str) -> Warnings:
-    annotations, spec = orjson.loads(raw)
+def of_template(template: Json, field: str) -> Warnings:
+    """Yield the warnings for the pod template at `field`, or for a pod if `field` is ""."""
+    annotations, spec = trees.annotations_of(template), trees.members(template, "spec")
     base = f"{field}." if field else ""
     path = f"{base}spec"
-    yield from _node_selection(spec, path)
+    if not _NODE_SELECTION.isdisjoint(spec):
+        yield from _node_selection(spec, path)
     for key, text in _ANNOTATIONS.items() if annotations else ():
         if key in annotations:
             yield f"{base}metadata.annotations[{key}]: {text}"
     yield from _volumes(spec, path)
-    yield from _duplicates(spec, "hostAliases", "ip", path)
-    yield from _duplicates(spec, "imagePullSecrets", "name", path)
-    for item_path, secret in trees.indexed(spec, "imagePullSecrets", f"{path}."):
-        if not secret.get("name"):
-            yield f'{item_path}.name: invalid empty name ""'
-    yield from fractions(trees.members(spec, "overhead"), f"{path}.overhead", *_IN_BYTES)
-    if annotations:
+    if "hostAliases" in spec:
+        yield from _duplicates(spec, "hostAliases", "ip", path)
+    if "imagePullSecrets" in spec:
+        yield from _duplicates(spec, "imagePullSecrets", "name", path)
+        for item_path, secret in trees.indexed(spec, "imagePullSecrets", f"{path}."):
+            if not secret.get("name"):
+                yield f'{item_path}.name: invalid empty name ""'
+    if "overhead" in spec:
+        yield from fractions(trees.members(spec, "overhead"), f"{path}.overhead", *_IN_BYTES)
+    if has_profiles(annotations):
         yield from _profiles(annotations, spec, base)
     containers = [
         entry
-        for list_name in CONTAINER_LISTS
+        for list_name in filter(spec.get, CONTAINER_LISTS)
         for entry in trees.indexed(spec, list_name, f"{path}.")
     ]
     for item_path, container in containers:
@@ -177,7 +160,8 @@ def _volumes(spec: Json, path: str) -> Warnings:
     for item_path, volume in trees.indexed(spec, "volumes", f"{path}."):
         for kind in volume.keys() & VOLUMES.keys():
             yield f"{item_path}.{FIELD_NAMES.get(kind, kind)}: {VOLUMES[kind]}"
-        if (pvc_spec := trees.at(volume, "ephemeral.volumeClaimTemplate.spec")) is not None:
+        if "ephemeral" in volume:
+            pvc_spec = trees.members(volume, "ephemeral.volumeClaimTemplate.spec")
             yield from of_claim(pvc_spec, f"{item_path}.ephemeral.volumeClaimTemplate.spec")
     yield from of_paths(trees.items(spec, "volumes"))
 
@@ -212,19 +196,21 @@ def _profiles(annotations: Mapping[str, str], spec: Json, base: str) -> Warnings
 
 
 def _container(container: Json, path: str) -> Warnings:
-    for key in _IN_BYTES if container.get("resources") else ():
+    resources = trees.members(container, "resources")
+    for key in _IN_BYTES:
         for kind in ("limits", "requests"):
-            amounts = trees.members(container, f"resources.{kind}")
-            yield from fractions(amounts, f"{path}.resources.{kind}", key)
+            if key in (resources.get(kind) or ()):
+                yield from fractions(resources[kind], f"{path}.resources.{kind}", key)
     seen: set[str] = set()
-    for item_path, variable in trees.indexed(container, "env", f"{path}."):
-        name, value = variable.get("name") or "", variable.get("value") or ""
-        before = f"$({name})"
-        if name in seen and (variable.get("valueFrom") or value == before or before not in value):
-            yield (
-                f'{item_path}: hides previous definition of "{name}", '
-                "which may be dropped when using apply"
-            )
+    for index, variable in enumerate(trees.items(container, "env")):
+        name = variable.get("name") or ""
+        if name in seen:
+            value, before = variable.get("value") or "", f"$({name})"
+            if variable.get("valueFrom") or value == before or before not in value:
+                yield (
+                    f'{path}.env[{index}]: hides previous definition of "{name}", '
+                    "which may be dropped when using apply"
+                )
         seen.add(name)
 
 

@@ -32,8 +32,8 @@ def test_entries_round_trip() -> None:
 def test_fields_are_written_in_the_order_of_kubernetes() -> None:
     port = {"f:protocol": {}, ".": {}, "f:port": {}}
     ports = {'k:{"port":443}': port, 'k:{"port":80}': port}
-    managers = {Manager("m", APPLY, "v1"): Owned({"f:spec": {"f:ports": ports}}, "")}
-    (entry,) = entries.write(managers)
+    sent = {"operation": APPLY, "apiVersion": "v1", "fieldsType": "FieldsV1"}
+    (entry,) = entries.write(entries.read([{**sent, "fieldsV1": {"f:spec": {"f:ports": ports}}}]))
     assert json.dumps(entry["fieldsV1"], separators=(",", ":")) == (
         r'{"f:spec":{"f:ports":{"k:{\"port\":80}":{".":{},"f:port":{},"f:protocol":{}},'
         r'"k:{\"port\":443}":{".":{},"f:port":{},"f:protocol":{}}}}}'
