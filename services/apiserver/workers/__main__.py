@@ -2,6 +2,7 @@
 
 import asyncio
 import ctypes
+import os
 import pickle
 import signal
 import socket
@@ -67,4 +68,4 @@ async def _answer(control: socket.socket, worker: CoordinatedWorker) -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    os._exit(main())  # freeing the caches would delay the shutdown
