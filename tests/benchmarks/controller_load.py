@@ -86,9 +86,10 @@ async def create_namespaces(client: ObjectsClient, count: int) -> set[str]:
 async def delete_namespaces(client: ObjectsClient, names: set[str]) -> float:
     """Return the seconds from the first request until the last namespace is gone."""
     since = (await client.list(Namespace)).resource_version
-    async with aclosing(client.watch(Namespace, resource_version=since)) as events:
+    events = client.watch(Namespace, resource_version=since)
+    async with aclosing(events), asyncio.TaskGroup() as tasks:
         started_s = time.perf_counter()
-        await run_concurrently(client.delete(Namespace, name) for name in names)
+        tasks.create_task(run_concurrently(client.delete(Namespace, name) for name in list(names)))
         async for event in events:
             if event.type == "DELETED":
                 names.remove(event.object.metadata.name)
