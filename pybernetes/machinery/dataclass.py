@@ -1,7 +1,7 @@
 """A `dataclass` decorator like the standard library's that defines classes much faster.
 
 The programs define some 300 of them before a cluster can start, and the standard library compiles
-up to six methods for each. Here only `__init__` is compiled, and the others are shared.
+up to six methods for each. Here only `__init__` is compiled, on first use; the others are shared.
 """
 
 import dataclasses
@@ -31,7 +31,7 @@ def _build(
         init=False, repr=False, eq=False, slots=slots, kw_only=kw_only
     )
     new_cls: type = define(cls)
-    methods: dict[str, Any] = {"__init__": _init(new_cls, frozen=frozen), "__repr__": _repr}
+    methods: dict[str, Any] = {"__init__": _LazyInit(new_cls, frozen), "__repr__": _repr}
     if eq:
         methods["__eq__"], by_value = _by_value(new_cls)
         methods["__hash__"] = by_value if frozen else None
@@ -47,6 +47,19 @@ def _build(
         if class_attributes.get(name) is None:
             setattr(new_cls, name, method)
     return new_cls
+
+
+class _LazyInit:
+    """A descriptor that replaces itself with the generated `__init__`."""
+
+    __slots__ = ("_cls", "_frozen")
+
+    def __init__(self, cls: Any, frozen: bool) -> None:
+        self._cls, self._frozen = cls, frozen
+
+    def __get__(self, instance: object, owner: type | None = None) -> Any:
+        init = self._cls.__init__ = _init(self._cls, frozen=self._frozen)
+        return init.__get__(instance, owner)
 
 
 def _init(cls: Any, *, frozen: bool) -> Callable[..., None]:
