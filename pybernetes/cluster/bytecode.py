@@ -1,5 +1,6 @@
-"""Caches bytecode in ~/.cache/pybernetes when the installation has none and cannot write any.
+"""Import hooks that shorten startup.
 
+Bytecode is cached in ~/.cache/pybernetes when the installation has none and cannot write any.
 uv writes no bytecode, and Python writes none with PYTHONDONTWRITEBYTECODE or into a read-only
 installation. Every `up` would then compile 1,500 modules. `sys.pycache_prefix` is not used, because
 it would also hide the standard library's bytecode. The environment is unchanged, so pods and other
@@ -9,23 +10,25 @@ child processes are not affected.
 import _imp
 import marshal
 import os
+import struct
 import sys
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from functools import partial
+from functools import cache, partial
 from importlib import machinery, util
 from pathlib import Path
 from types import CodeType
 from typing import Any
 
+_Loader = Callable[[str, str], machinery.SourceFileLoader]
+_SUFFIX = os.path.basename(util.cache_from_source("m.py")).removeprefix("m")
+
 
 def cache_if_missing() -> None:
     """Use the cache for later imports, unless this module got bytecode in the usual place."""
-    if not __file__.endswith(".py") or os.path.exists(util.cache_from_source(__file__)):
+    caching: Any = _caching_loader()
+    if caching is None:
         return
-    directory = _open_cache()
-    if directory is None:
-        return
-    caching: Any = partial(_CachingLoader, directory=directory)
     hook = machinery.FileFinder.path_hook(
         (machinery.ExtensionFileLoader, machinery.EXTENSION_SUFFIXES),
         (caching, machinery.SOURCE_SUFFIXES),
@@ -33,6 +36,66 @@ def cache_if_missing() -> None:
     )
     sys.path_hooks.insert(0, hook)
     sys.path_importer_cache.clear()
+
+
+def find_own_modules(*, may_cache: bool = True) -> None:
+    """Import this package's modules without a search, and ahead of pytest's assertion rewriting.
+
+    The general import machinery takes a tenth of a cluster's startup. pytest would parse and
+    compile all modules of a plugin's package again.
+    """
+    if not any(isinstance(each, _Finder) for each in sys.meta_path):
+        caching = _caching_loader() if may_cache else None
+        sys.meta_path.insert(0, _Finder(caching or _DirectLoader))
+
+
+class _Finder:
+    def __init__(self, loader: _Loader) -> None:
+        self._loader = loader
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None, _target: object = None, /
+    ) -> machinery.ModuleSpec | None:
+        if not path or not name.startswith("pybernetes."):
+            return None
+        source = f"{path[0]}/{name.rpartition('.')[2]}.py"
+        if not os.access(source, os.F_OK):  # a package
+            return machinery.PathFinder.find_spec(name, path)
+        spec = machinery.ModuleSpec(name, self._loader(name, source), origin=source)
+        spec.has_location, spec.cached = True, _bytecode_file(source)
+        return spec
+
+
+def _bytecode_file(source: str) -> str:
+    directory, _, file = source.rpartition("/")
+    return f"{directory}/__pycache__/{file.removesuffix('.py')}{_SUFFIX}"
+
+
+class _DirectLoader(machinery.SourceFileLoader):
+    """Reads bytecode that matches the source's time and size (PEP 552); Python does the rest."""
+
+    def get_code(self, fullname: str) -> CodeType | None:
+        with suppress(OSError), open(_bytecode_file(self.path), "rb", buffering=0) as file:
+            content, stat = file.read(), os.stat(self.path)
+            source = struct.pack("<4xII", int(stat.st_mtime) & 0xFFFF_FFFF, stat.st_size)
+            if content.startswith(header := util.MAGIC_NUMBER + source):
+                return _unmarshal(content[len(header) :], self.path)
+        return super().get_code(fullname)
+
+
+def _unmarshal(content: bytes, source: str) -> CodeType:
+    """Load code, which may have been compiled in another directory or installation."""
+    code: CodeType = marshal.loads(content)
+    _imp._fix_co_filename(code, source)  # type: ignore[attr-defined]
+    return code
+
+
+@cache
+def _caching_loader() -> _Loader | None:
+    if not __file__.endswith(".py") or os.path.exists(util.cache_from_source(__file__)):
+        return None
+    directory = _open_cache()
+    return None if directory is None else partial(_CachingLoader, directory=directory)
 
 
 def _open_cache() -> int | None:
@@ -72,10 +135,7 @@ class _CachingLoader(machinery.SourceFileLoader):
         file = f"{fullname}.{sys.implementation.cache_tag}.opt-{sys.flags.optimize}"
         with suppress(OSError, EOFError, ValueError), open(file, "rb", opener=self._open) as cached:
             if cached.read(len(header)) == header:
-                code: CodeType = marshal.loads(cached.read())
-                # Installations share the cache, so the recorded path may be that of another one.
-                _imp._fix_co_filename(code, self.path)  # type: ignore[attr-defined]
-                return code
+                return _unmarshal(cached.read(), self.path)
         code = self.source_to_code(source, self.path)
         self._store(file, header + marshal.dumps(code))
         return code

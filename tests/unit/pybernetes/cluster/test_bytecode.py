@@ -30,8 +30,8 @@ def install(directory: Path, value: int) -> Path:
     return directory
 
 
-def run(installation: Path, *, writes: bool = False) -> str:
-    command = [sys.executable, "-S", *([] if writes else ["-B"]), "-c", PROGRAM]
+def run(installation: Path, program: str = PROGRAM, *, writes: bool = False) -> str:
+    command = [sys.executable, "-S", *([] if writes else ["-B"]), "-c", program]
     environment = {"XDG_CACHE_HOME": str(installation.parent / "cache")}
     return subprocess.check_output(command, cwd=installation, env=environment, text=True).strip()
 
@@ -69,3 +69,17 @@ def test_nothing_is_created_in_another_users_directory(tmp_path: Path, cache: Pa
     os.chown(tmp_path / "cache", 12345, 12345)
     assert run(install(tmp_path / "first", 1)) == "1 compiled"
     assert not cache.parent.exists()
+
+
+@pytest.mark.parametrize("writes", [True, False])
+def test_own_module_is_recompiled_only_when_it_changes(tmp_path: Path, writes: bool) -> None:
+    program = PROGRAM.replace("cache_if_missing", "find_own_modules").replace(
+        "import example", "from pybernetes import example"
+    )
+    root = install(tmp_path / "root", 0)
+    install(root / "pybernetes", 1)
+    results = [run(root, program, writes=writes) for _ in range(2)]
+    install(root / "pybernetes", 22)
+    results.append(run(root, program, writes=writes))
+    results.append(run(root.rename(tmp_path / "moved"), program, writes=writes))
+    assert results == ["1 compiled", "1 cached", "22 compiled", "22 cached"]
