@@ -35,7 +35,7 @@ def _undo(spec: ClusterSpec, processes: list[Process], close_inherited: Callable
 
         def run(process: Process = process, log: Path = log) -> int:
             close_inherited()
-            flags = (*process.flags, "--cleanup")
+            flags = (*process.flags, "--cleanup=true")
             return programs.run(process.name, process.program, flags, spec.data_dir, log)
 
         started[forks.fork(run)] = process, log

@@ -133,6 +133,11 @@ def _signal(pids: set[int], numbers: Iterable[int], wait_s: float) -> set[int]:
     return {pid for pid in pids if not wait_gone(pid, max(0.0, until_s - time.monotonic()))}
 
 
+def end_supervisor(run: Path, supervisor: int | None, grace_s: float) -> bool:
+    """Stop the supervisor; return whether it has stopped its services and cleaned up."""
+    return bool(supervisor and not end([supervisor], grace_s)) and not any(run.glob("*.pid"))
+
+
 def terminate_all(run: Path, grace_s: float) -> None:
     """Stop every process that a killed supervisor left behind, and delete the pid files."""
     end(running_pids(run).values(), grace_s)

@@ -7,7 +7,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Self
@@ -87,11 +87,22 @@ def resume(spec: ClusterSpec, name: str, command: Sequence[str] = PYBERNETES) ->
         run("up", f"--data-dir={spec.data_dir}", command=command)
 
 
-def run(*arguments: str, command: Sequence[str] = PYBERNETES) -> None:
+def run(
+    *arguments: str,
+    command: Sequence[str] = PYBERNETES,
+    meanwhile: Callable[[], object] = lambda: None,
+) -> None:
     """Run a command of `pybernetes`. Raises ClusterError with its message."""
-    result = subprocess.run([*command, *arguments], capture_output=True, text=True, check=False)
-    if result.returncode != 0:
-        raise ClusterError(result.stderr.strip() or f"`pybernetes {arguments[0]}` failed")
+    with subprocess.Popen(
+        [*command, *arguments], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
+    ) as process:
+        try:
+            meanwhile()
+            _, errors = process.communicate()
+        finally:
+            process.kill()  # if this thread was interrupted
+    if process.returncode != 0:
+        raise ClusterError(errors.strip() or f"`pybernetes {arguments[0]}` failed")
 
 
 def _signal(spec: ClusterSpec, name: str, number: int) -> int:

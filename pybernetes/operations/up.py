@@ -444,8 +444,7 @@ def stop(spec: ClusterSpec, supervisor: int | None) -> None:
     """Stop a cluster's processes, and undo their changes to the host. Raises ClusterError."""
     if systemd.stop(spec.data_dir):
         supervisor = run_dir.locked_by(spec.run)
-    was_killed = supervisor is None or run_dir.end([supervisor], STOP_TIMEOUT_S)
-    if was_killed or any(spec.run.glob("*.pid")):  # otherwise the supervisor has already cleaned up
+    if not run_dir.end_supervisor(spec.run, supervisor, STOP_TIMEOUT_S):
         run_dir.terminate_all(spec.run, STOP_TIMEOUT_S)
         rootless.stop(spec)
         cleanup.clean(spec)

@@ -6,13 +6,14 @@ import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
 from functools import partial
+from importlib import import_module
 from itertools import count
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pybernetes.cluster import data_dirs
+from pybernetes.cluster import data_dirs, launch, run_dir
 from pybernetes.cluster.ports import free_port
 from pybernetes.cluster.spec import (
     CONTEXT,
@@ -29,15 +30,17 @@ from pybernetes.machinery.cached import cached_property
 from pybernetes.operations import faults
 
 from .background import Background
-from .pyb import Cluster
 
 if TYPE_CHECKING:
     from pybernetes.testbed.host import Host, Running
     from pybernetes.testbed.snapshot import Snapshot
 
+    from .pyb import Cluster
+
 RUNTIMES = ("process", "fake")
 """The runtimes that need neither a container engine nor their own network."""
 UP_TIMEOUT_S = 60
+STOP_TIMEOUT_S = 60
 
 
 class Clusters:
@@ -68,7 +71,7 @@ class Clusters:
         max_nodes: int = 0,
         scale_down_delay: str = "10m",
         scale_down_threshold: float = 0.5,
-    ) -> Cluster:
+    ) -> "Cluster":
         """Return a new cluster, whose services are tasks of this process.
 
         `controllers` selects the controllers, in the syntax of kube-controller-manager:
@@ -119,7 +122,7 @@ class Clusters:
         validate_autoscaling(requested)
         return self._in_process(self._background.run(self._host.start(requested)))
 
-    def restore(self, snapshot: "Snapshot") -> Cluster:
+    def restore(self, snapshot: "Snapshot") -> "Cluster":
         """Return a settled in-process cluster with the settings and objects of a `Pyb.snapshot`.
 
         When it is closed, it may stay up until `stop_idle`, so that the next call can reuse it.
@@ -138,19 +141,17 @@ class Clusters:
 
         return Host(self._directory)
 
-    def _in_process(self, running: "Running") -> Cluster:
+    def _in_process(self, running: "Running") -> "Cluster":
         scratch = self._next_directory()  # its own, because copies have the same namespaces
         scratch.mkdir()
-        cluster = Cluster(
+        return self._add(
             running.spec.kubeconfig,
             scratch,
-            self._background,
             spec=running.spec,
             life=running.life,
             end=partial(self._host.release, running),
             clock=running.clock,
         )
-        return self._track(cluster)
 
     def in_processes(
         self,
@@ -168,7 +169,7 @@ class Clusters:
         max_nodes: int = 0,
         scale_down_delay: str = "10m",
         scale_down_threshold: float = 0.5,
-    ) -> Cluster:
+    ) -> "Cluster":
         """Return a new cluster of separate processes, which exit when this process does.
 
         With `keep`, it is the cluster of that name (`pybernetes list` shows it), with its original
@@ -191,30 +192,21 @@ class Clusters:
             flags.append(f"--scale-down-threshold={scale_down_threshold}")
             if simulated_nodes is not None:
                 flags.append(f"--simulated-nodes={simulated_nodes}")
-        faults.run("up", target, f"--timeout={UP_TIMEOUT_S}", *flags)
-
-        async def end() -> None:
-            await asyncio.to_thread(faults.run, "down", target)
-
+        faults.run("up", target, f"--timeout={UP_TIMEOUT_S}", *flags, meanwhile=_import_client)
         spec = load(data_dir)
         assert spec is not None  # created by `up`
-        on_close = None if keep else end
-        return self._track(
-            Cluster(spec.kubeconfig, self._directory, self._background, spec=spec, end=on_close)
-        )
+        end = None if keep else partial(asyncio.to_thread, _stop, spec)
+        return self._add(spec.kubeconfig, self._directory, spec=spec, end=end)
 
-    def existing(self, kubeconfig: Path) -> Cluster:
+    def existing(self, kubeconfig: Path) -> "Cluster":
         """Return the running cluster of a kubeconfig; closing the result does not stop it."""
         home = kubeconfig.parent
         if data_dirs.is_in_docker(home):
             from pybernetes.operations.in_docker import container
 
-            name = container.of(home).name
-            return self._track(
-                Cluster(kubeconfig, self._directory, self._background, container=name)
-            )
+            return self._add(kubeconfig, self._directory, container=container.of(home).name)
         spec = load(home) if (home / "cluster.json").exists() else None
-        return self._track(Cluster(kubeconfig, self._directory, self._background, spec=spec))
+        return self._add(kubeconfig, self._directory, spec=spec)
 
     def close(self) -> None:
         """Stop the running clusters. Raises ClusterError if any of them had crashed."""
@@ -227,9 +219,25 @@ class Clusters:
     def _next_directory(self) -> Path:
         return self._directory / f"cluster-{next(self._numbers)}"
 
-    def _track(self, cluster: Cluster) -> Cluster:
+    def _add(self, kubeconfig: Path, directory: Path, **options: Any) -> "Cluster":
+        from .pyb import Cluster  # slow to import
+
+        cluster = Cluster(kubeconfig, directory, self._background, **options)
         self._clusters = [*(each for each in self._clusters if not each.is_closed), cluster]
         return cluster
+
+
+def _import_client() -> None:
+    """Import what a test's first request needs."""
+    for module in ("pytest.pyb", "api.core_v1", "transport.channel"):
+        import_module(f"pybernetes.{module}")
+
+
+def _stop(spec: ClusterSpec) -> None:
+    """Stop a cluster. `down` is slow to start, and needed only if the supervisor leaves work."""
+    if not run_dir.end_supervisor(spec.run, run_dir.locked_by(spec.run), STOP_TIMEOUT_S):
+        faults.run("down", f"--data-dir={spec.data_dir}")
+    launch.forget(spec)
 
 
 def _require_linux() -> None:
