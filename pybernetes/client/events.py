@@ -95,12 +95,14 @@ class EventRecorder:
         ids: Ids,
         host: str = "",
         rng: random.Random | None = None,
+        pending_max: int = PENDING_MAX,
     ) -> None:
         self.dropped = 0
         """Events lost because the queue was full or the server rejected them."""
         self._client = client
         self._component = component
         self._host = host
+        self._pending_max = pending_max
         self._clock = clock
         self._ids = ids
         self._rng = rng or random.Random()
@@ -160,7 +162,7 @@ class EventRecorder:
             waiting.last, waiting.message = now, message
             waiting.count += 1
             return
-        if len(self._pending) >= PENDING_MAX:
+        if len(self._pending) >= self._pending_max:
             self._pending.popitem(last=False)
             self.dropped += 1
         self._pending[subject] = _Occurrences(meta.resource_version, message, now, now)

@@ -37,6 +37,9 @@ from .settings import read
 COMPONENT = "default-scheduler"
 """The source component of Events; tools filter on this name."""
 
+EVENTS_PENDING_MAX = 10_000
+"""Events are written one at a time, so they fall behind while a backlog of pods is bound."""
+
 
 async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack) -> Service:
     """Start the informers, the Event recorder, the status server and the scheduling loop."""
@@ -48,7 +51,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
     progress = Progress()
     client = ObjectsClient(channel, field_manager="kube-scheduler", rng=rng, progress=progress)
-    recorder = EventRecorder(client, component=COMPONENT, clock=clock, ids=ids, rng=rng)
+    recorder = EventRecorder(
+        client, component=COMPONENT, clock=clock, ids=ids, rng=rng, pending_max=EVENTS_PENDING_MAX
+    )
     informers = Informers(client, tasks, managed_fields=False, rng=rng)
     reporter = Reporter(client, recorder, clock)
     binder = Binder(client, DeviceBinder(client, cluster, clock), extenders, rng)

@@ -9,6 +9,7 @@ import asyncio
 import random
 from collections.abc import Coroutine, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import count
 from typing import Any
 
 from pybernetes.api.core_v1 import Pod
@@ -44,6 +45,12 @@ from .report.explanations import Explainer
 
 FINISHED = ("Succeeded", "Failed")
 WATCHED_KINDS = (Pod, *NODES, *VOLUMES, *DEVICES, *OWNERS, *ATTACHMENTS, PodDisruptionBudget)
+
+BATCH = 8
+"""Pods scheduled without yielding, so that their bindings share network and disk writes.
+
+Far fewer than the bind slots, so that the API server works on one batch during the next.
+"""
 
 log = get_logger("scheduler")
 
@@ -131,10 +138,12 @@ class Scheduler:
         slots = self._slots = asyncio.Semaphore(self._binds_max)
         try:
             async with asyncio.TaskGroup() as tasks:
-                while True:
+                for cycle in count(1):
                     await slots.acquire()
-                    self._schedule_one(await self._next(), tasks)
-                    await asyncio.sleep(0)  # yield to events and bindings between two cycles
+                    queued = await self._next()
+                    self._schedule_one(queued, tasks)
+                    if cycle % BATCH == 0 or not self._cluster.is_assumed(queued.pod.uid):
+                        await asyncio.sleep(0)  # yield to events, bindings and preemption
         finally:
             self._forget_in_flight()
 

@@ -11,7 +11,7 @@ from ..plugins.inter_pod_affinity import (
 )
 from .counts import at_nodes
 from .results import FilterResults
-from .table import Ints, Table
+from .table import Ints, Scores, Table
 
 
 class InterPodAffinityForm:
@@ -38,11 +38,13 @@ class InterPodAffinityForm:
                     filtered.reject(at_nodes(tally, term.topology_key, table) > 0, rejection)
         return True
 
-    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
+    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the summed weights of the preferred terms that each node meets, normalised."""
+        if not (terms := self._plugin.counts_for(pod).scoring_terms):
+            return 0
         total = np.zeros(len(rows), np.int64)
-        for key, tally, weight in self._plugin.counts_for(pod).scoring_terms:
+        for key, tally, weight in terms:
             total += weight * at_nodes(tally, key, table)[rows]
         minimum = total.min()
         spread = total.max() - minimum
-        return SCORE_MAX * (total - minimum) // spread if spread else np.zeros(len(rows), np.int64)
+        return SCORE_MAX * (total - minimum) // spread if spread else 0

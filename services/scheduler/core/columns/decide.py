@@ -21,7 +21,7 @@ from .form import form_of
 from .nominated import nominated
 from .resources import FitForm
 from .results import FilterResults, Rejections, Totals
-from .table import Ints, Table
+from .table import Ints, Scores, Table
 from .unschedulable_cache import UnschedulableCache
 
 FEASIBLE_NODES_MIN = 100
@@ -99,7 +99,8 @@ class Columns:
         if per_node:
             rows = self._filter_per_node(pod, rows, per_node, filtered, len(rows))
             self._fix_reason_order(pod, per_node, filtered, vectorised_count)
-        scores = [each.tolist() for each in self._scores(pod, profile, rows)] if len(rows) else []
+        by_plugin = self._scores(pod, profile, rows) if len(rows) else ()
+        scores = [np.broadcast_to(each, len(rows)).tolist() for each in by_plugin]
         return filtered.by_name(self.table.names), [self.table.names[row] for row in rows], scores
 
     def _filter_vectorised(
@@ -193,10 +194,11 @@ class Columns:
         for scores, (_, weight) in zip(
             self._scores(pod, profile, rows), profile.scores, strict=True
         ):
-            totals += weight * scores
+            if not isinstance(scores, int) or scores:
+                totals += weight * scores
         return totals
 
-    def _scores(self, pod: PodInfo, profile: Profile, rows: Ints) -> Iterator[Ints]:
+    def _scores(self, pod: PodInfo, profile: Profile, rows: Ints) -> Iterator[Scores]:
         """Yield the scores of each plugin."""
         slow = [each for each in profile.prescores if self._form(each) is None]
         is_slow = slow or any(self._form(plugin) is None for plugin, _ in profile.scores)

@@ -5,7 +5,7 @@ import numpy as np
 from ..framework import SCORE_MAX, PodInfo
 from ..plugins.dynamic_resources import DynamicResources
 from .results import FilterResults
-from .table import Ints, Table
+from .table import Ints, Scores, Table
 
 
 class DynamicResourcesForm:
@@ -29,10 +29,10 @@ class DynamicResourcesForm:
                     filtered.reject(lacking, rejection)
         return False
 
-    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
+    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score nodes by the rank of the firstAvailable subrequests that they satisfy."""
         if not (ranks_by_node := self._plugin.ranks(pod)):
-            return np.zeros(len(rows), np.int64)
+            return 0
         names = (table.names[row] for row in rows.tolist())
         ranks = np.array([ranks_by_node.get(name, 0) for name in names], np.int64)
         scores: Ints = SCORE_MAX * ranks // max(1, ranks.max(initial=0))

@@ -21,7 +21,7 @@ from .nodes import NodeAffinityForm, NodeNameForm
 from .resources import BalancedForm, FitForm
 from .results import FilterResults
 from .spread import PodTopologySpreadForm
-from .table import Ints, Table
+from .table import Ints, Scores, Table
 from .volumes import VolumeBindingForm
 
 
@@ -36,7 +36,7 @@ class ArrayFilter(Protocol):
 class ArrayScore(Protocol):
     """A score plugin that handles all feasible nodes at once."""
 
-    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
+    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the normalised scores of the given rows."""
         ...
 
@@ -45,7 +45,7 @@ ArrayForm: TypeAlias = ArrayFilter | ArrayScore
 """A plugin that both filters and scores has one form for both."""
 
 _FORMS: Final[dict[type, Callable[[Any], ArrayForm]]] = {
-    BalancedAllocation: lambda plugin: BalancedForm(plugin.resources),
+    BalancedAllocation: BalancedForm,
     DynamicResources: DynamicResourcesForm,
     ImageLocality: lambda plugin: ImageLocalityForm(plugin.images),
     InterPodAffinity: InterPodAffinityForm,

@@ -7,7 +7,7 @@ import numpy as np
 from ..framework import SCORE_MAX, NodeInfo, PodInfo
 from ..images import Images
 from ..plugins.image_locality import SIZE_MIN, max_size_of, shares
-from .table import Ints, Table
+from .table import Ints, Scores, Table
 
 
 class ImageLocalityForm:
@@ -16,10 +16,12 @@ class ImageLocalityForm:
     def __init__(self, images: Images) -> None:
         self._images = images
 
-    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
+    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score nodes by the size of the pod's images that they already have."""
+        if not (by_image := shares(pod, self._images)):
+            return 0
         size = np.zeros(len(rows), np.int64)
-        for name, share in shares(pod, self._images).items():
+        for name, share in by_image.items():
             sizes = table.column(("image", name), partial(self._size, name))
             size += (sizes[rows] * share).astype(np.int64)
         max_size = max_size_of(pod)

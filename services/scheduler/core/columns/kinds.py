@@ -11,7 +11,7 @@ from pybernetes.machinery.dataclass import dataclass
 from ..framework import Change, NodeInfo, PodInfo, Rejection
 from ..optional_methods import ByKind
 from .results import FilterResults
-from .table import Codes, Ints, Table
+from .table import Codes, Ints, Scores, Table
 
 POD_KEYS_MAX = 200
 """The number of pod keys whose results are cached per plugin."""
@@ -54,14 +54,15 @@ class Kinds:
             filtered.reject_each(_evaluate(kinds, results, table, evaluate), results.reasons)
         return True
 
-    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
+    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score nodes, calling the plugin once per group."""
         kinds, results = self._results(self._plugin.pod_key(pod), table, self._score_results)
         raw = _evaluate(kinds, results, table, lambda node: self._plugin.score(pod, node))[rows]
-        distinct, inverse = np.unique(raw, return_inverse=True) if np.ptp(raw) else (raw[:1], 0)
+        is_same = (raw == raw[0]).all()
+        distinct, inverse = (raw[:1], 0) if is_same else np.unique(raw, return_inverse=True)
         common = self._plugin.normalise({str(score): score for score in distinct.tolist()})
         scores = np.array([common[str(score)] for score in distinct.tolist()], np.int64)
-        return np.broadcast_to(scores[inverse], len(rows))
+        return int(scores[0]) if is_same else scores[inverse]
 
     def _results(
         self, pod_key: Hashable, table: Table, cache: OrderedDict[Hashable, _Results]
@@ -83,7 +84,7 @@ class Kinds:
 def _evaluate(kinds: Ints, results: _Results, table: Table, evaluate: Any) -> Ints:
     """Return the result for each node, evaluating groups that are not cached yet."""
     values: Ints = results.values[kinds]
-    unknown = np.flatnonzero(values == _UNKNOWN)
+    (unknown,) = (values == _UNKNOWN).nonzero()
     if len(unknown):
         new, first = np.unique(kinds[unknown], return_index=True)
         for kind, index in zip(new.tolist(), first.tolist(), strict=True):

@@ -15,7 +15,7 @@ from ..plugins.node_affinity import (
 from ..plugins.node_name import OTHER_NODE
 from ..pod_counts import NODE
 from .results import FilterResults
-from .table import Flags, Ints, Table
+from .table import Flags, Ints, Scores, Table
 
 _NO_FIELD = ":"
 """An invalid label key, which stands for fields that nodes do not have."""
@@ -49,12 +49,13 @@ class NodeAffinityForm:
             filtered.reject(~selected_by(pod.pod, table), AFFINITY_MISMATCH)
         return True
 
-    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
+    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the normalised weights of the preferred terms that each node matches."""
+        affinities = [each for each in (self._added, affinity_of(pod.pod)) if each is not None]
+        if not affinities:
+            return 0
         total = np.zeros(len(rows), np.int64)
-        for affinity in (self._added, affinity_of(pod.pod)):
-            if affinity is None:
-                continue
+        for affinity in affinities:
             for each in affinity.preferred_during_scheduling_ignored_during_execution:
                 term = each.preference
                 if each.weight and not (term.match_expressions or term.match_fields):

@@ -8,11 +8,12 @@ import numpy as np
 from pybernetes.machinery.pod_resources import ALWAYS_SCORED, PODS
 
 from ..framework import SCORE_MAX, NodeInfo, PodInfo, Rejection
+from ..plugins.balanced_allocation import BalancedAllocation
 from ..plugins.node_resources import NodeResourcesFit, interpolate
 from ..settings.arguments import ScoringStrategy
 from .nominated import none_nominated
 from .results import FilterResults
-from .table import Flags, Floats, Ints, Table
+from .table import Flags, Floats, Ints, Scores, Table
 
 _LAST_BIT = 62
 """The last bit of the resource mask.
@@ -52,26 +53,30 @@ class FitForm:
         them.
         """
         # a bit per resource; bit 0 if the request exceeds allocatable
-        insufficient = np.zeros(len(table), np.int64)
+        insufficient, is_any_short = np.zeros(len(table), np.int64), False
         for bit, (name, amount) in enumerate({PODS: 1, **pod.requests}.items(), 1):
             if amount > 0 and not self._plugin.ignores(name):
                 allocatable = table.allocatable(name)
-                short = amount > allocatable - table.requested(name) - reserved(name)
+                short = amount + reserved(name) > allocatable - table.requested(name)
                 if name in self._plugin.devices:
                     short &= allocatable > 0
                 if short.any():
+                    is_any_short = True
                     insufficient |= short.astype(np.int64) << min(bit, _LAST_BIT)
                     insufficient |= short & (amount > allocatable)
+        if not is_any_short:
+            return
         insufficient[filtered.codes > 0] = 0
         if insufficient.any():
             kinds, first, codes = np.unique(insufficient, return_index=True, return_inverse=True)
             reasons = [check(pod, table.nodes[row]) for row in first[kinds > 0].tolist()]
             filtered.reject_each(codes + (kinds[0] > 0), [None, *reasons])
 
-    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
+    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Return the weighted average of the resources' scores."""
         requested = tuple(pod.counted.get(each.name, 0) for each in self._strategy.resources)
-        return table.computed((self, requested), partial(self._scores, requested, table))[rows]
+        vectorised, one = partial(self._scores, requested, table), partial(self._plugin.score, pod)
+        return table.computed((self, requested), vectorised, one)[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
         total, weights = np.zeros(len(rows), np.int64), np.zeros(len(rows), np.int64)
@@ -105,15 +110,17 @@ class FitForm:
 class BalancedForm:
     """The vectorised form of NodeResourcesBalancedAllocation."""
 
-    def __init__(self, resources: Sequence[str]) -> None:
-        self._resources = resources
+    def __init__(self, plugin: BalancedAllocation) -> None:
+        self._plugin = plugin
+        self._resources = plugin.resources
 
-    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
+    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score nodes by how balanced their resource utilization is; 100 is even."""
         requested = tuple(pod.requests.get(name, 0) for name in self._resources)
         if not any(requested):
-            return np.zeros(len(rows), np.int64)
-        return table.computed((self, requested), partial(self._scores, requested, table))[rows]
+            return 0
+        vectorised, one = partial(self._scores, requested, table), partial(self._plugin.score, pod)
+        return table.computed((self, requested), vectorised, one)[rows]
 
     def _scores(self, amounts: Sequence[int], table: Table, rows: Ints) -> Ints:
         shares = []

@@ -29,7 +29,7 @@ class FilterResults:
 
     def reject_each(self, codes: Ints, reasons: Sequence[Rejection | None]) -> None:
         """Reject nodes with a non-zero code, each with the reason at that index."""
-        if codes.any():
+        if len(reasons) > 1 and codes.any():
             new = (codes > 0) & (self.codes == 0)
             self.codes[new] = codes[new] + (len(self.reasons) - 1)
             self.reasons.extend(reasons[1:])

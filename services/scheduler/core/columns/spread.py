@@ -15,7 +15,7 @@ from ..plugins.pod_topology_spread import (
 from ..pod_counts import NODE
 from .counts import at_nodes
 from .results import FilterResults
-from .table import Flags, Ints, Table
+from .table import Flags, Ints, Scores, Table
 
 
 class PodTopologySpreadForm:
@@ -43,12 +43,12 @@ class PodTopologySpreadForm:
             )
         return True
 
-    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Ints:
+    def scores(self, pod: PodInfo, table: Table, rows: Ints) -> Scores:
         """Score nodes higher the fewer matching pods their topology domains have."""
         constraints = self._plugin.constraints(pod, "ScheduleAnyway")
-        scores = np.zeros(len(rows), np.int64)
         if not constraints:
-            return scores
+            return 0
+        scores = np.zeros(len(rows), np.int64)
         keys = {each.key for each in constraints} if self._plugin.needs_labels(pod) else set()
         domains = {each.key: table.domains(each.key)[0][rows] for each in constraints}
         scored = np.ones(len(rows), np.bool_)

@@ -18,12 +18,17 @@ from ..pod_needs import AMOUNT_MAX
 Ints: TypeAlias = npt.NDArray[np.int64]
 Floats: TypeAlias = npt.NDArray[np.float64]
 Flags: TypeAlias = npt.NDArray[np.bool_]
+Scores: TypeAlias = Ints | int
+"""A score for each node, or one score for all of them."""
 
 COLUMNS_MAX = 500
 """Maximum cached columns; beyond this, the least recently used is evicted."""
 
 CHANGES_MIN = 1000
 """The minimum number of row changes kept, for updating columns incrementally."""
+
+FEW_ROWS = 8
+"""Up to this many rows are computed faster one by one than with array operations."""
 
 
 class Codes:
@@ -124,12 +129,20 @@ class Table:
             nodes = (self.nodes[row] for row in rows.tolist())
             return np.fromiter(map(compute, nodes), np.int64, len(rows))
 
-        return self.computed(key, compute_rows, with_pods=with_pods)
+        return self.computed(key, compute_rows, compute, with_pods=with_pods)
 
     def computed(
-        self, key: Hashable, compute: Callable[[Ints], Ints], *, with_pods: bool = True
+        self,
+        key: Hashable,
+        compute: Callable[[Ints], Ints],
+        compute_one: Callable[[NodeInfo], int] | None = None,
+        *,
+        with_pods: bool = True,
     ) -> Ints:
-        """Like `column`, but vectorised: `compute` takes an array of rows."""
+        """Like `column`, but vectorised: `compute` takes an array of rows.
+
+        `compute_one`, which must give the same results, is used if only a few rows have changed.
+        """
         changes = self._pod_changes if with_pods else self._node_changes
         column = self._columns.get(key)
         if column is None or column.position < changes.start:
@@ -139,9 +152,13 @@ class Table:
         elif column.position < changes.end:
             if len(column.rows) < len(self):
                 column.rows = _grow(column.rows, len(self))
-            changed = set(changes.rows[column.position - changes.start :])
-            rows = np.array([row for row in changed if row < len(self)], np.int64)
-            column.rows[rows] = compute(rows)
+            size, changed = len(self), set(changes.rows[column.position - changes.start :])
+            rows = [row for row in changed if row < size]
+            if compute_one is not None and len(rows) <= FEW_ROWS:
+                for row in rows:
+                    column.rows[row] = compute_one(self.nodes[row])
+            else:
+                column.rows[rows] = compute(np.array(rows, np.int64))
             column.position = changes.end
         self._columns.move_to_end(key)
         return column.rows[: len(self)]

@@ -6,7 +6,6 @@ import pytest
 
 from pybernetes.api.core_v1 import Event, Node, Pod
 from pybernetes.api.meta_v1 import ObjectMeta
-from pybernetes.client import events
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import FakeClock
@@ -88,10 +87,9 @@ async def test_unavailable_is_retried_and_forbidden_drops_the_event(
     assert (fake.list(Event), recorder.dropped) == ([], 1)
 
 
-async def test_full_queue_drops_the_oldest_event(
-    recorder: EventRecorder, fake: FakeObjects, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(events, "PENDING_MAX", 2)
+async def test_full_queue_drops_the_oldest_event(client: ObjectsClient, fake: FakeObjects) -> None:
+    clock, ids = FakeClock(), SequentialIds()
+    recorder = EventRecorder(client, component="test", clock=clock, ids=ids, pending_max=2)
     for reason in ("A", "B", "C"):
         recorder.event(POD, "Normal", reason, "")
     await flush(recorder)
