@@ -30,16 +30,14 @@ deadlocked.
 HUNG_BUSY_CHECKS = 120
 """The limit for a process that uses the CPU or the disk, as when it loads gigabytes."""
 
-EARLY = ("apiserver", "controller")
-"""These follow the stores, before the remaining programs are loaded."""
-
 START_ORDER = (
     "store-",
-    *EARLY,
+    "apiserver",
     "machine",
     "node-",
     "simulated",
     "proxy",
+    "controller",
     "autoscaler",
     "scheduler",
 )

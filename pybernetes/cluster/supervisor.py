@@ -30,7 +30,7 @@ from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 
 from . import cleanup, forks, old_proxy, preload, programs, rootless, run_dir, store_data
-from .children import CHECK_INTERVAL_S, EARLY, Child, Processes
+from .children import CHECK_INTERVAL_S, Child, Processes
 from .listeners import Listeners
 from .pki.certificates import Issuing
 from .pki.renewal import Renewal
@@ -103,15 +103,11 @@ class Supervisor:
         self._control.setblocking(False)
         self._selector.register(self._control, selectors.EVENT_READ, self._accept)
         *others, last = self._processes.to_start()
-        # The slowest steps run while the other programs load: the stores' election or, with a
-        # single store, the API server's bootstrap; then the controllers' initial lists.
-        first = max(self._spec.stores, 2)
-        second = first + sum(each.plan.name in EARLY for each in others[first:])
-        for group, loaded in (
-            (others[:first], others[:first]),
-            (others[first:second], others[first:second]),
-            (others[second:], self._processes.children.values()),
-        ):
+        # The slowest step runs while the other programs load: the stores' election, or with a
+        # single store the API server's bootstrap.
+        count = max(self._spec.stores, 2)
+        early, rest = others[:count], others[count:]
+        for group, loaded in ((early, early), (rest, self._processes.children.values())):
             preload.load(child.plan.program for child in loaded)
             issuing.wait_for_services()
             preload.prepare_fork(self._spec.pki / "ca.crt")

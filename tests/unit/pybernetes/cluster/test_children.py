@@ -14,7 +14,7 @@ def cluster() -> Processes:
 
 def test_processes_with_the_slowest_startup_start_first() -> None:
     assert [child.plan.name for child in cluster().to_start()] == [
-        *("store-1", "apiserver", "controller", "node-1", "proxy", "scheduler"),
+        *("store-1", "apiserver", "node-1", "proxy", "controller", "scheduler"),
     ]
 
 
