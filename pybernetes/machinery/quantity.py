@@ -37,7 +37,7 @@ _BINARY_DIGITS_MAX = 14
 
 def parse(value: str | int | float) -> Decimal:
     """Return the exact amount, rounded away from zero at nano. Raises ValueError if malformed."""
-    return _parse(_text(value))[0]
+    return _parse(value if isinstance(value, str) else _text(value))[0]
 
 
 def canonical(value: str | int | float) -> str:

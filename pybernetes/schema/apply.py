@@ -137,7 +137,7 @@ def merge(shape: Shape, live: Any, config: Any) -> Any:
     """
     if shape.is_open:
         shape = resolved(shape, live, config)
-    if shape is ATOMIC or not live:
+    if shape is ATOMIC or not live or live == config:
         return config
     if not config:
         return live

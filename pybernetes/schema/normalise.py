@@ -286,7 +286,7 @@ def _field_handler(field: Field) -> _Handler:
     item = _item_handler(field)
     keeps_empty = field.keep
     if field.map:
-        return _map_handler(item, _zero_maker(field), keeps_empty, _go_name(field))
+        return _map_handler(field, item)
     if field.repeated:
         if field.scalar is Scalar.STRING:
             return _string_list_handler(keeps_empty)
@@ -418,7 +418,10 @@ def _list_handler(item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go
     return run
 
 
-def _map_handler(item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go: str) -> _Handler:
+def _map_handler(field: Field, item: _Handler) -> _Handler:
+    zero, keeps_empty, go = _zero_maker(field), field.keep, _go_name(field)
+    plain = _PYTHON.get(field.scalar)  # values of this class need no change
+
     def run(value: Any, pending_problems: list[_PendingProblem]) -> Any:
         if value.__class__ is not dict:
             pending_problems.append(_wrong_type(value, f"map[string]{go}"))
@@ -426,6 +429,8 @@ def _map_handler(item: _Handler, zero: Callable[[], Any], keeps_empty: bool, go:
         if not value and not keeps_empty:
             return _DROP
         for key, old in value.items():
+            if old.__class__ is plain:
+                continue
             before = len(pending_problems)
             new = zero() if old is None else item(old, pending_problems)
             if new is not old:

@@ -16,7 +16,7 @@ from pybernetes.machinery.resource import Json
 from .types import Type
 from .wire_decode import decode, decode_into
 from .wire_encode import encoder
-from .wire_parts import WireError, delimited, parts, varint
+from .wire_parts import WireError, delimited, parts, read_varint, varint
 
 __all__ = [
     "ENVELOPE_TAIL",
@@ -86,6 +86,13 @@ def envelope_head(api_version: str, kind: str, size: int) -> bytes:
 def _head(api_version: str, kind: str) -> bytes:
     type_meta = b"\x0a" + delimited(api_version.encode()) + b"\x12" + delimited(kind.encode())
     return PREFIX + b"\x0a" + delimited(type_meta) + b"\x12"
+
+
+def message_of(body: bytes) -> bytes:
+    """Return the message in an envelope that `wrap` made; for a client's, use `unwrap`."""
+    size, at = read_varint(body, len(PREFIX) + 1)  # of the apiVersion and kind
+    size, at = read_varint(body, at + size + 1)
+    return body[at : at + size]
 
 
 def unwrap(body: bytes) -> Envelope:

@@ -254,7 +254,8 @@ class Operations:
         if target.subresource == "scale":
             new_scale = self._decode_subresource(target, body, media_type, options).tree
             return await self._scale(target, lambda current: new_scale, options)
-        decoded = decode(body, media_type, target.served.type, options.validation)
+        decode_body = partial(decode, body, media_type, target.served.type, options.validation)
+        decoded = decode_body()
         if needs_name:  # REST; over gRPC the reference's name is enough
             meta.check_has_name(decoded.tree, target.name)
         with warn_on_error(decoded.warnings):
@@ -265,6 +266,7 @@ class Operations:
                 decoded.tree,
                 options,
                 subresource=target.subresource,
+                reread=lambda: decode_body().tree,
             )
         return replace(written, warnings=[*decoded.warnings, *written.warnings])
 

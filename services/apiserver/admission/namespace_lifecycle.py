@@ -6,19 +6,26 @@ earlier only where other plugins would otherwise look up the namespace's content
 
 from pybernetes.machinery.resource import Json, Resource
 
+from ..core.watching.entry import Entry
 from ..storage import paths
 from ..writing.namespaces import NAMESPACES, check_deletable, check_open, is_certainly_active
 from .chain import Attributes
 from .summary import Objects
 
 
-async def namespace_of(objects: Objects, name: str) -> Json | None:
-    """Return a namespace, or None. A cache miss is retried on an up-to-date cache."""
+async def namespace_entry(objects: Objects, name: str) -> Entry | None:
+    """Return a namespace's cache entry, or None. A miss is retried on an up-to-date cache."""
     cache, key = objects.of(NAMESPACES), paths.key(NAMESPACES, "", name)
     entry = cache.get(key)
     if entry is None:
         await objects.fresh()
         entry = cache.get(key)
+    return entry
+
+
+async def namespace_of(objects: Objects, name: str) -> Json | None:
+    """Return a namespace, or None."""
+    entry = await namespace_entry(objects, name)
     return entry.tree() if entry is not None else None
 
 

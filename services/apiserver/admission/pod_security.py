@@ -15,7 +15,7 @@ from ..core.watching.selection import Selection
 from ..storage import paths
 from ..writing.namespaces import NAMESPACES
 from .chain import Attributes
-from .namespace_lifecycle import namespace_of
+from .namespace_lifecycle import namespace_entry
 from .summary import Objects
 
 PODS: Final = Resource("", "v1", "Pod", "pods", namespaced=True)
@@ -64,8 +64,8 @@ class PodSecurity:
         if self._is_exempt(attributes):
             return
         is_pod = attributes.resource.plural == "pods"
-        namespace = await namespace_of(self._objects, attributes.namespace)
-        policy, faults = levels.policy_of(trees.labels_of(namespace), self._default)
+        namespace = await namespace_entry(self._objects, attributes.namespace)
+        policy, faults = levels.policy_of(namespace.labels if namespace else {}, self._default)
         if not faults and policy.is_privileged:
             _annotate_privileged(attributes)
             return

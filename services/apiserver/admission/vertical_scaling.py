@@ -60,8 +60,10 @@ class VerticalScaling:
         return None if self._all(AUTOSCALERS, attributes.namespace) else True
 
     def _all(self, resource: Resource, namespace: str) -> list[Entry]:
-        prefix = paths.collection(resource, namespace)
-        return [*self._cache_of(resource).select(prefix, Selection(namespace))]
+        cache = self._cache_of(resource)
+        if not len(cache):
+            return []
+        return [*cache.select(paths.collection(resource, namespace), Selection(namespace))]
 
     def _owners(self, pod: Json, namespace: str) -> Iterator[tuple[str, str, str]]:
         """Yield the pod's chain of controller owners."""

@@ -78,7 +78,9 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
 
     async def Get(self, request: pb.GetRequest, context: Context) -> pb.ObjectReply:
         """Return one object."""
-        async with self.authorized(request.ref, "get", context) as (call, target):
+        ref = request.ref
+        async with self._call(ref, "get", context, None) as call:
+            target = await self._target(call, ref, "get", b"")
             payload, version = payload_of(request.payload, target), request.resource_version
             if target.subresource == "scale":
                 body = payload.of_json(await self._operations.get(target, version))

@@ -233,10 +233,10 @@ class BuiltInCalls(CustomCalls):
         return self._ref(None, metadata.namespace, name), body
 
     def _item(self, body: bytes) -> bytes:
-        return wire.unwrap(body).raw
+        return wire.message_of(body)
 
     def _response(self, reply: pb.ObjectReply) -> bytes:
-        return wire.unwrap(reply.object).raw
+        return wire.message_of(reply.object)
 
     def _deleted(self, reply: pb.ObjectReply) -> bytes:
         envelope = wire.unwrap(reply.object)

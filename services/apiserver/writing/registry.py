@@ -168,10 +168,12 @@ class Registry:
         options: Options,
         *,
         subresource: str = "",
+        reread: Callable[[], Json] | None = None,
     ) -> Written:
-        """Replace an object or one of its subresources."""
+        """Replace an object or a subresource. With `reread`, for retries, `tree` is not copied."""
+        unused, again = ([tree], reread) if reread else ([], partial(_copy, tree))
         change = _Change(
-            lambda _: _copy(tree),
+            lambda _: unused.pop() if unused else again(),
             lambda old, new: self._preparer.replaced(
                 served, namespace, name, old, new, options, subresource
             ),

@@ -66,8 +66,7 @@ class Pods(Strategy):
         if trees.count(spec, "terminationGracePeriodSeconds") < 0:
             spec["terminationGracePeriodSeconds"] = 1
         for container in containers(spec, "initContainers", "containers"):
-            limits = trees.members(container, "resources.limits")
-            if limits:
+            if limits := (container.get("resources") or {}).get("limits"):
                 requests = trees.ensure(container["resources"], "requests")
                 for name, amount in limits.items():
                     requests.setdefault(name, amount)
@@ -75,7 +74,8 @@ class Pods(Strategy):
                 for port in trees.items(container, "ports"):
                     if not port.get("hostPort") and port.get("containerPort"):
                         port["hostPort"] = port["containerPort"]
-        _sync_ips(trees.members(obj, "status"))
+        if status := obj.get("status"):
+            _sync_ips(status)
 
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Set the phase to Pending and compute the QoS class."""
@@ -208,8 +208,8 @@ def qos_class(pod: Json) -> str:
     spec = trees.members(pod, "spec")
     is_pod_level = trees.at(spec, "resources.requests") or trees.at(spec, "resources.limits")
     for container in [spec] if is_pod_level else containers(spec, "initContainers", "containers"):
-        limits = trees.members(container, "resources.limits")
-        container_requests = trees.members(container, "resources.requests")
+        resources = container.get("resources") or {}
+        limits, container_requests = resources.get("limits") or {}, resources.get("requests") or {}
         for name in _QOS_RESOURCES:
             for amount in (limits.get(name), container_requests.get(name, limits.get(name))):
                 if amount is not None and amount != "0":
@@ -239,6 +239,7 @@ def _gated_sources(spec: Json) -> list[tuple[Json, str]]:
     return [
         (source, key)
         for volume in trees.items(spec, "volumes")
+        if "projected" in volume
         for source in trees.items(volume, "projected.sources")
         for key in ("clusterTrustBundle", "podCertificate")
         if key in source and not source[key].get("optional")

@@ -77,8 +77,9 @@ def pull_policy(image: str) -> str:
 def round_resources(resources: Json) -> None:
     """Round every quantity of a ResourceRequirements up to thousandths."""
     for member in ("limits", "requests"):
-        for name, amount in trees.members(resources, member).items():
-            resources[member][name] = quantity.rounded_up_to_milli(str(amount))
+        amounts = resources.get(member) or {}
+        for name, amount in amounts.items():
+            amounts[name] = quantity.rounded_up_to_milli(str(amount))
 
 
 def validate_pod_spec(spec: Json, field: str, *, is_pod: bool = False) -> Causes:

@@ -115,9 +115,9 @@ class Entry:
 
 def value_of(tree: Json) -> bytes:
     """Encode an object for the store: without resourceVersion, and with metadata near the start."""
-    metadata = {key: value for key, value in tree["metadata"].items() if key != "resourceVersion"}
-    value = {"kind": tree["kind"], "apiVersion": tree["apiVersion"], "metadata": metadata}
-    value.update((key, part) for key, part in tree.items() if key not in value)
+    value = {"kind": tree["kind"], "apiVersion": tree["apiVersion"], "metadata": None, **tree}
+    value["metadata"] = dict(tree["metadata"])
+    value["metadata"].pop("resourceVersion", None)
     return orjson.dumps(value)
 
 
