@@ -77,3 +77,7 @@ def _volume(name: str) -> Json:
         {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": field}]}},
     ]
     return {"name": name, "projected": {"sources": sources, "defaultMode": MODE}}
+
+
+PROJECTED: Json = _volume("")["projected"]
+"""The token volume's source, which nearly every pod has. It is valid and causes no warning."""

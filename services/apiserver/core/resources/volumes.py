@@ -12,6 +12,7 @@ from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.resource import Json
 
 from .. import trees
+from ..auth import account_volumes
 from ..rules import checks
 from ..rules.checks import Causes
 from . import volume_sources as sources
@@ -153,6 +154,8 @@ def _downward(source: Json, field: str) -> Causes:
 
 
 def _projected(source: Json, field: str) -> Causes:
+    if source == account_volumes.PROJECTED:
+        return
     yield from _mode(source.get("defaultMode"), f"{field}.defaultMode")
     used_paths: set[str] = set()
     for path, each in trees.indexed(source, "sources", f"{field}."):

@@ -9,6 +9,7 @@ from typing import Final
 from pybernetes.machinery.resource import Json
 
 from .. import trees
+from ..auth import account_volumes
 
 _NAMED: Final = {"configMap": ("ConfigMap", "name"), "secret": ("Secret", "secretName")}
 
@@ -27,7 +28,7 @@ def of_paths(volumes: Iterable[Json]) -> Iterator[str]:
         sources = trees.items(volume.get("projected"), "sources")
         if not all(sources):
             yield f'volume "{name}" (Projected) has no sources provided'
-        if len(sources) > 1:
+        if len(sources) > 1 and volume["projected"] != account_volumes.PROJECTED:
             yield from _overlaps(name, "Projected", _parts(sources))
 
 

@@ -170,6 +170,7 @@ def test_envelope_carries_api_version_and_kind() -> None:
     body = wire.wrap("v1", "Pod", b"abc")
     assert body == b"k8s\0\x0a\x09\x0a\x02v1\x12\x03Pod\x12\x03abc\x1a\0\x22\0"
     assert wire.unwrap(body) == wire.Envelope("v1", "Pod", b"abc")
+    assert wire.message_of(body) == b"abc"
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import pytest
 from pybernetes.machinery.errors import ApiError, BadRequest
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme
-from pybernetes.services.apiserver.wire.decode import tree_of
+from pybernetes.services.apiserver.wire.decode import FieldValidation, tree_of
 from pybernetes.services.apiserver.writing.patches import Patch, PatchRequest, PatchType
 
 
@@ -17,6 +17,14 @@ def patched(type_: PatchType, changes: Any, tree: Json | None = None) -> Json:
     assert schema is not None
     request = PatchRequest(type_, orjson.dumps(changes))
     return tree_of(Patch(request, schema).applied_to(tree or {"data": {"a": "1"}}), schema)
+
+
+def test_patched_value_is_checked_although_python_finds_it_equal_to_the_stored_one() -> None:
+    schema = scheme.load().kind("apps", "v1", "Deployment")
+    assert schema is not None
+    patch = Patch(PatchRequest(PatchType.MERGE, b'{"spec":{"replicas":true}}'), schema)
+    with pytest.raises(ApiError, match="cannot unmarshal bool"):
+        patch.decoded({"spec": {"replicas": 1}}, FieldValidation.WARN)
 
 
 def test_patch_result_is_subject_to_the_nesting_depth_limit() -> None:

@@ -8,6 +8,7 @@ import pytest
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.component.ids import SequentialIds
+from pybernetes.machinery.errors import Invalid
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme
 from pybernetes.schema.normalise import normalise
@@ -53,6 +54,14 @@ def test_equal_quantity_in_another_notation_keeps_the_generation(
     (container,) = decision.tree["spec"]["template"]["spec"]["containers"]
     assert container["resources"]["requests"]["memory"] == amount
     assert decision.tree["metadata"]["generation"] == generation
+
+
+def test_pod_spec_is_validated_only_if_it_changes() -> None:
+    old = create("Pod", spec={"containers": [CONTAINER]})
+    old["spec"]["nodeName"] = "Not_A_Name"
+    assert isinstance(replaced(old, lambda new: new["metadata"].update(labels={"a": "b"})), Store)
+    with pytest.raises(Invalid, match="nodeName"):
+        replaced(old, lambda new: new["spec"].update(activeDeadlineSeconds=1))
 
 
 def test_immutable_quantity_may_change_notation() -> None:
