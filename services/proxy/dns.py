@@ -20,7 +20,7 @@ from pybernetes.component.logs import get_logger
 from .config import Config
 from .core.answers import decide
 from .core.zone import Zone
-from .datagrams import DATAGRAM_BYTES_MAX, DATAGRAMS_MAX
+from .datagram_batch import DatagramBatch
 from .forwarder import RESOLVER_TIMEOUT_S, Forwarder, Resolvers, Send
 from .on_demand import first_object
 from .sockets import Network, Place
@@ -93,7 +93,9 @@ class DnsServer:
         loop = asyncio.get_running_loop()
         udp_sock, tcp_sock = await self._bind()
         with udp_sock, tcp_sock, ExitStack() as resources:
-            loop.add_reader(udp_sock.fileno(), self._read_datagrams, udp_sock)
+            loop.add_reader(
+                udp_sock.fileno(), self._read_datagrams, udp_sock, DatagramBatch(udp_sock)
+            )
             resources.callback(loop.remove_reader, udp_sock.fileno())
             server = await loop.create_server(lambda: _TcpClient(self), sock=tcp_sock)
             resources.callback(server.close)
@@ -112,20 +114,15 @@ class DnsServer:
         """Stop receiving queries, so that the successor proxy handles them."""
         self._is_replaced.set()
 
-    def _read_datagrams(self, sock: socket.socket) -> None:
-        cached, receive, send = self._zone.responses.get, sock.recvfrom, sock.sendto
-        for _ in range(DATAGRAMS_MAX):
-            try:
-                message, client = receive(DATAGRAM_BYTES_MAX)
-            except BlockingIOError:
-                return
+    def _read_datagrams(self, sock: socket.socket, batch: DatagramBatch) -> None:
+        cached = self._zone.responses.get
+        responses: list[bytes | None] = []
+        for number, message in enumerate(batch.receive()):
             if (response := cached(message[2:])) is None:
-                self.receive(message, partial(_send_datagram, sock, client), by_tcp=False)
-                continue
-            try:
-                send(message[:2] + response, client)
-            except OSError as error:  # the client retries
-                log.debug("response dropped", error=str(error))
+                send = partial(_send_datagram, sock, batch.sender(number))
+                self.receive(message, send, by_tcp=False)
+            responses.append(response and message[:2] + response)
+        batch.reply(responses)
 
     async def _bind(self) -> tuple[socket.socket, socket.socket]:
         last_error, network = "", self._network
