@@ -47,7 +47,8 @@ BULK_BYTES = 64 << 10
 """A read of this size switches to splice(2); a splice of under a quarter of it switches back."""
 
 ROUNDS_MAX = 8
-"""Maximum reads from one socket per event loop iteration, for fairness."""
+SPLICES_MAX = 2
+"""Maximum reads, and splices, from one socket per event loop iteration, for fairness."""
 
 EVENTS_MAX = 128
 ACCEPTS_MAX = 64
@@ -196,7 +197,7 @@ class Engine:
                     self._pause(listener, error)
                     return
                 continue  # the client has already disconnected; see accept(2)
-            side = self._sides[sock.fileno()] = Side(sock)
+            side = self._sides[sock.fileno()] = Side(sock, sock.fileno())
             side.chooser = listener.chooser_of(sock)
             side.client_ip = client_ip
             self._idle.clear()
@@ -237,7 +238,7 @@ class Engine:
             log.error("cannot connect", error=str(error), sockets=len(self._sides))
             self._reset(client)
             return
-        side = self._sides[sock.fileno()] = Side(sock)
+        side = self._sides[sock.fileno()] = Side(sock, sock.fileno())
         side.up = False
         side.backend, side.started_s = backend, now_s
         side.peer, client.peer = client, side
@@ -361,7 +362,7 @@ class Engine:
             return
         piped = dst.piped
         reader, writer = dst.pipe = pipe
-        for _ in range(ROUNDS_MAX):
+        for _ in range(SPLICES_MAX):
             if not piped:
                 try:
                     piped = os.splice(src.fd, writer, PIPE_BYTES, flags=_SPLICE_FLAGS)

@@ -4,6 +4,8 @@ import socket
 from collections.abc import Callable, Collection
 from typing import Protocol
 
+from msgspec import Struct
+
 from .core.table import Backend
 from .pipes import Pipe
 
@@ -20,54 +22,30 @@ ChooserOf = Callable[[socket.socket], Chooser]
 """Returns the chooser for an accepted socket."""
 
 
-class Listener:
+class Listener(Struct):
     """A listening socket."""
 
-    __slots__ = ("chooser_of", "sock")
-
-    def __init__(self, sock: socket.socket, chooser_of: ChooserOf) -> None:
-        self.sock = sock
-        self.chooser_of = chooser_of
+    sock: socket.socket
+    chooser_of: ChooserOf
 
 
-class Side:
+class Side(Struct, eq=False):
     """One socket of a connection. The peer of a side that was closed is None."""
 
-    __slots__ = (
-        "backend",
-        "bulk",
-        "chooser",
-        "client_ip",
-        "eof",
-        "fd",
-        "is_ending",
-        "peer",
-        "pending",
-        "pipe",
-        "piped",
-        "shut",
-        "sock",
-        "started_s",
-        "timed_out",
-        "tried",
-        "up",
-    )
-
-    def __init__(self, sock: socket.socket) -> None:
-        self.sock = sock
-        self.fd = sock.fileno()
-        self.peer: Side | None = None
-        self.pending: memoryview | None = None  # to be written to this socket
-        self.pipe: Pipe | None = None  # unsent data in a pipe; `piped` is its size
-        self.piped = 0
-        self.eof = False  # EOF has been read
-        self.is_ending = False  # its FIN has arrived, perhaps behind unread bytes
-        self.shut = False  # shut down for writing
-        self.up = True
-        self.bulk = False
-        self.backend: Backend | None = None  # this field and the next are for backend sides only
-        self.started_s = 0.0
-        self.chooser: Chooser | None = None  # the remaining fields are for client sides only
-        self.client_ip = ""
-        self.tried: tuple[Backend, ...] = ()
-        self.timed_out: Backend | None = None  # a backend whose connect timed out: the last resort
+    sock: socket.socket
+    fd: int
+    peer: "Side | None" = None
+    pending: memoryview | None = None  # to be written to this socket
+    pipe: Pipe | None = None  # unsent data in a pipe; `piped` is its size
+    piped: int = 0
+    eof: bool = False  # EOF has been read
+    is_ending: bool = False  # its FIN has arrived, perhaps behind unread bytes
+    shut: bool = False  # shut down for writing
+    up: bool = True
+    bulk: bool = False
+    backend: Backend | None = None  # this field and the next are for backend sides only
+    started_s: float = 0.0
+    chooser: Chooser | None = None  # the remaining fields are for client sides only
+    client_ip: str = ""
+    tried: tuple[Backend, ...] = ()
+    timed_out: Backend | None = None  # a backend whose connect timed out: the last resort
