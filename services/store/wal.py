@@ -164,8 +164,8 @@ class Wal:
         disk = self._disk
         for path, following in pairwise(disk.files(self._directory, SUFFIX)):
             beginning = disk.read(following, 0, START_BYTES)
-            start = next(records(beginning, following, is_last=True))[0]
-            if start.index > index:
+            start = next(records(beginning, following, is_last=True), None)
+            if start is None or start[0].index > index:  # None: `begin` is writing it
                 return
             disk.unlink(path)
 
