@@ -24,9 +24,6 @@ T = TypeVar("T")
 
 DISK_FULL_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 
-FAST_SYNC_S = 0.001
-"""Faster syncs run on the event loop: the thread handoff would add a third or more."""
-
 LATENCY_DECAY = 0.5
 """Factor by which the latency estimate decays with each sync."""
 
@@ -90,8 +87,8 @@ class Thread(Protocol):
         ...
 
     @property
-    def is_fast(self) -> bool:
-        """Whether recent jobs took less time than a round trip to the thread."""
+    def latency_s(self) -> float:
+        """How long recent jobs took."""
         ...
 
     def run_inline(self, work: Callable[..., T], *args: object) -> T:
@@ -201,7 +198,7 @@ class SystemThread:
 
     def __init__(self, name: str) -> None:
         self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
-        self._latency_s = FAST_SYNC_S
+        self.latency_s = 0.0
         self._thread = OsThread(target=self._work, name=name, daemon=True)
         self._thread.start()
 
@@ -224,10 +221,6 @@ class SystemThread:
             raise error
         return cast("T", result)
 
-    @property
-    def is_fast(self) -> bool:
-        return self._latency_s < FAST_SYNC_S
-
     def run_inline(self, work: Callable[..., T], *args: object) -> T:
         result, error = self._timed(work, args)
         if error is not None:
@@ -241,7 +234,7 @@ class SystemThread:
         outcome = _outcome(work, args)
         elapsed_s = time.perf_counter() - started_s
         # One slow sync raises the estimate at once; it decays over the following fast ones.
-        self._latency_s = max(elapsed_s, self._latency_s * LATENCY_DECAY)
+        self.latency_s = max(elapsed_s, self.latency_s * LATENCY_DECAY)
         return outcome
 
     def close(self) -> None:

@@ -303,7 +303,7 @@ class SimThread:
             job.do()
         return work(*args)
 
-    is_fast = False
+    latency_s = 1.0
     """Disables inline I/O, because faults are injected into jobs on the thread."""
 
     def run_inline(self, work: Callable[..., T], *args: object) -> T:

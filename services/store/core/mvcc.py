@@ -10,6 +10,7 @@ Compaction only sets the compacted revision; `sweep` then frees old versions in 
 
 from bisect import bisect_left
 from collections.abc import Iterator
+from operator import attrgetter
 
 from sortedcontainers import SortedList
 
@@ -157,7 +158,7 @@ class Mvcc:
     def since(self, start: int) -> Iterator[KeyValue]:
         """Yield every retained write from a revision on, in order."""
         history = self._history
-        return (history[at] for at in range(self._index(start), len(history)))
+        return map(history.__getitem__, range(self._index(start), len(history)))
 
     def before(self, record: KeyValue) -> KeyValue | None:
         """Return the version that a write replaced, or None if there was none or it was
@@ -166,9 +167,7 @@ class Mvcc:
         return self.at(record.key, record.mod_revision - 1)
 
     def _index(self, revision: int) -> int:
-        return bisect_left(
-            self._history, revision, lo=self._swept, key=lambda record: record.mod_revision
-        )
+        return bisect_left(self._history, revision, lo=self._swept, key=attrgetter("mod_revision"))
 
     def leased(self) -> Iterator[tuple[bytes, int]]:
         """Yield (key, lease ID) for every live key that is attached to a lease."""

@@ -133,9 +133,10 @@ class Engine(Library):
         """Handle an advance of the log's durable index."""
         if not self.is_leader:
             self._release_ack()
-        elif self.is_alone or any(
-            self._progress(member)[0] > self.commit_index for member in self._peers
-        ):
+        elif self.is_alone:  # the only voter's disk is the quorum
+            if self._journal.term_at(self._journal.synced_index) == self.term:
+                self._on_commit(self._journal.synced_index)
+        elif any(self._progress(member)[0] > self.commit_index for member in self._peers):
             self._tick()
 
     def _tick(self) -> None:

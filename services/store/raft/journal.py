@@ -23,6 +23,12 @@ Entry = tuple[bytes, int, int]
 FSYNC_BUCKETS_S = tuple(0.001 * 2**power for power in range(14))
 """The fsync latency histogram buckets, as in etcd."""
 
+FAST_SYNC_S = 0.001
+"""Faster syncs run on the event loop: the thread handoff would add a third or more."""
+
+ONLY_CLIENT_SYNC_S = 0.01
+"""The same limit while one client writes, and no other has requests that a sync would delay."""
+
 INLINE_BYTES_MAX = 128 << 10
 """Maximum batch written on the event loop; larger ones take longer than a thread handoff on any
 disk.
@@ -111,14 +117,15 @@ class Journal:
         self._thread.close()
         self._wal.close()
 
-    def write_inline(self) -> bool:
+    def write_inline(self, *, is_only_client: bool = False) -> bool:
         """Write and sync pending records on the event loop if that is fast; return whether it was.
 
         On a fast disk the round trip to the thread takes longer than the sync, and the clients
         waiting for these writes send no other work meanwhile.
         """
         is_due = self._unwritten and not self.is_busy
-        if not is_due or self._unwritten_bytes > INLINE_BYTES_MAX or not self._thread.is_fast:
+        is_fast = self._thread.latency_s < (ONLY_CLIENT_SYNC_S if is_only_client else FAST_SYNC_S)
+        if not is_due or self._unwritten_bytes > INLINE_BYTES_MAX or not is_fast:
             return False
         batch, truncations, last = self._take_batch()
         self._thread.run_inline(self._write, batch)

@@ -135,11 +135,14 @@ class Node(Generic[Outcome]):
     async def run(self) -> None:
         """Replicate, confirm reads and apply entries, until cancelled."""
         while True:
+            was_idle = not self._work.is_set()
             await self._work.wait()
             self._work.clear()
             self._flush()
             if self.engine.is_alone:  # with peers, send to them before syncing
-                self._journal.write_inline()
+                is_only = not self._reads.take_count() and was_idle and len(self._pending) == 1
+                if self._journal.write_inline(is_only_client=is_only) and not self._changes_queued:
+                    self._work.clear()  # the commit that set it is applied below
             self._reads.begin()
             self._apply()
             self._notify_commit()

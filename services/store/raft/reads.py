@@ -55,9 +55,16 @@ class Reads:
         self._remote: list[tuple[str, int]] = []
         self._round: _Round | None = None
         self._awaiting_apply: list[tuple[int, list[Waiter]]] = []
+        self._count = 0
+
+    def take_count(self) -> int:
+        """Return the number of reads since the last call."""
+        reads, self._count = self._count, 0
+        return reads
 
     async def barrier(self) -> None:
         """Wait until everything committed before this call has been applied locally."""
+        self._count += 1
         engine = self._engine
         if engine.is_alone and engine.may_read and engine.applied_index == engine.commit_index:
             return
