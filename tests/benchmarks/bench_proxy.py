@@ -17,7 +17,20 @@ from collections.abc import Callable
 from functools import cached_property, partial
 from ipaddress import IPv4Address
 
-from network_lab import Lab, compare, cpu_s, is_listening, lab, measure, until, wrk
+import ratios
+from network_lab import (
+    CORES,
+    SERVER_CORE,
+    Lab,
+    Pod,
+    compare,
+    cpu_s,
+    is_listening,
+    lab,
+    measure,
+    until,
+    wrk,
+)
 
 from tests.support import interpreter
 from tests.support.local_cluster import run
@@ -88,14 +101,14 @@ class Bench:
         config = self.lab.file("nginx.conf", NGINX.format(directory=self.lab.directory))
         return self.lab.start("nginx", "-e", "stderr", "-c", config, pod=self.backend)
 
-    def against(self, title: str, peer: str, pid: int, *loads: Callable[[], float]) -> None:
+    def against(self, title: str, peer: str, pid: int, *loads: Callable[[], float]) -> list[float]:
         servers = {
             "pybernetes": partial(measure, self.lab.proxy_pid, loads[0]),
             peer: partial(measure, pid, loads[1]),
         }
-        compare(title, servers, self.rounds)
+        return compare(title, servers, self.rounds)
 
-    def http(self, title: str, *flags: str) -> None:
+    def http(self, title: str, *flags: str) -> list[float]:
         """Benchmark HTTP.
 
         The backend must see the client's IP through a Service, and the node's through HAProxy.
@@ -106,10 +119,12 @@ class Bench:
         source_ips = {self.cluster_ip: self.client.address, self.peer_ip: self.lab.spec.node_ip(1)}
         urls = [f"http://{address}/?client={client}" for address, client in source_ips.items()]
         loads = [partial(wrk, self.client, url, self.seconds, *flags) for url in urls]
-        self.against(title, "HAProxy", haproxy, *loads)
+        return self.against(title, "HAProxy", haproxy, *loads)
 
     def connections(self) -> None:
-        self.http("new connections, source address kept", "-H", "Connection: close")
+        rounds = self.http("new connections, source address kept", "-H", "Connection: close")
+        title = "new connections through a Service"
+        ratios.record(title, "HAProxy", rounds, higher_is_better=True, target=1.0)
 
     def requests(self) -> None:
         self.http("keep-alive requests, source address kept")
@@ -127,13 +142,30 @@ class Bench:
         until(lambda: is_listening(self.cluster_ip, HTTP_PORT))
         until(lambda: is_listening(self.peer_ip, HTTP_PORT))
         loads = [partial(megabytes, each) for each in (self.cluster_ip, self.peer_ip)]
-        self.against("bulk transfer, MB", "HAProxy", haproxy, *loads)
+        rounds = self.against("bulk transfer, MB", "HAProxy", haproxy, *loads)
+        title = "bulk transfer through a Service"
+        ratios.record(title, "HAProxy", rounds, higher_is_better=True, target=3.0)
+
+    def coredns(self, address: str, *, is_pinned: bool) -> int:
+        corefile = self.lab.file("Corefile", COREFILE.format(address=address, spec=self.lab.spec))
+        pid = self.lab.start("coredns", "-conf", corefile, is_pinned=is_pinned)
+        until(lambda: is_listening(address, 53))
+        return pid
 
     def dns(self) -> None:
+        """Query one name from the host. Nothing is pinned, so CoreDNS can use every core."""
+        servers = (self.lab.spec.dns_address, str(IPv4Address(self.peer_ip) + 1))
+        coredns = self.coredns(servers[1], is_pinned=False)
+        self.lab.file("queries", "backend.default.svc.cluster.local A\n")
+        loads = [partial(self.dnsperf, server, {"NOERROR"}) for server in servers]
+        self.lab.pin_proxy(CORES)
+        rounds = self.against("DNS queries from the host, on all cores", "CoreDNS", coredns, *loads)
+        self.lab.pin_proxy([SERVER_CORE])
+        ratios.record("DNS queries", "CoreDNS", rounds, higher_is_better=True, target=2.0)
+
+    def pod_dns(self) -> None:
         self.add_services(DNS_SERVICES)
-        corefile = COREFILE.format(address=self.peer_ip, spec=self.lab.spec)
-        coredns = self.lab.start("coredns", "-conf", self.lab.file("Corefile", corefile))
-        until(lambda: is_listening(self.peer_ip, 53))
+        coredns = self.coredns(self.peer_ip, is_pinned=True)
         names = [f"s{number}.default" for number in range(DNS_SERVICES)]
         search = ("default.svc.cluster.local", "svc.cluster.local")
         exact = [f"{name}.svc.cluster.local A" for name in names]
@@ -144,13 +176,13 @@ class Bench:
         ):
             self.lab.file("queries", "\n".join(lines) + "\n")
             servers = (self.lab.spec.dns_address, self.peer_ip)
-            loads = [partial(self.dnsperf, server, codes) for server in servers]
+            loads = [partial(self.dnsperf, server, codes, self.client) for server in servers]
             self.against(title, "CoreDNS", coredns, *loads)
 
-    def dnsperf(self, server: str, codes: set[str]) -> float:
+    def dnsperf(self, server: str, codes: set[str], pod: Pod | None = None) -> float:
         queries = self.lab.directory / "queries"
         command = ("dnsperf", "-s", server, "-d", queries, "-l", str(self.seconds), "-q", "100")
-        output = run(*self.client.command(*command))
+        output = run(*(pod.command(*command) if pod else command))
         responses = dict(re.findall(r"([A-Z]+) (\d+) \(", output))
         assert set(responses) == codes, output
         return sum(map(int, responses.values()))
@@ -192,8 +224,9 @@ ROWS: dict[str, tuple[Callable[[Bench], None], tuple[str, ...]]] = {
     "bulk": (Bench.bulk, ("haproxy", "iperf3", "ss")),
     "connections": (Bench.connections, ("haproxy", "nginx", "wrk")),
     "requests": (Bench.requests, ("haproxy", "nginx", "wrk")),
-    "change-few": (partial(Bench.change, total=FEW), ()),
     "dns": (Bench.dns, ("coredns", "dnsperf")),
+    "change-few": (partial(Bench.change, total=FEW), ()),
+    "pod-dns": (Bench.pod_dns, ("coredns", "dnsperf")),
     "change-many": (partial(Bench.change, total=MANY), ()),
 }
 """The benchmark rows, ordered by the number of Services that they need."""

@@ -22,6 +22,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import ratios
 import store_load as load
 import uvloop
 from store_load import Measurement, Servers
@@ -159,6 +160,14 @@ def compare(servers: list[Servers], name: str, members: int, quick: bool, rounds
         )
 
 
+def one_client(servers: list[Servers], rounds: int) -> None:
+    """Record the ratio of one client's puts to etcd's in each round."""
+    rates = [uvloop.run(load.alternating_puts(servers)) for _ in range(rounds)]
+    values = [each["ours"] / each["etcd"] for each in rates]
+    title = "one client's puts on one member"
+    ratios.record(title, "etcd", values, higher_is_better=True, target=1.0)
+
+
 def snapshots(directory: Path) -> None:
     """Print write performance during a 1 GB snapshot; etcd takes no such snapshots."""
     with pybernetes_store(directory, 1) as servers:
@@ -204,6 +213,8 @@ def main() -> None:
                 servers = [stack.enter_context(store) for store in stores]
                 for name in group:
                     compare(servers, name, members, arguments.quick, arguments.rounds)
+                if members == 1 and "put" in group:
+                    one_client(servers, arguments.rounds or (1 if arguments.quick else ROUNDS))
     if "snapshot" in only:
         with tempfile.TemporaryDirectory(dir=Path.cwd(), prefix=".bench-") as scratch:
             snapshots(Path(scratch))

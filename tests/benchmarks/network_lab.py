@@ -58,8 +58,11 @@ class Lab:
         tls.load_cert_chain(spec.pki / "admin.crt", spec.pki / "admin.key")
         api = HTTPSConnection(spec.api_address, spec.api_port, context=tls, timeout=WAIT_S)
         self._api = stack.enter_context(closing(api))
+        self.pin_proxy([SERVER_CORE])
+
+    def pin_proxy(self, cores: list[int]) -> None:
         for thread in Path(f"/proc/{self.proxy_pid}/task").iterdir():
-            os.sched_setaffinity(int(thread.name), {SERVER_CORE})
+            os.sched_setaffinity(int(thread.name), cores)
 
     def request(self, method: str, path: str, body: Any = None) -> Any:
         """Send an API request that must succeed. A PATCH is a merge patch."""
@@ -96,10 +99,10 @@ class Lab:
         path.write_text(text)
         return path
 
-    def start(self, *command: str | Path, pod: Pod | None = None) -> int:
+    def start(self, *command: str | Path, pod: Pod | None = None, is_pinned: bool = True) -> int:
         """Run a backend in a pod, or else a measured server on the host. Return its pid."""
         pinned = pod.command(*command) if pod else ["taskset", "-c", str(SERVER_CORE), *command]
-        process = subprocess.Popen(pinned, stdout=subprocess.DEVNULL)
+        process = subprocess.Popen(pinned if is_pinned else command, stdout=subprocess.DEVNULL)
         self._stack.callback(process.wait)
         self._stack.callback(process.terminate)
         return process.pid
@@ -152,8 +155,11 @@ def measure(pid: int, load: Callable[[], float]) -> Sample:
     return Sample(count / (time.perf_counter() - started_s), (cpu_s(pid) - used_s) / count)
 
 
-def compare(title: str, servers: Mapping[str, Callable[[], Sample]], rounds: int) -> None:
-    """Print the medians of alternating rounds, and of the first server's ratio to the second."""
+def compare(title: str, servers: Mapping[str, Callable[[], Sample]], rounds: int) -> list[float]:
+    """Print the medians of alternating rounds, and of the first server's ratio to the second.
+
+    Return the ratio of their rates in each round.
+    """
     samples: dict[str, list[Sample]] = {name: [] for name in servers}
     for number in range(rounds):
         for name in list(servers)[:: -1 if number % 2 else 1]:
@@ -162,11 +168,14 @@ def compare(title: str, servers: Mapping[str, Callable[[], Sample]], rounds: int
     for name, measurements in samples.items():
         per_s, each_s = map(statistics.median, zip(*measurements, strict=True))
         print(f"  {name:12}{per_s:12,.0f} /s{each_s * 1e6:10.1f} us of CPU each")
-    if len(samples) == 2:
-        pairs = list(zip(*samples.values(), strict=True))
-        by_rate = statistics.median(own.per_s / peer.per_s for own, peer in pairs)
-        by_cpu = statistics.median(peer.cpu_s / own.cpu_s for own, peer in pairs)
-        print(f"  {'ratio':12}{by_rate:12.2f}   {by_cpu:10.2f} per CPU second", flush=True)
+    if len(samples) != 2:
+        return []
+    pairs = list(zip(*samples.values(), strict=True))
+    by_rate = [own.per_s / peer.per_s for own, peer in pairs]
+    by_cpu = statistics.median(peer.cpu_s / own.cpu_s for own, peer in pairs)
+    median = statistics.median(by_rate)
+    print(f"  {'ratio':12}{median:12.2f}   {by_cpu:10.2f} per CPU second", flush=True)
+    return by_rate
 
 
 def _pid_of(marker: str) -> int:

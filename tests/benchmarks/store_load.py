@@ -18,6 +18,7 @@ from pybernetes.transport.channel import Channel
 
 PHASE_S = 2.0
 WARM_UP_S = 0.4
+TURN_S = 0.1
 CHANNELS = 4
 VALUE = b"x" * 300
 LARGE = 2_500
@@ -191,6 +192,22 @@ def _serializable(kv: pb_grpc.KVStub, client: int, number: int) -> Awaitable[obj
 async def puts(servers: Servers, clients: int, quick: bool) -> Measurement:
     """Measure puts."""
     return await _throughput(servers, _put, clients, quick)
+
+
+async def alternating_puts(stores: list[Servers]) -> dict[str, float]:
+    """Return one client's puts per second on each store.
+
+    The stores take short turns, because the disk's latency changes from one second to the next.
+    """
+    latencies: dict[str, list[float]] = {each.name: [] for each in stores}
+    async with AsyncExitStack() as stack:
+        stubs = {each.name: pb_grpc.KVStub(*_channels(stack, each, 1)) for each in stores}
+        for stub in stubs.values():
+            await _phase([stub], _put, 1, _within(TURN_S))
+        for _ in range(round(PHASE_S / TURN_S)):
+            for name, stub in stubs.items():
+                latencies[name] += await _phase([stub], _put, 1, _within(TURN_S))
+    return {name: len(each) / sum(each) for name, each in latencies.items()}
 
 
 async def forwarded_puts(servers: Servers, clients: int, quick: bool) -> Measurement:
