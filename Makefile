@@ -185,7 +185,7 @@ bench-ratios: setup  ## measure the ratios of docs/performance.md and redraw its
 	$(MAKE) bench-api
 	$(BIN)/python tests/benchmarks/bench_kube_scheduler.py --only plain --pods 2000 --rounds 3
 	$(BIN)/python tests/benchmarks/bench_controllers.py --only namespaces
-	$(BIN)/python tests/benchmarks/bench_store.py --only put --members 1
+	$(BIN)/python tests/benchmarks/bench_store.py --only put --members 1 --quick --rounds 3
 	$(BIN)/python tests/benchmarks/bench_proxy.py bulk connections dns --rounds 3
 	$(BIN)/python tests/benchmarks/bench_baseline.py --baseline '$(BASELINE)' --kube-apiserver '$(KUBE_APISERVER)'
 	$(MAKE) bench-chart

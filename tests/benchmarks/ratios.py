@@ -14,7 +14,7 @@ from typing import Any
 from tests.support.paths import ROOT
 
 FILE = ROOT / "docs" / "ratios.json"
-WIDTH_PX, ROW_PX = 820, 20
+WIDTH_PX, ROW_PX = 830, 20
 AXIS_START_PX, AXIS_END_PX = 370, 690
 STYLE = """<style>
 svg { font: 13px sans-serif; fill: #1f2328; stroke-width: 1 }
