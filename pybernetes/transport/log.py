@@ -1,16 +1,24 @@
-"""Structured log lines in logfmt: an event and its fields.
+"""The transport's structured log lines: an event and its fields.
 
-This is independent of the `logging` configuration, which belongs to the importing application.
+This is independent of structlog's global configuration, which belongs to the importing application.
 The output is a context variable, since several services may share one process.
+
+structlog is imported with `rich` hidden: its coloured tracebacks are unused here, and importing
+them takes a fifth of a service's startup time.
 """
 
+import logging
 import re
 import sys
-import traceback
+from collections.abc import MutableMapping
 from contextlib import suppress
 from contextvars import ContextVar
-from datetime import UTC, datetime
-from typing import Protocol
+from typing import Any, Protocol, cast
+
+from .imports import without
+
+with without("rich"):
+    import structlog as structlog
 
 
 class Output(Protocol):
@@ -36,7 +44,6 @@ class NullOutput:
 
 
 _output: ContextVar[Output | None] = ContextVar("log output", default=None)
-_program: ContextVar[str] = ContextVar("program", default="")
 
 
 def write_to(output: Output) -> None:
@@ -44,65 +51,28 @@ def write_to(output: Output) -> None:
     _output.set(output)
 
 
-def set_program(program: str) -> None:
-    """Add the program's name to every log line of this context and the tasks started from it."""
-    _program.set(program)
-
-
-def get_logger(component: str) -> "Logger":
+def get_logger(component: str) -> structlog.typing.FilteringBoundLogger:
     """Return the logger of one part of a program; lines go to standard error by default."""
-    return Logger(component)
+    logger: Any = structlog.wrap_logger(
+        _LineWriter(),
+        processors=_PROCESSORS,
+        wrapper_class=_LOGGER,
+        cache_logger_on_first_use=True,
+        component=component,
+    )
+    return cast("structlog.typing.FilteringBoundLogger", logger)
 
 
-class Logger:
-    """Writes lines to the current output. The field `exc_info` is logged as its traceback."""
+class _LineWriter:
+    """Writes rendered lines to the current output."""
 
-    def __init__(self, component: str) -> None:
-        self._component = component
-
-    def debug(self, event: str, /, **fields: object) -> None:
-        """Do nothing: the lowest level that is logged is info."""
-
-    def info(self, event: str, /, **fields: object) -> None:
-        """Log at level info."""
-        self._write("info", event, fields)
-
-    def warning(self, event: str, /, **fields: object) -> None:
-        """Log at level warning."""
-        self._write("warning", event, fields)
-
-    def error(self, event: str, /, **fields: object) -> None:
-        """Log at level error."""
-        self._write("error", event, fields)
-
-    def exception(self, event: str, /, **fields: object) -> None:
-        """Log at level error, with the exception that is being handled."""
-        self._write("error", event, {"exc_info": sys.exception(), **fields})
-
-    def _write(self, level: str, event: str, fields: dict[str, object]) -> None:
+    def msg(self, line: str) -> None:
         output = _output.get() or sys.stderr
-        if isinstance(output, NullOutput):
-            return
-        if isinstance(error := fields.pop("exc_info", None), BaseException):
-            fields["exception"] = "".join(traceback.format_exception(error)).removesuffix("\n")
-        now = datetime.now(UTC)  # noqa: TID251 - logs have the real time
-        first = {"timestamp": f"{now:%Y-%m-%dT%H:%M:%S.%fZ}", "level": level}
-        if program := _program.get():
-            first["program"] = program
-        pairs = {**first, "component": self._component, "event": event, **fields}
-        line = " ".join(_format(key, value) for key, value in pairs.items())
         with suppress(OSError):  # a full disk must not crash a service, and cannot be logged
             output.write(_CONTROL.sub(_escape, line) + "\n")
             output.flush()
 
-
-def _format(key: str, value: object) -> str:
-    if value is True:
-        return key
-    text = "" if value is None else "false" if value is False else str(value)
-    if " " in text or "=" in text or '"' in text:
-        text = '"' + text.replace("\\", "\\\\").replace('"', '\\"') + '"'
-    return f"{key}={text}"
+    debug = info = warning = error = critical = exception = msg
 
 
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
@@ -111,3 +81,24 @@ _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 
 def _escape(match: re.Match[str]) -> str:
     return match[0].encode("unicode_escape").decode()
+
+
+def _drop_if_discarded(
+    _logger: object, _method: str, event: MutableMapping[str, Any]
+) -> MutableMapping[str, Any]:
+    if isinstance(_output.get(), NullOutput):
+        raise structlog.DropEvent
+    return event
+
+
+_LOGGER = structlog.make_filtering_bound_logger(logging.INFO)
+_PROCESSORS: list[structlog.typing.Processor] = [
+    _drop_if_discarded,
+    structlog.contextvars.merge_contextvars,
+    structlog.processors.add_log_level,
+    structlog.processors.TimeStamper(fmt="iso", utc=True),
+    structlog.processors.format_exc_info,
+    structlog.processors.LogfmtRenderer(
+        key_order=["timestamp", "level", "program", "component", "event"], drop_missing=True
+    ),
+]
