@@ -259,13 +259,14 @@ def test_aggregated_api_serves_its_group_and_receives_user_headers(
             result = subprocess.run(
                 ["kubectl", *command.split()], env=environment, capture_output=True, check=True
             )
-        assert json.loads(result.stdout)["deleted"] == [
+        # the namespaces of earlier tests may still be terminating
+        assert [each for each in json.loads(result.stdout)["deleted"] if "/doomed/" in each] == [
             f"{notes_path}?propagationPolicy=Background"
         ]
         asyncio.run(_delete_some_notes(cluster, group))
         result = subprocess.run(result.args, env=environment, capture_output=True, check=True)
         selected = f"/apis/{group}/v1beta1/namespaces/default/notes?labelSelector=a%3Db&dryRun=All"
-        assert json.loads(result.stdout)["deleted"][-1] == selected
+        assert selected in json.loads(result.stdout)["deleted"]
         # otherwise namespace deletion hangs
         delete_command = ["kubectl", "delete", "apiservice", f"v1beta1.{group}"]
         subprocess.run(delete_command, env=environment, capture_output=True, check=True)
