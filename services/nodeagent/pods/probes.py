@@ -44,16 +44,10 @@ class PodProbes:
         self._recorder = recorder
         self._changed = changed
         self._states: dict[str, _ProbeState] = {}
-        self._has_new_starts = False
 
     def is_starting(self) -> bool:
         """Return whether a container without probes has not finished starting."""
         return any(each.is_starting for each in self._states.values())
-
-    def take_new_starts(self) -> bool:
-        """Return whether a container without probes has started since the last call."""
-        has_new, self._has_new_starts = self._has_new_starts, False
-        return has_new and self.is_starting()
 
     def follow(self, pod: Pod, observed: Observed) -> dict[str, Health]:
         """Start and stop probes to match the running containers; return their health."""
@@ -70,7 +64,7 @@ class PodProbes:
                 self._forget(container.name)
                 state = self._begin(pod, observed, container, run.id)
                 if _needs_startup_check(pod, container, run, state):
-                    state.is_starting = self._has_new_starts = True
+                    state.is_starting = True
                     work, name = self._await_startup(state, run.pid), f"Readiness-{run.name}"
                     state.tasks.append(self.tasks.create_task(work, name=name))
             if pod.metadata.deletion_timestamp is not None:

@@ -53,8 +53,6 @@ RETRY_INITIAL_S, RETRY_MAX_S = 1.0, 60.0
 """Backoff after an unexpected error."""
 INTERIM_REPORT_S = 1.0
 """Steps that take longer, such as pulls, hooks and grace periods, get interim status updates."""
-REPORT_DELAY_S = 0.1
-"""How long a report waits for new containers to become ready or exit, to save a write."""
 VOLUMES_REFRESH_S = 60.0
 """Resync interval for changes without events: aging tokens and CSI republishing."""
 SANDBOX_FAILED = "Failed to create pod sandbox: "
@@ -280,10 +278,9 @@ class PodWorker:
             return Plan()
         inputs = await self._observe()
         plan = decide(inputs)
-        if not plan.steps and self._probes.take_new_starts():
-            with suppress(TimeoutError):
-                async with asyncio.timeout(REPORT_DELAY_S):
-                    await self._poked.wait()
+        if not plan.steps and self._probes.is_starting():
+            # As in the kubelet, a container without probes is never reported running but unready.
+            await self._poked.wait()
             return None
         is_idle = not plan.steps or any(isinstance(step, RemoveSandbox) for step in plan.steps)
         if is_idle and not (plan.finished and (is_terminal(self._pod) or self._is_removed)):

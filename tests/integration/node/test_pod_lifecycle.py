@@ -123,11 +123,10 @@ async def test_a_container_that_exits_at_once_is_never_ready(node: PodBench) -> 
     node.delete("exits")
 
 
-async def test_busy_looping_container_becomes_ready(node: PodBench) -> None:
+async def test_busy_looping_container_is_ready_when_it_is_running(node: PodBench) -> None:
     node.run("busy", "trap exit TERM; while :; do :; done")
-    await node.watch_until(
-        lambda: any(each.ready for each in node.pod("busy").status.container_statuses)
-    )
+    await node.watch_until(lambda: node.pod("busy").status.phase == "Running")
+    assert [each.ready for each in node.pod("busy").status.container_statuses] == [True]
     node.delete("busy")
     await node.gone("busy")
 
