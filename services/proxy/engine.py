@@ -47,8 +47,7 @@ BULK_BYTES = 64 << 10
 """A read of this size switches to splice(2); a splice of under a quarter of it switches back."""
 
 ROUNDS_MAX = 8
-SPLICES_MAX = 2
-"""Maximum reads, and splices, from one socket per event loop iteration, for fairness."""
+"""Maximum reads from one socket per event loop iteration, for fairness."""
 
 EVENTS_MAX = 128
 ACCEPTS_MAX = 64
@@ -362,7 +361,7 @@ class Engine:
             return
         piped = dst.piped
         reader, writer = dst.pipe = pipe
-        for _ in range(SPLICES_MAX):
+        for _ in range(ROUNDS_MAX):
             if not piped:
                 try:
                     piped = os.splice(src.fd, writer, PIPE_BYTES, flags=_SPLICE_FLAGS)

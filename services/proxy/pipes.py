@@ -5,11 +5,10 @@ from fcntl import fcntl
 
 from pybernetes.component.logs import get_logger
 
-PIPE_BYTES = 1 << 20
+PIPE_BYTES = 256 << 10
 """The pipe capacity: the most that is held for one stalled reader."""
 
-IDLE_MAX = 8
-"""Empty pipes also count toward a user's quota, which is 64 MiB without root."""
+IDLE_MAX = 32
 
 _F_SETPIPE_SZ = 1031
 """linux/fcntl.h; the fcntl module names it from Python 3.10 on, its type stubs do not."""
