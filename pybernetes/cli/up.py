@@ -155,7 +155,7 @@ def _add_size_flags(up: argparse.ArgumentParser) -> None:
     help = "a node is needed while pods request this share of its CPU or memory (default 0.5)"
     up.add_argument("--scale-down-threshold", metavar="SHARE", type=float, help=help)
     help = (
-        "API server processes behind its port (default 0: one, but half of the CPUs, at most 8,"
+        "API server processes behind its port (default 0: one, but half of the CPUs, at most 4,"
         " with several machines or at least 1000 --simulated-nodes)"
     )
     up.add_argument("--apiserver-workers", metavar="N", type=int, help=help)

@@ -199,9 +199,12 @@ async def measure(cases: list[Case], local: Bench, upstream: Bench, rounds: int)
 
 
 async def create_pods(bench: Bench, count: int = 1_500) -> Result:
-    """Create a fixed number of unique pods, so that servers that are compared hold as many."""
+    """Create a fixed number of unique pods, so that servers that are compared hold as many.
+
+    Only every second connection sends, so that a second worker does nothing but follow the store.
+    """
     requests = (request("POST", PODS_PATH, unique_pod(next(NUMBERS))) for _ in range(count))
-    return await bench.run(CLIENTS[0], lambda _: requests)
+    return await bench.run(2 * CLIENTS[0], lambda number: iter(()) if number % 2 else requests)
 
 
 def worker_cost(rounds: int) -> None:

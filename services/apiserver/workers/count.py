@@ -5,8 +5,8 @@ import sys
 from pathlib import Path
 from typing import Final
 
-AUTOMATIC_MAX: Final = 8
-"""Each worker applies every write to its own caches, so more of them gain little."""
+AUTOMATIC_MAX: Final = 4
+"""With more, the store limits the rate of writes: it sends each write to every worker."""
 CPU_MAX: Final = Path("/sys/fs/cgroup/cpu.max")
 """The CPU limit, if this process runs in a container."""
 

@@ -83,7 +83,7 @@ def test_several_workers_need_tls_and_one_signing_key() -> None:
 
 @pytest.mark.parametrize(
     ("cpus", "cpu_max", "workers"),
-    [(1, "", 1), (6, "max 100000", 3), (64, "", 8), (64, "450000 100000", 2), (8, "1 100000", 1)],
+    [(1, "", 1), (6, "max 100000", 3), (64, "", 4), (64, "450000 100000", 2), (8, "1 100000", 1)],
 )
 def test_the_automatic_number_of_workers_is_half_of_the_usable_cpus(
     cpus: int, cpu_max: str, workers: int
