@@ -205,7 +205,8 @@ async def _copy_lines(source: asyncio.StreamReader | None, target: TextIO) -> No
     while source is not None and (chunk := await source.read(CHUNK_BYTES)):
         lines, newline, rest = chunk.rpartition(b"\n")
         if newline:
-            target.write((pending + lines + newline).decode(errors="replace"))
-            target.flush()
+            with suppress(OSError):  # a full disk must not crash a service, and cannot be logged
+                target.write((pending + lines + newline).decode(errors="replace"))
+                target.flush()
             pending.clear()
         pending += rest
