@@ -141,9 +141,7 @@ class Node(Generic[Outcome]):
             self._flush()
             if self.engine.is_alone:  # with peers, send to them before syncing
                 is_only = not self._reads.take_count() and was_idle and len(self._pending) == 1
-                is_queued = self._queue or self._changes_queued
-                if self._journal.write_inline(is_only_client=is_only) and not is_queued:
-                    self._work.clear()  # the commit that set it is applied below
+                self._journal.write_inline(is_only_client=is_only)
             self._reads.begin()
             self._apply()
             self._notify_commit()
