@@ -1,6 +1,8 @@
 """Our scheduler matches kube-scheduler's decisions and reasons for the same nodes and pods."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from functools import cached_property
 from random import Random
 from typing import Any
 
@@ -58,15 +60,20 @@ class World:
     """A cluster in an API server, mirrored into our scheduler's cache."""
 
     def __init__(
-        self, api: ApiServerProcess, kube_scheduler: KubeScheduler, rng: Random, file: Any
+        self, api: ApiServerProcess, start: Callable[[], KubeScheduler], rng: Random, file: Any
     ) -> None:
-        self.api, self.kube_scheduler, self.rng = api, kube_scheduler, rng
+        self.api, self._start, self.rng = api, start, rng
         self.cluster = Cluster()
         (settings,) = settings_of({**KIND, **file})[0].profiles
         self.profile = profile_of(self.cluster, settings)
         for name in generated.NAMESPACES:
             labels = self.request("GET", f"/api/v1/namespaces/{name}")["metadata"]["labels"]
             self.cluster.counts.set_namespace(name, labels)
+
+    @cached_property
+    def kube_scheduler(self) -> KubeScheduler:
+        """Started at the first pod, so that it has listed the nodes, Services and PDBs."""
+        return self._start()
 
     def request(self, method: str, path: str, body: Any = None) -> Any:
         status, response = self.api.request(method, path, body)
@@ -146,8 +153,9 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServerProcess]:
 def world(api: ApiServerProcess, request: pytest.FixtureRequest) -> Iterator[World]:
     assert KUBE_SCHEDULER is not None
     seed, file = request.param
-    with running_kube_scheduler(api, KUBE_SCHEDULER, **file) as kube_scheduler:
-        yield World(api, kube_scheduler, Random(seed), file)
+    with ExitStack() as stack:
+        running = running_kube_scheduler(api, KUBE_SCHEDULER, **file)
+        yield World(api, lambda: stack.enter_context(running), Random(seed), file)
     for name in generated.NAMESPACES:
         api.request("DELETE", f"/api/v1/namespaces/{name}/pods?gracePeriodSeconds=0")
         for service in api.request("GET", f"/api/v1/namespaces/{name}/services")[1]["items"]:
@@ -222,12 +230,23 @@ def test_preemption_victims_match_kube_scheduler(world: World) -> None:
         evaluator.pdbs[f"default/{app}"] = msgspec.convert(created, PodDisruptionBudget)
     placed: dict[str, Pod] = {}
     preemptions = 0
+
+    def forget_evicted() -> set[str]:
+        pods = world.request("GET", "/api/v1/pods")["items"]
+        evicted = placed.keys() - {each["metadata"]["uid"] for each in pods}
+        for uid in evicted:
+            del placed[uid]
+            world.cluster.remove_pod(uid)
+        return evicted
+
     # distinct priorities: Kubernetes leaves the order of ties unspecified
     for number in world.rng.sample(range(PODS), PODS):
         manifest = generated.simple_pod(world.rng, f"pod-{number}", f"class-{number}")
         pod = world.add_pod(manifest)
         info, name = PodInfo.of(pod), f"default/{pod.metadata.name}"
         upstream = world.kube_scheduler.decision(name)
+        if upstream.node:  # this pod evicted none, but a late retry of the last one may have
+            forget_evicted()
         outcome = schedule(info, world.cluster.snapshot(), world.profile, world.rng)
         if isinstance(outcome, Assigned):
             assert upstream.node in outcome.totals
@@ -242,17 +261,10 @@ def test_preemption_victims_match_kube_scheduler(world: World) -> None:
         preemptions += 1
         while not upstream.node:  # the pod is retried after each victim is deleted
             upstream = world.kube_scheduler.decision(name)
-        remaining = {
-            each["metadata"]["uid"] for each in world.request("GET", "/api/v1/pods")["items"]
-        }
-        evicted = {uid for uid in placed if uid not in remaining}
         candidate = next(each for each in actual if each.node == upstream.node)
         # kube-scheduler may evict more pods, because it retries before all first victims are
         # deleted.
-        assert {each.uid for each in candidate.victims} <= evicted
+        assert {each.uid for each in candidate.victims} <= forget_evicted()
         assert candidate.cost == min(each.cost for each in actual)
-        for uid in evicted:
-            del placed[uid]
-            world.cluster.remove_pod(uid)
         placed[pod.metadata.uid] = world.sync_pod(pod)
     assert preemptions > 3
