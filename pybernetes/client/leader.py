@@ -26,6 +26,7 @@ from pybernetes.component.metrics import labelled
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.transport.tasks import TaskGroup
 
 from .objects import ObjectsClient
 
@@ -133,7 +134,7 @@ class Elected:
         self._allow_writes(deadline_s)
         term = asyncio.timeout_at(deadline_s)
         try:
-            async with term, asyncio.TaskGroup() as tasks:
+            async with term, TaskGroup() as tasks:
                 tasks.create_task(self._renew(term), name=f"renew-{self._lease}")
                 await lead(tasks)
         except TimeoutError:

@@ -28,6 +28,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.rpc.progress import v1_pb2 as pb
 from pybernetes.rpc.progress import v1_pb2_grpc as pb_grpc
+from pybernetes.transport.tasks import TaskGroup
 
 from .objects import ObjectsClient
 
@@ -97,7 +98,7 @@ class Components:
 
     async def _round(self, deadline_s: float, ignore_blocked: bool) -> Round:
         revision = int(await self._client.request_progress())
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             waits = {
                 name: tasks.create_task(_wait(stub, revision, deadline_s, ignore_blocked))
                 for name, stub in self._stubs.items()

@@ -14,6 +14,7 @@ import uvloop
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport import activation
+from pybernetes.transport.tasks import TaskGroup
 
 from . import config as configuration
 from . import crashes, logs, unused_memory
@@ -61,7 +62,7 @@ async def serve(
 ) -> None:
     """Run a service until `stop`. A crash in any of its tasks is a crash of the process."""
     try:
-        async with AsyncExitStack() as resources, asyncio.TaskGroup() as tasks:
+        async with AsyncExitStack() as resources, TaskGroup() as tasks:
             service = await start(config, tasks, resources)
             if not service.once:
                 await stop.wait()

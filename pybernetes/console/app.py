@@ -17,6 +17,7 @@ from pybernetes.client.kubeconfig import Access, KubeconfigError
 from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
+from pybernetes.transport.tasks import TaskGroup
 
 from . import live, terminal
 from .cluster import FIELD_MANAGER, Cluster
@@ -81,7 +82,7 @@ async def _serve(listener: socket.socket, options: Options, echo: Callable[[str]
         else open_connection(credentials, context=options.context, field_manager=FIELD_MANAGER)
     ) as clients:
         user = await _user(clients)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             cluster = Cluster(clients, user, options.components(clients.access), tasks)
 
             def new_link() -> str:

@@ -18,6 +18,7 @@ from pybernetes.diagnosis.evidence import Addresses
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Resource
+from pybernetes.transport.tasks import TaskGroup
 
 from .changes import Changes
 from .connection import ConnectionState
@@ -68,7 +69,7 @@ class Watcher:
         """Run until cancelled. A failure ends the views instead of the console."""
         access, components = self._sources.clients.access, self._sources.components
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 for kind in KINDS:
                     self._add(kind, tasks)
                 tasks.create_task(self._follow(self._sources.connection))

@@ -15,6 +15,7 @@ from aiohttp import WSCloseCode, WSMsgType, web
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, BadRequest, NotFound, TooManyRequests
 from pybernetes.machinery.resource import Json
+from pybernetes.transport.tasks import TaskGroup
 
 from .channels import CHANNELS, Call, View
 from .cluster import Cluster
@@ -44,7 +45,7 @@ class Page:
         cluster = self._cluster
         welcome = {"user": cluster.user, "server": cluster.server, "namespace": cluster.namespace}
         await self._send({"session": session, **welcome})
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             reporting = tasks.create_task(self._report_connection())
             problem = await self._receive(tasks)
             for task in (reporting, *self._channels.values()):

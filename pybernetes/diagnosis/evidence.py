@@ -3,7 +3,6 @@
 All reads use the caller's credentials. An unreadable source is returned as a `Gap`.
 """
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
@@ -23,6 +22,7 @@ from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
+from pybernetes.transport.tasks import TaskGroup
 
 from .core.findings import Finding, LogRequest
 from .core.snapshot import RouteReport, Snapshot, SyncError
@@ -71,7 +71,7 @@ async def with_logs(rest: Rest, findings: Sequence[Finding]) -> tuple[list[Findi
         except errors.ApiError as error:
             gaps.add(Gap.of("pods/log", error))
 
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         for each in requests[:LOGS_MAX]:
             tasks.create_task(read(each))
     return [replace(each, log=logs.get(each.wants_log, ())) for each in findings], sorted(gaps)
@@ -117,7 +117,7 @@ async def read_reports(
             gaps.append(Gap.of(name, error))
 
     snapshot.sync_errors, snapshot.routes = (), {}
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         tasks.create_task(read("controller", controller))
         tasks.create_task(read("proxy", proxy))
     return sorted(gaps)

@@ -19,6 +19,7 @@ from pybernetes.api.storage_v1 import StorageClass
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.services.proxy.core.policy.model import GATEWAY
+from pybernetes.transport.tasks import TaskGroup
 
 from .core import dns, gateway_objects, ingress_problems
 from .core.findings import Ref, resource_name
@@ -50,7 +51,7 @@ async def run_concurrently(work: Iterable[Coroutine[Any, Any, None]]) -> None:
                 if each is not asyncio.current_task():
                     each.cancel()
 
-    async with asyncio.TaskGroup() as group:
+    async with TaskGroup() as group:
         tasks = [group.create_task(run(each)) for each in work]
     if failures:
         raise failures[0]

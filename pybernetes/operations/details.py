@@ -15,6 +15,7 @@ from pybernetes.rpc.controllers.v1_pb2 import ListControllersRequest
 from pybernetes.rpc.controllers.v1_pb2_grpc import ControllersStub
 from pybernetes.rpc.routes.v1_pb2 import ListRoutesRequest
 from pybernetes.rpc.routes.v1_pb2_grpc import RoutesStub
+from pybernetes.transport.tasks import TaskGroup
 
 from .status import RESPONSE_TIMEOUT_S
 from .table import table
@@ -26,7 +27,7 @@ def observe(spec: ClusterSpec) -> dict[str, Json]:
     """Return each service's report by its name; it has only `error` if there is no report."""
 
     async def both() -> dict[str, Json]:
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             queries = {
                 name: tasks.create_task(_query(spec, name, read))
                 for name, read in (("controller", _controllers), ("proxy", _routes))

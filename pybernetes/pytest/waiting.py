@@ -9,6 +9,7 @@ import yaml
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.transport.tasks import TaskGroup
 
 EVENTS_SHOWN = 20
 EXPLAIN_S = 10.0
@@ -106,7 +107,7 @@ async def wait(
                     pass  # relist
     except TimeoutError:
         pass
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         events_read = tasks.create_task(_bounded(events_of(client, namespace), "  Not read"))
         diagnosis = await _bounded(diagnose(), "No diagnosis") if diagnose else ""
     where = f" in namespace {namespace}" if resource.namespaced else ""

@@ -14,6 +14,7 @@ from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
+from pybernetes.transport.tasks import TaskGroup
 
 from .agent_errors import translated
 from .console import Console, WebSocketConsole
@@ -58,7 +59,7 @@ class Session:
             await self._relay(call, console)
             return
         spdy_console = SpdyConsole(opening, self._start, self._protocols)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             receiving = tasks.create_task(spdy_console.run(), name="exec-receive")
             await spdy_console.complete()
             await self._relay(call, spdy_console)
@@ -67,7 +68,7 @@ class Session:
     async def _relay(self, call: Any, console: Console) -> None:
         """Relay both ways until the process exits, or has all the input of a client that left."""
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 inputs = tasks.create_task(self._relay_input(call, console), name="exec-input")
                 await self._relay_output(call, console)
                 inputs.cancel()

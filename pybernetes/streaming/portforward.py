@@ -24,6 +24,7 @@ from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 from pybernetes.transport.http.opening import Opening, Socket
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.spdy import frames
+from pybernetes.transport.tasks import TaskGroup
 
 from .console import PROTOCOL_HEADER
 from .idle import Idle
@@ -98,7 +99,7 @@ class PortForward:
         session = SpdySession(pipe, streams_max=STREAMS_MAX)
         pairs: dict[str, _Pair] = {}
         try:
-            async with asyncio.TaskGroup() as tasks, aclosing(session.opened()) as streams:
+            async with TaskGroup() as tasks, aclosing(session.opened()) as streams:
                 async for stream in streams:
                     kind = stream.headers.get("streamtype", "")
                     port = _port(stream.headers.get("port", ""))
@@ -156,7 +157,7 @@ class PortForward:
         framing = channels.framing(socket.protocol)
         wires = [_ChannelWire(socket, framing, 2 * at) for at in range(len(self._ports))]
         serving = []
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             for wire, port in zip(wires, self._ports, strict=True):
                 for channel in (wire.channel, wire.channel + 1):
                     await socket.send(framing.encode(channel, port.to_bytes(2, "little")))
@@ -259,7 +260,7 @@ class _ChannelWire:
 async def _relay(wire: Wire, upstream: Tunnel, idle: Idle) -> None:
     """Relay both ways until both sides reach EOF or either aborts."""
     try:
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             watch = tasks.create_task(_raise_on_abort(wire), name="port-forward-watch")
             sending = tasks.create_task(_send(wire, upstream, idle), name="port-forward-send")
             while data := await upstream.read():

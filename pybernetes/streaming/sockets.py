@@ -12,6 +12,7 @@ from typing import Any, Final, Protocol
 from pybernetes.machinery.channels import BEARER
 from pybernetes.machinery.errors import Unauthorized
 from pybernetes.transport.http.opening import Socket
+from pybernetes.transport.tasks import TaskGroup
 
 PROTOCOLS: Final = "sec-websocket-protocol"
 
@@ -58,7 +59,7 @@ async def run_send_only(socket: Socket, sender: Coroutine[Any, Any, None]) -> No
     Raises Disconnected, and any error of `sender`.
     """
     try:
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             running = {tasks.create_task(sender), tasks.create_task(_discard_until_closed(socket))}
             await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
             for task in running:

@@ -22,6 +22,7 @@ from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.spdy import frames
+from pybernetes.transport.tasks import TaskGroup
 
 from .console import PROTOCOL_HEADER, Input
 from .spdy import SpdySession, SpdyStream
@@ -73,7 +74,7 @@ class SpdyConsole:
 
     async def run(self) -> None:
         """Accept streams, and read all the input that the client sends until it disconnects."""
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             async for stream in self._session.opened():
                 channel = _CHANNELS.get(stream.headers.get("streamtype", ""))
                 if channel is None or channel in self._streams:

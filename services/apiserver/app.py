@@ -19,6 +19,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as objects_pb
 from pybernetes.rpc.objects import v1_pb2_grpc as objects_pb_grpc
 from pybernetes.schema import scheme as schemes
+from pybernetes.transport.tasks import TaskGroup
 
 from . import optional
 from .admission.chain import Chain
@@ -272,7 +273,7 @@ async def _drain(
     if withdraw is not None:
         await withdraw()
     caches.stop()
-    async with asyncio.TaskGroup() as draining:
+    async with TaskGroup() as draining:
         draining.create_task(worker.stop_others())
         await http.drain(DRAIN_S)  # first, because gRPC calls may use its connections
         await rpc.drain(DRAIN_S)
@@ -380,7 +381,7 @@ async def _create_system_objects(
 ) -> None:
     """Create the objects that every cluster has; outdated ones are updated in the background."""
     await addresses()
-    async with asyncio.TaskGroup() as creating:
+    async with TaskGroup() as creating:
         creating.create_task(roles.create_missing())
         creating.create_task(bootstrap.run())
     _supervise(tasks, "default-roles", roles.reconcile)

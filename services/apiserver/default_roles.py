@@ -3,14 +3,13 @@
 Source: Kubernetes pkg/registry/rbac/rest/storage_rbac.go.
 """
 
-import asyncio
-
 from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
+from pybernetes.transport.tasks import TaskGroup
 
 from .bootstrap import complete_object
 from .core import trees
@@ -62,7 +61,7 @@ class DefaultRoles:
             missing = [each for each in self._defaults if self._is_missing(each)]
             if not missing:
                 return
-            async with asyncio.TaskGroup() as writing:
+            async with TaskGroup() as writing:
                 for first in range(0, len(missing), BATCH_SIZE):
                     batch = [self._new(each) for each in missing[first : first + BATCH_SIZE]]
                     writing.create_task(self._transactor.add(batch))

@@ -1,6 +1,5 @@
 """The operations of the API on any resource and subresource, for REST and gRPC alike."""
 
-import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -15,6 +14,7 @@ from pybernetes.machinery.errors import ApiError, Invalid, MethodNotAllowed
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.types import Type
+from pybernetes.transport.tasks import TaskGroup
 
 from .admission.chain import Attributes
 from .auth.authn import User
@@ -390,7 +390,7 @@ class Operations:
                     )
 
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 for _ in islice(list_result.items, DELETES_MAX):
                     tasks.create_task(work())
         except* ApiError as failures:

@@ -11,6 +11,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.transport.tasks import TaskGroup
 
 from .core.actions import (
     Action,
@@ -190,7 +191,7 @@ class Performer:
                     creating += 1
                     tasks.create_task(work(actions, tasks))
 
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(work(creates, tasks))
             rest = iter(others)
             for _ in others[:CONCURRENCY_MAX]:
@@ -215,7 +216,7 @@ class Performer:
                 self._log.info("contents deleted", namespace=namespace, resource=content.plural)
 
         for start in range(0, len(contents), COLLECTIONS_MAX):
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 for content in contents[start : start + COLLECTIONS_MAX]:
                     tasks.create_task(delete(content))
         if failures:

@@ -4,7 +4,6 @@ The queue is level-triggered: it holds keys to reconcile, never operations. A fa
 with backoff and does not block others; an exception outside a reconcile crashes the process.
 """
 
-import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Iterable, Iterator
 from datetime import datetime
 from typing import Any, Generic, Protocol, TypeVar
@@ -18,6 +17,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Blocked, Progress
 from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport.tasks import TaskGroup
 
 from .core.actions import Action, RecheckAt
 from .perform import RecordWrite
@@ -125,7 +125,7 @@ class Controller(Generic[K, S]):
         for key in self._keys():
             self.queue.add(key)
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 for i in range(max(workers, self._workers_min)):
                     tasks.create_task(self._work(), name=f"{self.name}-{i}")
         finally:

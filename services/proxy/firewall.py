@@ -15,6 +15,7 @@ from typing import Final
 from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, Restriction
+from pybernetes.transport.tasks import TaskGroup
 
 from .config import Config, cluster_networks, has_host_bridge, protected_networks
 from .core import firewall, nft, openings
@@ -53,7 +54,7 @@ class Firewall:
 
     async def run(self) -> None:
         """Install the rules, and restore them when they are deleted, until cancelled."""
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             if protected_networks(self._config):
                 table = firewall.isolation_table(self._config.local_bridge)
                 consequence = "other machines with a route can reach pods and Services"

@@ -24,6 +24,7 @@ import msgspec
 from pybernetes.component.files import socket_address
 from pybernetes.component.logs import get_logger
 from pybernetes.transport import activation
+from pybernetes.transport.tasks import TaskGroup
 
 from .bound import Bound, Key
 
@@ -80,7 +81,7 @@ class Predecessor:
             await synced()
             watching.cancel()
 
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             watching, waiting = tasks.create_task(watch()), tasks.create_task(wait())
         return not waiting.cancelled()
 

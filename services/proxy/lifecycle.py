@@ -8,6 +8,7 @@ from typing import Final
 from pybernetes.component.logs import get_logger
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.component.status_server import StatusServer
+from pybernetes.transport.tasks import TaskGroup
 
 from . import handover
 from .dns import DnsServer
@@ -116,6 +117,6 @@ class Lifecycle:
         if self._dns is not None:
             self._dns.stop_receiving()
         with suppress(TimeoutError):
-            async with asyncio.timeout(drain_s), asyncio.TaskGroup() as tasks:
+            async with asyncio.timeout(drain_s), TaskGroup() as tasks:
                 tasks.create_task(self._listeners.drain_datagrams(RESPONSES_S))
                 await self._routes.drain_with(engine.drain(), keeps_idle=True)

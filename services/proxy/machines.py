@@ -14,6 +14,7 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.component.logs import get_logger
 from pybernetes.component.netlink import Netlink, NextHop
+from pybernetes.transport.tasks import TaskGroup
 
 from .client_addresses import ClientAddresses
 from .config import Config
@@ -100,7 +101,7 @@ class Machines:
         self._problems = problems
 
     async def _wait(self, timeout_s: float | None) -> None:
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             watcher = tasks.create_task(self._watch_table())
             with suppress(TimeoutError):
                 async with asyncio.timeout(timeout_s):

@@ -1,6 +1,5 @@
 """Performs a preemption: marks the victims with the reason, and deletes them."""
 
-import asyncio
 from collections.abc import Iterable
 
 from pybernetes.api.core_v1 import Pod
@@ -10,6 +9,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
+from pybernetes.transport.tasks import TaskGroup
 
 from .core.framework import PodInfo
 from .core.preemption import REASON, Preemption
@@ -27,7 +27,7 @@ class Evictor:
 
     async def evict(self, preemptor: Pod, preemption: Preemption) -> list[PodInfo]:
         """Delete the victims gracefully; return those whose deletion failed."""
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             evictions = [
                 (each, tasks.create_task(self._evict(preemptor, each.pod, preemption.node)))
                 for each in preemption.victims

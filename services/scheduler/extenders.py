@@ -5,7 +5,6 @@ Filters run in sequence, each on the nodes that the previous one passed; scoring
 Source: Kubernetes pkg/scheduler/extender.go, schedule_one.go.
 """
 
-import asyncio
 import base64
 import ssl
 import tempfile
@@ -24,6 +23,7 @@ from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.component.trust import client_context
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Internal
+from pybernetes.transport.tasks import TaskGroup
 
 from .core import extenders as core
 from .core.extenders import ExtenderResult
@@ -97,7 +97,7 @@ class Extenders:
                 rejected |= await self._filter(each, pod, nodes)
                 nodes = [node for node in nodes if node.name not in rejected]
         remaining = {node.name: totals[node.name] for node in nodes}
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             scoring = [
                 tasks.create_task(self._scores(each, pod, nodes))
                 for each in self._interested(pod)

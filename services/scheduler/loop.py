@@ -18,6 +18,7 @@ from pybernetes.client.informer import Informers
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Progress
+from pybernetes.transport.tasks import TaskGroup
 
 from .bind.cycle import BindingCycle
 from .bind.pods import Outcome
@@ -137,7 +138,7 @@ class Scheduler:
         log.info("scheduling", waiting=len(self.queue))
         slots = self._slots = asyncio.Semaphore(self._binds_max)
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 for cycle in count(1):
                     await slots.acquire()
                     queued = await self._next()

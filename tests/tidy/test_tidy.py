@@ -192,6 +192,13 @@ def test_product_code_does_not_use_ssl_create_default_context() -> None:
     assert [path for path in offenders if not path.startswith("pybernetes/testing/")] == []
 
 
+def test_product_code_creates_only_our_task_group() -> None:
+    """See `pybernetes.transport.tasks`. Annotations may name asyncio's."""
+    product = [path for path in source_files() if path.startswith(("pybernetes/", "services/"))]
+    asyncios = re.compile(r"asyncio\.TaskGroup\(\)|from asyncio import .*TaskGroup")
+    assert [path for path in product if asyncios.search((ROOT / path).read_text())] == []
+
+
 def test_tzdata_is_a_dependency() -> None:
     """`zoneinfo` falls back on tzdata if the machine has no time zones; nothing imports it."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]

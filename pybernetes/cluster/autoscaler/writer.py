@@ -1,6 +1,5 @@
 """The autoscaler's writes to pods and nodes: events, taints, evictions and statuses."""
 
-import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -21,6 +20,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
 from pybernetes.services.scheduler.core.autoscaling.scale_down import ScaleDown
 from pybernetes.services.scheduler.core.autoscaling.scale_up import ScaleUp
+from pybernetes.transport.tasks import TaskGroup
 
 WORKERS: Final = 16
 """The number of concurrent writes."""
@@ -44,7 +44,7 @@ async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> bool:
             except (ApiError, OSError) as error:
                 failures.append(str(error))
 
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         for _ in range(WORKERS):
             tasks.create_task(work(), name="write")
     if failures:

@@ -11,6 +11,7 @@ import orjson
 from pybernetes.cluster import control, launch, run_dir
 from pybernetes.cluster.control import Status
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.transport.tasks import TaskGroup
 
 from .. import faults
 from ..faults import SUPERVISOR, NotRunning
@@ -49,7 +50,7 @@ class Injector:
         """Return when every target has recovered, or has exceeded RECOVERY_TIMEOUT_S."""
         self._started_s, self._remaining = time.monotonic(), len(schedule)
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 for fault in schedule:
                     tasks.create_task(self._inject(fault))
         except asyncio.CancelledError:

@@ -12,6 +12,7 @@ from pybernetes.client.connect import connect
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.component import crashes
+from pybernetes.transport.tasks import TaskGroup
 
 from .. import faults
 from . import load
@@ -62,7 +63,7 @@ async def _run(spec: ClusterSpec, seed: int, planned: Sequence[Fault], url: str)
         if url:
             await _check(session, url)
         print(f"Seed {seed}: {len(planned)} faults. --seed {seed} repeats them.", flush=True)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             loads = [tasks.create_task(load.repeat(lambda: client.get(Namespace, "default"), api))]
             if url:
                 loads.append(tasks.create_task(load.repeat(lambda: load.fetch(session, url), http)))

@@ -9,6 +9,8 @@ whenever the listening ports or FILES change.
 import asyncio
 from contextlib import closing, suppress
 
+from pybernetes.transport.tasks import TaskGroup
+
 PORT = 9_443
 """The tunnel port; below the range that clusters allocate from."""
 REPORTS = 0
@@ -30,7 +32,7 @@ Stream = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 async def join(one: Stream, other: Stream) -> None:
     """Copy in both directions until both have ended or one fails; then close the streams."""
     with closing(one[1]), closing(other[1]):
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(_copy(one, other[1]))
             tasks.create_task(_copy(other, one[1]))
 

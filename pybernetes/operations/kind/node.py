@@ -23,6 +23,7 @@ from pybernetes.services.nodeagent.core.pods.mirrors import mirrors
 from pybernetes.services.nodeagent.core.pods.status import status_patch
 from pybernetes.services.nodeagent.pods.reporter import MirrorReporter
 from pybernetes.services.nodeagent.runtime.protocol import LogLine
+from pybernetes.transport.tasks import TaskGroup
 
 from . import service_logs
 from .mirror_pods import COMPONENTS, NAMESPACE, pod_of, status_of
@@ -84,7 +85,7 @@ class KindNode:
             return
         await pods.synced.wait()
         pods.add_handler(self._on_pod)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(self._follow_supervisor())
             delay_s: float | None = None
             while True:

@@ -5,7 +5,6 @@ restore. The side with the lower epoch is fenced: it stops its control plane, an
 and its data until it rejoins.
 """
 
-import asyncio
 import os
 import signal
 from collections.abc import Iterable
@@ -21,6 +20,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery.errors import Forbidden, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
+from pybernetes.transport.tasks import TaskGroup
 
 from . import client as calls
 from . import local
@@ -76,7 +76,7 @@ class Fence:
                 reached.add(server)
 
         removed_ids = set(removed)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             for server in {*servers, *removed_ids} - {local.own_server(self._spec)}:
                 tasks.create_task(call(server, is_removed=server in removed_ids))
         return reached

@@ -5,7 +5,6 @@ member. The lease outlasts elections and pauses, and every machine sees the same
 that is missing there may also have just started, so it is reported only if a read on it fails too.
 """
 
-import asyncio
 from typing import Final
 
 from pybernetes.api.core_v1 import Endpoints
@@ -13,6 +12,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.component.rpc_channel import dial
 from pybernetes.machinery.errors import NO_QUORUM, ApiError, NotFound
+from pybernetes.transport.tasks import TaskGroup
 
 from . import core, fencing
 from .core import Machine, Machines
@@ -24,7 +24,7 @@ PROBE_S: Final = 4.0
 async def problems(spec: ClusterSpec, client: ObjectsClient, machines: Machines) -> dict[str, str]:
     """Return a sentence for each machine that is out of service, by name. Raises ApiError."""
     serving = await _serving(client)
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         probes = {
             each.name: tasks.create_task(_problem(spec, each))
             for each in core.servers(machines)

@@ -10,6 +10,7 @@ from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.machines import v1_pb2 as pb
+from pybernetes.transport.tasks import TaskGroup
 
 from ..table import table
 from . import client as calls
@@ -58,7 +59,7 @@ async def _list(spec: ClusterSpec) -> pb.ListMachinesReply:
             return None
 
     others = local.read_servers(local.servers_file(spec))[1:]
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         asked = [tasks.create_task(ask(calls.all_servers(spec), 0))]
         asked += [tasks.create_task(ask(server, RETRY_S)) for server in others]
         for each in asyncio.as_completed(asked):

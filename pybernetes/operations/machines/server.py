@@ -22,6 +22,7 @@ from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer, add_MachinesSe
 from pybernetes.transport.http.front import Front
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.http.request import Request
+from pybernetes.transport.tasks import TaskGroup
 
 from ..joining import NAMESPACE
 from ..rotation import follower
@@ -110,7 +111,7 @@ async def _label_node(client: ObjectsClient, name: str) -> None:
     nodes = Informer(client, Node, field_selector=f"metadata.name={name}", rng=random.Random())
     changed = asyncio.Event()
     nodes.add_handler(lambda _old, _new: changed.set())
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         tasks.create_task(nodes.run())
         while await changed.wait():
             changed.clear()

@@ -20,6 +20,7 @@ from pybernetes.component.rpc_server import Context, Identity, peer_identity
 from pybernetes.machinery.errors import ApiError, BadRequest, Conflict, Unauthorized, Unavailable
 from pybernetes.rpc.machines import v1_pb2 as pb
 from pybernetes.rpc.machines.v1_pb2_grpc import MachinesServicer
+from pybernetes.transport.tasks import TaskGroup
 
 from .. import control_plane_files, joining
 from ..nodes import is_ready
@@ -104,7 +105,7 @@ class Service(MachinesServicer):
         """Record when joined machines register their Nodes, forever; see `core.replaced_by`."""
         while True:
             changed = self._changed
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 waits = [
                     tasks.create_task(self._record_node(id, each.name))
                     for id, each in self._machines.items()
@@ -118,7 +119,7 @@ class Service(MachinesServicer):
         selector, exists = f"metadata.name={name}", asyncio.Event()
         nodes = Informer(self._client, Node, field_selector=selector, rng=random.Random())
         nodes.add_handler(lambda _old, _new: exists.set())
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             watch = tasks.create_task(nodes.run())
             await exists.wait()
             watch.cancel()

@@ -12,6 +12,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.cluster.pki import rotation_state
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.component.logs import get_logger
+from pybernetes.transport.tasks import TaskGroup
 
 from ..joining import NAMESPACE
 
@@ -31,7 +32,7 @@ async def follow(spec: ClusterSpec, client: ObjectsClient, installed: Callable[[
         client, Secret, namespace=NAMESPACE, field_selector=selector, rng=random.Random()
     )
     secrets.add_handler(lambda _old, _new: changed.set())
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         tasks.create_task(secrets.run(), name="rotation-secret")
         while True:
             await changed.wait()

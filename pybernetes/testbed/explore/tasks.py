@@ -7,6 +7,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from pybernetes.transport.tasks import TaskGroup
+
 from .scenario import JOBS_MAX
 
 RUNS_PER_CORE = 2
@@ -20,15 +22,10 @@ RUN_BYTES = 400 << 20
 @asynccontextmanager
 async def task_group() -> AsyncIterator[asyncio.TaskGroup]:
     """Like `asyncio.TaskGroup`, but raise the first error itself."""
-    task = asyncio.current_task()
-    assert task is not None
-    cancelling = task.cancelling()
     try:
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             yield tasks
     except ExceptionGroup as errors:
-        if task.cancelling() > cancelling:  # before Python 3.11.9, the group's own request stays
-            task.uncancel()
         first = errors.exceptions[0]
         raise first from first.__cause__
 

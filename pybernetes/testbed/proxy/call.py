@@ -20,6 +20,7 @@ from pybernetes.transport.http import request as http
 from pybernetes.transport.http.opening import HttpOpening
 from pybernetes.transport.http.query import Query
 from pybernetes.transport.http.reply import Reply
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.faults import Faults, SetFault, status_of
 from ..core.requests import RequestLog
@@ -227,7 +228,7 @@ class Call:
                 while data := await source.read():
                     await target.write(data)
 
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             pairs = ((client, answer.connection), (answer.connection, client))
             copying = [tasks.create_task(copy(*pair)) for pair in pairs]
             await asyncio.wait(copying, return_when=asyncio.FIRST_COMPLETED)

@@ -21,6 +21,7 @@ from pybernetes.transport.http import request as http
 from pybernetes.transport.http.front import GRPC, Front
 from pybernetes.transport.http.reply import Reply
 from pybernetes.transport.log import NullOutput, write_to
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.faults import Fault, Faults, SetFault
 from ..core.requests import Request, RequestLog
@@ -159,7 +160,7 @@ class FaultProxy:
     async def _serve(
         self, context: ssl.SSLContext, port: "asyncio.Future[int]", stop: asyncio.Event
     ) -> None:
-        async with asyncio.TaskGroup() as self._tasks:
+        async with TaskGroup() as self._tasks:
             front = Front(self._handle, self._tasks, SystemClock(), context=context)
             try:
                 number = await front.start(f"{HOST}:0")

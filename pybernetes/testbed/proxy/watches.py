@@ -10,6 +10,7 @@ from typing import Final
 
 from pybernetes.machinery.errors import Unavailable
 from pybernetes.transport.http.reply import Disconnected
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.faults import Faults, SetFault
 from ..core.requests import Request, RequestLog
@@ -52,7 +53,7 @@ class WatchRelay:
         self._faults.listeners.append(self._on_faults_changed)
         self._on_faults_changed()
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 reading = tasks.create_task(self._read(chunks))
                 with suppress(Disconnected):
                     await self._deliver(send)

@@ -5,6 +5,8 @@ import signal
 import time
 from collections.abc import Callable, Coroutine, Sequence
 
+from pybernetes.transport.tasks import TaskGroup
+
 from .members import Member
 from .membership import move, replace
 from .target import FaultTarget
@@ -151,7 +153,7 @@ CLOCK = frozenset(("clock",))
 
 async def inject_faults(target: FaultTarget, until_s: float) -> None:
     """Inject faults in sequence until `until_s`, sometimes overlapping them."""
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         while time.monotonic() < until_s:
             await asyncio.sleep(target.rng.uniform(0.05, 0.8))
             fault = tasks.create_task(FAULTS[target.rng.choice(target.kinds)](target))

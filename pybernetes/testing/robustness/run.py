@@ -15,6 +15,7 @@ import grpc
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.rpc.etcd import rpc_pb2 as pb
+from pybernetes.transport.tasks import TaskGroup
 
 from . import faults
 from .check import CheckResult, Guarantees, check_history
@@ -215,7 +216,7 @@ async def _stress(
 @asynccontextmanager
 async def _in_background(work: Iterable[Coroutine[None, None, None]]) -> AsyncIterator[None]:
     """Run coroutines in the background for the duration of the context."""
-    async with asyncio.TaskGroup() as group:
+    async with TaskGroup() as group:
         tasks = [group.create_task(each) for each in work]
         yield
         for task in tasks:

@@ -4,7 +4,6 @@ The matching resources are computed when a configuration changes, so requests th
 matches skip these plugins.
 """
 
-import asyncio
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
@@ -14,6 +13,7 @@ from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.patch import apply_json_patch
 from pybernetes.machinery.resource import Json, Resource
+from pybernetes.transport.tasks import TaskGroup
 
 from .. import request_notes
 from ..core.admission.matching import RequestTarget
@@ -165,7 +165,7 @@ class ValidatingWebhooks(_Webhooks):
         if not matching:
             return
         with request_notes.waiting():
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 calls = [
                     tasks.create_task(
                         self._rejection(invocation, attributes, index), name="webhook"

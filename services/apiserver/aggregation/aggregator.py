@@ -1,13 +1,13 @@
 """Runs the APIService controllers. Code for extension API servers is loaded on demand."""
 
-import asyncio
+from pybernetes.transport.tasks import TaskGroup
 
 from .parts import Parts
 
 
 async def run(parts: Parts) -> None:
     """Run until cancelled."""
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         tasks.create_task(parts.local.run(), name="local-apiservices")
         await parts.local.has_remote.wait()
         from .extension_servers import ExtensionServers

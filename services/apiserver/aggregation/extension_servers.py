@@ -18,6 +18,7 @@ from pybernetes.machinery.backoff import delay_s
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Unavailable
 from pybernetes.machinery.resource import Json
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core import trees
 from ..core.aggregation import conditions, descriptions
@@ -138,7 +139,7 @@ class ExtensionServers:
             self._swaggers.pop(name, None)
             self._update_discovery(name, None)
         now_s = self._clock.monotonic_s()
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             for name, tree in remote.items():
                 inputs, state = self._inputs(tree), self._states.get(name)
                 if state is None or state.inputs != inputs or state.due_s <= now_s:

@@ -15,6 +15,7 @@ from pybernetes.machinery.errors import ApiError, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.transport.ca_bundles import ca_bundle
 from pybernetes.transport.subjects import end_of, names_of
+from pybernetes.transport.tasks import TaskGroup
 
 from ..bootstrap import complete_object
 from ..core import trees
@@ -61,7 +62,7 @@ class ClusterTrust:
         changed = asyncio.Event()
         unfollow = self._bundle.follow(changed.set)
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 tasks.create_task(self._follow_config_map(changed), name="cluster-trust")
                 await reconcile_on_wake("trust", changed, self.reconcile)
         finally:

@@ -15,6 +15,7 @@ from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists, ApiError
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.scheme import ResourceType
+from pybernetes.transport.tasks import TaskGroup
 
 from ..bootstrap import complete_object
 from ..core import trees
@@ -65,7 +66,7 @@ class ConfigController:
     async def run(self) -> None:
         """Reconcile until cancelled."""
         await asyncio.sleep(START_DELAY_S)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             for resource_type in (self._levels, self._schemas):
                 tasks.create_task(self._follow(resource_type), name="flow-control")
             await reconcile_on_wake("flow-control", self._changed, self.reconcile)

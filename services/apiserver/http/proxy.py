@@ -13,6 +13,7 @@ from pybernetes.machinery.errors import ApiError, Timeout, Unavailable
 from pybernetes.transport.http.opening import Opening
 from pybernetes.transport.http.reply import Disconnected
 from pybernetes.transport.http.request import HttpError, split_target
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.streams import proxying
 from ..core.streams.pages import page_of
@@ -62,7 +63,7 @@ class Proxying:
             async with asyncio.timeout(PROXY_S), self.connected() as pipe:
                 exchange = Exchange(pipe, request.method)
                 await exchange.send_request(path + query, fields)
-                async with asyncio.TaskGroup() as tasks:
+                async with TaskGroup() as tasks:
                     sending = tasks.create_task(_send_body(opening, pipe), name="proxy-body")
                     async with asyncio.timeout(HEAD_S):
                         head = await exchange.head()
@@ -149,7 +150,7 @@ async def _relay_upgraded(opening: Opening, head: Head, rest: bytes, pipe: Pipe)
         raise Disconnected("one side closed the connection")
 
     try:
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(copy(duplex, pipe), name="proxy-up")
             tasks.create_task(copy(pipe, duplex), name="proxy-down")
     except* Disconnected as group:

@@ -19,6 +19,7 @@ from pybernetes.transport.http.query import NO_QUERY, Query
 from pybernetes.transport.http.reply import Disconnected, Reply
 from pybernetes.transport.http.request import HttpError
 from pybernetes.transport.peer import Check
+from pybernetes.transport.tasks import TaskGroup
 
 from .. import request_notes
 from ..core.watching import deflate
@@ -103,7 +104,7 @@ class HttpServer:
 
     async def drain(self, grace_s: float) -> None:
         """Stop accepting, let requests in flight finish for `grace_s` seconds, then end them."""
-        async with asyncio.TaskGroup() as draining:
+        async with TaskGroup() as draining:
             for front in self._fronts.values():
                 draining.create_task(front.drain(grace_s), name="http-drain")
 

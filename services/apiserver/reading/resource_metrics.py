@@ -3,7 +3,6 @@
 Unresponsive nodes and their pods have no metrics, as with Kubernetes' metrics-server.
 """
 
-import asyncio
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import chain
 from typing import Final
@@ -14,6 +13,7 @@ from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core import trees
 from ..core.resources import metrics
@@ -87,7 +87,7 @@ class ResourceMetrics:
                 by_address.setdefault(await self._nodes.address(name), []).append(name)
             except ApiError as error:
                 log.warning("cannot get metrics from a node", node=name, why=str(error))
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             queries = [
                 tasks.create_task(
                     self._query_agent(

@@ -1,6 +1,5 @@
 """Logs, Exec, Attach and PortForward of kube.core.v1.Pods, relayed to the pod's node agent."""
 
-import asyncio
 import codecs
 from collections.abc import AsyncIterator, Coroutine
 from contextlib import aclosing, asynccontextmanager
@@ -19,6 +18,7 @@ from pybernetes.streaming.idle import Idle
 from pybernetes.streaming.tunnels import Tunnel, tunnel
 from pybernetes.transport.http.query import Query
 from pybernetes.transport.http.reply import Disconnected
+from pybernetes.transport.tasks import TaskGroup
 
 from ..http import logs
 from ..http.streams import Streams, console_start, forward_start
@@ -201,7 +201,7 @@ async def _forward_output(context: Context, connection: Tunnel, idle: Idle) -> N
 async def _relay(inputs: Coroutine[Any, Any, None], outputs: Coroutine[Any, Any, None]) -> None:
     """Run both directions until the output ends; raise the first error of either."""
     try:
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             sending = tasks.create_task(inputs, name="stream-input")
             await outputs
             sending.cancel()

@@ -29,6 +29,7 @@ from pybernetes.machinery.errors import (
 )
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc as pb_grpc
+from pybernetes.transport.tasks import TaskGroup
 
 from . import etcd_txn, paths
 from .etcd_timings import Timings, operation_of
@@ -227,7 +228,7 @@ class Etcd:
 
     async def problems(self) -> list[str]:
         """Probe each member; return its error message, or "" if it is healthy."""
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             probes = [tasks.create_task(_problem_of(member)) for member in self._members]
         return [task.result() for task in probes]
 

@@ -10,6 +10,7 @@ from contextlib import suppress
 
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Timeout
+from pybernetes.transport.tasks import TaskGroup
 
 from .cache import Caches
 from .etcd import Etcd
@@ -29,7 +30,7 @@ log = get_logger("quorum")
 
 async def watch_quorum(etcd: Etcd, caches: Caches) -> None:
     """Probe the store until cancelled."""
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         while True:
             probe = tasks.create_task(_revision(etcd))
             for _ in range(TICKS * etcd.member_count):

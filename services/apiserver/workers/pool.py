@@ -17,6 +17,7 @@ from pybernetes.component.pids import thread_states
 from pybernetes.component.rpc_pair import Pair, chosen_pair
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport import activation, listener
+from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config
 from ..storage.cache import Caches
@@ -143,7 +144,7 @@ class FirstWorker(CoordinatedWorker):
         return Counted(connection.detach(), self._load.closed)
 
     async def _gather_answers(self, question: bytes) -> bytes:
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             others = [
                 tasks.create_task(sockets.ask(each.control, question)) for each in self._serving()
             ]
@@ -166,7 +167,7 @@ class FirstWorker(CoordinatedWorker):
         """Serve a worker until it exits; return its exit code."""
         if self._is_stopping:  # since it was spawned
             child.signal(signal.SIGTERM)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(_copy_lines(child.process.stdout, sys.stdout))
             tasks.create_task(_copy_lines(child.process.stderr, sys.stderr))
             checking = tasks.create_task(child.kill_if_hung())

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from pybernetes.component.logs import get_logger
+from pybernetes.transport.tasks import TaskGroup
 
 from .coordination import Answer
 
@@ -87,7 +88,7 @@ async def ask(control: socket.socket, question: bytes, timeout_s: float = ANSWER
 async def listen(control: socket.socket, answer: Answer, note: Callable[[str], None]) -> None:
     """Answer questions, and pass other messages to `note`, until the other end is closed."""
     loop, is_readable = asyncio.get_running_loop(), asyncio.Event()
-    async with asyncio.TaskGroup() as replies:
+    async with TaskGroup() as replies:
         loop.add_reader(control.fileno(), is_readable.set)
         try:
             while await is_readable.wait():

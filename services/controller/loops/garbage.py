@@ -14,6 +14,7 @@ from pybernetes.client.kinds import Kind
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.backoff import delay_s
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.actions import Object
 from ..core.garbage import garbage
@@ -89,7 +90,7 @@ class GarbageCollector:
         """Wait for the graph to be complete, then collect garbage and track new resources."""
         if not self._informers:
             await self._sync_informers()
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(self._resync_on_crd_change(), name="garbage-collector-kinds")
             tasks.create_task(self._controller.run(workers), name="garbage-collector")
 

@@ -17,6 +17,7 @@ from pybernetes.api.core_v1 import Pod, ResourceStatus
 from pybernetes.component.files import replace_file
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.devices import allocation, cdi
 from ..core.devices.allocation import Allocation, Request
@@ -76,7 +77,7 @@ class PluginDevices:
         self, directory: str, listener: socket.socket, first: socket.socket | None
     ) -> None:
         """Accept plugins and watch their devices until cancelled."""
-        async with asyncio.TaskGroup() as self._tasks:
+        async with TaskGroup() as self._tasks:
             await Registration(directory, self._registered).serve(listener, first)
 
     def counts(self) -> dict[str, tuple[int, int]]:

@@ -15,6 +15,7 @@ from pybernetes.component.rpc_server import Context, RpcServer
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.devices.allocation import HEALTHY, registration_error
 from ..pods.connections import relay
@@ -135,7 +136,7 @@ class Registration(pb_grpc.RegistrationServicer):
         pb_grpc.add_RegistrationServicer_to_server(self, server.server)
         await server.start()
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 while True:
                     peer = first or (await asyncio.get_running_loop().sock_accept(listener))[0]
                     first = None

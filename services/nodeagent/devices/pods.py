@@ -18,6 +18,7 @@ from pybernetes.component import yaml_text
 from pybernetes.machinery import device_claims
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.dra import v1_pb2 as pb
+from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config
 from ..core.devices import cdi
@@ -64,7 +65,7 @@ class PodDevices:
         """Watch device plugins and device health, and delete ResourceSlices of deregistered
         drivers.
         """
-        async with asyncio.TaskGroup() as self._tasks:
+        async with TaskGroup() as self._tasks:
             if self._is_needed:
                 self._tasks.create_task(self.plugins.run(), name="device-plugins")
             await PublishedSlices(self._client, self._config, self.drivers).run()

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.images.manifests import Blob, ImageError, layer_names
 from ..runtime.process import namespaces
@@ -66,7 +67,7 @@ async def ensure(
     semaphore = asyncio.Semaphore(DOWNLOADS)
     last: asyncio.Task[None] | None = None
     try:
-        async with asyncio.TaskGroup() as group:
+        async with TaskGroup() as group:
             for number, (name, blob, diff_id) in enumerate(
                 zip(names, blobs, diff_ids, strict=True)
             ):

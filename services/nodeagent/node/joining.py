@@ -29,6 +29,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.machinery import yaml_values
 from pybernetes.machinery.errors import ApiError
 from pybernetes.machinery.signers import PREVIOUS_CERTIFICATE
+from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config
 from ..core.node.certificates import CLIENT, SERVING, Purpose, request_tree, rotation_deadline
@@ -100,7 +101,7 @@ async def renew(
         CLIENT: lambda: rpc_channel.renew(channel),
         SERVING: lambda: None,
     }
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         for purpose, on_rotated in reloaders.items():
             files = KeyFiles(directory, purpose)
             on_error = partial(errors.update, [purpose.file_name])

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from pybernetes.api.core_v1 import Container, LifecycleHandler, Pod, PodSpec
 from pybernetes.client.events import EventRecorder
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport.tasks import TaskGroup
 
 from .. import log_links
 from ..cgroups.pods import PodGroups
@@ -229,7 +230,7 @@ class PodActions:
     async def stop_containers(self, pod: Pod, steps: Sequence[StopContainer], ip: str) -> None:
         """Stop containers concurrently within their grace period: preStop, SIGTERM, SIGKILL."""
         stopped = {step.name: asyncio.Event() for step in steps}
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             for step in steps:
                 before = [stopped[name] for name in step.after if name in stopped]
                 stopping = self._stop_container(pod, step, ip, before, stopped[step.name])

@@ -6,6 +6,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
+from pybernetes.transport.tasks import TaskGroup
+
 from ..runtime.localhost import connected
 
 CHUNK_BYTES: Final = 64 << 10
@@ -38,7 +40,7 @@ async def reachable(socket_for: SocketFor, host: str, port: int) -> AsyncGenerat
         return
     with await connected(sock, host, port) as pod, socket.create_server(("127.0.0.1", 0)) as front:
         front.setblocking(False)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             serving = tasks.create_task(_serve_one(front, pod))
             yield f"127.0.0.1:{front.getsockname()[1]}"
             serving.cancel()
@@ -52,7 +54,7 @@ async def _serve_one(front: socket.socket, pod: socket.socket) -> None:
 
 async def relay(one: socket.socket, other: socket.socket, shutdown: int) -> None:
     """Copy in both directions. When one side ends, the other is shut down in mode `shutdown`."""
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         tasks.create_task(_copy(one, other, shutdown))
         tasks.create_task(_copy(other, one, shutdown))
 

@@ -20,6 +20,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.backoff import doubled_s
 from pybernetes.machinery.errors import ApiError, Conflict
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.pods.admission import Rejection, is_admitted, is_rejected, is_terminal, rejected_status
 from ..core.pods.decide import decide
@@ -187,7 +188,7 @@ class PodWorker:
 
     async def run(self) -> None:
         """Sync the pod until it has been removed."""
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             self._probes.tasks = tasks
             try:
                 while True:

@@ -6,6 +6,7 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import suppress
 
 from pybernetes.rpc.node import v1_pb2 as pb
+from pybernetes.transport.tasks import TaskGroup
 
 CHUNK_BYTES = 64 << 10
 
@@ -17,7 +18,7 @@ async def relay(
     reader, writer = await asyncio.open_connection(sock=sock)
     try:
         yield pb.ForwardOutput(connected=True)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             sending = tasks.create_task(_send(requests, writer), name="forward-input")
             try:
                 with suppress(ConnectionError):

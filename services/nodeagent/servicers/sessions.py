@@ -6,6 +6,7 @@ from contextlib import aclosing, suppress
 
 from pybernetes.component.logs import get_logger
 from pybernetes.rpc.node import v1_pb2 as pb
+from pybernetes.transport.tasks import TaskGroup
 
 from ..runtime.protocol import ExecSession, StartError
 
@@ -43,7 +44,7 @@ class Sessions:
         running = self._tasks.create_task(session.run(), name="exec")
         try:
             yield pb.ExecOutput(started=True)
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 forwarding = tasks.create_task(session.forward(requests), name="exec-input")
                 with suppress(GeneratorExit):  # the client has disconnected
                     while (output := await session.read()) is not None:
@@ -127,7 +128,7 @@ class _Session:
             self._outputs.get_nowait()
 
     async def _relay(self) -> None:
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             reading = tasks.create_task(self._read_output(), name="exec-output")
             await self._is_detached.wait()
             if not self._is_exec:

@@ -1,6 +1,5 @@
 """Creates the configured simulated nodes, and sends their heartbeats."""
 
-import asyncio
 import random
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -16,6 +15,7 @@ from pybernetes.component.workqueue import WorkQueue
 from pybernetes.machinery import timestamps
 from pybernetes.machinery.errors import AlreadyExists, NotFound
 from pybernetes.machinery.resource import Json
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.simulated import nodes
 from ..core.simulated.addresses import Block, Blocks
@@ -93,13 +93,13 @@ class Nodes:
             for i in range(group.count or group.min)
         )
         missing = (each for each in desired if nodes.name_of(*each) not in self._blocks)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             for _ in range(WORKERS):
                 tasks.create_task(self._make(missing), name="register")
 
     async def run(self) -> None:
         """Reconcile the nodes until cancelled."""
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             for _ in range(WORKERS):
                 tasks.create_task(work(self._queue, self._sync), name="node")
 

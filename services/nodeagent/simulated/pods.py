@@ -22,6 +22,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
 from pybernetes.machinery.errors import NotFound
 from pybernetes.machinery.resource import Resource
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.pods.status import status_patch
 from ..core.simulated.behaviour import Rule, behaviour_of
@@ -118,7 +119,7 @@ class Pods:
     async def run(self) -> None:
         """Watch and reconcile pods until cancelled."""
         self._nodes.on_reachable = self._on_node_reachable
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(self._feed.run(), name="pods")
             tasks.create_task(self._delayed.run(), name="delayed")
             tasks.create_task(

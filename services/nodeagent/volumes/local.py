@@ -15,6 +15,7 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.client.workqueue import WorkQueue
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors, local_volumes
+from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config
 from ..core.volumes.kinds import Local
@@ -58,7 +59,7 @@ class LocalVolumes:
     async def run(self) -> None:
         """Copy and remove directories until cancelled."""
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 for _ in range(WORKERS):
                     tasks.create_task(self._work())
         finally:

@@ -16,6 +16,7 @@ from pybernetes.client.kinds import T, key_of
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError
+from pybernetes.transport.tasks import TaskGroup
 
 from ..config import Config, has_host_bridge
 from ..core.policy.model import Key, gateway_fronts, member, node_addresses
@@ -114,7 +115,7 @@ class Enforcer:
 
     async def run(self, routes_synced: asyncio.Event) -> None:
         """Enforce until cancelled."""
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(self._watch_table(), name="policy-table")
             synced = tasks.create_task(self._wait_synced(routes_synced), name="policy-caches")
             self._changed.set()

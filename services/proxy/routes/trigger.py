@@ -1,6 +1,5 @@
 """Starts the controller when the first Ingress or the Gateway CRD appears."""
 
-import asyncio
 from collections.abc import Awaitable, Container, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -10,6 +9,7 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import T
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.ingress_ports import LOCALHOST_HOSTS, SERVICE, URLS_FILE
+from pybernetes.transport.tasks import TaskGroup
 
 from ..config import serves_ingress
 from ..core.table import Front, Route
@@ -69,7 +69,7 @@ class Trigger:
 
     async def drain_with(self, others: Awaitable[None], *, keeps_idle: bool = False) -> None:
         """Finish the requests in flight, while the rest of the proxy drains too."""
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             if self._controller is not None:
                 tasks.create_task(self._controller.publisher.server.drain(keeps_idle=keeps_idle))
             await others

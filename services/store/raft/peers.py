@@ -18,6 +18,7 @@ from pybernetes.transport.ca_bundles import CHECK_S
 from pybernetes.transport.key_pairs import ReloadingContext
 from pybernetes.transport.listener import Listener as Socket
 from pybernetes.transport.listener import listen as listen_on
+from pybernetes.transport.tasks import TaskGroup
 from pybernetes.transport.tcp import end_when_unacknowledged
 
 from ..core.members import Member, address
@@ -212,7 +213,7 @@ class Peers:
         return peer in self._writers
 
     async def _run_dialer(self, peer: str) -> None:
-        async with asyncio.TaskGroup() as connections:
+        async with TaskGroup() as connections:
             await self._redial(peer, connections)
 
     async def _redial(self, peer: str, connections: asyncio.TaskGroup) -> None:

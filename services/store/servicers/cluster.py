@@ -5,6 +5,7 @@ import random
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
 from pybernetes.rpc.etcd import rpc_pb2_grpc
+from pybernetes.transport.tasks import TaskGroup
 
 from ..core.command import MemberAdd, MemberPromote, MemberRemove, MembershipChange, MemberUpdate
 from ..core.errors import StoreError, UnhealthyCluster
@@ -95,7 +96,7 @@ class Cluster(rpc_pb2_grpc.ClusterServicer):
     async def _remove_self(self) -> None:
         """Remove this member. A peer's removal notice also counts as success."""
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 removed = tasks.create_task(self._store.node.removed.wait())
                 proposal = tasks.create_task(
                     self._change(MemberRemove(self._store.identity.member_id))

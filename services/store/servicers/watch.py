@@ -1,12 +1,12 @@
 """etcdserverpb.Watch."""
 
-import asyncio
 from collections.abc import AsyncIterator
 from typing import Any
 
 import grpc
 
 from pybernetes.rpc.etcd import rpc_pb2 as pb
+from pybernetes.transport.tasks import TaskGroup
 
 from ..authorized_store import AuthorizedStore, Tokens
 from ..core.command import Range
@@ -48,7 +48,7 @@ class Watch:
         stream = self._hub.open(getattr(context, "write_now", _no_write_now))
         has_leader = True
         try:
-            async with asyncio.TaskGroup() as tasks:
+            async with TaskGroup() as tasks:
                 tasks.create_task(self._handle_requests(stream, requests, context))
                 if _REQUIRE_LEADER in (context.invocation_metadata() or ()):
                     tasks.create_task(self._end_without_leader())

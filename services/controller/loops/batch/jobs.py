@@ -1,12 +1,12 @@
 """The Job controller."""
 
-import asyncio
 from collections.abc import Iterable
 
 from pybernetes.api.batch_v1 import Job
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.kinds import Key, key_of
 from pybernetes.machinery import errors
+from pybernetes.transport.tasks import TaskGroup
 
 from ...caches import owners_of, selector_key
 from ...config import Config
@@ -52,7 +52,7 @@ class JobController:
     async def run(self, workers: int) -> None:
         """Run both controllers until cancelled."""
         self._start_revision = None
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(self._controller.run(workers), name="job")
             tasks.create_task(self._orphans.run(workers), name="orphan-pods")
 

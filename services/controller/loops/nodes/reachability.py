@@ -7,6 +7,7 @@ from pybernetes.api.core_v1 import Node
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.transport.tasks import TaskGroup
 
 from ...config import Config
 from ..parts import ControllerContext, Loop
@@ -70,6 +71,6 @@ class ProbingLoop:
 
     async def run(self, workers: int) -> None:
         """Run the probe and the controller until cancelled."""
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(self.reachability.run(), name="reachability")
             tasks.create_task(self.loop.run(workers), name="controller")

@@ -17,6 +17,7 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.component.pids import gone
 from pybernetes.rpc.cri import v1_pb2 as pb
+from pybernetes.transport.tasks import TaskGroup
 
 from ... import log_links
 from ...config import Config
@@ -89,7 +90,7 @@ class CriRuntime(ContainerRuntime):
     async def run_events(self) -> None:
         """Watch for container changes and rotate logs until cancelled."""
         changes = Changes(self._config, self._client, self._on_change, self._set_fault)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             tasks.create_task(changes.follow(), name="cri-changes")
             tasks.create_task(self._logs.rotate(), name="cri-logs")
 

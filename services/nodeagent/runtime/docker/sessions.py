@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from pybernetes.component.pids import gone
+from pybernetes.transport.tasks import TaskGroup
 
 from ..container_process import send_signal
 
@@ -60,7 +61,7 @@ class DockerExec:
         self._resized.set()
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             resizing = tasks.create_task(self._resize(), name="exec-resize")
             try:
                 while (message := await self._stream.read_out()) is not None:

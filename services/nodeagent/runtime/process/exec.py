@@ -10,6 +10,8 @@ from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from pybernetes.transport.tasks import TaskGroup
+
 from .files import KILLED
 from .shims import Connection
 
@@ -96,7 +98,7 @@ class ProcessExec:
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
         queue: asyncio.Queue[Chunk] = asyncio.Queue(QUEUE_CHUNKS_MAX)
-        async with asyncio.TaskGroup() as tasks:
+        async with TaskGroup() as tasks:
             pumps = [
                 tasks.create_task(_pump(name, output.reader, queue), name=f"exec-{name}")
                 for name, output in self._outputs.items()

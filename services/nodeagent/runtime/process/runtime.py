@@ -21,6 +21,7 @@ from pybernetes.component.pids import pidfd_open, terminate
 from pybernetes.component.rootless_network import RootlessNetwork, failure
 from pybernetes.component.timers import MovableClock
 from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.transport.tasks import TaskGroup
 
 from ... import log_links
 from ...cgroups.pods import PodGroups
@@ -410,7 +411,7 @@ async def cleanup(config: Config, clock: Clock) -> None:
     """Stop and remove all pods of this node, and its part of the network."""
     runtime = ProcessRuntime(config, clock)
     await kill_unfinished(config.data_dir.absolute() / "pods")
-    async with asyncio.TaskGroup() as tasks:
+    async with TaskGroup() as tasks:
         for uid in sorted(await runtime.pods()):
             tasks.create_task(runtime.remove_sandbox(uid))
     if not config.node_ip.startswith("127."):

@@ -1,0 +1,52 @@
+import asyncio
+
+import pytest
+
+from pybernetes.transport.tasks import TaskGroup
+
+
+async def fail_after(steps):
+    for _ in range(steps):
+        await asyncio.sleep(0)
+    raise OSError("failed")
+
+
+@pytest.mark.parametrize("task_steps", range(3))
+@pytest.mark.parametrize("block_steps", range(5))
+@pytest.mark.parametrize("requests", [0, 1])
+async def test_a_failed_group_leaves_the_cancel_requests_of_its_parent_as_they_were(
+    task_steps, block_steps, requests
+):
+    async def fail():
+        async with TaskGroup() as tasks:
+            tasks.create_task(fail_after(task_steps))
+            tasks.create_task(asyncio.Event().wait())
+            for _ in range(block_steps):
+                await asyncio.sleep(0)
+
+    async def parent():
+        task = asyncio.current_task()
+        for _ in range(requests):  # it cleans up after a cancellation
+            task.cancel()
+            with pytest.raises(asyncio.CancelledError):
+                await asyncio.sleep(0)
+        with pytest.raises(ExceptionGroup):
+            await fail()
+        return task.cancelling()
+
+    assert await asyncio.create_task(parent()) == requests
+
+
+async def test_a_timeout_after_a_failed_group_is_a_timeout():
+    with pytest.raises(ExceptionGroup):
+        async with TaskGroup() as tasks:
+            tasks.create_task(fail_after(1))
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0):
+            await asyncio.Event().wait()
+
+
+async def test_a_timeout_around_a_group_is_a_timeout():
+    with pytest.raises(TimeoutError):
+        async with asyncio.timeout(0), TaskGroup() as tasks:
+            tasks.create_task(asyncio.Event().wait())
