@@ -133,11 +133,10 @@ class Engine(Library):
         """Handle an advance of the log's durable index."""
         if not self.is_leader:
             self._release_ack()
-        elif self.is_alone:  # the only voter's disk is the quorum
-            if self._journal.term_at(self._journal.synced_index) == self.term:
-                self._on_commit(self._journal.synced_index)
-        elif any(self._progress(member)[0] > self.commit_index for member in self._peers):
-            self._tick()
+        elif self.is_alone or any(
+            self._progress(member)[0] > self.commit_index for member in self._peers
+        ):
+            self._tick()  # our copy may complete a quorum
 
     def _tick(self) -> None:
         self._run_tick()
@@ -272,11 +271,10 @@ class Engine(Library):
     def append(self, command: bytes) -> int:
         """Add an entry as the leader; return its index."""
         assert self.is_leader
-        index = self._journal.last_index + 1
-        self._journal.add(command, index, self.term)
+        self._append(command)
         for peer in self._peers:
             self._replicate(peer, is_heartbeat=False)
-        return index
+        return self._journal.last_index
 
     def send_commit(self, *peers: str) -> None:
         """Send the commit index to the given followers (default: all) that lack it."""

@@ -25,7 +25,7 @@ class Host(Protocol):
         """Handle a peer that needs entries which have been compacted from the log."""
 
     def on_stored(self, entries: list[Entry]) -> None:
-        """Handle entries added to the log: the leader's entries, or this member's own no-op."""
+        """Handle entries added to the log, on the leader or a follower."""
 
 
 class Peers(Protocol):

@@ -1,8 +1,8 @@
 """The adapter for pysyncobj 0.3.17: the only module that imports it or names its private members.
 
-pysyncobj's tick and message handler run elections, grant votes, build and match AppendEntries,
-advance the commit index and depose a leader without a quorum. This module connects them to our
-journal, messages and clock. `engine` filters their input. docs/store.md lists every guard.
+pysyncobj runs elections, grants votes, appends commands, builds and matches AppendEntries, advances
+the commit index and deposes a leader without a quorum. This module connects it to our journal,
+messages and clock. `engine` filters its input. docs/store.md lists every guard.
 """
 
 import math
@@ -228,6 +228,14 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         else:
             self._show(self._journal.last_index, self._journal.last_index)
         self._onTick()
+
+    def _append(self, command: bytes) -> None:
+        """Queue a command as the leader, and run the step of the tick that appends it."""
+        self._show(self._journal.last_index, self._journal.last_index)
+        # The step has a time limit, so a stall would leave the command queued: stop its clock.
+        syncobj.monotonicTime = lambda: 0.0
+        self._applyCommand(command, None)
+        self._checkCommandsToApply()
 
     def _send_entries(self, peer: str, previous: int, last: int) -> None:
         """Send one follower the entries after `previous`, up to `last`."""

@@ -317,9 +317,7 @@ class Node(Generic[Outcome]):
             return
         if self._changes_queued and self.membership.may_change():
             batch = Batch(self.now_ms(), [self._changes_queued.pop(0)])
-            command = self.membership.encode(batch)
-            index = self.engine.append(command)
-            self.membership.stored([(command, index, self.engine.term)])
+            self.engine.append(self.membership.encode(batch))
         while self._queue and not self._journal.is_busy:
             size, count = 0, 0
             for _, _, command in self._queue[:BATCH_COMMANDS]:

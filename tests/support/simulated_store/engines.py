@@ -143,9 +143,7 @@ class Member:
                 self.engine.transfer(successor)
             return
         batch = Batch(0, [("", 0, msgspec.msgpack.encode(change))])
-        command = self.membership.encode(batch)
-        index = self.engine.append(command)
-        self.membership.stored([(command, index, self.engine.term)])
+        self.engine.append(self.membership.encode(batch))
 
 
 def url(id: int) -> tuple[str, ...]:

@@ -6,6 +6,7 @@ library and to our engine, and states the stock library's fault.
 
 import gzip
 import hashlib
+import itertools
 import pickle
 import random
 import sys
@@ -128,16 +129,19 @@ def test_pysyncobj_version_matches_the_private_api_in_use() -> None:
     )
 
 
-def test_pysyncobj_elects_replicates_and_commits_in_a_cluster_of_three() -> None:
-    world = World(1, 3)
+@pytest.mark.parametrize("members", [1, 3, 5])
+def test_pysyncobj_elects_appends_and_commits_with_any_number_of_members(members: int) -> None:
+    world, followers = World(1, members), members - 1
+    world.members["1"].engine._reset_election_timer(is_due=True)  # so that no other one campaigns
     election = library_calls(world.recover)
     (leader,) = world.current_leaders()
     assert leader.engine.term == 1
     assert election["_onTick", "__setCurrentTerm"] == 1  # the candidate votes for itself
-    assert election["__onMessageReceived", "__setCurrentTerm"] == 4  # two terms, two votes
-    assert election["__onMessageReceived", "__onBecomeLeader"] == 1
+    assert election["__onMessageReceived", "__setCurrentTerm"] == 2 * followers  # term and vote
+    assert election["__onBecomeLeader", "add"] == 1
 
     def write() -> None:
+        """The clock stands still, and no timer runs."""
         leader.propose(b"\0x")
         world.deliver_all()
         for member in world.members.values():
@@ -145,8 +149,9 @@ def test_pysyncobj_elects_replicates_and_commits_in_a_cluster_of_three() -> None
         world.deliver_all()
 
     replication = library_calls(write)
-    assert replication["__sendAppendEntries", "_translate"] == 2
-    assert replication["__onMessageReceived", "add"] == 2
+    assert replication["_checkCommandsToApply", "add"] == 1
+    assert replication["__sendAppendEntries", "_translate"] == followers
+    assert replication["__onMessageReceived", "add"] == followers
     assert replication["_onTick", "_on_commit"] == 1
     assert leader.engine.commit_index == leader.journal.last_index == 3
 
@@ -353,6 +358,20 @@ def test_a_committed_command_is_not_unpickled() -> None:
     one.receive("b", append)
     one.engine.tick()
     assert one.engine.take_committed() == append.entries[0]
+
+
+def test_a_command_is_appended_at_once_even_if_the_process_stalls() -> None:
+    stalling_clock = itertools.count(2_000.0).__next__
+    stock = Stock()
+    stock.become_leader()
+    stock.raft._applyCommand(NOOP, None)
+    syncobj.monotonicTime = stalling_clock
+    stock.raft.doTick()
+    assert stock.log[-1][1] == 2  # the command is still in the queue
+    one = EngineHarness()
+    one.become_leader()
+    one.engine._now_s = stalling_clock
+    assert one.engine.append(NOOP) == one.journal.last_index == 3
 
 
 def test_a_large_entry_is_not_pickled() -> None:
