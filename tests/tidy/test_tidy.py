@@ -199,6 +199,13 @@ def test_product_code_creates_only_our_task_group() -> None:
     assert [path for path in product if asyncios.search((ROOT / path).read_text())] == []
 
 
+def test_product_code_gives_no_pipe_to_the_event_loop() -> None:
+    """uvloop closes such a descriptor twice; use `add_reader` and `add_writer`."""
+    product = [path for path in source_files() if path.startswith(("pybernetes/", "services/"))]
+    call = re.compile(r"\.connect_(read|write)_pipe\(")
+    assert [path for path in product if call.search((ROOT / path).read_text())] == []
+
+
 def test_tzdata_is_a_dependency() -> None:
     """`zoneinfo` falls back on tzdata if the machine has no time zones; nothing imports it."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]

@@ -4,9 +4,9 @@ Differs: a symlink is followed only if its target is also inside the log directo
 pkg/kubelet/kubelet.go (logServer), and Go, net/http/fs.go.
 """
 
-import asyncio
 import mimetypes
 import os
+from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 from stat import S_ISDIR, S_ISREG
@@ -16,6 +16,7 @@ from urllib.parse import quote
 from pybernetes.machinery import timestamps
 from pybernetes.transport.http.reply import Reply
 
+from ..uninterrupted import in_thread
 from .responses import TEXT_TYPE, Response, text_response
 
 LOGS: Final = Path("/var/log")
@@ -26,39 +27,38 @@ NOT_FOUND: Final = text_response("404 page not found\n", 404)
 
 async def serve(reply: Reply, path: str, root: Path = LOGS) -> Response | None:
     """Serve a file or directory listing; `path` is relative. None if already streamed."""
-    try:
-        file = await asyncio.to_thread(_open, root, path)
-    except (OSError, ValueError):
-        return NOT_FOUND
-    try:
+    # `in_thread` waits even if the client leaves, so the descriptor outlasts each use.
+    with ExitStack() as opened:
+        try:
+            file = await in_thread(_open, root, path, opened)
+        except (OSError, ValueError):
+            return NOT_FOUND
         stat = os.fstat(file)
         if S_ISDIR(stat.st_mode):
             if path and not path.endswith("/"):
                 return Response(b"", status=301, headers=[("Location", f"{path.split('/')[-1]}/")])
-            return Response(await asyncio.to_thread(_listing, file), HTML_TYPE)
+            return Response(await in_thread(_listing, file), HTML_TYPE)
         if not S_ISREG(stat.st_mode):
             return NOT_FOUND
         modified = timestamps.format_http(datetime.fromtimestamp(stat.st_mtime, UTC))
         kind = mimetypes.guess_type(path)[0] or TEXT_TYPE
         reply.start(200, [("Content-Type", kind), ("Last-Modified", modified)], stat.st_size)
         remaining = stat.st_size  # the file may grow meanwhile
-        while remaining and (
-            chunk := await asyncio.to_thread(os.read, file, min(remaining, CHUNK_BYTES))
-        ):
+        while remaining and (chunk := await in_thread(os.read, file, min(remaining, CHUNK_BYTES))):
             remaining -= len(chunk)
             await reply.write(chunk)
         reply.end()
         return None
-    finally:
-        os.close(file)
 
 
-def _open(root: Path, path: str) -> int:
+def _open(root: Path, path: str, opened: ExitStack) -> int:
     """Open a path below `root`. Raises OSError, or ValueError if it escapes `root`."""
     top = root.resolve()
     resolved = (top / path).resolve(strict=True)
     resolved.relative_to(top)
-    return os.open(resolved, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOFOLLOW)
+    file = os.open(resolved, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOFOLLOW)
+    opened.callback(os.close, file)
+    return file
 
 
 def _listing(dir_fd: int) -> bytes:

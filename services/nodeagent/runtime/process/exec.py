@@ -1,4 +1,8 @@
-"""Exec for the process runtime, with pipes or with a TTY."""
+"""Exec for the process runtime, with pipes or with a TTY.
+
+The session owns its descriptors, and only asks the event loop when they are ready. With
+`connect_read_pipe`, uvloop closes a descriptor twice, and so may close another thread's file.
+"""
 
 import asyncio
 import errno
@@ -6,18 +10,15 @@ import fcntl
 import os
 import struct
 import termios
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping
 from contextlib import ExitStack, suppress
+from io import FileIO
 from pathlib import Path
-
-from pybernetes.transport.tasks import TaskGroup
 
 from .files import KILLED
 from .shims import Connection
 
 CHUNK_BYTES = 1 << 16
-QUEUE_CHUNKS_MAX = 64
-"""Output chunks buffered for the client; the command blocks when the queue is full."""
 
 END_OF_INPUT = b"\x04"
 """The terminal's EOF character, Ctrl-D."""
@@ -25,35 +26,8 @@ END_OF_INPUT = b"\x04"
 TIOCSPTLCK, TIOCGPTPEER = 0x40045431, 0x5441
 """Linux ioctls on a PTY master: unlock the peer, and open it."""
 
-Chunk = tuple[str, bytes] | None
 Start = Callable[..., Awaitable[Connection]]
 """Starts the command with `descriptors` as its stdin, stdout and stderr."""
-
-
-class Output:
-    """One output stream of a command."""
-
-    def __init__(self, reader: asyncio.StreamReader, transport: asyncio.ReadTransport) -> None:
-        self.reader = reader
-        self.transport = transport
-
-    @staticmethod
-    async def of(descriptor: int) -> "Output":
-        """Read from a duplicate of a pipe or PTY, which only the transport closes."""
-        reader, file = asyncio.StreamReader(), os.fdopen(os.dup(descriptor), "rb", 0)
-        connecting = asyncio.ensure_future(
-            asyncio.get_running_loop().connect_read_pipe(
-                lambda: asyncio.StreamReaderProtocol(reader), file
-            )
-        )
-        try:  # when cancelled, uvloop would close the descriptor behind the file's back
-            transport, _ = await asyncio.shield(connecting)
-        except asyncio.CancelledError:
-            connecting.add_done_callback(
-                lambda done: None if done.cancelled() else done.result()[0].close()
-            )
-            raise
-        return Output(reader, transport)
 
 
 class ProcessExec:
@@ -62,8 +36,8 @@ class ProcessExec:
     def __init__(
         self,
         shim: Connection,
-        outputs: Mapping[str, Output],
-        stdin: int | None,
+        outputs: Mapping[str, FileIO],
+        stdin: FileIO | None,
         *,
         is_terminal: bool,
     ) -> None:
@@ -72,127 +46,119 @@ class ProcessExec:
         self._outputs = outputs
         self._stdin = stdin
         self._is_terminal = is_terminal
-        if stdin is not None:
-            os.set_blocking(stdin, False)
+        self._files = [*outputs.values(), *([stdin] if stdin else [])]
+        self._waits: set[ExitStack] = set()
+        for file in self._files:
+            os.set_blocking(file.fileno(), False)
 
     async def write(self, data: bytes) -> None:
         """Write to standard input; the data is dropped if the command has exited."""
         with suppress(BrokenPipeError):
-            while data and self._stdin is not None:
+            while data and self._stdin is not None and not self._stdin.closed:
                 try:
-                    data = data[os.write(self._stdin, data) :]
+                    data = data[os.write(self._stdin.fileno(), data) :]
                 except BlockingIOError:
-                    await _writable(self._stdin)
+                    await self._ready([self._stdin], to_write=True)
 
     async def close_stdin(self) -> None:
         if self._is_terminal:
             await self.write(END_OF_INPUT)
         elif self._stdin is not None:
-            os.close(self._stdin)
-            self._stdin = None
+            self._close([self._stdin])
 
     def resize(self, width: int, height: int) -> None:
-        if self._is_terminal and self._stdin is not None:
+        if self._is_terminal and self._stdin is not None and not self._stdin.closed:
             size = struct.pack("HHHH", height, width, 0, 0)
             fcntl.ioctl(self._stdin, termios.TIOCSWINSZ, size)
 
     async def output(self) -> AsyncGenerator[tuple[str, bytes], None]:
-        queue: asyncio.Queue[Chunk] = asyncio.Queue(QUEUE_CHUNKS_MAX)
-        async with TaskGroup() as tasks:
-            pumps = [
-                tasks.create_task(_pump(name, output.reader, queue), name=f"exec-{name}")
-                for name, output in self._outputs.items()
-            ]
-            try:
-                for _ in self._outputs:
-                    while (chunk := await queue.get()) is not None:
-                        yield chunk
-            except GeneratorExit:  # the consumer has stopped reading
-                for pump in pumps:
-                    pump.cancel()
-                return
+        remaining = dict(self._outputs)
+        while remaining:
+            await self._ready(remaining.values(), to_write=False)
+            for name, file in list(remaining.items()):
+                if data := _read(file):
+                    yield name, data
+                elif data is not None:
+                    del remaining[name]
 
     async def wait(self) -> int:
         # May be called repeatedly, so the bytes already read are kept.
         self._code_text += await self._code.read()
+        if self._code_text and not self._code_text.isdigit():  # the shim could not fork, say
+            raise OSError(self._code_text.decode(errors="replace"))
         return int(self._code_text or KILLED)
 
     async def close(self) -> None:
         try:
             self._shim.close()  # the shim kills the command when this connection closes
         finally:
-            for output in self._outputs.values():
-                output.transport.close()
-            if self._stdin is not None:
-                os.close(self._stdin)
-                self._stdin = None
+            self._close(self._files)
+
+    async def _ready(self, files: Iterable[FileIO], *, to_write: bool) -> None:
+        """Wait until one of the files is ready, or any file of the session is closed."""
+        loop, is_ready = asyncio.get_running_loop(), asyncio.Event()
+        add = loop.add_writer if to_write else loop.add_reader
+        remove = loop.remove_writer if to_write else loop.remove_reader
+        with ExitStack() as wait:
+            self._waits.add(wait)
+            wait.callback(self._waits.remove, wait)
+            wait.callback(is_ready.set)
+            for file in files:
+                if file.closed:
+                    return
+                add(file.fileno(), is_ready.set)
+                wait.callback(remove, file.fileno())
+            await is_ready.wait()
+
+    def _close(self, files: Iterable[FileIO]) -> None:
+        for wait in list(self._waits):  # the loop must forget a number before it is reused
+            wait.close()
+        for file in files:
+            file.close()
 
 
-async def _writable(descriptor: int) -> None:
-    loop, is_writable = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_writer(descriptor, is_writable.set)
+def _read(file: FileIO) -> bytes | None:
+    """Return the available output: None if there is none yet, and empty at its end."""
     try:
-        await is_writable.wait()
-    finally:
-        loop.remove_writer(descriptor)
-
-
-async def _pump(name: str, reader: asyncio.StreamReader, queue: asyncio.Queue[Chunk]) -> None:
-    try:
-        while data := await reader.read(CHUNK_BYTES):
-            await queue.put((name, data))
+        return b"" if file.closed else file.read(CHUNK_BYTES)
     except OSError as error:
         if error.errno != errno.EIO:  # EIO means that the PTY's other side has closed
             raise
-    await queue.put(None)
+        return b""
 
 
 async def start_exec(start: Start, *, terminals: Path | None, stdin: bool) -> ProcessExec:
     """Start a command, with a TTY if `terminals` is the path of a ptmx device."""
-    if terminals is not None:
-        return await _with_terminal(start, terminals)
-    return await _with_pipes(start, stdin)
+    with ExitStack() as ours, ExitStack() as theirs:
+        if terminals is not None:
+            master, peer = _open_terminal(terminals, ours, theirs)
+            outputs, descriptors = {"stdout": master}, (peer, peer, peer)
+            source: FileIO | None = master
+        else:
+            (out, its_out), (err, its_err) = _pipe(ours, theirs), _pipe(ours, theirs)
+            its_in, source = (
+                _pipe(theirs, ours) if stdin else (theirs.enter_context(FileIO(os.devnull)), None)
+            )
+            outputs = {"stdout": out, "stderr": err}
+            descriptors = its_in.fileno(), its_out.fileno(), its_err.fileno()
+        shim = await start(descriptors=descriptors)
+        ours.pop_all()
+    return ProcessExec(shim, outputs, source, is_terminal=terminals is not None)
 
 
-async def _with_pipes(start: Start, stdin: bool) -> ProcessExec:
-    out, err = os.pipe(), os.pipe()
-    source = os.pipe() if stdin else (os.open(os.devnull, os.O_RDONLY), None)
-    child_fds = (source[0], out[1], err[1])
-    with ExitStack() as unused, ExitStack() as child_ends:
-        for descriptor in (*child_fds, out[0], err[0]):
-            child_ends.callback(os.close, descriptor)
-        if source[1] is not None:
-            unused.callback(os.close, source[1])
-        outputs = {}
-        for name, pipe in ("stdout", out), ("stderr", err):
-            outputs[name] = await Output.of(pipe[0])
-            unused.callback(outputs[name].transport.close)
-        shim = await start(descriptors=child_fds)
-        unused.pop_all()
-    return ProcessExec(shim, outputs, source[1], is_terminal=False)
+def _pipe(reader: ExitStack, writer: ExitStack) -> tuple[FileIO, FileIO]:
+    """Return the two ends of a new pipe, each of which its stack closes."""
+    source, sink = os.pipe()
+    return reader.enter_context(FileIO(source, "r")), writer.enter_context(FileIO(sink, "w"))
 
 
-async def _with_terminal(start: Start, terminals: Path) -> ProcessExec:
-    master, peer = _open_terminal(terminals)
-    with ExitStack() as unused, ExitStack() as child_ends:
-        child_ends.callback(os.close, peer)
-        unused.callback(os.close, master)
-        output = await Output.of(master)
-        unused.callback(output.transport.close)
-        shim = await start(descriptors=(peer, peer, peer))
-        unused.pop_all()
-    return ProcessExec(shim, {"stdout": output}, master, is_terminal=True)
-
-
-def _open_terminal(terminals: Path) -> tuple[int, int]:
+def _open_terminal(terminals: Path, ours: ExitStack, theirs: ExitStack) -> tuple[FileIO, int]:
     """Open a new PTY and return (master, peer).
 
     `openpty` would allocate one on the host, whose name the container could not resolve.
     """
-    master = os.open(terminals, os.O_RDWR | os.O_NOCTTY)
-    try:
-        fcntl.ioctl(master, TIOCSPTLCK, struct.pack("i", 0))
-        return master, fcntl.ioctl(master, TIOCGPTPEER, os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC)
-    except OSError:
-        os.close(master)
-        raise
+    master = ours.enter_context(FileIO(os.open(terminals, os.O_RDWR | os.O_NOCTTY), "r+"))
+    fcntl.ioctl(master, TIOCSPTLCK, struct.pack("i", 0))
+    peer = fcntl.ioctl(master, TIOCGPTPEER, os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC)
+    theirs.callback(os.close, peer)
+    return master, peer

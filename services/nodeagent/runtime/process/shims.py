@@ -9,7 +9,7 @@ import struct
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 from pybernetes.component.pids import gone, start_time
@@ -62,13 +62,15 @@ class ShimServer:
         """Request a forked process; return the streams of its connection."""
         text = json.dumps({"verb": verb, "directory": str(directory), **fields}).encode()
         agent_socket, shim_socket = socket.socketpair()
-        with shim_socket:
+        with shim_socket, ExitStack() as on_failure:
+            on_failure.enter_context(agent_socket)
             if descriptors:
                 socket.send_fds(agent_socket, [LENGTH.pack(len(text))], descriptors)
             else:
                 agent_socket.sendall(LENGTH.pack(len(text)))
             # This does not block: hundreds fit into the buffer, and each takes a millisecond.
             socket.send_fds(self.start(), [b"."], [shim_socket.fileno()])
+            on_failure.pop_all()
         reader, writer = await asyncio.open_unix_connection(sock=agent_socket)
         writer.write(text)
         return reader, writer
