@@ -5,8 +5,10 @@ Devices are the typed views of `pybernetes.api`, which is a higher layer than th
 Source: Kubernetes staging/src/k8s.io/dynamic-resource-allocation/cel/compile.go.
 """
 
-from functools import cache, lru_cache
+from functools import cache
 from typing import Any, Final
+
+from pybernetes.machinery.memo import memoized
 
 from .environment import Environment, Program
 from .errors import CompileError, EvaluationError
@@ -21,6 +23,9 @@ ID_LENGTH_MAX: Final = 32
 VALUE_LENGTH_MAX: Final = 64
 ATTRIBUTES_MAX: Final = 32
 TOO_EXPENSIVE: Final = "too complex, exceeds cost limit"
+
+_PROGRAM_BYTES_PER_CHAR: Final = 300
+"""The memory of a compiled expression."""
 
 
 def _by_domain(value: CelType) -> CelType:
@@ -39,7 +44,7 @@ def _device() -> CelType:
     return object_of("kubernetes.DRADevice", {k: Field(k, v) for k, v in fields.items()}.get)
 
 
-@lru_cache(maxsize=256)
+@memoized
 def fault(expression: str) -> str:
     """Return a selector's compile error, TOO_EXPENSIVE above the cost limit, or ""."""
     try:
@@ -49,9 +54,7 @@ def fault(expression: str) -> str:
     return TOO_EXPENSIVE if program.estimate(_device()) > COST_MAX else ""
 
 
-@lru_cache(maxsize=64)
-def compiled(expression: str) -> Program:
-    """Return the program of a selector. Raises CompileError."""
+def _compile(expression: str) -> Program:
     environment = Environment({"device": _device()}, (*KUBERNETES, BINDINGS))
     try:
         program = environment.compile(expression)
@@ -60,6 +63,10 @@ def compiled(expression: str) -> Program:
     if program.type not in (BOOL, DYN):
         raise CompileError(f"must evaluate to bool or the unknown type, not {program.type}")
     return program
+
+
+compiled = memoized(_compile, lambda expression: len(expression) * _PROGRAM_BYTES_PER_CHAR)
+"""Return the program of a selector. Raises CompileError."""
 
 
 def selects(expression: str, device: Any) -> bool:

@@ -2,9 +2,10 @@
 
 import re
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
-from functools import lru_cache
 from typing import Any, Final
 from zoneinfo import ZoneInfo
+
+from pybernetes.machinery.memo import memoized
 
 from ..machinery import durations, timestamps
 from .errors import EvaluationError
@@ -82,7 +83,7 @@ def format_duration(span: Duration) -> str:
     return f"{sign}{seconds}{f'.{fraction:09}'.rstrip('0') if fraction else ''}s"
 
 
-@lru_cache(maxsize=64)
+@memoized
 def _zone(name: str) -> tzinfo:
     """Return the time zone for a name such as `Europe/Berlin` or `+02:00`."""
     if offset := _OFFSET.fullmatch(name):

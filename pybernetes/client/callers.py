@@ -16,6 +16,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Forbidden, Unauthorized
+from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json
 from pybernetes.transport.http.request import Request
 from pybernetes.transport.peer import Peer
@@ -27,7 +28,6 @@ KNOWN_S: Final = 120.0
 """How long an authenticated token is cached. Failures are not cached."""
 ALLOWED_S: Final = 300.0
 REFUSED_S: Final = 30.0
-REMEMBERED_MAX: Final = 4_096
 
 AUTHENTICATED: Final = "system:authenticated"
 ADMINISTRATORS: Final = "system:masters"
@@ -84,20 +84,18 @@ class _ReviewCache(Generic[K, V]):
     def __init__(self, clock: Clock, ttl_s: Callable[[V], float]) -> None:
         self._clock = clock
         self._ttl_s = ttl_s
-        self._entries: dict[K, tuple[V, float]] = {}
+        self._entries: BoundedCache[K, tuple[V, float]] = BoundedCache()
         self._locks: WeakValueDictionary[K, asyncio.Lock] = WeakValueDictionary()
 
     async def get(self, key: K, fetch: Callable[[], Awaitable[V]]) -> V:
         """Return the cached result, or fetch it. Raises ApiError, which is not cached."""
         lock = self._locks.setdefault(key, asyncio.Lock())
         async with lock:
-            result, until_s = self._entries.pop(key, (None, 0.0))
+            result, until_s = self._entries.get(key, (None, 0.0))
             if result is None or self._clock.monotonic_s() >= until_s:
                 result = await fetch()
                 until_s = self._clock.monotonic_s() + self._ttl_s(result)
-            self._entries[key] = (result, until_s)
-            if len(self._entries) > REMEMBERED_MAX:
-                del self._entries[next(iter(self._entries))]
+                self._entries.put(key, (result, until_s))
         return result
 
 

@@ -5,7 +5,6 @@ same bytes, which are decoded once for all of them. Half of an unshared pod is i
 With sharing and without managedFields, a pod takes 2.5 KB instead of 25.
 """
 
-import sys
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from types import UnionType
@@ -13,6 +12,8 @@ from typing import Any, Final, Generic, TypedDict, get_args, get_origin
 
 import msgspec
 from msgspec.structs import force_setattr
+
+from pybernetes.machinery.memo import intern
 
 from .kinds import T
 
@@ -140,7 +141,7 @@ def _member(
     if inner in (int, bool, float):
         return type_, None
     if type_ is str:
-        return str, None if field.name in _UNIQUE else sys.intern
+        return str, None if field.name in _UNIQUE else intern
     if _is_struct(inner) and (is_whole or _is_unique(inner)):
         members, make = _inline(inner, parts)
         if inner is type_:

@@ -3,7 +3,6 @@
 import socket
 import ssl
 from collections.abc import Iterable
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, cast
 
 import grpc
@@ -12,9 +11,10 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import ApiError, Internal
+from pybernetes.machinery.memo import memoized
 from pybernetes.transport import activation
 from pybernetes.transport.methods import Method
-from pybernetes.transport.subjects import CACHE_ENTRIES_MAX, names_of
+from pybernetes.transport.subjects import names_of
 
 from .health import Health
 from .logs import get_logger
@@ -54,7 +54,7 @@ def peer_identity(context: Context) -> Identity | None:
     return _identity_of_certificate(next(iter(pem))) if pem else None
 
 
-@lru_cache(maxsize=CACHE_ENTRIES_MAX)
+@memoized
 def _identity_of_certificate(pem: bytes) -> Identity:
     names = names_of(ssl.PEM_cert_to_DER_cert(pem.decode()))
     return Identity(names.common_name, names.organizations)

@@ -5,7 +5,9 @@ staging/src/k8s.io/apimachinery/pkg/util/validation/validation.go.
 """
 
 import re
-from functools import cache, lru_cache
+from functools import cache
+
+from .memo import memoized
 
 DNS1123_LABEL_LENGTH_MAX = 63
 DNS1123_SUBDOMAIN_LENGTH_MAX = 253
@@ -13,7 +15,6 @@ GENERATED_SUFFIX_LENGTH = 5
 PORT_MAX = 65_535
 
 _NAME_LENGTH_MAX = 63
-_CACHE_ENTRIES = 8192  # per rule; a cluster reuses the same few names
 _PORT_NAME_LENGTH_MAX = 15
 
 _LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
@@ -66,7 +67,7 @@ Messages = tuple[str, ...]
 """Validation errors; empty if the name is valid."""
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def dns1123_label(value: str) -> Messages:
     """Check a DNS label, such as a namespace or container name."""
     messages = _check(value, DNS1123_LABEL_LENGTH_MAX, _LABEL, _LABEL_RULE, "my-name", "123-abc")
@@ -102,7 +103,7 @@ def path_segment(value: str) -> Messages:
     return tuple(f"may not contain '{char}'" for char in "/%" if char in value)
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def qualified_name(value: str) -> Messages:
     """Check the key of a label or an annotation: `[prefix/]name`."""
     prefix, slash, name = value.rpartition("/")
@@ -127,7 +128,7 @@ def qualified_name(value: str) -> Messages:
     return tuple(messages)
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def label_value(value: str) -> Messages:
     return _check(
         value, _NAME_LENGTH_MAX, _LABEL_VALUE, _LABEL_VALUE_RULE, "MyValue", "my_value", "12345"
@@ -152,7 +153,7 @@ def config_key(value: str) -> Messages:
     return messages
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def env_var_name(value: str) -> Messages:
     """Check the name of an environment variable."""
     if not value:
@@ -162,7 +163,7 @@ def env_var_name(value: str) -> Messages:
     return ()
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def http_header_name(value: str) -> Messages:
     if re.fullmatch(_HTTP_HEADER, value):
         return ()
@@ -192,7 +193,7 @@ def condition_reason(value: str) -> Messages:
     return (_regex_error(rule, _REASON, *examples),)
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def port_name(value: str) -> Messages:
     """Check an IANA service name: the name of a container's port."""
     messages = []

@@ -5,7 +5,8 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/api/resource/quantity.go.
 
 import re
 from decimal import ROUND_CEILING, ROUND_FLOOR, Context, Decimal
-from functools import lru_cache
+
+from .memo import memoized
 
 _BINARY = {"Ki": 10, "Mi": 20, "Gi": 30, "Ti": 40, "Pi": 50, "Ei": 60}
 _DECIMAL = {"n": -9, "u": -6, "m": -3, "": 0, "k": 3, "M": 6, "G": 9, "T": 12, "P": 15, "E": 18}
@@ -24,7 +25,6 @@ _NANO_EXPONENT = -9
 _NANO = Decimal(1).scaleb(_NANO_EXPONENT)
 _BINARY_LIMIT = Decimal(2**63 - 1)
 _TEXT_LENGTH_MAX = 100
-_CACHE_ENTRIES = 4096  # a cluster uses few distinct quantities
 
 _FORM_BINARY, _FORM_DECIMAL, _FORM_EXPONENT = range(3)
 
@@ -73,7 +73,7 @@ def format_like(amount: Decimal, other: str | int | float) -> str:
     return _format(amount, _parse(_text(other))[1])
 
 
-@lru_cache(maxsize=1_000)
+@memoized
 def rounded_up_to_milli(quantity: str) -> str:
     """Return the canonical form, rounded up to thousandths."""
     amount, form = _parse(quantity)
@@ -90,7 +90,7 @@ def _text(value: str | int | float) -> str:
     return str(value)
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def _parse(text: str) -> tuple[Decimal, int]:
     sign, whole, fraction, suffix = _split(text)
     number = Decimal(f"{sign}{whole or 0}.{fraction}")
@@ -117,7 +117,7 @@ def _split(text: str) -> tuple[str, str, str, str]:
     return match["sign"], match["whole"], match["fraction"] or "", suffix
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def _canonical(text: str) -> str:
     return text if _passes_as_canonical(text) else _format(*_parse(text))
 

@@ -7,13 +7,13 @@ https://pkg.go.dev/regexp/syntax.
 
 import re
 from contextlib import suppress
-from functools import lru_cache
 from typing import Any, Final, Protocol
 
 from .dataclass import dataclass
+from .memo import memoized
 
-PATTERNS_MAX: Final = 2_000
-"""Size of the compiled-pattern cache; enough for a large control plane."""
+_PROGRAM_BYTES: Final = (8 << 10, 64 << 10, 1 << 20, 8 << 20)
+"""Size classes of compiled patterns, up to RE2's limit."""
 
 _ESCAPE: Final = re.compile(
     r"\\(?:x\{(?P<hex>[0-9A-Fa-f]+)\}|Q(?P<quoted>.*?)(?:\\E|\Z)|(?P<refused>[1-9CZ])|.|(?P<end>\Z))"
@@ -61,7 +61,7 @@ class _CompileError:
 
 def compile(pattern: str) -> Regexp:
     """Return a compiled pattern. Raises RegexpError."""
-    compiled = _compile(pattern)
+    compiled = _compile_cached(pattern)
     if isinstance(compiled, _CompileError):
         raise RegexpError(compiled.why)
     return compiled
@@ -80,10 +80,11 @@ def fits(pattern: str, bytes_max: int) -> bool:
         re2.compile(_ESCAPE.sub(_translated, pattern) + unique, re2.ASCII, max_mem=bytes_max)
     except re2.error:
         return False
+    finally:
+        re2.purge()
     return True
 
 
-@lru_cache(maxsize=PATTERNS_MAX)
 def _compile(pattern: str) -> Regexp | _CompileError:
     import re2  # few processes need it
 
@@ -94,14 +95,28 @@ def _compile(pattern: str) -> Regexp | _CompileError:
         return _CompileError(str(error))
     try:
         compiled: Regexp = re2.compile(translated, re2.ASCII)
+        re2.purge()  # the binding's own cache keeps patterns of any size
         return compiled
     except (re2.error, OverflowError) as error:
         reason = str(error)
     if reason.startswith("missing )"):  # RE2 also reports this for an extra ")"
         with suppress(re2.error):
             re2.compile(f"({translated}", re2.ASCII)
+            re2.purge()
             return _CompileError(_message("unexpected )", pattern))
     return _CompileError(_go_message(reason, pattern))
+
+
+def _program_bytes(pattern: str) -> int:
+    """Estimate a compiled pattern's memory, which the binding does not report."""
+    with suppress(RegexpError, OverflowError):
+        for size in _PROGRAM_BYTES:
+            if fits(pattern, size):
+                return size
+    return 0  # invalid
+
+
+_compile_cached = memoized(_compile, _program_bytes)
 
 
 def _translated(match: re.Match[str]) -> str:

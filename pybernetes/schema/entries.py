@@ -6,10 +6,10 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/util/managedfields/intern
 
 import json
 from collections.abc import Iterable
-from functools import lru_cache
 from typing import Any, Final
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 
 from . import fieldsets
@@ -23,8 +23,6 @@ UPDATERS_MAX: Final = 10
 DEPTH_MAX: Final = 64
 """Maximum depth of a field path."""
 
-_IDENTITIES_MAX: Final = 1024
-"""Cache size; larger than the number of concurrently active managers."""
 
 _STEPS: Final = frozenset({"f:", "k:", "v:", "i:"})
 
@@ -44,7 +42,7 @@ class Manager:
         return _identity(self)
 
 
-@lru_cache(maxsize=_IDENTITIES_MAX)
+@memoized
 def _identity(manager: Manager) -> str:
     entry = {"manager": manager.name} if manager.name else {}
     entry["operation"] = manager.operation

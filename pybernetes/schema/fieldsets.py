@@ -10,10 +10,11 @@ Source: structured-merge-diff fieldpath/{set,serialize}.go.
 
 import json
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
 import orjson
+
+from pybernetes.machinery.memo import memoized
 
 Fields: TypeAlias = dict[str, "Fields"]
 
@@ -129,7 +130,7 @@ def paths(fields: Fields, above: Path = ()) -> Iterator[Path]:
         yield from paths(fields[step], (*above, step))
 
 
-@lru_cache(maxsize=1_000)  # most objects share the same path elements
+@memoized  # most objects share the same path elements
 def _rank(step: str) -> tuple[int, Any]:
     """Return a path element's sort key; keys and values compare by type, not as text."""
     kind = _KINDS.find(step[0])

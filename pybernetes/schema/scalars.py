@@ -5,13 +5,12 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
-from functools import lru_cache
 from typing import Any, Final
 
 from pybernetes.machinery import durations, quantity, timestamps
+from pybernetes.machinery.memo import memoized
 
 _BASE64: Final = re.compile(r"[A-Za-z0-9+/]*")
-_CACHE_ENTRIES: Final = 16_384  # enough for one heartbeat from every node of a large cluster
 
 
 class NotOfType(TypeError):
@@ -135,13 +134,13 @@ ZERO: Final[Mapping[str, Any]] = {"quantity": "0", "intorstring": 0, "duration":
 _ZERO_TIME: Final = datetime(1, 1, 1, tzinfo=UTC)
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def _time(text: str) -> str | None:
     timestamp = timestamps.parse(text)
     return timestamps.format(timestamp) if timestamp != _ZERO_TIME else None
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def _micro_time(text: str) -> str | None:
     timestamp = timestamps.parse_micro(text)
     return timestamps.format_micro(timestamp) if timestamp != _ZERO_TIME else None

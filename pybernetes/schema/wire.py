@@ -7,10 +7,10 @@ Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/serializer/protob
 pkg/runtime/types_proto.go.
 """
 
-from functools import lru_cache
 from typing import Final
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 
 from .types import Type
@@ -43,8 +43,6 @@ FRAME_HEAD_BYTES: Final = 4
 
 ENVELOPE_TAIL: Final = b"\x1a\0\x22\0"
 """The envelope's empty contentEncoding and contentType fields."""
-
-_KINDS_MAX: Final = 1_024
 
 
 def encode(type_: Type, tree: Json) -> bytes:
@@ -82,7 +80,7 @@ def envelope_head(api_version: str, kind: str, size: int) -> bytes:
     return _head(api_version, kind) + varint(size)
 
 
-@lru_cache(maxsize=_KINDS_MAX)
+@memoized
 def _head(api_version: str, kind: str) -> bytes:
     type_meta = b"\x0a" + delimited(api_version.encode()) + b"\x12" + delimited(kind.encode())
     return PREFIX + b"\x0a" + delimited(type_meta) + b"\x12"

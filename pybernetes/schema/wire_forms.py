@@ -6,20 +6,16 @@ pkg/api/resource/quantity_proto.go.
 
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime, timedelta
-from functools import lru_cache
 from typing import Any, Final
 
 import orjson
 
 from pybernetes.machinery import durations, timestamps
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 
 from .types import Type
 from .wire_parts import BYTES, WireError, delimited, parts, read_varint, signed, skip, varint
-
-_CACHE_ENTRIES: Final = 16_384  # enough for one heartbeat from every node of a large cluster
-_CACHE_KEY_BYTES_MAX: Final = 64
-"""Longer values are not cached: they are not worth the memory, or are hostile."""
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND: Final = timedelta(seconds=1)
@@ -31,14 +27,14 @@ _EncodeType = Callable[[Type], _Encode]
 _DecodeNested = Callable[[Type, bytes], Json]
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def _encode_time(text: str) -> bytes:
     if not text:
         return b""
     return b"\x08%b\x10\0" % varint((timestamps.parse(text) - _EPOCH) // _SECOND)
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def _encode_micro_time(text: str) -> bytes:
     if not text:
         return b""
@@ -47,7 +43,7 @@ def _encode_micro_time(text: str) -> bytes:
     return b"\x08%b\x10%b" % (seconds, varint(timestamp.microsecond * 1000))
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def _encode_quantity(text: str) -> bytes:
     return b"\x0a" + delimited(text.encode())
 
@@ -223,15 +219,6 @@ def _last(values: list[int | bytes]) -> bytes:
     return values[-1]
 
 
-def _cached(decode: _Decode) -> _Decode:
-    cached_decode = lru_cache(maxsize=_CACHE_ENTRIES)(decode)
-
-    def run(raw: bytes) -> Any:
-        return cached_decode(raw) if len(raw) <= _CACHE_KEY_BYTES_MAX else decode(raw)
-
-    return run
-
-
 def _plain_encoder(encode: _Encode) -> Callable[[Type, _EncodeType], _Encode]:
     return lambda type_, encoder: encode
 
@@ -255,11 +242,11 @@ FORMS_ENCODED: Final[Mapping[str, Callable[[Type, _EncodeType], _Encode]]] = {
 """The encoder factory of each special JSON form."""
 
 FORMS_DECODED: Final[Mapping[str, Callable[[Type, _DecodeNested], _Decode]]] = {
-    "quantity": _plain_decoder(_cached(_decode_quantity)),
-    "time": _plain_decoder(_cached(_decode_time)),
-    "microtime": _plain_decoder(_cached(_decode_micro_time)),
+    "quantity": _plain_decoder(memoized(_decode_quantity)),
+    "time": _plain_decoder(memoized(_decode_time)),
+    "microtime": _plain_decoder(memoized(_decode_micro_time)),
     "duration": _plain_decoder(_decode_duration),
-    "intorstring": _plain_decoder(_cached(_decode_int_or_string)),
+    "intorstring": _plain_decoder(memoized(_decode_int_or_string)),
     "strings": _plain_decoder(_decode_strings),
     "raw": _plain_decoder(_decode_raw),
     "schema_or_bool": _schema_decoder,

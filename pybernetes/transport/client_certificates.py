@@ -15,15 +15,14 @@ chain includes a certificate with the issuer's name but a different key.
 import base64
 import ssl
 import time
-from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import Any, Final
+
+from pybernetes.machinery.memo import BoundedCache
 
 from .ca_bundles import trust
 from .key_pairs import KeyPair, ReloadingContext, load
 
-CACHE_ENTRIES_MAX: Final = 1_000
-"""Size of the verification cache; clients reconnect often."""
 CACHE_TTL_S: Final = 600.0
 """TTL of a cached verification result, since CAs expire too."""
 
@@ -64,7 +63,7 @@ class ClientCertVerifier:
         self._strict.maximum_version = ssl.TLSVersion.TLSv1_2  # TLS 1.2 sends certificates in clear
         self._valid: ssl.SSLContext = self._context(_VerifiedContext, ca)
         self._hello = b""
-        self._verdicts: OrderedDict[tuple[bytes, ...], tuple[str, float]] = OrderedDict()
+        self._verdicts: BoundedCache[tuple[bytes, ...], tuple[str, float]] = BoundedCache()
         self.initial_context: ReloadingContext = self._new_initial_context(ca)
         """The server context that requests client certificates and accepts any client."""
 
@@ -80,9 +79,7 @@ class ClientCertVerifier:
         if now_s < until_s:
             return verdict
         verdict = self._verify(chain)
-        self._verdicts[key] = (verdict, now_s + CACHE_TTL_S)
-        if len(self._verdicts) > CACHE_ENTRIES_MAX:
-            self._verdicts.popitem(last=False)
+        self._verdicts.put(key, (verdict, now_s + CACHE_TTL_S))
         return verdict
 
     def context_for(self, chain: Sequence[bytes]) -> ssl.SSLContext:

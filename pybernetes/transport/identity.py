@@ -2,10 +2,11 @@
 
 import ssl
 from collections.abc import Mapping
-from functools import lru_cache
+
+from pybernetes.machinery.memo import memoized
 
 from .peer import Peer
-from .subjects import CACHE_ENTRIES_MAX, names_of
+from .subjects import names_of
 
 AuthContext = Mapping[str, list[bytes]]
 
@@ -28,7 +29,7 @@ def peer_name(peer: Peer) -> str:
     return "ipv6:" + address if address.startswith("[") else "ipv4:" + address
 
 
-@lru_cache(maxsize=CACHE_ENTRIES_MAX)
+@memoized
 def _of_certificate(der: bytes) -> AuthContext:
     names = names_of(der)
     context = {

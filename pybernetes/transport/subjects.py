@@ -8,13 +8,10 @@ import ipaddress
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime
-from functools import lru_cache
 from typing import Final
 
 from pybernetes.machinery.dataclass import dataclass
-
-CACHE_ENTRIES_MAX = 1_000
-"""Size of the name cache: a peer presents the same certificate with every call."""
+from pybernetes.machinery.memo import memoized
 
 _LENGTH_BYTES_MAX: Final = 4
 
@@ -88,7 +85,7 @@ class _Value:
             at = element.end
 
 
-@lru_cache(maxsize=CACHE_ENTRIES_MAX)
+@memoized
 def names_of(certificate: bytes) -> Names:
     """Return the names in a certificate (DER). Raises ValueError if it is malformed."""
     fields = _tbs_fields(certificate)

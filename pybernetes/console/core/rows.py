@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from functools import lru_cache
 from itertools import islice
 from operator import attrgetter
 from typing import Any
@@ -13,6 +12,7 @@ from sortedcontainers import SortedKeyList
 
 from pybernetes.machinery import quantity
 from pybernetes.machinery.errors import BadRequest
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 
 from . import usage
@@ -24,7 +24,6 @@ PAGE_ROWS = 100
 CELL_CHARS_MAX = 1024
 ORDERS_MAX = 3
 """The maximum number of sort orders maintained at once."""
-CACHED_KEYS_MAX = 8192
 
 _DIGITS = re.compile(r"([0-9]+)")
 _AGO = re.compile(r" \(\w+ ago\)$")
@@ -75,7 +74,7 @@ def natural(text: str) -> str:
     return "".join(parts)
 
 
-@lru_cache(maxsize=CACHED_KEYS_MAX)
+@memoized
 def cell_key(text: str, is_duration: bool) -> tuple[int, float, str]:
     """Return a key that sorts numbers, quantities and durations by value, before other text."""
     if is_duration and _DURATION.fullmatch(text):

@@ -2,8 +2,9 @@
 
 import asyncio
 from collections.abc import Iterable
-from functools import lru_cache
 from typing import Final, Protocol
+
+from pybernetes.machinery.memo import memoized
 
 from .reply import BODILESS, WRITE_CHUNK_BYTES, Disconnected, Fields, reason
 from .request import HttpError, Request
@@ -259,7 +260,7 @@ def _lines(headers: Fields) -> bytes:
     return lines.encode()
 
 
-_cached_lines = lru_cache(maxsize=256)(_lines)
+_cached_lines = memoized(_lines)
 """Most responses share a few header sets; passing a tuple opts in to this cache."""
 
 

@@ -4,6 +4,8 @@ import asyncio
 from collections.abc import Coroutine, Iterable
 from typing import Any, Final, Protocol
 
+from pybernetes.machinery.memo import memoized
+
 from ..engine import ErrorCode
 from ..http2 import ServerStream
 from ..log import get_logger
@@ -21,8 +23,10 @@ RESET_DELAY_S: Final = 0.5
 one.
 """
 
-_NAMES: dict[str, bytes] = {}
-"""Cache of lower-cased response header names; handlers use only a few."""
+
+@memoized
+def _lowered(name: str) -> bytes:
+    return name.lower().encode()
 
 
 class Owner(Protocol):
@@ -229,10 +233,7 @@ class Http2Exchange:
         self.is_started = True
         head = [(b":status", b"%d" % status), (b"date", self._owner.date_line[6:-2])]
         for name, value in headers:
-            lowered = _NAMES.get(name)
-            if lowered is None:
-                lowered = _NAMES[name] = name.lower().encode()
-            head.append((lowered, value.encode()))
+            head.append((_lowered(name), value.encode()))
         return head
 
     async def _send(self, data: bytes | memoryview, *, end: bool) -> None:

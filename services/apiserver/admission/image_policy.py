@@ -13,6 +13,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import RemoteError
 from pybernetes.machinery import errors
+from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import request_notes
@@ -23,7 +24,6 @@ from .chain import Attributes
 TIMEOUT_S: Final = 30.0
 TRIES: Final = 5
 BACKOFF_FACTOR: Final = 1.5
-CACHE_SIZE_MAX: Final = 1024
 _ANNOTATION_PREFIX: Final = "imagepolicywebhook.image-policy.k8s.io/"
 _LIMITS: Final = {
     "allowTTL": (1.0, 1, 30 * 60, 300.0),
@@ -47,7 +47,7 @@ class ImagePolicyWebhook:
         self._allow_s, self._deny_s, self._backoff_s = (_seconds(config, key) for key in _LIMITS)
         self._fails_open = config.get("defaultAllow") is True
         self._clock = clock
-        self._cache: dict[bytes, tuple[float, Json]] = {}
+        self._cache: BoundedCache[bytes, tuple[float, Json]] = BoundedCache()
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
         target = (resource.group, resource.plural)
@@ -88,9 +88,7 @@ class ImagePolicyWebhook:
             return status
         status = trees.members(await self._call(spec), "status")
         is_allowed = status.get("allowed") is True
-        if len(self._cache) >= CACHE_SIZE_MAX:
-            del self._cache[next(iter(self._cache))]
-        self._cache[key] = (now_s + (self._allow_s if is_allowed else self._deny_s), status)
+        self._cache.put(key, (now_s + (self._allow_s if is_allowed else self._deny_s), status))
         return status
 
     async def _call(self, spec: Json) -> Json:

@@ -4,7 +4,6 @@ import csv
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from functools import lru_cache
 from hashlib import sha256
 from pathlib import Path
 from typing import Protocol
@@ -12,7 +11,8 @@ from typing import Protocol
 from pybernetes.machinery import service_accounts
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unauthorized
-from pybernetes.transport.subjects import CACHE_ENTRIES_MAX, names_of, validity_of
+from pybernetes.machinery.memo import memoized
+from pybernetes.transport.subjects import names_of, validity_of
 
 AUTHENTICATED = "system:authenticated"
 UNAUTHENTICATED = "system:unauthenticated"
@@ -103,7 +103,7 @@ def with_implied_group(user: User) -> User:
     return replace(user, groups=(*user.groups, AUTHENTICATED))
 
 
-@lru_cache(maxsize=CACHE_ENTRIES_MAX)
+@memoized
 def service_account_groups(namespace: str) -> tuple[str, ...]:
     """Return the groups of every service account of a namespace."""
     return (*service_accounts.groups_of(namespace), AUTHENTICATED)
@@ -125,7 +125,7 @@ class CertificateIdentity:
     not_after: datetime
 
 
-@lru_cache(maxsize=CACHE_ENTRIES_MAX)
+@memoized
 def certificate_identity(certificate: bytes) -> CertificateIdentity:
     """Return the user and validity period of a DER certificate. Raises Unauthorized."""
     try:

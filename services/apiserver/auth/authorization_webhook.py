@@ -3,13 +3,13 @@
 Source: Kubernetes staging/src/k8s.io/apiserver/plugin/pkg/authorizer/webhook.
 """
 
-from collections import OrderedDict
 from collections.abc import Iterator
 from typing import Final
 
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import Remote, RemoteError
+from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json
 
 from ..core import trees
@@ -19,7 +19,6 @@ from ..core.resource import Requester
 from .authz import Permissions
 from .webhook_reviews import send_review
 
-CACHE_SIZE_MAX: Final = 8_192
 CHARACTERS_MAX: Final = 10_000
 """Size limit on the client-controlled parts of a cache key; larger ones are not cached."""
 
@@ -42,7 +41,7 @@ class AuthorizationWebhook:
         self._url = url
         self._settings = settings
         self._clock = clock
-        self._cache: OrderedDict[tuple[str, Access], tuple[Verdict, float]] = OrderedDict()
+        self._cache: BoundedCache[tuple[str, Access], tuple[Verdict, float]] = BoundedCache()
 
     async def authorize(self, user: Requester, access: Access) -> Verdict:
         """Return the webhook's decision. Requests that fail the matchConditions are not sent."""
@@ -69,10 +68,7 @@ class AuthorizationWebhook:
         )
         ttl_s = self._settings.allowed_s if verdict.allowed else self._settings.refused_s
         if ttl_s and len(key[0]) + len(access.path) + len(access.name) <= CHARACTERS_MAX:
-            self._cache[key] = (verdict, self._clock.monotonic_s() + ttl_s)
-            self._cache.move_to_end(key)
-            if len(self._cache) > CACHE_SIZE_MAX:
-                self._cache.popitem(last=False)
+            self._cache.put(key, (verdict, self._clock.monotonic_s() + ttl_s))
         return verdict
 
     def rules_for(self, user: Requester, namespace: str) -> Permissions:

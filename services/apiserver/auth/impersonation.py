@@ -5,11 +5,10 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonat
 
 import json
 from collections.abc import Mapping, Sequence
-from functools import lru_cache
-from typing import Final
 from urllib.parse import unquote
 
 from pybernetes.machinery.errors import BadRequest, Forbidden
+from pybernetes.machinery.memo import BoundedCache, memoized
 from pybernetes.machinery.service_accounts import account_of
 from pybernetes.transport.http.request import Headers
 
@@ -20,9 +19,7 @@ from .authz import Authorizers, denied
 
 _PREFIX, _EXTRA = b"impersonate-", "impersonate-extra-"
 
-ACCOUNTS_MAX: Final = 256
-CACHE_SIZE_MAX: Final = 10_000
-_last_mode: dict[str, str] = {}
+_last_mode: BoundedCache[str, str] = BoundedCache()
 """The last successful impersonation mode by user; tried first to save authorization checks."""
 
 
@@ -53,9 +50,7 @@ async def impersonated(
         error = await _check_mode(user, mode, authorizers)
         if error is None:
             if mode.constraint != last:
-                if len(_last_mode) >= CACHE_SIZE_MAX:
-                    _last_mode.clear()
-                _last_mode[user.name] = mode.constraint
+                _last_mode.put(user.name, mode.constraint)
             return _with_implied_groups(requested, mode), mode.constraint
         first = first or error
     assert first is not None  # the legacy mode always applies
@@ -77,7 +72,7 @@ async def as_service_account(
     return account_user if verdict.allowed else None
 
 
-@lru_cache(maxsize=ACCOUNTS_MAX)
+@memoized
 def _account(name: str, namespace: str, account: str) -> tuple[Access, User]:
     """Return the permission to impersonate a service account, and its user."""
     access = Access(

@@ -14,6 +14,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.remote import Remote, RemoteError
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import Unauthorized
+from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json
 
 from ..core import trees
@@ -22,7 +23,6 @@ from .webhook_reviews import send_review
 
 VERSIONS: Final = ("v1", "v1beta1")
 TIMEOUT_S: Final = 30.0
-CACHE_SIZE_MAX: Final = 10_000
 
 log = get_logger("tokens")
 
@@ -52,7 +52,7 @@ class TokenWebhook:
         self._cache_s = cache_s
         self._clock = clock
         self._audiences = audiences
-        self._cache: dict[bytes, _CachedStatus] = {}
+        self._cache: BoundedCache[bytes, _CachedStatus] = BoundedCache()
         self._locks: WeakValueDictionary[bytes, asyncio.Lock] = WeakValueDictionary()
 
     async def identify(self, token: str, audiences: Sequence[str]) -> Identified | None:
@@ -94,9 +94,7 @@ class TokenWebhook:
 
     def _store(self, key: bytes, status: Json) -> None:
         if self._cache_s:
-            if len(self._cache) >= CACHE_SIZE_MAX:
-                del self._cache[next(iter(self._cache))]
-            self._cache[key] = _CachedStatus(status, self._clock.monotonic_s() + self._cache_s)
+            self._cache.put(key, _CachedStatus(status, self._clock.monotonic_s() + self._cache_s))
 
     async def _review(self, token: str, audiences: Sequence[str]) -> Json:
         review = {

@@ -16,6 +16,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.errors import BadRequest, NotFound, Unauthorized
+from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
@@ -36,7 +37,7 @@ CLOCK_LEEWAY_S = 60
 """Allowed clock skew between API servers."""
 EXTENDED_S = 365 * 24 * 3600
 """Extended lifetime of a pod's projected token, for programs that read it only once."""
-CACHE_SIZE_MAX = 10_000
+TOKENS_BYTES_MAX = 8 << 20
 """Size of the cache of tokens with a verified signature."""
 KEYS_CHECK_S = 1.0
 """A cached token stays valid at most this long after its key is removed."""
@@ -181,7 +182,7 @@ class ServiceAccountTokens:
         self._clock = clock
         self._uses = uses
         self._issuer = issuer
-        self._cache: dict[str, tuple[Claims, User]] = {}
+        self._cache: BoundedCache[str, tuple[Claims, User]] = BoundedCache(TOKENS_BYTES_MAX)
         self._keys: object = None
         """The keys that verified the cached tokens."""
         self._check_at_s = 0.0
@@ -227,10 +228,7 @@ class ServiceAccountTokens:
             raise Unauthorized(f"invalid bearer token: {error}") from error
         groups = service_account_groups(claims.namespace)
         user = User(claims.subject, groups, claims.account.uid, claims.extra)
-        if len(self._cache) >= CACHE_SIZE_MAX:
-            del self._cache[next(iter(self._cache))]
-        self._cache[token] = (claims, user)
-        return claims, user
+        return self._cache.put(token, (claims, user))
 
     async def _existing_object(self, plural: str, namespace: str, ref: Ref, now: datetime) -> Json:
         try:

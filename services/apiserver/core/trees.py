@@ -4,9 +4,9 @@ One write calls them hundreds of times, so each handles a path of one key withou
 """
 
 from collections.abc import Mapping, Sequence
-from functools import cache
 from typing import Any
 
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 
 
@@ -21,9 +21,8 @@ def at(tree: Any, path: str) -> Any:
     return tree
 
 
-@cache
+@memoized
 def _keys(path: str) -> tuple[str, ...]:
-    """Split a path. An unbounded cache is safe, since all paths come from our own code."""
     return tuple(path.split("."))
 
 

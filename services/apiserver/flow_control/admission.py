@@ -10,6 +10,7 @@ from typing import Final
 from pybernetes.component.metrics import Histogram
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import THROTTLED, TooManyRequests
+from pybernetes.machinery.memo import BoundedCache, size_of
 from pybernetes.machinery.resource import Json
 
 from .. import request_notes
@@ -23,9 +24,6 @@ WAIT_S: Final = 15.0
 """Maximum queueing time: a quarter of Kubernetes' request timeout."""
 OBJECTS_PER_SEAT: Final = 100
 WIDTH_MAX: Final = 10
-CACHE_SIZE_MAX: Final = 10_000
-"""Size of the cache of flows by user and access."""
-CACHE_KEY_CHARS_MAX: Final = 1_000
 WAITS_S: Final = (0.0, 0.005, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 15.0, 30.0)
 
 Waiting = asyncio.Future[None]
@@ -69,7 +67,7 @@ class FlowControl:
         self.flows: dict[str, Flow] = {}
         self.levels: dict[str, Level[Waiting]] = {}
         self._schemas: list[Schema] = []
-        self._cache: dict[tuple[int, int], _CachedFlow] = {}
+        self._cache: BoundedCache[tuple[int, int], _CachedFlow] = BoundedCache()
         self.use(SCHEMAS, LEVELS)
 
     def use(self, schemas: Iterable[Json], levels: Iterable[Json]) -> None:
@@ -84,7 +82,7 @@ class FlowControl:
                 flow.dispatched, flow.rejected = before.dispatched, before.rejected
                 flow.waits = before.waits
             self.flows[schema.name] = flow
-        self._cache = {}
+        self._cache.clear()
 
     def flow_of(self, user: User, access: Access) -> Flow:
         """Return the flow of a request."""
@@ -94,11 +92,7 @@ class FlowControl:
             return cached.flow
         flow_schema = next((each for each in self._schemas if each.covers(user, access)), None)
         flow = self.flows[flow_schema.name if flow_schema is not None else "catch-all"]
-        if len(self._cache) >= CACHE_SIZE_MAX:
-            self._cache.clear()
-        names = (access.path, access.group, access.version, access.resource, access.subresource)
-        if sum(map(len, (*names, access.namespace, access.name))) <= CACHE_KEY_CHARS_MAX:
-            self._cache[key] = _CachedFlow(user, access, flow)
+        self._cache.put(key, _CachedFlow(user, access, flow), size_of(key, user, access))
         return flow
 
     def width(self, access: Access) -> int:

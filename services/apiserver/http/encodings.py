@@ -1,11 +1,9 @@
 """Accept-Encoding: whether a client accepts a compressed response. Source: RFC 9110, 12.5.3."""
 
-from functools import lru_cache
-
-_CACHE_SIZE = 1_000
+from pybernetes.machinery.memo import memoized
 
 
-@lru_cache(maxsize=_CACHE_SIZE)
+@memoized
 def accepts_gzip(accept_encoding: str) -> bool:
     """Return whether an `Accept-Encoding` header allows gzip; `gzip;q=0` does not."""
     wildcard = False

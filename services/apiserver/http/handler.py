@@ -3,7 +3,6 @@
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
-from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from pybernetes.component.clock import Clock
@@ -19,6 +18,7 @@ from pybernetes.machinery.errors import (
     Unauthorized,
     Unavailable,
 )
+from pybernetes.machinery.memo import BoundedCache, memoized, size_of
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.streaming import sockets
 from pybernetes.transport.http.query import Query
@@ -46,7 +46,7 @@ from .documents import RESOURCE_METRICS, Documents
 from .messages import TEXT_TYPE, Answer, Events, Request, Response, Upgrade, warning_headers
 from .negotiate import PARTIAL, PARTIAL_LIST, PROTOBUF_TYPE, TABLE, Form, form
 from .openid import OpenId
-from .paths import CACHE_KEY_CHARS_MAX, ResourcePath, parse, verb_of
+from .paths import ResourcePath, parse, verb_of
 from .render import Renderer
 from .streams import NEEDS_CREATE, Streams
 
@@ -63,11 +63,6 @@ _INTERACTIVE_AGENTS = ("curl", "Wget", "Mozilla/5.0")
 _SCALES = Scales()
 REPLACEABLE_GROUPS = frozenset({RESOURCE_METRICS})
 """Groups served built-in only while no available APIService is registered for them."""
-
-
-PATH_CACHE_MAX = 1_000
-ROUTES_MAX = 4_000
-"""Size of the route cache; the oldest entry is evicted when it is full."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,7 +125,7 @@ class Handler:
         self._flow_control = flow_control
         self._authorizers = authorizers
         self._filters = Filters(authorizers, auditor)
-        self._routes: dict[tuple[str, str], _Route] = {}
+        self._routes: BoundedCache[tuple[str, str], _Route] = BoundedCache()
         operations.resources.custom.listeners.append(lambda before, after: self._routes.clear())
         self._verbs: Mapping[str, Callable[[Target, Request], Awaitable[Answer]]] = {
             "get": self._get,
@@ -258,10 +253,8 @@ class Handler:
             resource_type,
             "" if resource_type is None else deprecation_warning(resource_type),
         )
-        if resource_type is not None and len(requested) <= CACHE_KEY_CHARS_MAX:
-            if len(self._routes) >= ROUTES_MAX:
-                del self._routes[next(iter(self._routes))]
-            self._routes[verb, requested] = route
+        if resource_type is not None:
+            self._routes.put((verb, requested), route, size_of(requested, access))
         return route
 
     async def _document(self, request: Request, user: User, access: Access) -> Answer:
@@ -409,7 +402,7 @@ class Handler:
         return Renderer(target.served, negotiated, include, self._clock.now, columns)
 
 
-@lru_cache(maxsize=PATH_CACHE_MAX)
+@memoized
 def _path_access(verb: str, path: str) -> Access:
     """Return the access for a non-resource path."""
     return Access(verb=verb, path=path)

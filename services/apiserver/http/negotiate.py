@@ -4,10 +4,10 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/handlers/negotiati
 """
 
 from collections.abc import Iterator, Mapping
-from functools import lru_cache
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import NotAcceptable
+from pybernetes.machinery.memo import memoized
 
 from ..wire.decode import JSON_TYPE, YAML_TYPE
 from ..wire.protobuf import MEDIA_TYPE
@@ -31,9 +31,6 @@ _TEXT_ONLY = (TABLE, AGGREGATED)
 _VERSIONS = {AGGREGATED: (_DISCOVERY, ("v2", "v2beta1"))}
 _META_VERSIONS = (_META, ("v1", "v1beta1"))
 
-CACHE_KEY_CHARS_MAX = 256
-"""Longest Accept header that is cached; clients repeat the same few short ones."""
-
 
 @dataclass(frozen=True, slots=True)
 class Form:
@@ -53,11 +50,10 @@ def form(accept: str, *conversions: str, streams: bool = False, has_message: boo
     `conversions` are the allowed `as=` kinds; `streams` is true for a watch. A kind without a
     protobuf message (`has_message`) can use protobuf only when converted.
     """
-    if len(accept) <= CACHE_KEY_CHARS_MAX:
-        return _negotiate_cached(accept, conversions, streams, has_message)
     return _negotiate(accept, conversions, streams, has_message)
 
 
+@memoized
 def _negotiate(accept: str, conversions: tuple[str, ...], streams: bool, has_message: bool) -> Form:
     offered = STREAM_TYPES if streams else MEDIA_TYPES
     if not accept.strip():
@@ -71,9 +67,6 @@ def _negotiate(accept: str, conversions: tuple[str, ...], streams: bool, has_mes
                 ):
                     return form
     raise NotAcceptable(f"only the following media types are accepted: {', '.join(offered)}")
-
-
-_negotiate_cached = lru_cache(maxsize=1_000)(_negotiate)
 
 
 def error_form(accept: str) -> Form:

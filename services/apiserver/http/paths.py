@@ -3,14 +3,11 @@
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/request/requestinfo.go.
 """
 
-from functools import lru_cache
-
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.memo import memoized
 from pybernetes.transport.http.query import Query
 
 _NAMESPACE_SUBRESOURCES = ("status", "finalize")
-CACHE_KEY_CHARS_MAX = 256
-"""Longest path that is cached; clients repeat the same short paths."""
 
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch"}
 
@@ -30,12 +27,9 @@ class ResourcePath:
     """The legacy watch path: `/api/v1/watch/pods` for `/api/v1/pods?watch=1`."""
 
 
+@memoized
 def parse(path: str) -> ResourcePath | None:
     """Parse a resource path; None for a non-resource path."""
-    return _parse_cached(path) if len(path) <= CACHE_KEY_CHARS_MAX else _parse(path)
-
-
-def _parse(path: str) -> ResourcePath | None:
     parts = path.strip("/").split("/")
     if parts[0] == "api" and len(parts) >= 3:
         group, version, parts = "", parts[1], parts[2:]
@@ -55,9 +49,6 @@ def _parse(path: str) -> ResourcePath | None:
     return ResourcePath(
         group, version, resource, namespace, name, subresource, "/".join(rest), is_watch
     )
-
-
-_parse_cached = lru_cache(maxsize=4_000)(_parse)
 
 
 def verb_of(method: str, path: ResourcePath, query: Query) -> str:

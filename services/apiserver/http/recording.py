@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pybernetes.component.metrics import Histogram
+from pybernetes.machinery.memo import BoundedCache
 from pybernetes.transport.http import request as http
 
 from .. import request_notes
@@ -42,8 +43,6 @@ _SIZED: Final = frozenset(("GET", "LIST"))
 _READ_METHODS: Final = frozenset(("GET", "HEAD", "OPTIONS"))
 _UNKNOWN_RESOURCE: Final = ResourcePath("", "", "")
 
-PATHS_MAX: Final = 4_000
-"""Size of the cache of series by GET path."""
 
 Key = tuple[str, str, str, str, str, str, str]
 """A series key: the values of LABELS and of dry_run."""
@@ -78,7 +77,7 @@ class Recorder:
         self.sli_seconds: dict[tuple[str, ...], Histogram] = {}
         """Latencies without the time in APF queues and admission webhooks, by LABELS."""
         self._series: dict[Key, Series] = {}
-        self._reads: dict[str, Series] = {}
+        self._reads: BoundedCache[str, Series] = BoundedCache()
         self._resources = resources
         resources.custom.listeners.append(lambda before, after: self._reads.clear())
 
@@ -95,10 +94,7 @@ class Recorder:
         if not is_stream and request.method == "GET":
             if (cached_series := self._reads.get(request.path)) is not None:
                 return cached_series
-            if len(self._reads) >= PATHS_MAX:
-                del self._reads[next(iter(self._reads))]
-            cached_series = self._reads[request.path] = self._find(request, is_stream=False)
-            return cached_series
+            return self._reads.put(request.path, self._find(request, is_stream=False))
         return self._find(request, is_stream=is_stream)
 
     def _find(self, request: http.Request, *, is_stream: bool) -> Series:

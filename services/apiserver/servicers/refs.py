@@ -4,12 +4,12 @@ A call is authorized for the fields as given, so a field that the operation woul
 refused. Otherwise a RoleBinding in any namespace would grant access to cluster-scoped resources.
 """
 
-from functools import lru_cache
 from urllib.parse import parse_qsl, quote, unquote, urlencode
 
 from google.protobuf.message import Message
 
 from pybernetes.machinery.errors import BadRequest, MethodNotAllowed, NotFound
+from pybernetes.machinery.memo import memoized
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.schema.scheme import ResourceType
 from pybernetes.transport.http.limits import HttpLimits
@@ -17,20 +17,18 @@ from pybernetes.transport.http.query import Query
 
 from ..core.auth.accesses import SELECTOR_VERBS, access_to
 from ..core.auth.grants import Access
-from ..http.paths import CACHE_KEY_CHARS_MAX, parse, verb_of
+from ..http.paths import parse, verb_of
 from ..served_resources import NOT_ALLOWED_TEXT, NOT_FOUND_TEXT
 
 TARGET_BYTES_MAX = HttpLimits().target_bytes_max
-ACCESSES_MAX = 4_000
-_cached_access = lru_cache(maxsize=ACCESSES_MAX)(access_to)
+_cached_access = memoized(access_to)
 """API Priority and Fairness recognises a repeated request by the identity of its attributes."""
 
 
 def access_of(ref: pb.ResourceRef, verb: str) -> Access:
     """Return the attributes that a call is authorized and audited with."""
     coordinates = (ref.group, ref.version, ref.resource, ref.namespace, ref.name, ref.subresource)
-    is_short = ref.ByteSize() <= CACHE_KEY_CHARS_MAX
-    return (_cached_access if is_short else access_to)(verb, *coordinates)
+    return _cached_access(verb, *coordinates)
 
 
 def access_of_path(target: str) -> tuple[Access, str, str]:

@@ -10,13 +10,13 @@ import random
 import ssl
 from collections.abc import Callable
 from dataclasses import replace
-from functools import lru_cache
 
 import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import labels
 from pybernetes.machinery.errors import ApiError, Unavailable
+from pybernetes.machinery.memo import BoundedCache, memoized
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.transport.http.reply import Disconnected
 
@@ -35,7 +35,10 @@ from .identity import Identity
 SERVICES = Resource("", "v1", "Service", "services", namespaced=True)
 SLICES = Resource("discovery.k8s.io", "v1", "EndpointSlice", "endpointslices", namespaced=True)
 SERVICE_NAME_LABEL = "kubernetes.io/service-name"
-CONTEXTS_MAX = 200
+CONTEXTS_BYTES_MAX = 8 << 20
+_CONTEXT_BYTES = 24 << 10
+_CONTEXT_BYTES_PER_CHAR = 4
+"""What OpenSSL needs for a TLS context, and for each character of its CA bundle."""
 JSON_TYPE = "application/json"
 AGENT = "kube-apiserver-admission"
 
@@ -153,17 +156,24 @@ def _location(client_config: Json) -> WebhookEndpoint:
         raise Unavailable(str(error)) from None
 
 
-@lru_cache(maxsize=CONTEXTS_MAX)
+_contexts: BoundedCache[tuple[Identity, str], ssl.SSLContext] = BoundedCache(CONTEXTS_BYTES_MAX)
+"""Not memoized: connections are pooled by context, so a new one means new handshakes."""
+
+
 def _context(identity: Identity, bundle: str) -> ssl.SSLContext:
+    if (context := _contexts.get((identity, bundle))) is not None:
+        return context
     # the PEM bundle may contain non-ASCII comments
     certificates = base64.b64decode(bundle).decode("ascii", "ignore")
     try:
-        return identity.context(certificates)
+        context = identity.context(certificates)
     except ssl.SSLError:
         text = "unable to load root certificates: unable to parse bytes as PEM block"
         raise Unavailable(text) from None
+    size = _CONTEXT_BYTES + _CONTEXT_BYTES_PER_CHAR * len(bundle)
+    return _contexts.put((identity, bundle), context, size)
 
 
-@lru_cache(maxsize=CONTEXTS_MAX)
+@memoized
 def _service_selector(name: str) -> labels.Selector:
     return labels.parse(f"{SERVICE_NAME_LABEL}={name}")

@@ -3,8 +3,9 @@
 Source: Kubernetes staging/src/k8s.io/apimachinery/pkg/runtime/serializer/protobuf/protobuf.go.
 """
 
-from functools import cache, lru_cache
+from functools import cache
 
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme, wire
 from pybernetes.schema.types import Field, Type
@@ -16,7 +17,6 @@ MEDIA_TYPE = "application/vnd.kubernetes.protobuf"
 WATCH_TYPE = MEDIA_TYPE + ";stream=watch"
 
 _META = "meta.k8s.io"
-_KINDS_MAX = 1_024
 _MAP_VALUE = 2
 """The field number of the value in a map's entry."""
 
@@ -107,7 +107,7 @@ def encode(tree: Json) -> bytes | None:
     return wire.wrap(api_version, kind, wire.encode(type_, tree)) if type_ is not None else None
 
 
-@lru_cache(maxsize=_KINDS_MAX)
+@memoized
 def _type_of(api_version: str, kind: str) -> Type | None:
     group, _, version = api_version.rpartition("/")
     if group == _META and version == "v1beta1":

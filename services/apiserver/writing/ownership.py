@@ -6,7 +6,7 @@ staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go.
 
 from contextlib import suppress
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import partial
 from typing import Any, Final
 
 import orjson
@@ -48,7 +48,7 @@ class Ownership:
         Entries sent with the object are kept only for fields that this request does not set.
         """
         key = Manager(manager, UPDATE, served.resource.api_version)
-        ignored = _ignored(_strategy(served), served, "")
+        ignored = _ignored(served, "")
         try:
             managers = managed.created(served.type, new, key, self._now(), ignored)
         except ValueError:  # list items without unique keys cannot be attributed
@@ -111,7 +111,7 @@ class Ownership:
         merged.
         """
         key = Manager(manager, APPLY, served.resource.api_version, subresource)
-        ignored = _ignored(_strategy(served), served, subresource)
+        ignored = _ignored(served, subresource)
         managers = entries.read(_entries(live), is_stored=True)
         if not managers and live:
             before = replace(key, name=managed.BEFORE_APPLY, operation=UPDATE)
@@ -205,13 +205,12 @@ def _strategy(served: ResourceType) -> Strategy:
     return strategies.of(served)
 
 
-@lru_cache(maxsize=1_000)
-def _ignored(strategy: Strategy, served: ResourceType, subresource: str) -> Fields:
+def _ignored(served: ResourceType, subresource: str) -> Fields:
     """Return the fields that a write to this resource or subresource cannot change."""
     if subresource == "status":
         spec = {f"f:{name}": LEAF for name in served.type.fields if name not in _ENVELOPE}
         return {**spec, "f:metadata": {"f:labels": LEAF, "f:ownerReferences": LEAF}}
-    return {"f:status": LEAF} if strategy.has_status else {}
+    return {"f:status": LEAF} if _strategy(served).has_status else {}
 
 
 _ENVELOPE = ("apiVersion", "kind", "metadata", "status")

@@ -4,7 +4,6 @@ All of it is synchronous decision code. The steps follow the order in `core/reso
 """
 
 from collections.abc import Iterator
-from functools import lru_cache
 
 import orjson
 
@@ -13,6 +12,7 @@ from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.equality import aligned
 from pybernetes.schema.normalise import normalise
@@ -48,7 +48,7 @@ class Options:
         return _admission_options(self.manager, self.validation, dry_run=self.dry_run)
 
 
-@lru_cache(maxsize=1_000)
+@memoized
 def _admission_options(manager: str, validation: FieldValidation, *, dry_run: bool) -> Json:
     dry_run_option: Json = {"dryRun": ["All"]} if dry_run else {}
     return {**dry_run_option, "fieldManager": manager, "fieldValidation": validation.value}

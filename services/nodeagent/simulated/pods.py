@@ -6,7 +6,6 @@ transition is fetched again when that is due.
 
 import asyncio
 import random
-import sys
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -21,6 +20,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.workqueue import WorkQueue
 from pybernetes.machinery.errors import NotFound
+from pybernetes.machinery.memo import intern
 from pybernetes.machinery.resource import Resource
 from pybernetes.transport.tasks import TaskGroup
 
@@ -62,9 +62,9 @@ class TrackedPod:
     __slots__ = ("changes_at", "name", "namespace", "node", "offset", "revision", "usage")
 
     def __init__(self, pod: Pod, offset: int | None) -> None:
-        self.namespace = sys.intern(pod.metadata.namespace)
+        self.namespace = intern(pod.metadata.namespace)
         self.name = pod.metadata.name
-        self.node = sys.intern(pod.spec.node_name)
+        self.node = intern(pod.spec.node_name)
         self.offset = offset
         """The offset of the pod's IP in its node's block; None if it has no address there."""
         self.revision = 0

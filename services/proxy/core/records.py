@@ -8,14 +8,13 @@ have a ClusterIP, and SRV records at the names of Services and endpoints.
 import ipaddress
 import struct
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.machinery.memo import memoized
 
 from . import wire
-from .table import ADDRESSES_MAX
 
 TTL_S = 5
 """The record TTL, as in CoreDNS. It bounds how long a client may keep using a deleted pod."""
@@ -83,7 +82,7 @@ def address_records(addresses: Iterable[bytes]) -> RecordSets:
     return {rtype: Answer(tuple(records)) for rtype, records in by_type.items()}
 
 
-@lru_cache(maxsize=ADDRESSES_MAX)
+@memoized
 def packed(address: str) -> bytes:
     """Return an IPv4 or IPv6 address as bytes; empty if the text is neither."""
     try:

@@ -3,19 +3,16 @@
 import ipaddress
 from collections.abc import Hashable, Iterable, Mapping
 from enum import Enum
-from functools import lru_cache
 from typing import NamedTuple
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.memo import memoized
 
 from .nodes import HOST, Nodes
 
 LOOPBACK = "127.0.0.1"
 TCP, UDP = "TCP", "UDP"
 PROTOCOLS = (TCP, UDP)
-
-ADDRESSES_MAX = 16_384
-"""Size of the address validation cache: a large Service's addresses recur with each change."""
 
 
 class Inconsistent(ValueError):
@@ -119,7 +116,7 @@ class Route:
             raise Inconsistent(f"{self.service}: {self.front} is its own backend")
 
 
-@lru_cache(maxsize=ADDRESSES_MAX)
+@memoized
 def _address_problem(address: str) -> str:
     try:
         ipaddress.IPv4Address(address)

@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator, MutableMapping, Sequence
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.machinery import labels
 from pybernetes.machinery.labels import Selector
+from pybernetes.machinery.memo import BoundedCache
 
 from .framework import PodInfo
-from .pod_needs import CACHE_MAX
 
 
 class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
@@ -17,7 +17,9 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
     def __init__(self) -> None:
         self._all: dict[str, PodDisruptionBudget] = {}
         self._selectors: dict[str, dict[str, Selector]] = {}  # by namespace, then namespace/name
-        self._matches: dict[tuple[str, frozenset[tuple[str, str]]], tuple[str, ...]] = {}
+        self._matches: BoundedCache[tuple[str, frozenset[tuple[str, str]]], tuple[str, ...]] = (
+            BoundedCache()
+        )
 
     def __getitem__(self, key: str) -> PodDisruptionBudget:
         return self._all[key]
@@ -33,6 +35,8 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
     def __delitem__(self, key: str) -> None:
         namespace = self._all.pop(key).metadata.namespace
         del self._selectors[namespace][key]
+        if not self._selectors[namespace]:
+            del self._selectors[namespace]
         self._matches.clear()
 
     def __iter__(self) -> Iterator[str]:
@@ -50,11 +54,8 @@ class PdbIndex(MutableMapping[str, PodDisruptionBudget]):
         cache_key = meta.namespace, frozenset(meta.labels.items())
         pdb_keys = self._matches.get(cache_key)
         if pdb_keys is None:
-            if len(self._matches) >= CACHE_MAX:
-                self._matches.clear()
-            pdb_keys = self._matches[cache_key] = tuple(
-                key for key, selector in selectors.items() if selector.matches(meta.labels)
-            )
+            matching = (key for key, each in selectors.items() if each.matches(meta.labels))
+            pdb_keys = self._matches.put(cache_key, tuple(matching))
         return [key for key in pdb_keys if meta.name not in self._all[key].status.disrupted_pods]
 
     def violating(self, pods: Sequence[PodInfo], terminating: Counter[str]) -> set[str]:

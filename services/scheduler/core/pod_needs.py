@@ -9,10 +9,8 @@ from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.machinery import pod_resources as resources
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.host_ports import HostPort, occupied_by
+from pybernetes.machinery.memo import BoundedCache, size_of
 from pybernetes.machinery.pod_resources import Amounts
-
-CACHE_MAX: Final = 10_000
-"""Maximum cached templates or label sets; beyond this, the cache is cleared."""
 
 Likeness = tuple[str, bool, frozenset[tuple[str, str]]]
 """The (namespace, is terminating, labels) of a pod: everything that affinity terms can match on."""
@@ -20,8 +18,8 @@ Likeness = tuple[str, bool, frozenset[tuple[str, str]]]
 AMOUNT_MAX: Final = 1 << 56
 """Larger amounts are capped, so that 100 times an amount still fits in 64 bits."""
 
-_interned: Final[dict[Likeness, Likeness]] = {}
-_cache: Final[dict[bytes, "PodNeeds"]] = {}
+_interned: Final[BoundedCache[Likeness, Likeness]] = BoundedCache()
+_cache: Final[BoundedCache[bytes, "PodNeeds"]] = BoundedCache()
 _encode: Final = msgpack.Encoder().encode
 
 
@@ -50,9 +48,7 @@ def needs_of(spec: PodSpec) -> PodNeeds:
             capped(resources.requested(spec, resources.DEFAULT_REQUESTS)),
             occupied_by(port for each in (*spec.containers, *sidecars) for port in each.ports),
         )
-        if len(_cache) >= CACHE_MAX:
-            _cache.clear()
-        _cache[key] = needs
+        _cache.put(key, needs)
     return needs
 
 
@@ -64,6 +60,4 @@ def capped(amounts: Amounts) -> Amounts:
 def likeness_of(meta: ObjectMeta) -> Likeness:
     """Return the interned identity by which other pods' terms match a pod."""
     likeness = meta.namespace, meta.deletion_timestamp is not None, frozenset(meta.labels.items())
-    if len(_interned) >= CACHE_MAX:
-        _interned.clear()
-    return _interned.setdefault(likeness, likeness)
+    return _interned.get(likeness) or _interned.put(likeness, likeness, size_of(likeness))

@@ -13,6 +13,7 @@ from pybernetes.api.core_v1 import Affinity, Pod, PodAffinity, PodAffinityTerm, 
 from pybernetes.machinery import labels
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.labels import Selector
+from pybernetes.machinery.memo import BoundedCache
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,10 +69,8 @@ class PodTerms:
 
 NO_TERMS = PodTerms()
 
-CACHE_MAX: Final = 10_000
-"""Maximum cached templates; beyond this, the cache is cleared."""
 
-_cache: Final[dict[tuple[str, bytes], PodTerms]] = {}
+_cache: Final[BoundedCache[tuple[str, bytes], PodTerms]] = BoundedCache()
 _encode: Final = msgpack.Encoder().encode
 
 
@@ -83,9 +82,7 @@ def terms_of(pod: Pod) -> PodTerms:
     key = pod.metadata.namespace, _encode((affinity.pod_affinity, affinity.pod_anti_affinity))
     terms = _cache.get(key)
     if terms is None:
-        if len(_cache) >= CACHE_MAX:
-            _cache.clear()
-        terms = _cache[key] = _terms_of(pod, affinity)
+        terms = _cache.put(key, _terms_of(pod, affinity))
     return terms
 
 

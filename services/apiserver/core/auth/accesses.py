@@ -4,11 +4,11 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/request/requestinf
 """
 
 from dataclasses import replace
-from functools import lru_cache
 
 from pybernetes.machinery import fields, labels
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.fields import FieldSelector, Term
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -81,7 +81,7 @@ def _term(requirement: Json) -> Term:
     return Term(requirement.get("key", ""), values[0], operator == "NotIn")
 
 
-@lru_cache(maxsize=1_000)
+@memoized
 def with_selectors(access: Access, label_selector: str, field_selector: str) -> Access:
     """Add a request's selectors to an access. An unparsable selector selects everything."""
     by_labels, by_fields = access.labels, access.fields

@@ -4,8 +4,8 @@ Source: Kubernetes plugin/pkg/admission/serviceaccount/admission.go.
 """
 
 import hashlib
-from functools import lru_cache
 
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -17,7 +17,6 @@ TOKEN_LIFETIME_S = 3607
 MODE = 0o644
 _LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 _SUFFIX_LENGTH = 5
-_SUFFIXES_MAX = 256
 
 
 def complete(pod: Json, account: Json) -> None:
@@ -54,7 +53,7 @@ def _mount_token(spec: Json, uid: str) -> None:
         spec["volumes"] = [*volumes, _volume(name)]
 
 
-@lru_cache(maxsize=_SUFFIXES_MAX)
+@memoized
 def _suffix(uid: str) -> str:
     """Return the volume name suffix, which is the same for every pod of a ServiceAccount.
 

@@ -6,7 +6,8 @@ pkg/controller/apiapproval.
 
 from collections.abc import Mapping
 from typing import Final
-from urllib.parse import urlsplit
+
+from pybernetes.machinery.urls import urlsplit
 
 from ..rules import checks
 from ..rules.checks import Causes

@@ -5,10 +5,10 @@ Source: Kubernetes staging/src/k8s.io/client-go/util/jsonpath.
 
 import re
 from collections.abc import Callable, Iterator
-from functools import lru_cache
 from typing import Any, Final
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.memo import memoized
 
 _Step = Callable[[list[Any]], list[Any]]
 """Maps the current set of values to the next one."""
@@ -47,7 +47,7 @@ class JsonPath:
         return _joined(self.steps)([tree])
 
 
-@lru_cache(maxsize=4_000)
+@memoized
 def parse(text: str) -> JsonPath:
     """Parse a JSONPath. Raises JsonPathError."""
     return JsonPath(tuple(_steps(text)))

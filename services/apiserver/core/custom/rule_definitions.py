@@ -6,7 +6,6 @@ validation.go and cel_validation.go.
 
 import json
 from dataclasses import field, replace
-from functools import lru_cache
 from typing import Any, Final
 
 import orjson
@@ -14,6 +13,7 @@ import orjson
 from pybernetes.cel.overloads import bounded
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 
 from ..rules import checks
@@ -65,7 +65,7 @@ def check(field: str, schema: Json) -> Causes:
     yield from _check_cached(field, orjson.dumps(schema))
 
 
-@lru_cache(maxsize=8)
+@memoized
 def _check_cached(field: str, raw: bytes) -> tuple[Cause, ...]:
     """Validate with a cache: a CRD is written several times in a row while it is established."""
     return tuple(_schema(field, orjson.loads(raw)))

@@ -6,10 +6,10 @@ validatePodResources, validateResizePolicy) and pkg/apis/core/helper/helpers.go.
 
 from collections.abc import Collection, Mapping
 from decimal import Decimal
-from functools import lru_cache
 from typing import Any
 
 from pybernetes.machinery import names, quantity
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -35,7 +35,6 @@ _STANDARD = (
 )
 _OF_PODS = ("cpu", HUGEPAGES, "memory")
 _RESTARTS = ("NotRequired", "RestartContainer")
-_CACHE_ENTRIES = 1024
 
 
 def validate_resources(resources: Any, field: str, claims: Collection[str]) -> Causes:
@@ -142,7 +141,7 @@ def _is_hugepages(name: str) -> bool:
     return name.startswith(HUGEPAGES)
 
 
-@lru_cache(maxsize=_CACHE_ENTRIES)
+@memoized
 def is_extended(name: str) -> bool:
     """Return whether a name is a valid extended resource name."""
     if is_native(name) or name.startswith("requests."):

@@ -8,17 +8,16 @@ ValidateEndpointIP of pkg/apis/core/validation/validation.go.
 
 import re
 from collections.abc import Iterable, Iterator
-from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 from typing import Final
+
+from pybernetes.machinery.memo import memoized
 
 from . import checks
 from .checks import Causes
 
 Address = IPv4Address | IPv6Address
 
-CACHE_ENTRIES_MAX: Final = 8_192
-"""Cache size: the addresses of large Services are validated again on every change."""
 
 _LEADING_ZEROS: Final = re.compile(r"(^|\.)0+(?=\d)")
 _NOT_AN_IP: Final = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
@@ -32,7 +31,7 @@ def parse(text: str) -> Address | None:
     return getattr(parsed, "ipv4_mapped", None) or parsed
 
 
-@lru_cache(maxsize=CACHE_ENTRIES_MAX)
+@memoized
 def family(text: str) -> str:
     """Return `IPv4`, `IPv6`, or "" for an invalid address."""
     parsed = parse(text)
@@ -51,7 +50,7 @@ def address(field: str, text: str, *, canonical: bool = False) -> Causes:
         yield checks.invalid(field, text, detail)
 
 
-@lru_cache(maxsize=CACHE_ENTRIES_MAX)
+@memoized
 def _address_errors(text: str, canonical: bool) -> tuple[str, ...]:
     parsed = _read(text)
     if parsed is None:
@@ -89,7 +88,7 @@ def not_an_address(field: str, host: str) -> Causes:
         yield checks.invalid(field, host, "must be a DNS name, not an IP address")
 
 
-@lru_cache(maxsize=CACHE_ENTRIES_MAX)
+@memoized
 def is_loopback(text: str) -> bool:
     """Return whether a string is a loopback address."""
     parsed = parse(text)
@@ -105,7 +104,7 @@ def reachable(field: str, text: str, *, loopback: bool = False) -> Causes:
         yield checks.invalid(field, text, detail)
 
 
-@lru_cache(maxsize=CACHE_ENTRIES_MAX)
+@memoized
 def _unreachable(text: str, loopback: bool) -> tuple[str, ...]:
     parsed = parse(text)
     if parsed is None:

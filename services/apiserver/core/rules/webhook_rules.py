@@ -5,10 +5,10 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/webhook/validation.go.
 
 from collections.abc import Sequence
 from typing import Any, Final
-from urllib.parse import urlsplit
 
 from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
+from pybernetes.machinery.urls import urlsplit
 
 from .. import trees
 from . import checks

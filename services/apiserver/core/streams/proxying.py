@@ -6,11 +6,11 @@ staging/src/k8s.io/apimachinery/pkg/util/proxy.
 
 from collections.abc import Iterable, Mapping
 from posixpath import normpath
-from urllib.parse import urlsplit
 
 from pybernetes.machinery.channels import BEARER
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest
+from pybernetes.machinery.urls import urlsplit
 
 Fields = list[tuple[str, str]]
 

@@ -5,12 +5,12 @@ lazily, when a selector needs them.
 """
 
 from collections.abc import Callable, Mapping
-from sys import intern
 from typing import Final, Protocol
 
 import msgspec
 import orjson
 
+from pybernetes.machinery.memo import intern
 from pybernetes.machinery.resource import Json
 from pybernetes.machinery.trimmed import trimmed
 

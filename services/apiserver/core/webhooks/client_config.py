@@ -5,10 +5,10 @@ Source: Kubernetes staging/src/k8s.io/apiserver/pkg/util/webhook/client.go.
 
 from posixpath import normpath
 from typing import Final
-from urllib.parse import urlsplit
 
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from pybernetes.machinery.urls import urlsplit
 
 HTTPS: Final = "https"
 _PORTS: Final = {HTTPS: 443, "http": 80}

@@ -11,12 +11,13 @@ from typing import Final
 
 from pybernetes.machinery import names
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.memo import BoundedCache, size_of
 from pybernetes.machinery.resource import Json
 
 from ..watching.entry import value_of
 
-TEMPLATES_MAX: Final = 256
-"""FIFO cache size; far more than the number of workloads that scale up at once."""
+SEEN_MAX: Final = 256
+"""Remembered request bodies; far more than the number of workloads that scale up at once."""
 
 BYTES_MAX: Final = 32 << 10
 """Larger request bodies are not cached."""
@@ -67,7 +68,7 @@ class ObjectTemplates:
     """A cache of object templates, keyed by request body."""
 
     def __init__(self) -> None:
-        self._templates: dict[Key, ObjectTemplate] = {}
+        self._templates: BoundedCache[Key, ObjectTemplate] = BoundedCache()
         self._seen: dict[int, None] = {}
 
     def is_repeated(self, body: bytes) -> bool:
@@ -77,7 +78,7 @@ class ObjectTemplates:
         digest = hash(body)
         if digest in self._seen:
             return True
-        if len(self._seen) >= TEMPLATES_MAX:
+        if len(self._seen) >= SEEN_MAX:
             del self._seen[next(iter(self._seen))]
         self._seen[digest] = None
         return False
@@ -95,7 +96,6 @@ class ObjectTemplates:
         metadata = {**obj["metadata"], "name": _NAME, "uid": _UID, "creationTimestamp": _TIME}
         entries = metadata.get("managedFields") or ()
         metadata["managedFields"] = [{**entry, "time": _TIME} for entry in entries]
-        if len(self._templates) >= TEMPLATES_MAX:
-            del self._templates[next(iter(self._templates))]
         parts = _PLACEHOLDERS.split(value_of({**obj, "metadata": metadata}))
-        self._templates[key] = ObjectTemplate(parts, tuple(warnings))
+        template = ObjectTemplate(parts, tuple(warnings))
+        self._templates.put(key, template, size_of(key[1], template))

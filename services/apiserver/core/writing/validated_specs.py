@@ -7,13 +7,11 @@ from typing import Final
 
 import orjson
 
+from pybernetes.machinery.memo import BoundedCache
 from pybernetes.machinery.resource import Json
 from pybernetes.machinery.trimmed import trimmed
 
 from ..resource import Strategy
-
-SPECS_MAX: Final = 512
-"""FIFO cache size; far more than the number of workloads that scale up at once."""
 
 BYTES_MAX: Final = 64 << 10
 """Larger specs are not cached."""
@@ -25,7 +23,7 @@ class ValidatedSpecs:
     """A set of valid specs, keyed by strategy and JSON."""
 
     def __init__(self) -> None:
-        self._keys: dict[Key, None] = {}
+        self._keys: BoundedCache[Key, None] = BoundedCache()
 
     def key(self, strategy: Strategy, obj: Json) -> Key | None:
         """Return an object's cache key; None if it is too large or validation reads more than the
@@ -41,8 +39,5 @@ class ValidatedSpecs:
 
     def add(self, key: Key | None) -> None:
         """Record a spec as valid."""
-        if key is None or key in self._keys:
-            return
-        if len(self._keys) >= SPECS_MAX:
-            del self._keys[next(iter(self._keys))]
-        self._keys[key[0], trimmed(key[1])] = None
+        if key is not None and key not in self._keys:
+            self._keys.put((key[0], trimmed(key[1])), None)

@@ -1,6 +1,6 @@
 """The scale target of an autoscaler: an object of any kind with a scale subresource."""
 
-from functools import cache
+from functools import lru_cache
 from typing import Any, ClassVar, Protocol
 
 import msgspec
@@ -28,13 +28,16 @@ class Target(Protocol):
         ...
 
 
+_SCALE_TYPES_MAX = 1_000
+
+
 class TargetScale(Scale, frozen=True, kw_only=True):
     """A Scale that carries its parent object's resource, so that it can be patched."""
 
     resource: ClassVar[Resource]
 
 
-@cache
+@lru_cache(maxsize=_SCALE_TYPES_MAX)
 def scale_type(resource: Resource) -> type[TargetScale]:
     """Return the Scale subclass for a resource."""
     struct: Any = msgspec.defstruct(

@@ -4,16 +4,15 @@ prometheus_client is not used here: it builds the whole response in memory, in o
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import lru_cache
 from typing import Any, Final, Generic, TypeVar
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.memo import memoized
 
 from ..actions import Object
 
 CHUNK_STEPS: Final = 1_000
 """Objects visited plus series written per chunk: about a millisecond of work."""
-LABEL_SETS_CACHED: Final = 1_024
 
 T = TypeVar("T", bound=Object)
 
@@ -68,7 +67,7 @@ def _identity(table: Table[Any], obj: Object) -> str:
     return f'{text},uid="{_escape(meta.uid)}"' if table.has_uid_label else text
 
 
-@lru_cache(maxsize=LABEL_SETS_CACHED)
+@memoized
 def _labels(names: Iterable[str], values: Iterable[str]) -> str:
     pairs = zip(names, values, strict=True)
     return "".join([f',{name}="{_escape(value)}"' for name, value in pairs])

@@ -6,7 +6,6 @@ Pure. A value may be a range such as `1s..5s`; each pod gets a stable value with
 import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import lru_cache
 from typing import Annotated, Any, Final
 from zlib import crc32
 
@@ -16,6 +15,7 @@ from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import durations, labels, quantity
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import BadRequest
+from pybernetes.machinery.memo import memoized
 
 from ..pods.stop_order import is_sidecar
 
@@ -28,8 +28,6 @@ _OF_PODS: Final = ("starts", "stops", "cpu", "memory", "load")
 """The fields that a rule for one container cannot have."""
 _NANOS: Final = 1e9
 _CRC_END: Final = 1 << 32
-_CACHED_MAX: Final = 4_096
-"""The cache size; pods of one template share an entry, since their annotations are equal."""
 
 
 class Span(tuple[float, float]):
@@ -219,12 +217,12 @@ def format_error(error: msgspec.ValidationError) -> str:
     return f"{path}: {text}" if path else text
 
 
-@lru_cache(maxsize=_CACHED_MAX)
+@memoized
 def _selector(text: str) -> labels.Selector:
     return labels.parse(text)
 
 
-@lru_cache(maxsize=_CACHED_MAX)
+@memoized
 def _overlaid(rule: Rule, annotations: tuple[tuple[str, str], ...]) -> PodBehaviour:
     """Return a rule with the annotations applied. Raises ValueError."""
     if not annotations:

@@ -1,15 +1,12 @@
 """The CPU and memory usage of simulated pods. Pure."""
 
 from collections.abc import Mapping, Sequence
-from functools import lru_cache
 from typing import Final, NamedTuple
 
 from pybernetes.api.core_v1 import PodStatus
+from pybernetes.machinery.memo import memoized
 
 from .behaviour import Behaviour, Rule
-
-_CACHE_MAX: Final = 4_096
-"""Most pods have identical usage, so the values are interned."""
 
 
 class PodUsage(NamedTuple):
@@ -48,7 +45,7 @@ class Loads:
         return pod.cpu if pod.load is None else self._parts.get(pod.load, 0.0)
 
 
-@lru_cache(maxsize=_CACHE_MAX)
+@memoized
 def _intern(usage: PodUsage) -> PodUsage:
     return usage
 

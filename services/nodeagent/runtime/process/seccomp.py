@@ -9,10 +9,10 @@ import json
 import os
 import struct
 from collections.abc import Collection, Sequence
-from functools import lru_cache
 from itertools import product
 from typing import Any, Final
 
+from pybernetes.machinery.memo import memoized
 from pybernetes.transport.memory_files import memory_file
 
 LIBRARY = "libseccomp.so.2"
@@ -40,7 +40,6 @@ EPERM, ENOSYS = 1, 38
 NO_NEW_PRIVILEGES, OPTIMIZE, TREE = 3, 8, 2
 """libseccomp filter attributes: no_new_privs on load, and binary-tree optimization."""
 UNKNOWN_CALL = -1
-PROFILES_MAX = 64
 PERMISSIVE: Final = (ACTIONS["SCMP_ACT_ALLOW"], ACTIONS["SCMP_ACT_LOG"])
 X32 = 0x4000003E
 ARM_PRIVATE_CALLS = 0xF0000
@@ -97,7 +96,7 @@ def _deny_rule(name: str, mask: int, bits: int) -> dict[str, Any]:
     return {"names": [name], "action": "SCMP_ACT_ERRNO", "args": [test]}
 
 
-@lru_cache(PROFILES_MAX)
+@memoized
 def compiled(text: str, capabilities: frozenset[str]) -> str:
     """Compile a profile to base64-encoded BPF. Raises ValueError if it is invalid."""
     try:

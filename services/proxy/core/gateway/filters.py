@@ -3,17 +3,15 @@
 import random
 import re
 from collections.abc import Sequence
-from functools import lru_cache
 from typing import Final
+
+from pybernetes.machinery.memo import memoized
 
 from . import paths, variables
 from .hosts import parse_authority
 from .messages import HOP_BY_HOP, Fields, HttpError, Origin, Request, Response
 from .model import HeaderChanges, Match, PathChange, Redirect, Rule, Target
 from .routing import path_groups
-
-HEADER_CHANGES_MAX: Final = 4_096
-"""The size of the cache of encoded header changes."""
 
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _GROUP: Final = re.compile(r"\$([1-9])")
@@ -98,7 +96,7 @@ def changed_headers(headers: Fields, changes: HeaderChanges) -> Fields:
     return [field for field in headers if field[0].lower() not in removed] + added
 
 
-@lru_cache(maxsize=HEADER_CHANGES_MAX)
+@memoized
 def _encoded(changes: HeaderChanges) -> tuple[frozenset[bytes], Fields, bytes]:
     """Return the names to remove, the headers to append, and the new Host if there is one."""
     names = (*changes.remove, *(name for name, _ in changes.set))

@@ -2,18 +2,18 @@
 
 import re
 from collections.abc import Iterable
-from functools import lru_cache
 from typing import Final, Generic, TypeVar
+
+from pybernetes.machinery.memo import memoized
 
 from .messages import HttpError
 
 T = TypeVar("T")
 
-AUTHORITIES_MAX: Final = 4_096
 _AUTHORITY: Final = re.compile(rb"([\w.-]{0,254}|\[[0-9A-Fa-f:.]{2,45}\])(?::(\d{0,5}))?")
 
 
-@lru_cache(maxsize=AUTHORITIES_MAX)
+@memoized
 def parse_authority(authority: bytes) -> tuple[str, bytes]:
     """Return the host name in lower case, and the port if there is one. Raises HttpError."""
     match = _AUTHORITY.fullmatch(authority)

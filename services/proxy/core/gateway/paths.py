@@ -1,13 +1,13 @@
 """URL path normalization (RFC 3986, section 6.2.2), so that no spelling gets around a route."""
 
 import re
-from functools import lru_cache
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
+from pybernetes.machinery.memo import memoized
+
 from .messages import HttpError
 
-RULE_PATHS_MAX: Final = 16_384
 PATH_BYTES_MAX: Final = 8_192
 """Also the longest header or query value that a regular expression is run on."""
 
@@ -73,7 +73,7 @@ def escape(text: str) -> str:
     return quote(text, _UNESCAPED + "%?#[]")
 
 
-@lru_cache(maxsize=RULE_PATHS_MAX)
+@memoized
 def rule_path(path: str) -> str:
     """Return a rule's path in the form that `normalize` gives to the requests for it."""
     return normalize(_MALFORMED.sub(lambda match: "%25" + match[0][1:], _bytewise(path)))

@@ -4,17 +4,16 @@ import hashlib
 import random
 from collections.abc import Iterable
 from email.utils import formatdate
-from functools import lru_cache
 from typing import Final
 
 from pybernetes.machinery import regexps
+from pybernetes.machinery.memo import memoized
 
 from ..table import Backend
 from .messages import Origin, Request, value_of
 from .model import Affinity, Canary
 from .paths import PATH_BYTES_MAX
 
-TOKENS_MAX: Final = 16_384
 TOKEN_BYTES: Final = 16
 
 _CHOICES: Final = {b"always": True, b"never": False}
@@ -67,7 +66,7 @@ def set_cookie(
     return b"Set-Cookie", "; ".join([*parts, "HttpOnly"]).encode()
 
 
-@lru_cache(maxsize=TOKENS_MAX)
+@memoized
 def _token(salt: str, backend: Backend) -> bytes:
     digest = hashlib.sha256(f"{salt} {backend.address}:{backend.port}".encode()).digest()
     return digest[:TOKEN_BYTES].hex().encode()

@@ -6,8 +6,8 @@ Source: kube-scheduler plugins/noderesources.
 """
 
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
-from functools import lru_cache
 
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.pod_resources import ALWAYS_SCORED, PODS
 
 from ..framework import SCORE_MAX, Change, NodeInfo, PodInfo, Rejection
@@ -125,12 +125,12 @@ def _reason(resource: str) -> str:
     return "Too many pods" if resource == PODS else f"Insufficient {resource}"
 
 
-@lru_cache
+@memoized
 def _insufficient(resource: str) -> Rejection:
     return Rejection(NAME, (_reason(resource),))
 
 
-@lru_cache
+@memoized
 def _request_getter(resource: str) -> Callable[[PodInfo], int]:
     return lambda other: other.requests.get(resource, 0)
 

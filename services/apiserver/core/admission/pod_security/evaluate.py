@@ -4,9 +4,9 @@ Source: Kubernetes staging/src/k8s.io/pod-security-admission/policy/registry.go.
 """
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import Final
 
+from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
 
 from . import baseline, parts, restricted
@@ -78,7 +78,7 @@ def findings(level: Level, metadata: Json, spec: Json) -> list[Finding]:
     return [each for each in results if each is not None]
 
 
-@lru_cache(maxsize=64)
+@memoized
 def _checks(level: Level) -> tuple[Check, ...]:
     version = _NEWEST if level.version == LATEST else min(int(level.version[3:]), _NEWEST)
     baseline_checks, restricted_checks = _as_of(_BASELINE, version), _as_of(_RESTRICTED, version)

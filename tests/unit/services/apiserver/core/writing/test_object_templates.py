@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from pybernetes.services.apiserver.core.writing.object_templates import (
-    TEMPLATES_MAX,
+    SEEN_MAX,
     Key,
     ObjectTemplates,
     without_name,
@@ -98,5 +98,5 @@ def test_object_with_managed_fields_is_not_cached() -> None:
 def test_only_recently_repeated_bodies_get_a_template() -> None:
     templates = ObjectTemplates()
     assert [templates.is_repeated(text) for text in (b"a", b"b", b"a")] == [False, False, True]
-    assert not any(templates.is_repeated(b"%d" % number) for number in range(TEMPLATES_MAX))
+    assert not any(templates.is_repeated(b"%d" % number) for number in range(SEEN_MAX))
     assert not templates.is_repeated(b"a")

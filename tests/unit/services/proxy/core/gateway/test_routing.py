@@ -217,9 +217,9 @@ def test_router_caches_compiled_regexes() -> None:
     match = Match(path="/kept", path_type="regex")
     old = rules(kept=match)
     assert owner(old, "/kept") == "kept"
-    before = regexps._compile.cache_info()
+    before = regexps._compile_cached.cache_info()
     assert owner(old, "/kept") == owner(rules(kept=match), "/kept") == "kept"
-    assert regexps._compile.cache_info() == before
+    assert regexps._compile_cached.cache_info() == before
 
 
 def test_forwarding_headers_are_dropped_with_dashes_or_underscores() -> None:

@@ -1,0 +1,144 @@
+"""Caches that are bounded in bytes, for keys that clients choose.
+
+A limit on the number of entries does not bound memory, because one key can be as large as a
+request. These caches weigh an entry when it is added, and are emptied when they are full. They keep
+no order of use, so a hit runs no Python code.
+"""
+
+import sys
+from collections.abc import Callable, Iterable
+from functools import cache, wraps
+from operator import attrgetter
+from typing import Any, Final, TypeVar, cast
+
+K = TypeVar("K")
+V = TypeVar("V")
+F = TypeVar("F", bound=Callable[..., Any])
+
+MEMOIZED_BYTES_MAX: Final = 8 << 20
+"""The limit for all memoized functions of a process together."""
+
+CACHE_BYTES_MAX: Final = 4 << 20
+"""The default limit of one BoundedCache."""
+
+_SLOT_BYTES: Final = 100
+"""An entry's share of its hash table."""
+_TEXT_BYTES: Final = 56
+"""The header of a string."""
+
+
+def size_of(*values: object) -> int:
+    """Estimate the bytes of values, with the contents of collections, dataclasses and structs.
+
+    A shared part counts each time. Counting stops above every limit, so a cycle ends it too.
+    """
+    size = 0
+    parts: list[Any] = list(values)
+    for part in parts:
+        kind = type(part)
+        if kind is str:  # several times faster than getsizeof
+            size += _TEXT_BYTES + (len(part) if part.isascii() else 4 * len(part))
+            continue
+        size += sys.getsizeof(part)
+        if size > 2 * MEMOIZED_BYTES_MAX:
+            break
+        if (contents := _contents_of(kind)) is not None:
+            parts += filter(None, contents(part))  # empty values are shared
+    return size
+
+
+@cache
+def _contents_of(kind: type) -> Callable[[Any], Iterable[Any]] | None:
+    if issubclass(kind, tuple | list | set | frozenset):
+        return iter
+    if issubclass(kind, dict):
+        return lambda mapping: (*mapping, *mapping.values())
+    names = [*getattr(kind, "__dataclass_fields__", ()), *getattr(kind, "__struct_fields__", ())]
+    if len(names) == 1:
+        return lambda record: (getattr(record, names[0]),)
+    return attrgetter(*names) if names else None
+
+
+class BoundedCache(dict[K, V]):
+    """A dict that is emptied when it is full. Add entries only with `put`."""
+
+    __slots__ = ("_bytes", "_bytes_max")
+
+    def __init__(self, bytes_max: int = CACHE_BYTES_MAX) -> None:
+        self._bytes_max = bytes_max
+        self._bytes = 0
+
+    def put(self, key: K, value: V, size: int | None = None) -> V:
+        """Cache a value and return it. Pass the entry's `size` if `size_of` would misjudge it."""
+        size = _SLOT_BYTES + (size_of(key, value) if size is None else size)
+        if size > self._bytes_max:
+            self.pop(key, None)
+            return value
+        if self._bytes + size > self._bytes_max:
+            self.clear()
+        self._bytes += size
+        self[key] = value
+        return value
+
+    def clear(self) -> None:
+        super().clear()
+        self._bytes = 0
+
+
+class _Budget:
+    """The bytes that each memoized function holds, by the callback that empties its cache."""
+
+    def __init__(self) -> None:
+        self.held: dict[Callable[[], None], int] = {}
+        self.total = 0
+
+    def charge(self, clear: Callable[[], None], size: int) -> None:
+        """Make room for an entry by emptying the largest caches, and count it."""
+        if self.total + size > MEMOIZED_BYTES_MAX:
+            self.shrink_to(MEMOIZED_BYTES_MAX // 2 - size)
+        self.held[clear] += size
+        self.total += size
+
+    def shrink_to(self, bytes_max: int) -> None:
+        largest_first = sorted(self.held.copy().items(), key=lambda each: -each[1])
+        self.total = sum(size for _, size in largest_first)  # threads may have lost an update
+        for clear, size in largest_first:
+            if self.total <= bytes_max:
+                break
+            clear()
+            self.held[clear] = 0
+            self.total -= size
+
+
+_budget: Final = _Budget()
+
+
+def memoized(function: F, hidden_bytes: Callable[..., int] | None = None) -> F:
+    """Cache the results of a pure module-level function. Exceptions are not cached.
+
+    `hidden_bytes` gets the same arguments, and estimates what `size_of` cannot see of the result.
+    An entry above the limit stays only until the next one is added to any memoized function.
+    """
+
+    @wraps(function)
+    def miss(*args: Any, **kwargs: Any) -> Any:
+        result = function(*args, **kwargs)
+        size = _SLOT_BYTES + size_of(args, result, *kwargs.values())
+        _budget.charge(clear, size + hidden_bytes(*args, **kwargs) if hidden_bytes else size)
+        return result
+
+    cached = cache(miss)
+    clear = cached.cache_clear
+    _budget.held[clear] = 0
+    return cast(F, cached)
+
+
+intern: Final[Callable[[str], str]] = (
+    memoized(lambda text: text) if sys.version_info[:2] == (3, 12) else sys.intern
+)
+"""Return a shared copy of a string. Python 3.12 never frees what `sys.intern` returns."""
+
+
+def forget_memoized() -> None:
+    """Empty the caches of all memoized functions."""
+    _budget.shrink_to(0)
