@@ -65,7 +65,7 @@ class Context:
     subresource: str = ""
     """`status`, `ephemeralcontainers`, `finalize` …; empty for the main resource."""
     user: Requester | None = None
-    """None for the server's own writes."""
+    """The authenticated user; None for the API server's own writes."""
 
 
 OBJECT_METADATA: Final = ("labels", "annotations", "finalizers", "ownerReferences", "generation")
@@ -101,7 +101,7 @@ class Strategy:
     """Returns the validation errors of a name."""
     columns: ClassVar[tuple[Column, ...]] = (cols.NAME, cols.CREATED_AT)
     sort_column: ClassVar[int | None] = None
-    """The authenticated user; None for the API server's own writes."""
+    """The index of the column that orders the rows of a table, if not the name."""
     field_paths: ClassVar[Mapping[str, str]] = MappingProxyType(
         {"metadata.name": "metadata.name", "metadata.namespace": "metadata.namespace"}
     )

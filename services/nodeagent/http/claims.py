@@ -14,11 +14,11 @@ from ..runtime.protocol import ContainerRuntime
 from ..uninterrupted import in_thread
 
 PvcKey = tuple[str, str]
-"""Namespace and name."""
+"""A PVC's namespace and name."""
 
 
 class PvcMetrics:
-    """A PVC's namespace and name."""
+    """Collects the volume metrics of PVCs that running pods use."""
 
     def __init__(self, runtime: ContainerRuntime, pods: Callable[[], Iterable[Pod]]) -> None:
         self._runtime = runtime

@@ -24,13 +24,11 @@ class Rule:
     users: frozenset[str]
     groups: frozenset[str]
     user_prefixes: tuple[str, ...]
-    """For wildcards: all users, or all service accounts of a namespace."""
+    """Name prefixes of wildcard subjects: all users, or all service accounts of a namespace."""
     tree: Json
 
     def has_subject(self, user: Requester) -> bool:
-        """Username prefixes of wildcard subjects: all users, or all service accounts of a
-        namespace.
-        """
+        """Return whether the rule applies to a user."""
         return (
             user.name in self.users
             or user.name.startswith(self.user_prefixes)

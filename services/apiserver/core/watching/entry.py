@@ -30,11 +30,11 @@ class _Labelled(msgspec.Struct, gc=False):
 
 
 _LABELLED: Final = msgspec.json.Decoder(_Labelled)
-"""Skips the rest of an object, which is several times faster than parsing it."""
+"""Decodes only an object's labels, which is several times faster than a full parse."""
 
 
 class Encoding(Protocol):
-    """Decodes only an object's labels, which is several times faster than a full parse."""
+    """A wire encoding of objects: JSON in some API version, or protobuf."""
 
     @property
     def separator(self) -> bytes:
