@@ -1,6 +1,7 @@
 """Composition root of the node agent."""
 
 import asyncio
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
@@ -17,6 +18,7 @@ from pybernetes.component.rpc_server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S
 from pybernetes.component.run import Service as Running
 
+from .boundaries import restarted
 from .cgroups.pods import open_groups
 from .config import Config
 from .core.pods.restarts import Backoff
@@ -103,12 +105,12 @@ async def start(
         settings, actions, manager, statistics, evictions, credentials, server, client, real, tasks
     )
     informers.start()
-    tasks.create_task(runtime.run_events(), name="runtime-events")
+    _keep(tasks, "runtime-events", runtime.run_events)
     tasks.create_task(recorder.run(), name="events")
     tasks.create_task(manager.run(), name="pods")
-    tasks.create_task(follow_static(config, settings, manager.follow_static), name="static-pods")
+    _keep(tasks, "static-pods", partial(follow_static, config, settings, manager.follow_static))
     tasks.create_task(local_volumes.run(), name="local-volumes")
-    tasks.create_task(plugins.run(), name="plugins")
+    _keep(tasks, "plugins", plugins.run)
     tasks.create_task(devices.run(), name="devices")
     tasks.create_task(volumes.drivers.run(informers), name="csi-limits")
     host_ports = HostPorts(manager.pods, addresses, shares_network=runtime.shares_network)
@@ -118,10 +120,15 @@ async def start(
     heartbeat = Heartbeat(client, config, settings, runtime, clock, recorder, host_ports, evictions)
     _connect(heartbeat, manager, devices, gate, tokens, annotations)
     tasks.create_task(evictions.run(), name="evictions")
-    tasks.create_task(groups.run(manager.pods), name="cgroups")
+    _keep(tasks, "cgroups", partial(groups.run, manager.pods))
     tasks.create_task(heartbeat.run(), name="heartbeat")
-    tasks.create_task(renew_certs(credentials, config, client, channel, real), name="certificates")
+    _keep(tasks, "certificates", partial(renew_certs, credentials, config, client, channel, real))
     return _running(Shutdown(config, settings, manager, heartbeat, recorder), stop_serving)
+
+
+def _keep(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[None]]) -> None:
+    """Start a loop that opens files, and so can fail on a host that is out of descriptors."""
+    tasks.create_task(restarted(name, run), name=name)
 
 
 def _with_simulator(

@@ -24,8 +24,10 @@ class DirectoryWatcher:
         self._changed.set()
         self._descriptor = _libc.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC)
         mask = IN_CLOSE_WRITE | IN_CREATE | IN_DELETE | IN_MOVED
-        if _libc.inotify_add_watch(self._descriptor, os.fsencode(path), mask) < 0:
+        if self._descriptor < 0 or _libc.inotify_add_watch(self._descriptor, bytes(path), mask) < 0:
             number = ctypes.get_errno()
+            if self._descriptor >= 0:
+                os.close(self._descriptor)
             raise OSError(number, os.strerror(number), str(path))
         asyncio.get_running_loop().add_reader(self._descriptor, self._read)
 

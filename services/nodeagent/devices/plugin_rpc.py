@@ -4,7 +4,8 @@ import asyncio
 import os
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
+from functools import partial
 from typing import Final, TypeVar
 
 import grpc
@@ -17,6 +18,7 @@ from pybernetes.rpc.deviceplugin import v1beta1_pb2 as pb
 from pybernetes.rpc.deviceplugin import v1beta1_pb2_grpc as pb_grpc
 from pybernetes.transport.tasks import TaskGroup
 
+from ..boundaries import contained, restarted
 from ..core.devices.allocation import HEALTHY, registration_error
 from ..pods.connections import relay
 
@@ -137,8 +139,9 @@ class Registration(pb_grpc.RegistrationServicer):
         await server.start()
         try:
             async with TaskGroup() as tasks:
+                accept = partial(asyncio.get_running_loop().sock_accept, listener)
                 while True:
-                    peer = first or (await asyncio.get_running_loop().sock_accept(listener))[0]
+                    peer = first or (await restarted("accepting a device plugin", accept))[0]
                     first = None
                     tasks.create_task(_forward(peer, path), name="device-plugin-registration")
         finally:
@@ -148,11 +151,7 @@ class Registration(pb_grpc.RegistrationServicer):
 
 
 async def _forward(peer: socket.socket, path: str) -> None:
-    with closing(peer), closing(socket.socket(socket.AF_UNIX)) as inner:
+    with peer, contained("device plugin registration"), socket.socket(socket.AF_UNIX) as inner:
         inner.setblocking(False)
-        try:
-            await asyncio.get_running_loop().sock_connect(inner, path)
-        except OSError as error:
-            log.warning("cannot serve a device plugin's registration", why=str(error))
-            return
+        await asyncio.get_running_loop().sock_connect(inner, path)
         await relay(peer, inner, socket.SHUT_RDWR)

@@ -20,6 +20,7 @@ from pybernetes.machinery.resource import Json
 from pybernetes.rpc.dra import v1_pb2 as pb
 from pybernetes.transport.tasks import TaskGroup
 
+from ..boundaries import restarted
 from ..config import Config
 from ..core.devices import cdi
 from ..core.devices.health import UNKNOWN, DeviceKey, Health, PreparedDevice, statuses
@@ -67,7 +68,8 @@ class PodDevices:
         """
         async with TaskGroup() as self._tasks:
             if self._is_needed:
-                self._tasks.create_task(self.plugins.run(), name="device-plugins")
+                serving = restarted("device-plugins", self.plugins.run)
+                self._tasks.create_task(serving, name="device-plugins")
             await PublishedSlices(self._client, self._config, self.drivers).run()
 
     def pods(self) -> set[str]:

@@ -16,6 +16,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.pod_resources import amounts
 
+from ..boundaries import contained
 from ..config import Config
 from ..core.node.settings import Settings
 from ..core.pods.admission import Host, is_terminal
@@ -95,11 +96,9 @@ class Evictions:
         if self._is_fake:
             return
         while True:
-            try:
+            evicted: Sequence[PodWorker] = ()
+            with contained("eviction check"):
                 evicted = await self._synchronize()
-            except Exception:  # boundary: a runtime outage must not stop the agent
-                log.exception("eviction check failed")
-                evicted = ()
             if evicted:
                 await self._wait_for_termination(evicted)
             else:

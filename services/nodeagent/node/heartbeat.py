@@ -28,6 +28,7 @@ from pybernetes.machinery.errors import AlreadyExists, ApiError, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.transport import activation
 
+from ..boundaries import BUGS, contained
 from ..config import Config
 from ..core.node import report
 from ..core.node.conditions import conditions, events
@@ -175,6 +176,12 @@ class Heartbeat:
     async def beat(self) -> None:
         """Update the Node and the Lease once. Raises ApiError."""
         node = await self._ensure_node()
+        # The status needs files and the runtime. Without the Lease, all pods would be evicted.
+        with contained("node status", passing=(ApiError, *BUGS)):
+            await self._update_status(node)
+        await self._renew(node, self._clock.now())
+
+    async def _update_status(self, node: Node) -> None:
         machine = await asyncio.to_thread(measure, self._config)
         now = self._clock.now()
         desired = await self._status(machine, node)
@@ -190,7 +197,6 @@ class Heartbeat:
             )
             self._last_report.reported_at = now
             self._emit_events(node, machine, node_conditions)
-        await self._renew(node, now)
 
     async def _status(self, machine: Machine, node: Node) -> Json:
         config, runtime = self._config, self._runtime

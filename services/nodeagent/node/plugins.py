@@ -99,8 +99,8 @@ class Plugins:
                 failures = 0 if await self._reconcile(entries) else failures + 1
         finally:
             watcher.close()
-            for each in self._registered.values():
-                if each is not None:
+            while self._registered:  # the next `run` registers them again
+                if (each := self._registered.popitem()[1]) is not None:
                     await each[1].close()
 
     async def _reconcile(self, paths: set[Path]) -> bool:

@@ -5,6 +5,7 @@ from typing import Final
 
 from pybernetes.component.logs import get_logger
 
+from ..boundaries import raise_if_exhausted
 from ..core.pods.resolver import Resolver, parse
 
 STUB: Final = "127.0.0.53"
@@ -22,5 +23,6 @@ def read(path: Path, upstream: Path = UPSTREAM_RESOLV_CONF) -> Resolver:
         is_stub = resolver.servers == (STUB,) and upstream.exists()
         return parse(upstream.read_text()) if is_stub else resolver
     except OSError as error:
+        raise_if_exhausted(error)
         log.warning("no resolver settings", path=str(error.filename), why=error.strerror)
         return Resolver()

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from socket import gethostname
 from typing import TYPE_CHECKING
@@ -14,6 +15,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
 from .. import log_links
+from ..boundaries import restarted
 from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.images.pull_credentials import logins_of
@@ -162,10 +164,8 @@ class PodActions:
         if "Created" not in emitted:
             emit("Created", "Container created")
         self.event(pod, container.name, "Normal", "Started", "Container started")
-        post_start = container.lifecycle.post_start if container.lifecycle else None
-        if post_start is not None and not await self._hook(pod, container, post_start, ip):
-            text = "PostStartHook failed"
-            self.event(pod, container.name, "Warning", "FailedPostStartHook", text)
+        hook = container.lifecycle.post_start if container.lifecycle else None
+        if hook is not None and not await self._hook(pod, container, "PostStartHook", hook, ip):
             stop = StopContainer(container.name, spec_grace_s(pod), "FailedPostStartHook")
             await self.stop_containers(pod, [stop], ip)
 
@@ -252,9 +252,8 @@ class PodActions:
         if step.grace_s > 0:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(deadline_s):
-                    if hook is not None and not await self._hook(pod, container, hook, ip):
-                        text = "PreStopHook failed"
-                        self.event(pod, step.name, "Warning", "FailedPreStopHook", text)
+                    if hook is not None:
+                        await self._hook(pod, container, "PreStopHook", hook, ip)
                     for each in before:
                         await each.wait()
         remaining_s = max(GRACE_MIN_S, deadline_s - asyncio.get_running_loop().time())
@@ -316,11 +315,23 @@ class PodActions:
         self.addresses.release(pod.metadata.uid)
         self.references.forget(pod.metadata.uid)
 
-    async def _hook(self, pod: Pod, container: Container, hook: LifecycleHandler, ip: str) -> bool:
+    async def _hook(
+        self, pod: Pod, container: Container, name: str, hook: LifecycleHandler, ip: str
+    ) -> bool:
+        """Return whether a hook succeeded. One that the node could not run is tried again."""
+
         def emit(reason: str, message: str) -> None:
             self.event(pod, "", "Warning", reason, message)
 
-        return await hooks.perform(self.prober, pod.metadata.uid, container, hook, ip, emit)
+        def errored(text: str) -> None:
+            message = f"{name} could not be run, will retry: {text}"
+            self.event(pod, container.name, "Warning", f"Failed{name}", message)
+
+        perform = partial(hooks.perform, self.prober, pod.metadata.uid, container, hook, ip, emit)
+        if await restarted("hook", perform, errored, passing=(), pod=pod.metadata.name):
+            return True
+        self.event(pod, container.name, "Warning", f"Failed{name}", f"{name} failed")
+        return False
 
     def event(self, pod: Pod, name: str, type_: str, reason: str, text: str) -> None:
         """Emit an event for a container, or for the pod if `name` is empty."""

@@ -1,5 +1,6 @@
 """The gRPC health probe. Source: Kubernetes, pkg/probe/grpc/grpc.go."""
 
+import socket
 from typing import Any
 
 import grpc
@@ -8,6 +9,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from pybernetes.api.core_v1 import GRPCAction
 from pybernetes.component.rpc_channel import dial
 
+from ..boundaries import raise_if_exhausted
 from .connections import SocketFor, reachable
 
 SERVING = health_pb2.HealthCheckResponse.SERVING
@@ -20,6 +22,7 @@ async def check(socket_for: SocketFor, action: GRPCAction, ip: str) -> str:
         async with reachable(socket_for, ip, action.port) as address:
             return await _check(action, address, target)
     except OSError as error:
+        raise_if_exhausted(error)
         return f'failed to connect service "{target}": {error}'
 
 
@@ -36,6 +39,7 @@ async def _check(action: GRPCAction, address: str, target: str) -> str:
                     f" (grpc.health.v1.Health): {error.details()}"
                 )
             if error.code() is grpc.StatusCode.UNAVAILABLE:
+                socket.socket().close()  # raises EMFILE, which a channel reports only as text
                 return f'failed to connect service "{target}": {error.details()}'
             return f"error: health rpc probe failed: {error.details()}"
     if response.status == SERVING:

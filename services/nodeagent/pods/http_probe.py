@@ -16,6 +16,7 @@ from urllib.parse import quote, urljoin, urlsplit
 from pybernetes.api.core_v1 import HTTPGetAction
 from pybernetes.machinery.dataclass import dataclass
 
+from ..boundaries import raise_if_exhausted
 from .connections import SocketFor, open_connection
 
 SUCCESS: Final = range(200, 400)
@@ -89,6 +90,7 @@ async def get(
         error_type = NotSecure if error.reason in NOT_TLS_REASONS else ProbeError
         raise error_type(f'Get "{url}": {_describe_error(error, url)}') from error
     except (OSError, ValueError, asyncio.IncompleteReadError, asyncio.LimitOverrunError) as error:
+        raise_if_exhausted(error)
         raise ProbeError(f'Get "{url}": {_describe_error(error, url)}') from error
     raise ProbeError(f'Get "{url}": stopped after {REDIRECTS_MAX} redirects')
 
@@ -107,6 +109,8 @@ def _headers(action: HTTPGetAction, url: str) -> dict[str, str]:
 async def _request(socket_for: SocketFor, url: str, headers: dict[str, str]) -> Response:
     """Send one request. Raises OSError, or ValueError for a malformed response."""
     parts = urlsplit(url)
+    if parts.scheme not in DEFAULT_PORTS:
+        raise ValueError(f'unsupported protocol scheme "{parts.scheme}"')
     port = parts.port or DEFAULT_PORTS[parts.scheme]
     tls_context = _insecure_context() if parts.scheme == "https" else None
     reader, writer = await open_connection(
@@ -116,7 +120,8 @@ async def _request(socket_for: SocketFor, url: str, headers: dict[str, str]) -> 
         target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         lines = [f"GET {target} HTTP/1.1"]
         lines += [f"{name}: {value}" for name, value in ({"Host": parts.netloc} | headers).items()]
-        writer.write("\r\n".join([*lines, "Connection: close", "", ""]).encode())
+        if not writer.is_closing():  # uvloop refuses a write after a reset
+            writer.write("\r\n".join([*lines, "Connection: close", "", ""]).encode())
         response = _parse_head(await reader.readuntil(END_OF_HEAD))
         while response.status < FINAL:
             response = _parse_head(await reader.readuntil(END_OF_HEAD))

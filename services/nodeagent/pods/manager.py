@@ -12,6 +12,7 @@ from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Blocked
 from pybernetes.machinery.errors import ApiError
 
+from ..boundaries import contained, restarted
 from ..core.pods import admission
 from ..core.pods.deferred import deferral, granted
 from ..core.pods.mirrors import is_mirror, is_static
@@ -55,6 +56,7 @@ class PodManager:
         self._swept_at_s: float | None = None
         self._static: dict[str, Pod] = {}
         """The desired static pods, by UID."""
+        self._knows_static = asyncio.Event()
         self._granted: dict[str, PodSpec] = {}
         """By uid, the resizes that were accepted and are not in the pod's status yet."""
         self._deferred: dict[str, None] = {}
@@ -80,23 +82,34 @@ class PodManager:
 
     async def run(self) -> None:
         """Adopt existing pods, handle informer events, and periodically remove orphans."""
-        for uid in sorted(await self._actions.pods()):
-            observed = await self._actions.runtime.inspect(uid)
-            if observed.sandbox is not None and observed.sandbox.ip != self._actions.config.node_ip:
-                self._actions.addresses.restore(uid, observed.sandbox.ip)
-            elif observed == Observed():  # partially created: no IP address was recorded
-                await self._remove_partial(uid)
+        unknown = set(await restarted("listing pods", self._actions.pods, passing=()))
+        for uid in sorted(unknown):
+            with contained("adoption", uid=uid):
+                await self._adopt(uid)
+                unknown.remove(uid)
         self._adopted = True
         self._sync_static()
         await self._pods.synced.wait()
+        for pod in self._pods.list() if unknown else ():  # their workers will retry
+            if pod.metadata.uid in unknown and pod.status.pod_ip and not pod.spec.host_network:
+                self._actions.addresses.restore(pod.metadata.uid, pod.status.pod_ip)
         self._pods.add_handler(self._changed)
         self.synced.set()
         self._actions.addresses.finish_restore()
         self._progress.moved()
+        await self._knows_static.wait()  # until then, a static pod looks like an orphan
         while True:
             self._swept_at_s = self._clock.monotonic_s()
-            await self._remove_orphans()
+            with contained("sweep"):
+                await self._remove_orphans()
             await asyncio.sleep(SWEEP_INTERVAL_S)
+
+    async def _adopt(self, uid: str) -> None:
+        observed = await self._actions.runtime.inspect(uid)
+        if observed.sandbox is not None and observed.sandbox.ip != self._actions.config.node_ip:
+            self._actions.addresses.restore(uid, observed.sandbox.ip)
+        elif observed == Observed():  # partially created: no IP address was recorded
+            await self._actions.remove(_orphan(uid))
 
     def resync_static(self) -> None:
         """Resync static pods, so that their mirror pods are updated after an API server outage."""
@@ -107,6 +120,7 @@ class PodManager:
     def follow_static(self, pods: Iterable[Pod]) -> None:
         """Set the desired static pods."""
         self._static = {each.metadata.uid: each for each in pods}
+        self._knows_static.set()
         self._sync_static()
 
     def _sync_static(self) -> None:
@@ -121,12 +135,6 @@ class PodManager:
         for pod in self._static.values():
             if _name(pod) not in names:
                 self._start_worker(pod)
-
-    async def _remove_partial(self, uid: str) -> None:
-        try:
-            await self._actions.remove(_orphan(uid))
-        except OSError as error:  # the orphan's worker will retry
-            log.warning("cannot clean up a partially created pod", uid=uid, why=str(error))
 
     async def _remove_orphans(self) -> None:
         """Remove orphaned pods, each through its own worker, and stale mirror pods."""
@@ -279,8 +287,10 @@ class PodManager:
                 )
 
     async def _work(self, uid: str, worker: PodWorker) -> None:
+        """Run a worker until its pod is gone. While it is in `_workers`, the pod is no orphan."""
         try:
-            await worker.run()
+            name = worker.pod.metadata.name
+            await restarted("pod worker", worker.run, worker.warn, passing=(), pod=name)
         finally:
             self._workers.pop(uid, None)
             self._granted.pop(uid, None)

@@ -8,6 +8,7 @@ from pybernetes.api.core_v1 import Container, HTTPGetAction, Pod, Probe, TCPSock
 from pybernetes.component import timers
 from pybernetes.component.logs import get_logger
 
+from ..boundaries import contained, raise_if_exhausted
 from ..core.pods.environment import ConfigError, probe_command
 from ..core.pods.probes import Kind, Verdict
 from ..runtime.protocol import ContainerRuntime, StartError
@@ -34,7 +35,7 @@ class Prober:
     async def perform(
         self, uid: str, container: Container, probe: Probe, ip: str, timeout_s: float
     ) -> Result:
-        """Probe once; a timeout is a failure."""
+        """Probe once; a timeout is a failure. Raises if the node could not run the probe."""
         try:
             async with asyncio.timeout(timeout_s):
                 if probe.exec is not None:
@@ -58,6 +59,8 @@ class Prober:
         try:
             session = await self._runtime.exec(uid, name, command, tty=False, stdin=False)
         except StartError as error:
+            if error.reason != "ContainerNotRunning":
+                raise
             return False, str(error)
         try:
             output = b""
@@ -86,6 +89,7 @@ class Prober:
         except ConnectionRefusedError:
             return False, f"dial tcp {host}:{port}: connect: connection refused"
         except OSError as error:
+            raise_if_exhausted(error)
             return False, f"dial tcp {host}:{port}: {(error.strerror or str(error)).lower()}"
         writer.close()
         return True, ""
@@ -112,24 +116,30 @@ async def probe_loop(
     ip: str,
     initial_verdict: Verdict,
     on_result: Callable[[Kind, Verdict, str | None], None],
-    warn: Callable[[Kind, str], None] = lambda _kind, _text: None,
+    warn: Callable[[str, str], None],
 ) -> None:
     """Probe periodically; pass each verdict, with a failure's output, to `on_result`.
 
-    A startup probe stops after its first success.
+    `warn` emits an event, given its reason and message. As in the kubelet, a probe that could not
+    run counts neither as a success nor as a failure. A startup probe stops after its first success.
     """
+
+    def errored(text: str) -> None:
+        warn("Unhealthy", f"{kind.value} probe errored and resulted in unknown state: {text}")
+
     verdict, counts = initial_verdict, prober.counts
     labels, uid = probe_labels(pod, container.name, kind), pod.metadata.uid
     await timers.sleep(probe.initial_delay_seconds)
     try:
         while True:
             timeout_s, started_s = float(probe.timeout_seconds or 1), perf_counter()
-            success, output = await prober.perform(uid, container, probe, ip, timeout_s)
-            counts.record_probe(labels, uid, perf_counter() - started_s, success=success)
-            verdict = verdict.with_result(probe, success=success)
-            on_result(kind, verdict, None if success else output)
-            if success and output and probe.http_get is not None:
-                warn(kind, output)
+            with contained("probe", errored, pod=pod.metadata.name):
+                success, output = await prober.perform(uid, container, probe, ip, timeout_s)
+                counts.record_probe(labels, uid, perf_counter() - started_s, success=success)
+                verdict = verdict.with_result(probe, success=success)
+                on_result(kind, verdict, None if success else output)
+                if success and output and probe.http_get is not None:
+                    warn("ProbeWarning", f"{kind.value} probe warning: {output}")
             if kind is Kind.STARTUP and verdict.passing:
                 return
             await timers.sleep(probe.period_seconds or 10)

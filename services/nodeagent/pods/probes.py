@@ -3,11 +3,13 @@
 import asyncio
 from collections.abc import Callable
 from dataclasses import field, replace
+from functools import partial
 
 from pybernetes.api.core_v1 import Container, Pod
 from pybernetes.client.events import EventRecorder
 from pybernetes.machinery.dataclass import dataclass
 
+from ..boundaries import contained
 from ..core.pods.observed import ContainerRun, Observed
 from ..core.pods.probes import Health, Kind, Verdict, health, initial, of
 from ..core.pods.stop_order import is_sidecar
@@ -76,7 +78,8 @@ class PodProbes:
         return by_container
 
     async def _await_startup(self, state: _ProbeState, pid: int) -> None:
-        await wait_until_started(pid)
+        with contained("startup check", pid=pid):  # without it, a running container is ready
+            await wait_until_started(pid)
         state.is_starting = False
         self._changed()
 
@@ -137,10 +140,7 @@ class PodProbes:
         verdict = state.verdicts.get(kind, initial(kind))
         if kind is Kind.STARTUP and verdict.passing:
             return
-
-        def warn(kind: Kind, output: str) -> None:
-            self._warn(pod, container, "ProbeWarning", f"{kind.value} probe warning: {output}")
-
+        warn = partial(self._warn, pod, container)
         await probe_loop(self._prober, pod, container, kind, probe, ip, verdict, on_result, warn)
 
 

@@ -8,6 +8,7 @@ from pybernetes.component import yaml_text
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.resource import Json
 
+from ..boundaries import raise_if_exhausted
 from ..config import Config
 from ..core.node.settings import Settings
 from ..inotify import DirectoryWatcher
@@ -25,6 +26,7 @@ async def follow_static(
     """Call `on_change` with all static pods, initially and whenever a manifest changes."""
     path = settings.static_pod_path or config.pod_manifest_path
     if not path:
+        on_change([])
         return
     watcher = DirectoryWatcher(Path(path))
     try:
@@ -46,6 +48,7 @@ def _read_all(files: set[Path], node_name: str) -> list[Pod]:
         try:
             pods.append(static_pod(_tree(file), str(file), node_name))
         except (OSError, ValueError) as error:
+            raise_if_exhausted(error)  # skipping the file would stop its pod
             log.error("could not process manifest file", path=str(file), why=str(error))
     return pods
 

@@ -6,9 +6,10 @@ so a lost or duplicated wake-up is harmless.
 
 import asyncio
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -22,6 +23,7 @@ from pybernetes.machinery.backoff import doubled_s
 from pybernetes.machinery.errors import ApiError, Conflict
 from pybernetes.transport.tasks import TaskGroup
 
+from ..boundaries import contained, raising
 from ..core.pods.admission import Rejection, is_admitted, is_rejected, is_terminal, rejected_status
 from ..core.pods.decide import decide
 from ..core.pods.events import events_of
@@ -181,6 +183,11 @@ class PodWorker:
         """Request a sync, for example after a container or probe state change."""
         self._poked.set()
 
+    def warn(self, error: str) -> None:
+        """Emit an event for an error that is retried."""
+        if not self._is_removed:
+            self._actions.event(self._pod, "", "Warning", "FailedSync", f"Error: {error}")
+
     def _interrupt(self) -> None:
         """Cancel the current sync, unless its cancellation is already under way."""
         if self._converging is not None and not self._converging.expired():
@@ -244,16 +251,14 @@ class PodWorker:
         started_s = self._clock.monotonic_s()
         kind = "kill" if _grace(self._pod)[0] else "sync" if self._has_synced else "create"
         try:
-            plan = await self._converge()
+            with contained("sync", self.warn, passing=(ApiError,), pod=self._pod.metadata.name):
+                plan = await self._converge()
+                self._errors = 0
+                return plan
         except Conflict:  # the informer is about to deliver the newer pod, which wakes this worker
             log.debug("pod changed before its status was written", pod=self._pod.metadata.name)
         except ApiError as error:
             log.warning("API request failed", pod=self._pod.metadata.name, why=error.message)
-        except Exception:  # boundary: one bad pod must not stop the others
-            log.exception("sync failed", pod=self._pod.metadata.name)
-        else:
-            self._errors = 0
-            return plan
         finally:
             self._has_synced = True
             self._counts.record_sync(kind, self._clock.monotonic_s() - started_s)
@@ -337,15 +342,13 @@ class PodWorker:
         await asyncio.sleep(INTERIM_REPORT_S)
         while True:
             self._poked.clear()
-            try:
-                inputs = await self._observe()
-                await self._report(inputs, replace(decide(inputs), terminal="", ending=None))
-            except ApiError as error:
-                log.debug(
-                    "cannot update pod status", pod=self._pod.metadata.name, why=error.message
-                )
-            except Exception:  # boundary: the plan must continue
-                log.exception("pod status update failed", pod=self._pod.metadata.name)
+            with contained("status update", pod=self._pod.metadata.name):
+                try:
+                    inputs = await self._observe()
+                    await self._report(inputs, replace(decide(inputs), terminal="", ending=None))
+                except ApiError as error:
+                    name = self._pod.metadata.name
+                    log.debug("cannot update pod status", pod=name, why=error.message)
             await self._poked.wait()
 
     async def _perform_all(self, plan: Plan, observed: Observed) -> None:
@@ -377,14 +380,16 @@ class PodWorker:
                     text = "Pod sandbox changed, it will be killed and re-created."
                     self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
                 try:
-                    await self._actions.create_sandbox(self._pod)
+                    with self._failing_as("FailedCreatePodSandBox"):
+                        await self._actions.create_sandbox(self._pod)
                 except StartError as error:
                     self._record_failure(step, "", error)
                 else:
                     self._failures.pop("", None)
             case ResizeContainer():
                 try:
-                    await self._actions.resize_container(self._pod, step)
+                    with self._failing_as("ResizeError"):
+                        await self._actions.resize_container(self._pod, step)
                 except StartError as error:
                     self._record_failure(step, step.name, error)
                 else:
@@ -395,7 +400,8 @@ class PodWorker:
     async def _start(self, step: StartContainer, observed: Observed) -> None:
         run, self._starting = observed.newest(step.name), step
         try:
-            await self._actions.start_container(self._pod, step, _ip(observed))
+            with self._failing_as("CreateContainerError"):
+                await self._actions.start_container(self._pod, step, _ip(observed))
         except StartError as error:
             self._record_failure(step, step.name, error)
             newest = (await self._actions.runtime.inspect(self._pod.metadata.uid)).newest(step.name)
@@ -408,6 +414,11 @@ class PodWorker:
             backoff = self._backoffs.get(step.name, self._actions.backoff)
             image = next(each.image for each in all_containers(self._pod) if each.name == step.name)
             self._backoffs[step.name] = backoff.after(run, image)
+
+    def _failing_as(self, reason: str) -> AbstractContextManager[None]:
+        """Convert any error of a step to a StartError, so that the other steps continue."""
+        convert, expected = raising(partial(StartError, reason)), (StartError, Rejected, ApiError)
+        return contained("step", convert, passing=expected, pod=self._pod.metadata.name)
 
     def _record_failure(self, step: Step, name: str, error: StartError) -> None:
         """Record a failed container or sandbox step, and emit an event."""

@@ -40,6 +40,8 @@ async def _send(requests: AsyncIterator[pb.ForwardInput], writer: asyncio.Stream
     """Write the client's data to the socket; `closed` only half-closes it."""
     with suppress(ConnectionError):
         async for message in requests:
+            if writer.is_closing():  # the pod has reset the connection
+                return
             match message.WhichOneof("input"):
                 case "data":
                     writer.write(message.data)

@@ -3,7 +3,7 @@
 import asyncio
 import socket
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, suppress
+from contextlib import AbstractContextManager, aclosing, suppress
 from datetime import timedelta
 from typing import Any, Protocol
 
@@ -13,10 +13,18 @@ from pybernetes.api.core_v1 import ContainerStatus, Pod
 from pybernetes.component.clock import Clock, SystemClock
 from pybernetes.component.rpc_server import peer_identity
 from pybernetes.machinery import timestamps
-from pybernetes.machinery.errors import BadRequest, Forbidden, NotFound, Unavailable
+from pybernetes.machinery.errors import (
+    ApiError,
+    BadRequest,
+    Forbidden,
+    Internal,
+    NotFound,
+    Unavailable,
+)
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.rpc.node import v1_pb2_grpc as pb_grpc
 
+from ..boundaries import contained, raising
 from ..core.pods.logs import Piece, Selection
 from ..core.pods.observed import ContainerRun, Phase
 from ..extension import Extension
@@ -202,7 +210,8 @@ class NodeAgent(pb_grpc.NodeAgentServicer):
 
     async def _run(self, pod: Pod, name: str, *, previous: bool) -> ContainerRun:
         """Return the run whose log is requested. Raises BadRequest if there is none."""
-        observed = await self._runtime.inspect(pod.metadata.uid)
+        with _runtime_errors("finding a log"):
+            observed = await self._runtime.inspect(pod.metadata.uid)
         runs = observed.runs.get(name, ())
         status = _status(pod, name)
         if previous:
@@ -257,14 +266,20 @@ async def _selected(
     lines: AsyncGenerator[LogLine, None], selection: Selection, stream: str
 ) -> AsyncGenerator[bytes, None]:
     """Yield the selected parts of a log; an empty `stream` means both streams."""
-    async with aclosing(lines):
-        async for line in lines:
-            if stream and line.stream != stream:
-                continue
-            if data := selection.take(Piece(line.time, line.text)):
-                yield data
-            if selection.is_full:
-                return
+    with _runtime_errors("reading a log"):
+        async with aclosing(lines):
+            async for line in lines:
+                if stream and line.stream != stream:
+                    continue
+                if data := selection.take(Piece(line.time, line.text)):
+                    yield data
+                if selection.is_full:
+                    return
+
+
+def _runtime_errors(what: str) -> AbstractContextManager[None]:
+    """Convert an error of the runtime or the host to an ApiError."""
+    return contained(what, raising(Internal), passing=(ApiError,))
 
 
 def _usage(usage: MeasuredUsage) -> pb.Usage:

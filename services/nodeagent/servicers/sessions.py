@@ -3,11 +3,14 @@
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable
 from contextlib import aclosing, suppress
+from functools import partial
 
 from pybernetes.component.logs import get_logger
+from pybernetes.machinery.errors import Internal
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.transport.tasks import TaskGroup
 
+from ..boundaries import contained, raising
 from ..runtime.protocol import ExecSession, StartError
 
 DETACHED_MAX = 32
@@ -37,7 +40,8 @@ class Sessions:
     ) -> AsyncGenerator[pb.ExecOutput, None]:
         """Yield `started`, relay input and output, then yield the exit code."""
         try:
-            session = _Session(await starting, start)
+            with contained("session", raising(partial(StartError, "")), passing=(StartError,)):
+                session = _Session(await starting, start)
         except StartError as error:
             yield pb.ExecOutput(exit=pb.ExecExit(code=126, error=str(error)))
             return
@@ -85,18 +89,16 @@ class _Session:
 
     async def run(self) -> None:
         """Read the output until the command exits, and close the session once the client left."""
+        errors: list[str] = []
         try:
-            try:
+            with contained("session", errors.append):
                 await self._relay()
-            except Exception as error:  # a failing runtime must end this session, not the agent
-                if self._is_detached.is_set():
-                    raise
-                await self._outputs.put(error)
+            if errors and not self._is_detached.is_set():
+                await self._outputs.put(Internal(errors[0]))
                 await self._is_detached.wait()
-            finally:
+        finally:
+            with contained("closing a session"):
                 await self._session.close()
-        except Exception:
-            log.exception("session failed")
 
     async def read(self) -> pb.ExecOutput | None:
         """Return the next output; None after the exit code, or when the client asks to detach."""

@@ -12,6 +12,7 @@ from dataclasses import replace
 from math import ceil
 from pathlib import Path
 
+import grpc
 import orjson
 
 from pybernetes.component.clock import Clock
@@ -107,9 +108,12 @@ class CriRuntime(ContainerRuntime):
         runs: dict[str, list[ContainerRun]] = {}
         for each in await self._client.containers(uid):
             if each.state != pb.CONTAINER_CREATED:
-                with suppress(RpcError):  # removed meanwhile
+                try:
                     run = await self._client.run(each.id)
                     runs.setdefault(run.name, []).append(run)
+                except RpcError as error:
+                    if error.code() is not grpc.StatusCode.NOT_FOUND:
+                        raise  # a missing run would be started again
         ordered = {
             name: tuple(sorted(container_runs, key=lambda run: run.attempt))
             for name, container_runs in runs.items()

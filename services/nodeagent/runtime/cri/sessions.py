@@ -105,6 +105,8 @@ class Session:
             return b""
 
     async def _flush(self) -> None:
+        if self._writer.is_closing():  # uvloop would raise RuntimeError
+            raise BrokenPipeError("the command has exited")
         self._writer.write(self._spdy.take())
         await self._writer.drain()
 

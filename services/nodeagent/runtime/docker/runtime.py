@@ -45,6 +45,7 @@ from .containers import DockerContainers
 from .detection import require_engine
 from .engine import (
     CONFLICT,
+    NOT_FOUND,
     DockerError,
     api_version,
     connect,
@@ -162,11 +163,14 @@ class DockerRuntime(ContainerRuntime):
             if is_sandbox(each):
                 sandbox = sandbox or await self._sandboxes.observe(uid, each)
                 continue
-            with suppress(DockerError):  # removed meanwhile
+            try:
                 details = await self._containers.show(each["Id"])
                 if details["State"]["Status"] != "created" or details["State"].get("Error"):
                     run = run_of(details, await self._images.status_image_id(details["Image"]))
                     runs.setdefault(run.name, []).append(with_verified_pid(run, each["Id"]))
+            except DockerError as error:
+                if error.status != NOT_FOUND:  # a missing run would be started again
+                    raise
         ordered = {
             name: tuple(sorted(container_runs, key=lambda run: run.attempt))
             for name, container_runs in runs.items()

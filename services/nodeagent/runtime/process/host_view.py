@@ -19,6 +19,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
+from ...boundaries import raise_if_exhausted
 from ...config import Config
 from ...node import private_dirs
 from ...node.private_dirs import is_private
@@ -191,9 +192,11 @@ def _shareable_entries(directory: Path) -> Iterator[Path]:
 
 
 def _children(directory: Path) -> list[Path]:
-    with suppress(OSError):  # a file, removed, or not readable
+    try:
         return list(directory.iterdir())
-    return []
+    except OSError as error:  # a file, removed, or not readable
+        raise_if_exhausted(error)
+        return []
 
 
 def _stat(path: Path) -> os.stat_result:

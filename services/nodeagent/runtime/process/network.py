@@ -20,6 +20,7 @@ from pathlib import Path
 from pybernetes.component.netlink import Netlink
 from pybernetes.component.underlay import ETHERNET_MTU_BYTES, VXLAN_OVERHEAD_BYTES, underlay_of
 
+from ...boundaries import raise_if_exhausted
 from ...core.pods.sysctls import network_defaults
 from ...uninterrupted import in_own_thread
 
@@ -123,8 +124,10 @@ def default_sysctls() -> dict[str, str]:
 def set_default_sysctls() -> None:
     """Set `default_sysctls` in this thread's network namespace, which must be a pod's."""
     for name, value in default_sysctls().items():
-        with suppress(OSError):  # /proc/sys is read-only in some containers
+        try:
             Path("/proc/sys", *name.split(".")).write_text(value)
+        except OSError as error:  # /proc/sys is read-only in some containers
+            raise_if_exhausted(error)
 
 
 def leave_namespace(interface: str) -> None:

@@ -10,7 +10,7 @@ import asyncio
 import os
 import socket
 from collections.abc import AsyncGenerator, Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import asdict
 from functools import partial
 from hashlib import sha256
@@ -94,6 +94,8 @@ class ProcessRuntime(ContainerRuntime):
         self._shims = ShimServer(self._root)
         self._on_change: OnChange = lambda _uid: None
         self._watched: dict[Path, int] = {}
+        self._to_watch: dict[RunFiles, str] = {}
+        """The pod UID of each started run that has no pidfd yet, for lack of descriptors."""
 
     async def start(self, on_change: OnChange) -> None:
         """Create the pod network, and watch the containers that are still running."""
@@ -121,6 +123,7 @@ class ProcessRuntime(ContainerRuntime):
             asyncio.get_running_loop().remove_reader(descriptor)
             os.close(descriptor)
         self._watched.clear()
+        self._to_watch.clear()
         for uid in [*self._mounted]:
             for locks in self._mounted.pop(uid).values():
                 locks.close()
@@ -134,6 +137,7 @@ class ProcessRuntime(ContainerRuntime):
         return {each.name for each in self._root.iterdir()} if self._root.is_dir() else set()
 
     async def inspect(self, uid: str) -> Observed:
+        self._watch_started(uid)
         observed = PodFiles(self._root / uid).observe()
         if isinstance(self._clock, MovableClock) and self._clock.offset:
             return observed.with_times(self._clock.shown_at)  # the files have the system's time
@@ -268,8 +272,15 @@ class ProcessRuntime(ContainerRuntime):
             message = f"failed to start container: {response}"
             run.record_start_error(message, SystemClock().now())
             raise StartError("RunContainerError", message)
-        if not self._watch(uid, run):
-            self._on_change(uid)
+        self._to_watch[run] = uid
+        with suppress(OSError):  # the container has started; the next `inspect` tries again
+            self._watch_started(uid)
+
+    def _watch_started(self, uid: str) -> None:
+        for run in [run for run, owner in self._to_watch.items() if owner == uid]:
+            if not self._watch(uid, run):
+                self._on_change(uid)
+            del self._to_watch[run]
 
     async def stop_container(self, uid: str, name: str, grace_s: float) -> None:
         for run in PodFiles(self._root / uid).runs(name):

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 
+from pybernetes.machinery.errors import Internal
 from pybernetes.rpc.node import v1_pb2 as pb
 from pybernetes.services.nodeagent.runtime.fake import FakeExec
 from pybernetes.services.nodeagent.servicers.sessions import DETACHED_MAX, Sessions
@@ -55,5 +56,5 @@ async def test_runtime_error_fails_only_its_call() -> None:
     async with asyncio.TaskGroup() as tasks:
         with pytest.raises(ExceptionGroup) as raised:
             await serve(Sessions(tasks), "main", shell, pb.ExecInput(stdin_closed=True))
-    assert raised.group_contains(OSError, match="the runtime is gone")
+    assert raised.group_contains(Internal, match="the runtime is gone")
     assert shell.closed.is_set()

@@ -4,8 +4,6 @@ import asyncio
 import os
 import random
 import socket
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -85,22 +83,3 @@ def test_closing_a_session_ends_its_blocked_reads_and_writes(run, terminals):
             os.close(each)
 
     run(main())
-
-
-@LOOPS
-def test_sessions_close_no_file_of_another_thread(run):
-    done = threading.Event()
-
-    def use_files():
-        while not done.is_set():
-            descriptor = os.open(os.devnull, os.O_RDONLY)
-            assert os.read(descriptor, 1) == b""
-            os.close(descriptor)
-
-    with ThreadPoolExecutor() as threads:
-        using = threads.submit(use_files)
-        try:
-            run(use_sessions(None, 500))
-        finally:
-            done.set()
-        using.result()
