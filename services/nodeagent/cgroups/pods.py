@@ -23,7 +23,6 @@ from ..core.node.report import memory_of
 from ..core.node.settings import Settings
 from ..core.pods.admission import is_terminal
 from ..core.pods.observed import ContainerRun, Limits
-from ..core.pods.resize import is_pending, with_effective_resources
 from ..core.resources.allocatable import reserved
 from ..core.resources.files import Usage
 from ..core.resources.groups import (
@@ -78,8 +77,10 @@ class PodGroups:
         self._period_us = round(settings.cpu_quota_period * _MICROS)
         self._pids = max(0, settings.pod_pids_limit)
         self._qos_values: dict[str, Values] = {}
-        self._synced: dict[str, tuple[int, bool]] = {}
-        """By pod UID: the generation last applied, and whether a resize was pending."""
+        self._synced: dict[str, int] = {}
+        """By UID, the generation of each pod that the QoS classes' shares include."""
+        self._pod_values: dict[str, Values] = {}
+        """By UID, the settings of each pod's cgroup, if they were written in full."""
         self._settings = settings
         self._pending: list[Values] = []
         """Limits of all pods together that the kernel has not accepted yet."""
@@ -164,10 +165,20 @@ class PodGroups:
         """Create or update a pod's cgroup; return its path, or "" without cgroups."""
         if self._hierarchy is None or self.disabled_reason:
             return ""
-        group = f"{self._root}/{pod_path(pod)}"
+        group, values = f"{self._root}/{pod_path(pod)}", self._values_of(pod)
         with self.timings.timed("create"):
-            self._hierarchy.make(group, self._fitted(pod_values(pod, self._pids, self._period_us)))
+            self._hierarchy.make(group, values)
+        self._pod_values[pod.metadata.uid] = values
         return group
+
+    def _values_of(self, pod: Pod) -> Values:
+        return self._fitted(pod_values(pod, self._pids, self._period_us))
+
+    def is_outdated(self, pod: Pod) -> bool:
+        """Return whether `follow` has anything to write."""
+        if self._hierarchy is None or self.disabled_reason:
+            return False
+        return self._pod_values.get(pod.metadata.uid) != self._values_of(pod)
 
     def follow(self, pod: Pod) -> None:
         """Update a pod's cgroup, if it has one, as far as its containers' limits allow.
@@ -176,13 +187,15 @@ class PodGroups:
         """
         if self._hierarchy is None or self.disabled_reason:
             return
-        values = self._fitted(pod_values(pod, self._pids, self._period_us))
+        self._pod_values.pop(pod.metadata.uid, None)
+        values = self._values_of(pod)
         usage = self.usage_of_pod(pod) if values.memory_bytes else None
         if usage and (values.memory_bytes or 0) <= usage.working_set_bytes:
             values = replace(values, memory_bytes=None)  # cgroup v2 would kill the containers
         try:
             with self.timings.timed("update"):
                 self._hierarchy.change(f"{self._root}/{pod_path(pod)}", values)
+            self._pod_values[pod.metadata.uid] = values
         except FileNotFoundError:
             return
         except OSError as error:
@@ -198,6 +211,7 @@ class PodGroups:
 
     def remove(self, uid: str) -> None:
         """Remove a pod's cgroup from any QoS class, killing its remaining processes."""
+        self._pod_values.pop(uid, None)
         if self._hierarchy is not None and not self.disabled_reason:
             for parent in CLASSES:
                 group = f"{self._root}/{parent}/{_POD}{uid}"
@@ -232,7 +246,7 @@ class PodGroups:
         return {name.removeprefix(_POD) for name in names if name.startswith(_POD)}
 
     async def run(self, pods: Callable[[], Iterable[Pod]]) -> None:
-        """Keep the pods' cgroups up to date until cancelled."""
+        """Keep the cgroups of the QoS classes and of all pods up to date until cancelled."""
         while not self.disabled_reason and self._hierarchy is not None:
             await in_thread(self._sync_all, [each for each in pods() if not is_terminal(each)])
             if self._pending:
@@ -240,17 +254,10 @@ class PodGroups:
             await asyncio.sleep(SYNC_INTERVAL_S)
 
     def _sync_all(self, pods: Sequence[Pod]) -> None:
-        """Update the cgroups of pods that changed since the last sync or during a restart."""
-        versions = {
-            each.metadata.uid: (each.metadata.generation, is_pending(each)) for each in pods
-        }
-        if versions == self._synced:
-            return
-        self._update_qos_shares(pods)
-        for pod in pods:
-            if self._synced.get(pod.metadata.uid) != versions[pod.metadata.uid]:
-                self.follow(with_effective_resources(pod))
-        self._synced = versions
+        versions = {each.metadata.uid: each.metadata.generation for each in pods}
+        if versions != self._synced:
+            self._update_qos_shares(pods)
+            self._synced = versions
 
     def _update_qos_shares(self, pods: Iterable[Pod]) -> None:
         """Update the CPU shares of the QoS class cgroups for the current pods."""

@@ -23,7 +23,12 @@ from ..core.pods import environment as env
 from ..core.pods.hosts import Name, hosts, kernel_name, name_of
 from ..core.pods.identity import identity_of, is_strict
 from ..core.pods.plan import ResizeContainer, StartContainer, StopContainer
-from ..core.pods.resize import limits_of, memory_decrease_error, with_effective_resources
+from ..core.pods.resize import (
+    limits_of,
+    memory_decrease_error,
+    with_allocated_resources,
+    with_effective_resources,
+)
 from ..core.pods.resolver import resolver_of
 from ..core.pods.restarts import Backoff
 from ..core.pods.security import security_of
@@ -267,9 +272,13 @@ class PodActions:
         used = usage.memory_bytes if usage else 0
         if text := memory_decrease_error(step.name, run.limits if run else None, step.limits, used):
             raise StartError("ResizeError", text, event="ResizeError")
-        await in_thread(self.groups.follow, pod)
         await self.runtime.resize_container(pod.metadata.uid, step.name, step.limits)
-        await in_thread(self.groups.follow, pod)
+
+    async def resize_pod(self, pod: Pod, *, is_deferred: bool) -> None:
+        """Update the pod's cgroup. Each sync does so before its steps and before its status."""
+        pod = with_allocated_resources(pod) if is_deferred else pod
+        if self.groups.is_outdated(pod):
+            await in_thread(self.groups.follow, pod)
 
     async def refresh_volumes(self, pod: Pod, ip: str) -> None:
         """Bring the files of ConfigMaps and Secrets up to date."""

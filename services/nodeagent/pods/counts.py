@@ -39,6 +39,17 @@ class Counts:
         self._probes: Counter[tuple[str, ...]] = Counter()
         self._probe_times = Timings(DEFAULT_BUCKETS_S)
         self._terminations: Counter[tuple[str, ...]] = Counter()
+        self._user_namespaced: Counter[str] = Counter()
+
+    @contextmanager
+    def sandbox(self, pod: Pod) -> Iterator[None]:
+        """Count the creation of a sandbox with a user namespace, and its error."""
+        self._user_namespaced["total"] += pod.spec.host_users is False
+        try:
+            yield
+        except Exception:
+            self._user_namespaced["errors_total"] += pod.spec.host_users is False
+            raise
 
     @contextmanager
     def operation(self, name: str) -> Iterator[None]:
@@ -100,6 +111,12 @@ class Counts:
             ("container_type", "exit_code", "reason"),
             self._terminations.items(),
         )
+        for suffix, help in (
+            ("total", "Sandbox starts of pods with a user namespace."),
+            ("errors_total", "Failed sandbox starts of pods with a user namespace."),
+        ):
+            name = f"kubelet_started_user_namespaced_pods_{suffix}"
+            yield labelled(name, help, (), [((), self._user_namespaced[suffix])])
         for name, help, labels, timings in (
             (
                 f"{operations}_duration_seconds",

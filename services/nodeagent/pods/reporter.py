@@ -43,7 +43,7 @@ class Reporter:
                 inputs,
                 plan,
                 self._actions.config.node_ip,
-                resize(pod, inputs.observed, inputs.shortage),
+                resize(pod, inputs.observed, inputs.shortage, inputs.started_with),
                 self._messages,
                 self._users,
                 self._actions.devices.health(pod),

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import Pod, ResourceRequirements
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import timers
 from pybernetes.component.clock import Clock
@@ -41,6 +41,7 @@ from ..core.pods.plan import (
     Step,
     StopContainer,
 )
+from ..core.pods.resize import with_effective_resources
 from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, next_failure
 from ..core.pods.stop_order import spec_grace_s
 from ..core.volumes.ephemeral import all_containers
@@ -100,6 +101,7 @@ class PodWorker:
         self._reporter = (MirrorReporter if is_static(pod) else Reporter)(actions, client)
         self._backoffs: dict[str, Backoff] = {}
         self._failures: dict[str, Failure] = {}
+        self._started_with: dict[str, ResourceRequirements] = {}
         self._pod_failure: PodFailure | None = None
         self._starting: StartContainer | None = None
         self._outlook: Outlook | None = None  # only on the fake runtime
@@ -284,6 +286,8 @@ class PodWorker:
             return Plan()
         inputs = await self._observe()
         plan = decide(inputs)
+        if inputs.observed.sandbox is not None and not (plan.terminal or _grace(self._pod)[0]):
+            await self._actions.resize_pod(inputs.pod, is_deferred=bool(inputs.shortage))
         if not plan.steps and self._probes.is_starting():
             # As in the kubelet, a container without probes is never reported running but unready.
             await self._poked.wait()
@@ -318,6 +322,7 @@ class PodWorker:
             failures=dict(self._failures),
             ending=self._pod_failure,
             shortage=self.shortage(self._pod),
+            started_with=dict(self._started_with),
         )
         if self._actions.simulator is not None:
             inputs, self._outlook = await self._actions.simulator.steer(inputs)
@@ -380,7 +385,10 @@ class PodWorker:
                     text = "Pod sandbox changed, it will be killed and re-created."
                     self._actions.event(self._pod, "", "Normal", "SandboxChanged", text)
                 try:
-                    with self._failing_as("FailedCreatePodSandBox"):
+                    with (
+                        self._failing_as("FailedCreatePodSandBox"),
+                        self._counts.sandbox(self._pod),
+                    ):
                         await self._actions.create_sandbox(self._pod)
                 except StartError as error:
                     self._record_failure(step, "", error)
@@ -399,6 +407,9 @@ class PodWorker:
 
     async def _start(self, step: StartContainer, observed: Observed) -> None:
         run, self._starting = observed.newest(step.name), step
+        containers = all_containers(with_effective_resources(self._pod))
+        container = next(each for each in containers if each.name == step.name)
+        self._started_with[step.name] = container.resources
         try:
             with self._failing_as("CreateContainerError"):
                 await self._actions.start_container(self._pod, step, _ip(observed))
@@ -412,8 +423,7 @@ class PodWorker:
         self._failures.pop(step.name, None)
         if run is not None:
             backoff = self._backoffs.get(step.name, self._actions.backoff)
-            image = next(each.image for each in all_containers(self._pod) if each.name == step.name)
-            self._backoffs[step.name] = backoff.after(run, image)
+            self._backoffs[step.name] = backoff.after(run, container.image)
 
     def _failing_as(self, reason: str) -> AbstractContextManager[None]:
         """Convert any error of a step to a StartError, so that the other steps continue."""

@@ -1,6 +1,8 @@
 """The node agent process against an in-memory API server: registration, pods, adoption, cleanup."""
 
 import asyncio
+import json
+import resource
 import signal
 import sys
 import uuid
@@ -69,6 +71,10 @@ class Agent:
                 PROGRAM, *self._flags, *more, stdout=output, stderr=output
             )
         return self._process
+
+    @property
+    def pid(self) -> int:
+        return self._process.pid
 
     async def restart(self) -> None:
         """Start the agent again and wait until it renews its Lease."""
@@ -289,3 +295,47 @@ async def test_logs_of_an_unknown_pod_return_not_found(agent: Agent) -> None:
     with pytest.raises(grpc.aio.AioRpcError) as caught:
         await agent.log("other")
     assert caught.value.code() is grpc.StatusCode.NOT_FOUND
+
+
+async def test_running_out_of_descriptors_harms_neither_the_agent_nor_its_pods(
+    agent: Agent, tmp_path: Path
+) -> None:
+    probe = {"exec": {"command": ["true"]}, "periodSeconds": 1, "failureThreshold": 1}
+    agent.run("web", SLEEP, livenessProbe=probe, readinessProbe=probe)
+    await eventually(agent.ready)
+    before, pid = agent.pod().status, agent.pid
+    soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
+    resource.prlimit(pid, resource.RLIMIT_NOFILE, (3, hard))
+    agent.run("next", SLEEP, lifecycle={"postStart": {"exec": {"command": ["true"]}}})
+
+    def warned() -> set[tuple[str, str]]:
+        events = agent.api.list(Event)
+        return {
+            (each.involved_object.name, each.reason)
+            for each in events
+            if "Too many open files" in each.message
+        }
+
+    await eventually(lambda: warned() >= {("web", "Unhealthy"), ("next", "FailedSync")})
+    renewed = agent.renew_time()
+    await eventually(lambda: agent.renew_time() != renewed)
+    resource.prlimit(pid, resource.RLIMIT_NOFILE, (soft, hard))
+    await eventually(lambda: agent.ready("next"))
+    assert agent.pod().status == before
+    assert "Traceback" not in (tmp_path / "agent.log").read_text()
+
+
+async def test_the_cgroup_of_a_pod_is_resized_before_its_status(agent: Agent) -> None:
+    main = {"name": "main", "image": "app", "command": SLEEP}
+    spec = {"containers": [main], "resources": {"requests": {"cpu": "100m"}}}
+    agent.api.put(Pod, pod_tree("web", node="node-1", terminationGracePeriodSeconds=0, **spec))
+    await eventually(agent.ready)
+    [run] = (agent.config.data_dir / "pods").glob("*/containers/main/0/spec.json")
+    groups = [Path(each).parents[1] for each in json.loads(run.read_text())["cgroups"]]
+    files = [each / name for each in groups for name in ("cpu.shares", "cpu.weight")]
+    weight = next(each for each in files if each.exists())
+    before = int(weight.read_text())
+    patch = {"spec": {"resources": {"requests": {"cpu": "500m"}}}}
+    agent.api.store.patch(ObjectRef("", "pods", "default", "web"), patch, "strategic", "")
+    await eventually(lambda: agent.pod().status.resources.requests == {"cpu": "500m"})
+    assert int(weight.read_text()) > before

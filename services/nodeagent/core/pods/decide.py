@@ -213,7 +213,7 @@ def _start_ephemeral(inputs: Inputs) -> Iterator[Plan]:
 def _resize(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
     """Resize the running containers that the plan does not stop."""
     stopped = {step.name for step in plan.steps if isinstance(step, StopContainer)}
-    resize_plan = resize(inputs.pod, inputs.observed, inputs.shortage)
+    resize_plan = resize(inputs.pod, inputs.observed, inputs.shortage, inputs.started_with)
     if resize_plan.pending:
         yield Plan(recheck_at=inputs.now + RESIZE_RETRY)
     for change in resize_plan.changes:
@@ -224,7 +224,8 @@ def _resize(inputs: Inputs, plan: Plan) -> Iterator[Plan]:
             yield Plan(recheck_at=failure.retry_at)
         elif change.restarts:
             text = f"Container {change.name} resize requires restart"
-            yield Plan((StopContainer(change.name, spec_grace_s(inputs.pod), text),))
+            stop = StopContainer(change.name, spec_grace_s(inputs.pod), text)
+            yield Plan((stop, *_start(inputs, change.name).steps))  # whatever its exit code
         else:
             yield Plan((ResizeContainer(change.name, change.limits),))
 

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import field
 from datetime import datetime
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import Pod, ResourceRequirements
 from pybernetes.machinery.dataclass import dataclass
 
 from .observed import Limits, Observed
@@ -106,3 +106,5 @@ class Inputs:
     """Set if the node terminates the pod, for example by eviction."""
     shortage: str = ""
     """Describes the resource that the node lacks for the pod's resize; empty if it fits."""
+    started_with: Mapping[str, ResourceRequirements] = field(default_factory=dict)
+    """By container name, the resources of a run that the pod's status may not show yet."""

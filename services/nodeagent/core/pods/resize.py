@@ -119,12 +119,19 @@ def requests_increase(pod: Pod) -> bool:
     return any(current.get(name, 0) > previous.get(name, 0) for name in (CPU, MEMORY))
 
 
-def resize(pod: Pod, observed: Observed, shortage: str = "") -> Resize:
-    """Compare desired and actual resources; `shortage` describes any lack of capacity."""
+def resize(
+    pod: Pod,
+    observed: Observed,
+    shortage: str = "",
+    started_with: Mapping[str, ResourceRequirements] | None = None,
+) -> Resize:
+    """Compare desired and actual resources. The arguments are those of `Inputs`."""
     reported = _statuses(pod)
     running = _running(pod, observed)
     before = {
-        each.name: _reported_resources(each, run, reported.get(each.name)) for each, run in running
+        each.name: _reported_resources(run, reported.get(each.name))
+        or (started_with or {}).get(each.name, each.resources)
+        for each, run in running
     }
     if shortage:
         return Resize(
@@ -140,12 +147,13 @@ def resize(pod: Pod, observed: Observed, shortage: str = "") -> Resize:
     for container, run in running:
         name, desired = container.name, limits_of(pod, container)
         resources[name] = container.resources
-        if run.limits is not None and container_values(run.limits) != container_values(desired):
-            resources[name] = before[name]
-            changes.append(Change(name, desired, _restarts(container, run.limits, desired)))
-        elif run.limits is None and before[name].limits != container.resources.limits:
+        restarts = _restarts(pod, container, run, before[name])
+        if run.limits is None and before[name].limits != container.resources.limits:
             resources[name] = before[name]
             infeasible.append(name)
+        elif restarts or (run.limits and container_values(run.limits) != container_values(desired)):
+            resources[name] = before[name]
+            changes.append(Change(name, desired, restarts))
     if infeasible:
         message = (
             f"this node does not enforce cpu or memory limits (containers: {', '.join(infeasible)})"
@@ -227,22 +235,35 @@ def _running(pod: Pod, observed: Observed) -> list[tuple[Container, ContainerRun
 
 
 def _reported_resources(
-    container: Container, run: ContainerRun, reported: ContainerStatus | None
-) -> ResourceRequirements:
-    """Return the resources last reported for this run, or else those in the spec."""
-    if reported is None or reported.container_id != run.id or reported.resources is None:
-        return container.resources
-    return reported.resources
+    run: ContainerRun, reported: ContainerStatus | None
+) -> ResourceRequirements | None:
+    return reported.resources if reported and reported.container_id == run.id else None
 
 
-def _restarts(container: Container, current: Limits, desired: Limits) -> bool:
-    policies = {each.resource_name: each.restart_policy for each in container.resize_policy}
-    changed = {
-        "cpu": (current.cpu_milli, current.cpu_request_milli)
-        != (desired.cpu_milli, desired.cpu_request_milli),
-        "memory": current.memory_bytes != desired.memory_bytes,
+def _restarts(
+    pod: Pod, container: Container, run: ContainerRun, before: ResourceRequirements
+) -> bool:
+    """Return whether a resource changes whose resizePolicy is RestartContainer.
+
+    `before` shows changes that no cgroup does, such as that of a memory request. The run's limits
+    show those that come from the pod-level resources.
+    """
+    desired = container_values(limits_of(pod, container))
+    actual = container_values(run.limits) if run.limits else desired
+    differs = {
+        CPU: (actual.shares, actual.quota_us) != (desired.shares, desired.quota_us),
+        MEMORY: actual.memory_bytes != desired.memory_bytes,
     }
-    return any(
-        is_changed and policies.get(name) == "RestartContainer"
-        for name, is_changed in changed.items()
+    names = (
+        each.resource_name
+        for each in container.resize_policy
+        if each.restart_policy == "RestartContainer"
     )
+    return any(
+        differs.get(name) or _amounts(before, name) != _amounts(container.resources, name)
+        for name in names
+    )
+
+
+def _amounts(resources: ResourceRequirements, name: str) -> list[int]:
+    return [quantity.milli(each.get(name, "0")) for each in (resources.requests, resources.limits)]

@@ -4,6 +4,7 @@ Source: kubelet, pkg/kubelet/kubelet_pods.go (generateAPIPodStatus, getPhase).
 """
 
 from collections.abc import Iterator, Sequence
+from datetime import datetime
 from decimal import Decimal
 
 import msgspec
@@ -24,6 +25,7 @@ from ..volumes.ephemeral import ephemeral
 from .admission import is_terminal
 from .conditions import conditions
 from .container_status import Report, container_status
+from .plan import Inputs
 from .qos import qos_class
 from .resize import condition_deletions
 
@@ -53,7 +55,7 @@ def status(report: Report) -> PodStatus:
         host_ips=(HostIP(ip=report.node_ip),),
         pod_ip=ip,
         pod_ips=(PodIP(ip=ip),) if ip else (),
-        start_time=pod.status.start_time or inputs.now,
+        start_time=pod.status.start_time or _start_time(inputs),
         init_container_statuses=inits,
         container_statuses=mains,
         ephemeral_container_statuses=tuple(
@@ -66,6 +68,13 @@ def status(report: Report) -> PodStatus:
             pod.status.allocated_resources if report.resize.pending else _allocated(pod)
         ),
     )
+
+
+def _start_time(inputs: Inputs) -> datetime:
+    """Return when the node began to start the pod, which may be long before its first status."""
+    sandbox = inputs.observed.sandbox
+    runs = [run.started_at for runs in inputs.observed.runs.values() for run in runs]
+    return min(filter(None, (inputs.now, sandbox and sandbox.created_at, *runs)))
 
 
 def _allocated(pod: Pod) -> dict[str, str]:

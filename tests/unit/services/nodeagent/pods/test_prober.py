@@ -1,6 +1,7 @@
 """HTTP and gRPC probes against real local servers."""
 
 import asyncio
+import resource
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
@@ -161,3 +162,23 @@ async def test_grpc_probe_calls_the_health_service() -> None:
         assert await probe({"grpc": {"port": port, "service": "other"}}) == (False, message)
     finally:
         await server.drain(0)
+
+
+async def test_a_redirect_to_another_protocol_is_a_failure() -> None:
+    redirect = b"HTTP/1.1 302 Found\r\nLocation: ftp://127.0.0.1/\r\n" + EMPTY
+    async with serving(redirect) as (port, _):
+        message = 'Get "ftp://127.0.0.1/": unsupported protocol scheme "ftp"'
+        assert await probe({"httpGet": {"port": port}}) == (False, message)
+
+
+@pytest.mark.parametrize("action", ["httpGet", "tcpSocket", "grpc"])
+async def test_a_probe_has_no_result_while_the_agent_is_out_of_descriptors(action: str) -> None:
+    tree = {action: {"port": free_port()}}
+    assert not (await probe(tree))[0]
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (0, limits[1]))
+    try:
+        with pytest.raises(OSError, match="open files"):
+            await probe(tree)
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)

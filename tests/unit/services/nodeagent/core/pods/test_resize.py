@@ -104,8 +104,7 @@ def test_completed_resize_updates_the_status_and_clears_its_condition() -> None:
 def test_resize_policy_can_require_a_restart() -> None:
     policy = [{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]
     inputs = inputs_of(pod(NEW, reported=OLD, resizePolicy=policy), run(limits=Limits(100, 0, 100)))
-    [step] = decide(inputs).steps
-    assert isinstance(step, StopContainer)
+    assert [type(each) for each in decide(inputs).steps] == [StopContainer, StartContainer]
     other = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
     inputs = inputs_of(pod(NEW, reported=OLD, resizePolicy=other), run(limits=Limits(100, 0, 100)))
     assert decide(inputs).steps == (ResizeContainer("main", Limits(200, 0, 200)),)
@@ -302,3 +301,52 @@ def test_oom_score_depends_on_qos_class_and_memory_request() -> None:
     assert score({"requests": {"memory": "1Ki"}}) == 999
     assert score({"requests": {"memory": "10Gi"}}) == 3
     assert score({}, priority=2_000_001_000) == -997
+
+
+def sized(**changes: str) -> dict[str, Any]:
+    amounts = {"requests_cpu": "1m", "limits_cpu": "5m"}
+    amounts |= {"requests_memory": "32Mi", "limits_memory": "64Mi"} | changes
+    return {
+        kind: {name: amounts[f"{kind}_{name}"] for name in ("cpu", "memory")}
+        for kind in ("requests", "limits")
+    }
+
+
+@pytest.mark.parametrize("is_reported", [True, False])
+@pytest.mark.parametrize("restarting", ["cpu", "memory"])
+@pytest.mark.parametrize(
+    ("field", "value"),
+    [
+        ("requests_cpu", "2m"),  # the same CPU shares
+        ("limits_cpu", "8m"),  # the same quota
+        ("limits_cpu", "1"),
+        ("requests_memory", "48Mi"),
+        ("limits_memory", "128Mi"),
+    ],
+)
+def test_any_change_of_a_resource_follows_its_own_policy(field, value, restarting, is_reported):
+    policy = [{"resourceName": restarting, "restartPolicy": "RestartContainer"}]
+    resized = pod(sized(**{field: value}), sized() if is_reported else None, resizePolicy=policy)
+    # An engine reports the minimum quota and shares, not what was asked for.
+    inputs = inputs_of(resized, run(limits=Limits(10, 64 << 20, 0)))
+    if not is_reported:
+        inputs = replace(inputs, started_with={"main": pod(sized()).spec.containers[0].resources})
+    steps = [each for each in decide(inputs).steps if not isinstance(each, ResizeContainer)]
+    restart = [StopContainer("main", 30, "Container main resize requires restart")]
+    assert steps == ([*restart, StartContainer("main", 1)] if field.endswith(restarting) else [])
+
+
+def test_a_request_restarts_a_container_whose_limits_are_not_enforced() -> None:
+    policy = [{"resourceName": "memory", "restartPolicy": "RestartContainer"}]
+    inputs = inputs_of(pod(sized(requests_memory="48Mi"), sized(), resizePolicy=policy), run())
+    assert decide(inputs).steps[-1] == StartContainer("main", 1)
+    assert status_of(inputs)["containerStatuses"][0]["resources"] == sized()
+
+
+@pytest.mark.parametrize("sandbox_s", [None, -5, 5])
+def test_the_first_status_has_a_start_time_before_the_sandbox_and_all_containers(sandbox_s):
+    created_at = sandbox_s and NOW + timedelta(seconds=sandbox_s)
+    observed = Observed(Sandbox("10.0.0.2", created_at), {"main": (run(),)})
+    inputs = Inputs(pod({}), observed, {}, {}, NOW + timedelta(minutes=1))
+    start_time = status(Report(inputs, decide(inputs), "10.0.0.1")).start_time
+    assert start_time == min(NOW, created_at or NOW)
