@@ -7,6 +7,7 @@ compacted. Writing one neither forks, copies nor pauses the state.
 import asyncio
 from collections.abc import Callable
 from pathlib import Path
+from threading import Lock
 
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.dataclass import dataclass
@@ -91,6 +92,7 @@ class SnapshotFiles:
         loop, disk, limits = asyncio.get_running_loop(), self.disk, self._limits
         with writing(path):
             file = disk.create(path)
+        in_use = Lock()  # a cancelled write goes on in its thread, and needs the descriptor
         try:
             buffer, size, unsynced = [first], 0, 0
             started_s = loop.time()
@@ -100,16 +102,17 @@ class SnapshotFiles:
                 if size >= limits.write_bytes:
                     unsynced += size
                     is_sync = unsynced >= limits.sync_bytes
-                    await disk.run(_write, path, file, b"".join(buffer), is_sync)
+                    await disk.run(_write, path, file, in_use, b"".join(buffer), is_sync)
                     buffer, size = [], 0
                     unsynced = 0 if is_sync else unsynced
                 pause_s = min((loop.time() - started_s) * IDLE_SHARE, PAUSE_MAX_S)
                 await asyncio.sleep(0 if is_urgent() else pause_s)
                 started_s = loop.time()
-            await disk.run(_write, path, file, b"".join(buffer), True)
+            await disk.run(_write, path, file, in_use, b"".join(buffer), True)
         finally:
             chunks.close()
-            file.close()
+            with in_use:
+                file.close()
         await self.adopt(path, index, term)
 
     def discard(self, index: int) -> None:
@@ -141,9 +144,9 @@ class SnapshotFiles:
                 disk.unlink(other)
 
 
-def _write(path: Path, file: File, data: bytes, is_sync: bool) -> None:
+def _write(path: Path, file: File, in_use: Lock, data: bytes, is_sync: bool) -> None:
     """Write and optionally sync; runs in a thread."""
-    with writing(path):
+    with in_use, writing(path):
         file.write(data)
         if is_sync:
             file.sync()
