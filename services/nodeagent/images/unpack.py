@@ -58,10 +58,12 @@ class Stream:
         self._file = file
         self._hash = hashlib.sha256()
         self.at = 0
+        self.last = b""
+        """The result of the latest read."""
 
     def read(self, size=CHUNK):
         """Read `size` bytes; fewer only at EOF."""
-        data = self._file.read(size)
+        data = self.last = self._file.read(size)
         self.at += len(data)
         self._hash.update(data)
         return data
@@ -117,8 +119,7 @@ class Layer:
 
     def unpack(self):
         """Extract all entries."""
-        while (member := self._tar.next()) is not None:
-            self._tar.members.clear()
+        for member in self._members():
             try:
                 self._add(member)
             except (OSError, ValueError, OverflowError) as error:
@@ -128,8 +129,23 @@ class Layer:
             if os.path.isdir(path) and not os.path.islink(path):
                 os.utime(path, (time, time))
 
+    def _members(self):
+        """Yield the entries. As in Go's archive/tar, the last one's padding may be missing."""
+        while (member := self._tar.next()) is not None:
+            self._tar.members.clear()
+            yield member
+            self._stream.seek(self._tar.offset)
+            if self._stream.at < self._tar.offset:
+                if not member.sparse and self._stream.at < member.offset_data + member.size:
+                    raise LayerError(f"{member.name}: the layer is truncated")
+                return
+        if any(self._stream.last):  # tarfile takes a bad header for the end of the archive
+            raise LayerError("the layer is truncated or damaged: invalid tar header")
+
     def _add(self, member):
         path = normpath("/" + member.name.lstrip("/"))
+        if path == "/":  # as in containerd; without root, mode 0555 would prevent its rename
+            return
         parent, name = split_path(path)
         if parent not in self._parents:
             self._ensure(parent)
@@ -321,16 +337,23 @@ def main(directory, bytes_max, *packages):
     stream = compressed if decompressed is compressed else Stream(decompressed)
     is_root = is_machine_root()
     confine(directory)
-    tar = tarfile.TarFile(fileobj=stream, encoding="utf-8", errors="surrogateescape")
-    layer = Layer(tar, stream, int(bytes_max), is_root=is_root)
-    layer.unpack()
+    implied = set()
+    try:
+        tar = tarfile.TarFile(fileobj=stream, encoding="utf-8", errors="surrogateescape")
+    except tarfile.ReadError:
+        if stream.at:  # zero bytes are a valid empty layer
+            raise
+    else:
+        layer = Layer(tar, stream, int(bytes_max), is_root=is_root)
+        layer.unpack()
+        implied = layer.implied
     while stream.read() or compressed.read():  # trailing data is part of the digest
         pass
     return {
         "digest": compressed.digest(),
         "size": compressed.at,
         "diff_id": stream.digest(),
-        "implied": sorted(layer.implied),
+        "implied": sorted(implied),
     }
 
 

@@ -20,7 +20,8 @@ from tests.support.image_layers import Entry, busybox, folder, image, layer
 from tests.support.image_registry import ImageRegistry
 
 BASE = layer(folder("closed", 0o500), Entry("closed/old", owner=7), folder("full"), Entry("full/a"))
-OVER = layer(Entry("closed/.wh.old"), Entry("closed/new", owner=8), Entry("full/.wh..wh..opq"))
+OVER = layer(folder("./", 0o555), Entry("closed/.wh.old"), Entry("closed/new", owner=8),
+             Entry("full/.wh..wh..opq"))
 COMMAND = "id -u; ls /closed; ls /full; echo x > /made; cat /made"
 
 async def main(directory, registry):
