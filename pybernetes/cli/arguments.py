@@ -82,6 +82,19 @@ def seconds(text: str) -> float:
     raise argparse.ArgumentTypeError(f"must be a number of seconds, 0 or more: {text!r}")
 
 
+def add_docker_login(parser: argparse.ArgumentParser) -> None:
+    """Add the flag --docker-login, whose value defaults to the file that Docker uses."""
+    directory = os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")
+    help = (
+        "let every pod on this machine pull with the logins of `docker login`; FILE defaults to"
+        " config.json in $DOCKER_CONFIG or ~/.docker; '' unsets it"
+    )
+    file = os.path.join(directory, "config.json")
+    parser.add_argument(
+        "--docker-login", nargs="?", const=file, metavar="FILE", type=absolute_path, help=help
+    )
+
+
 def absolute_path(text: str) -> str:
     """Parse a flag that names a file; empty stays empty."""
     return text and str(data_dirs.resolve(text))

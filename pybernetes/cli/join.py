@@ -15,7 +15,7 @@ from pybernetes.operations.machines import local, token_text
 from pybernetes.operations.systemd import service as systemd
 from pybernetes.operations.up import bring_up, purge, stop
 
-from .arguments import Commands, add_timeout, data_dir
+from .arguments import Commands, add_docker_login, add_timeout, data_dir
 
 REFUSED = 3
 """Exit code of the fork that registers, if the cluster has not recorded the machine."""
@@ -26,6 +26,7 @@ SPEC_FIELDS = (
     "runtime",
     "cri_socket",
     "images",
+    "docker_login",
     "provider_id",
 )
 """The fields of ClusterSpec that `join` has flags for."""
@@ -49,6 +50,7 @@ def add_command(commands: Commands) -> None:
     add("--runtime", metavar="NAME", help=help)
     add("--cri-socket", metavar="URL", help=f"CRI endpoint (default {CONTAINERD})")
     add("--images", metavar="MODE", help="as for `up` (default: as on HOST)")
+    add_docker_login(join)
     add("--provider-id", metavar="ID", help="spec.providerID of the Node")
     add_timeout(join)
 

@@ -24,7 +24,14 @@ from pybernetes.operations.doctor import startup
 from pybernetes.operations.machines import local
 from pybernetes.operations.up import bring_up, flag_of
 
-from .arguments import Commands, CommaSeparated, absolute_path, add_timeout, data_dir
+from .arguments import (
+    Commands,
+    CommaSeparated,
+    absolute_path,
+    add_docker_login,
+    add_timeout,
+    data_dir,
+)
 from .backup import add_schedule_flags
 
 SPEC_FIELDS = (
@@ -33,7 +40,7 @@ SPEC_FIELDS = (
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
     *("load_balancer", "load_balancer_cidr", "ingress", "vxlan", "tls_sans", "etcd_servers"),
     *("cloud_provider", "provider_id", "controllers", *NODE_SIZE, *BACKUP_SCHEDULE),
-    *("apiserver_workers", *AUTOSCALING),
+    *("apiserver_workers", "docker_login", *AUTOSCALING),
 )
 
 IS_UP = "The cluster is up"
@@ -64,6 +71,7 @@ def add_command(commands: Commands) -> None:
         "with --in-docker: base image with Python and pip; '' unsets it (default python:3.11-slim)"
     )
     up.add_argument("--base-image", metavar="IMAGE", help=help)
+    add_docker_login(up)
     _add_spec_flags(up)
     _add_size_flags(up)
     add_schedule_flags(up)

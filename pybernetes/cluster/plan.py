@@ -469,6 +469,7 @@ def node_process(spec: ClusterSpec, i: int) -> Process:
         f"--apiserver={_api_servers(spec)}",
         f"--listen={listen}",
         *_if_local(spec, f"--heartbeat-s={HEARTBEAT_S}"),
+        *((f"--docker-login={spec.docker_login}",) if spec.docker_login else ()),
         *((f"--node-cpu={spec.node_cpu}",) if spec.node_cpu else ()),
         *((f"--node-memory={spec.node_memory}",) if spec.node_memory else ()),
         *((f"--cloud-provider={spec.cloud_provider}",) if spec.cloud_provider else ()),

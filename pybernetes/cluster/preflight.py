@@ -71,6 +71,13 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
             settings_of(yaml_text.read(Path(spec.scheduler_config)))
         except ValueError as error:
             raise ClusterError(f"--scheduler-config: {spec.scheduler_config}: {error}") from error
+    if "docker_login" in explicit_fields and spec.docker_login:
+        from pybernetes.services.nodeagent.images import docker_login
+
+        try:
+            docker_login.read(Path(spec.docker_login))
+        except docker_login.LoginError as error:
+            raise ClusterError(f"--docker-login: {error}") from error
     if spec.runtime == "docker" and "runtime" in explicit_fields and not is_privileged():
         import asyncio
 

@@ -53,7 +53,7 @@ CHANGEABLE = (
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
     *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
     *("ingress", "vxlan", "machine", "tls_sans", "etcd_servers", "cloud_provider", "provider_id"),
-    *("controllers", "apiserver_workers"),
+    *("controllers", "apiserver_workers", "docker_login"),
 )
 """The fields that `up` may change later; while it is up, only `nodes`, their size and backups."""
 
@@ -94,6 +94,8 @@ class ClusterSpec:
     """The CRI endpoint, if `runtime` is `cri`."""
     images: str = "auto"
     """The node agent's --images: whether the process runtime uses images or the host's files."""
+    docker_login: str = ""
+    """The Docker config.json whose logins this machine's nodes pull with; empty: none."""
     api_address: str = LOOPBACK
     """The API server's address. Other hosts can join if they can reach it."""
     api_port: int = 6443

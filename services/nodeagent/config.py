@@ -74,6 +74,9 @@ class Config:
     registry_mirrors: tuple[str, ...] = option(
         (), "mirrors to try before a registry, as docker.io=host:port"
     )
+    docker_login: Path | None = option(
+        None, "Docker's config.json, whose logins and credential helpers serve every pod's pulls"
+    )
     extra_mounts: tuple[str, ...] = option(
         (), "host paths that hostPath and local volumes find elsewhere, as /host:/node[:ro]"
     )

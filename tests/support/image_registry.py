@@ -4,7 +4,7 @@ import base64
 import gzip
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from threading import Event
 from typing import NamedTuple
@@ -50,6 +50,9 @@ class ImageRegistry(HttpServer):
         """The number of bytes after which each blob response is cut off; 0 disables the fault."""
         self.resumes: Event | None = None
         """If set, a blob response stalls at `breaks_after` bytes until this event is set."""
+        self.rate_limited: Callable[[ReceivedRequest], bool] = lambda _request: False
+        """Whether a request gets 429."""
+        self.retry_after = ""
         self.requests: list[ReceivedRequest] = []
 
     @property
@@ -79,6 +82,8 @@ class _Handler(Handler):
         self.owner.requests.append(request)
         if self.path.startswith("/token?"):
             self._send_token(request)
+        elif self.owner.rate_limited(request):
+            self._send_error(429, "TOOMANYREQUESTS", "pull quota exceeded")
         elif not self._is_allowed(request):
             self._send_error(401, "UNAUTHORIZED", "authentication required")
         elif (match := PATH.fullmatch(self.path.removesuffix(SIGNED))) is None:
@@ -145,6 +150,8 @@ class _Handler(Handler):
             realm = f'realm="http://{self.owner.host}/token",service="test"'
             kind = f"Bearer {realm}" if self.owner.uses_token_auth else 'Basic realm="test"'
             headers["WWW-Authenticate"] = kind
+        if status == 429 and self.owner.retry_after:
+            headers["Retry-After"] = self.owner.retry_after
         body = {"errors": [{"code": code, "message": message}]}
         self._send(status, json.dumps(body).encode(), **headers)
 

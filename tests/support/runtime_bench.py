@@ -194,11 +194,15 @@ async def missing(kind: str) -> str:
 
 @asynccontextmanager
 async def running(
-    kind: str, directory: Path, cri_socket: str = "", images: str = "never"
+    kind: str,
+    directory: Path,
+    cri_socket: str = "",
+    images: str = "never",
+    docker_login: Path | None = None,
 ) -> AsyncIterator[Bench]:
     """Start a runtime of a kind (see KINDS); remove all its resources on exit."""
     settings, clock = one_node.config(directory, NETWORK, kind), SystemClock()
-    settings = replace(settings, cri_socket=cri_socket, images=images)
+    settings = replace(settings, cri_socket=cri_socket, images=images, docker_login=docker_login)
     address = f"{NETWORK}.1.2"
     world = World(lambda each: PROGRAMS[each.env["PROGRAM"]][1])
     makers: dict[str, Callable[[], ContainerRuntime]] = {

@@ -36,6 +36,8 @@ _MISSING_OBJECT: Final = re.compile(r'\b(configmap|secret)s? "([^"]+)" not found
 _MISSING_KEY: Final = re.compile(r"couldn't find key (\S+) in (ConfigMap|Secret) [^/]+/(\S+)")
 _MISSING_ITEM: Final = re.compile(r'volume "([^"]+)" : .*non-existent (config|secret) key: (\S+)')
 _BACK_OFF: Final = re.compile(r'^Back-off pulling image "[^"]*": ErrImagePull: ')
+_LOGIN_EVENTS: Final = ("FailedToRetrieveImagePullSecret", "FailedToRetrieveDockerLogin")
+_RATE_LIMIT: Final = re.compile(r"toomanyrequests|too many requests", re.IGNORECASE)
 _EXIT_CODES: Final = {126: "the command is not executable", 127: "a command was not found"}
 _SIGNALS: Final = {SIGNAL_EXIT_CODE + each: f"signal {each.name}" for each in signal.Signals}
 
@@ -149,10 +151,16 @@ def _cannot_start(inquiry: Inquiry, run: Run, reason: str, message: str) -> Caus
     pod, ref = run.pod, Ref.of(run.pod)
     due, edit = created(pod) + APPLY_GRACE, kubectl("edit", inquiry.top(pod))
     if reason in _PULL_REASONS:
-        secrets = inquiry.warnings(pod, "FailedToRetrieveImagePullSecret")[:1]
+        secrets = inquiry.warnings(pod, *_LOGIN_EVENTS)[:1]
         evidence = [_BACK_OFF.sub("", message), *map(message_of, secrets)]
         summary = f'{run.title} cannot pull image "{run.container.image}".'
         step = f"Check the image's name and tag, the registry and imagePullSecrets: {edit}"
+        if _RATE_LIMIT.search(message):
+            summary = f"{summary.removesuffix('.')}: the registry's rate limit is reached (429)."
+            step = (
+                "Wait for the retry, or raise the limit with a login: imagePullSecrets, or `docker"
+                " login` and `pybernetes up --docker-login`. `pybernetes load` needs no registry."
+            )
         return Cause("ImagePullBackOff", summary, (ref,), evidence, step, due=due)
     if missing := missing_configuration(pod, message):
         return missing

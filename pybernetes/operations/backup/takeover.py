@@ -12,7 +12,7 @@ from ..machines.core import Machine, Machines
 
 MACHINE_FIELDS = (
     *("name", "ports", "api_address", "api_port", "runtime", "cri_socket", "transport"),
-    *("provider_id", *BACKUP_SCHEDULE),
+    *("provider_id", "docker_login", *BACKUP_SCHEDULE),
 )
 """The fields of a stopped cluster's spec that describe its machine, and that a restore keeps."""
 

@@ -3,26 +3,31 @@
 import asyncio
 import os
 import platform
+from collections.abc import Sequence
 from contextlib import ExitStack
 from datetime import datetime
 from pathlib import Path
 from threading import Thread
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from weakref import WeakValueDictionary
 
+from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.dataclass import dataclass
 
 from ..config import Config
 from ..core.images.configuration import STANDARD_PATH, anonymous_volumes, arguments
 from ..core.images.manifests import ImageError
-from ..core.images.pull_credentials import matching, may_use
-from ..core.images.references import Reference, parse
+from ..core.images.pull_credentials import Login, matching, may_use
+from ..core.images.references import Reference
 from ..core.images.sources import NEVER, mirrors, wants_image
 from ..core.pods.observed import Image
 from ..runtime.protocol import ContainerConfig, EmitEvent, StartError
-from ..runtime.pulling import ensure_image
+from ..runtime.pulling import Pulls, reference_of
 from ..uninterrupted import in_thread
 from .store import Store, StoredImage
+
+if TYPE_CHECKING:
+    from .pull import Puller
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +75,7 @@ class LocalImages:
         self._insecure = config.insecure_registries
         self._mirrors = mirrors(config.registry_mirrors)
         self._store = Store((config.image_dir or config.data_dir / "images").absolute())
+        self._pulls = Pulls(config.docker_login)
         self._pull_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def start(self) -> None:
@@ -97,7 +103,7 @@ class LocalImages:
         """
         image = await self._acquire(config, locks, emit)
         return ImageRoot(
-            image, _reference(config.image), tuple(map(self._store.layer, image.layers))
+            image, reference_of(config.image), tuple(map(self._store.layer, image.layers))
         )
 
     async def layers_of(
@@ -117,7 +123,7 @@ class LocalImages:
         self, config: ContainerConfig, locks: ExitStack, emit: EmitEvent
     ) -> StoredImage:
         while True:
-            await ensure_image(_ImagesOf(self, config), config, emit)
+            await self._pulls.ensure(_ImagesOf(self, config), config, emit)
             image = self.usable(config)
             if image is not None and await in_thread(self._store.hold_all, image, locks):
                 break  # otherwise the image was just removed
@@ -126,31 +132,35 @@ class LocalImages:
 
     def usable(self, config: ContainerConfig) -> StoredImage | None:
         """Return a container's image if it is present and the pod's credentials allow its use."""
-        name = _reference(config.image)
+        name = reference_of(config.image)
         stored = self._store.find(str(name))
         is_allowed = stored is not None and may_use(stored.keys, matching(name, config.logins))
         return stored if is_allowed else None
 
-    async def pull(self, config: ContainerConfig) -> StoredImage:
+    async def pull(self, config: ContainerConfig, logins: Sequence[Login]) -> StoredImage:
         """Pull a container's image. Raises StartError with the registry's error.
 
-        Concurrent pulls of one image are serialized. Differs: an image loaded from an archive is
-        never pulled; it keeps its name until another one is loaded.
+        Concurrent pulls of one image are serialized.
         """
-        from .pull import Puller  # its HTTP client takes 100 ms to import
-
-        name = _reference(config.image)
+        name = reference_of(config.image)
         lock = self._pull_locks.setdefault(str(name), asyncio.Lock())
         async with lock:
             stored = self.usable(config)
-            if stored is None or (stored.digest and config.pull_policy == "Always"):
-                puller = Puller(self._store, platform.machine(), self._insecure, self._mirrors)
+            if stored is None or (name.tag and config.pull_policy == "Always"):
                 try:
-                    stored = await puller.pull(name, matching(name, config.logins))
+                    stored = await self._puller.pull(name, logins)
                 except ImageError as error:
                     raise StartError("ErrImagePull", str(error)) from error
+                except OSError as error:
+                    raise StartError("ErrImagePull", f"cannot store the image: {error}") from error
                 self._flush_in_background()
         return stored
+
+    @cached_property
+    def _puller(self) -> "Puller":
+        from .pull import Puller  # its HTTP client takes 100 ms to import
+
+        return Puller(self._store, platform.machine(), self._insecure, self._mirrors)
 
     def _flush_in_background(self) -> None:
         """Flush new images to disk in the background, since that may be slow."""
@@ -173,13 +183,17 @@ class _ImagesOf:
 
     images: LocalImages
     config: ContainerConfig
+    checks_access: bool = True
 
     async def find_image(self, name: str) -> Image | None:
         stored = self.images.usable(self.config)
-        return None if stored is None else _describe(stored, (name,))
+        if stored is None:
+            return None
+        pulled_name = f"{reference_of(name).name}@{stored.digest}"
+        return _describe(stored, (pulled_name if stored.digest else name,))
 
-    async def pull_image(self, config: ContainerConfig) -> Image:
-        return _describe(await self.images.pull(config), (config.image,))
+    async def pull_image(self, config: ContainerConfig, logins: Sequence[Login]) -> Image:
+        return _describe(await self.images.pull(config, logins), (config.image,))
 
 
 def _describe(image: StoredImage, names: tuple[str, ...], used_at: datetime | None = None) -> Image:
@@ -190,19 +204,6 @@ def _describe(image: StoredImage, names: tuple[str, ...], used_at: datetime | No
         user=image.configuration.user,
         used_at=used_at,
     )
-
-
-def _reference(name: str) -> Reference:
-    """Parse an image reference. Raises StartError with the kubelet's message."""
-    try:
-        return parse(name)
-    except ValueError as error:
-        text = f'couldn\'t parse image name "{name}": {error}'
-        raise StartError(
-            "InvalidImageName",
-            f'Failed to apply default image tag "{name}": {text}',
-            event="InspectFailed",
-        ) from error
 
 
 def _has_program(config: ContainerConfig) -> bool:

@@ -1,5 +1,6 @@
 """Pulls an image from its registry into the image store."""
 
+import time
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
@@ -7,13 +8,16 @@ from pybernetes.component.logs import get_logger
 
 from ..core.images import manifests
 from ..core.images.manifests import ImageError, Manifest
-from ..core.images.pull_credentials import Login, key_of
+from ..core.images.pull_credentials import Login, fingerprint, key_of
 from ..core.images.references import Reference
 from .add import add_image
-from .registry import ImageNotAccessible, Registry, is_loopback, registry_of
+from .registry import ImageNotAccessible, RateLimited, Registry, is_loopback, registry_of
 from .store import Store, StoredImage
 
 INDEX_DEPTH_MAX = 8
+LIMITS_MAX = 256
+"""How many rate limits are remembered."""
+MESSAGE_CHARACTERS_MAX = 1024
 
 log = get_logger("images")
 
@@ -36,6 +40,8 @@ class Puller:
         self._mirrors = mirrors
         self._machine = machine
         self._insecure = insecure
+        self._limits: dict[tuple[str, str], tuple[float, str]] = {}
+        """The end of a Retry-After and its error, by host and credentials."""
 
     async def pull(self, image: Reference, logins: Sequence[Login]) -> StoredImage:
         """Pull an image, trying the mirrors first and then the registry with each login.
@@ -59,6 +65,22 @@ class Puller:
         raise ImageError("; ".join(dict.fromkeys(map(str, errors))))
 
     async def _pull(self, image: Reference, login: Login | None, host: str) -> StoredImage:
+        """Pull with one login, but send no request until its last Retry-After has passed."""
+        key = host, fingerprint(login) if login else ""
+        until_s, message = self._limits.get(key, (0.0, ""))
+        if time.monotonic() < until_s:
+            raise ImageNotAccessible(message)
+        self._limits.pop(key, None)
+        try:
+            return await self._download(image, login, host)
+        except RateLimited as error:
+            until_s = time.monotonic() + error.retry_after_s
+            self._limits[key] = until_s, str(error)[:MESSAGE_CHARACTERS_MAX]
+            if len(self._limits) > LIMITS_MAX:
+                del self._limits[next(iter(self._limits))]
+            raise
+
+    async def _download(self, image: Reference, login: Login | None, host: str) -> StoredImage:
         is_insecure = host in self._insecure or is_loopback(host)
         async with registry_of(image, login, host, is_insecure=is_insecure) as registry:
             if stored := await self._find_by_digest(image, registry, key_of(login)):
@@ -85,13 +107,13 @@ class Puller:
     async def _find_by_digest(
         self, image: Reference, registry: Registry, key: str
     ) -> StoredImage | None:
-        """Return the stored image for a tag's current digest, if any.
+        """Return the stored image for a reference's current digest, if any.
 
         The HEAD request for the digest does not count against pull quotas.
         """
-        if image.digest or self._store.find(str(image)) is None:
+        if self._store.find(str(image)) is None:
             return None
-        digest = await registry.digest(image.tag)
+        digest = await registry.digest(image.version)
         stored = self._store.find(f"{image.name}@{digest}") if digest else None
         if stored is not None:
             self._store.tag(replace(stored, keys=(key,)), [str(image)])

@@ -14,11 +14,14 @@ import json
 import re
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
+from email.utils import parsedate_to_datetime
 from typing import Any
 
 import aiohttp
 from yarl import URL
 
+from pybernetes.component.clock import SystemClock
 from pybernetes.component.http_proxy import proxy_middleware
 from pybernetes.component.logs import get_logger
 from pybernetes.component.trust import client_context
@@ -33,6 +36,10 @@ DOCUMENT_BYTES_MAX = 4 << 20
 CONNECT_TIMEOUT_S, READ_TIMEOUT_S = 10.0, 60.0
 TRIES, RETRY_S = 5, 0.2
 """Retries of a stalled download, with exponential backoff."""
+PAUSE_MAX_S = 10.0
+"""The longest Retry-After that a download waits for; a longer one fails the pull."""
+RETRY_AFTER_MAX_S = 6 * 3600.0
+"""A longer Retry-After is cut to this, the period of Docker Hub's limit."""
 READ_BYTES = 1 << 20
 CLIENT = "pybernetes"
 PARTIAL, BAD_REQUEST, UNAUTHORIZED, FORBIDDEN, NOT_FOUND = 206, 400, 401, 403, 404
@@ -45,6 +52,14 @@ log = get_logger("registry")
 
 class ImageNotAccessible(ImageError):
     """The image is missing or access is denied; another login may succeed."""
+
+
+class RateLimited(ImageNotAccessible):
+    """The response 429. Registries count requests by account, so another login may succeed."""
+
+    def __init__(self, message: str, retry_after_s: float) -> None:
+        super().__init__(message)
+        self.retry_after_s = retry_after_s
 
 
 @asynccontextmanager
@@ -96,10 +111,10 @@ class Registry:
         """Return a manifest, by tag or digest, and its digest. Raises ImageError."""
         return await self._document(f"manifests/{version}", ", ".join(ACCEPTED), version)
 
-    async def digest(self, tag: str) -> str:
-        """Return the manifest digest of a tag; empty if the registry does not report it."""
+    async def digest(self, version: str) -> str:
+        """Return a manifest's digest; empty if the registry does not report it."""
         headers = {"Accept": ", ".join(ACCEPTED)}
-        async with self._checked_request("HEAD", f"manifests/{tag}", headers) as response:
+        async with self._checked_request("HEAD", f"manifests/{version}", headers) as response:
             return response.headers.get("Docker-Content-Digest", "")
 
     async def configuration(self, blob: Blob) -> Any:
@@ -129,6 +144,11 @@ class Registry:
                         yield chunk[skipped:]
                     if done < blob.size:
                         raise aiohttp.ClientPayloadError("the connection was closed")
+            except RateLimited as error:
+                tries += 1
+                if tries >= TRIES or error.retry_after_s > PAUSE_MAX_S:
+                    raise
+                await asyncio.sleep(max(error.retry_after_s, RETRY_S * 2**tries))
             except NETWORK_ERRORS as error:
                 tries = 1 if done > before else tries + 1
                 if tries == TRIES:
@@ -180,7 +200,7 @@ class Registry:
                     method, url, headers={**headers, **authorization}
                 )
         async with response:
-            if response.status >= BAD_REQUEST and not is_registry:
+            if not (response.ok or is_registry or response.status == TOO_MANY_REQUESTS):
                 raise _TemporaryError(f"{response.url.host}: {response.status} {response.reason}")
             if response.status >= BAD_REQUEST:
                 raise await _error_from(response, self._image)
@@ -260,6 +280,19 @@ def is_loopback(registry: str) -> bool:
         return host == "localhost"
 
 
+def retry_after_s(header: str, now: datetime) -> float:
+    """Parse Retry-After, which has seconds or a date; 0 if it is missing or invalid."""
+    try:
+        if header.isdigit():
+            wait_s = float(header)
+        else:
+            date = parsedate_to_datetime(header)
+            wait_s = (date.replace(tzinfo=date.tzinfo or UTC) - now).total_seconds()
+    except (ValueError, OverflowError):
+        return 0.0
+    return min(max(wait_s, 0.0), RETRY_AFTER_MAX_S)
+
+
 def _range_header(done: int) -> dict[str, str]:
     return {"Range": f"bytes={done}-"} if done else {}
 
@@ -291,7 +324,12 @@ async def _error_from(response: aiohttp.ClientResponse, image: Reference) -> Exc
         return ImageNotAccessible(f"{image.registry} denies access to {image.path}: {text}")
     if response.status == NOT_FOUND:
         return ImageNotAccessible(f"{image}: not found at {image.registry}: {text}")
-    if response.status == TOO_MANY_REQUESTS or response.status >= SERVER_ERROR:
+    if response.status == TOO_MANY_REQUESTS:
+        wait_s = retry_after_s(response.headers.get("Retry-After", ""), SystemClock().now())
+        wait = f", retry after {wait_s:.0f} s" if wait_s else ""
+        limit = f"{response.url.host} limits the rate of pulls (429 Too Many Requests{wait})"
+        return RateLimited(f"{limit}: {text}", wait_s)
+    if response.status >= SERVER_ERROR:
         return _TemporaryError(f"{response.status}: {text}")
     return ImageError(f"{image.registry}: {text}")
 

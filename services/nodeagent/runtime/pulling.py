@@ -4,52 +4,114 @@ Source: kubelet, pkg/kubelet/images/image_manager.go.
 """
 
 import asyncio
+from collections import deque
+from collections.abc import Sequence
+from pathlib import Path
 from typing import Protocol
 
+from ..core.images.pull_credentials import Login, key_of, matching
+from ..core.images.references import Reference, is_loaded, parse
 from ..core.pods.observed import Image
+from ..images.docker_login import DockerLogin
 from .protocol import ContainerConfig, EmitEvent, StartError
 
 MILLI = 1000
+VERIFIED_MAX = 1024
+"""How many pulls by digest are remembered; an older one costs another request."""
 
 
 class ImageStore(Protocol):
     """A runtime's image operations."""
 
+    @property
+    def checks_access(self) -> bool:
+        """Whether `find_image` hides an image that the pod's credentials may not pull."""
+        ...
+
     async def find_image(self, name: str) -> Image | None:
         """Look up an image by name."""
         ...
 
-    async def pull_image(self, config: ContainerConfig) -> Image:
-        """Pull a container's image. Raises StartError with the registry's error."""
+    async def pull_image(self, config: ContainerConfig, logins: Sequence[Login]) -> Image:
+        """Pull a container's image, trying each login. Raises StartError."""
         ...
 
 
-async def ensure_image(store: ImageStore, config: ContainerConfig, emit: EmitEvent) -> Image:
-    """Return a container's image, applying its imagePullPolicy. Raises StartError."""
-    name, policy = f'"{config.image}"', config.pull_policy or "IfNotPresent"
-    image = None if policy == "Always" else await store.find_image(config.image)
-    if image is not None:
-        present_message = "already present on machine and can be accessed by the pod"
-        emit("Pulled", f"Container image {name} {present_message}")
-        return image
-    if policy == "Never":
-        text = f"Container image {name} is not present with pull policy of Never"
-        emit("ErrImageNeverPull", text)
-        raise StartError("ErrImageNeverPull", text)
-    emit("Pulling", f"Pulling image {name}")
-    started_s = asyncio.get_running_loop().time()
+class Pulls:
+    """Decides when a node pulls an image, and with which credentials."""
+
+    def __init__(self, docker_login: Path | None) -> None:
+        self._docker_login = None if docker_login is None else DockerLogin(docker_login)
+        self._verified: deque[tuple[Reference, frozenset[str]]] = deque(maxlen=VERIFIED_MAX)
+        """Each reference that was pulled by digest, and the keys of its pod's credentials."""
+
+    async def ensure(self, store: ImageStore, config: ContainerConfig, emit: EmitEvent) -> Image:
+        """Return a container's image, applying its imagePullPolicy. Raises StartError."""
+        name, policy = f'"{config.image}"', config.pull_policy
+        image = await store.find_image(config.image)
+        if image is not None and (policy != "Always" or self._is_current(store, config, image)):
+            present_message = "already present on machine and can be accessed by the pod"
+            emit("Pulled", f"Container image {name} {present_message}")
+            return image
+        if policy == "Never":
+            text = f"Container image {name} is not present with pull policy of Never"
+            emit("ErrImageNeverPull", text)
+            raise StartError("ErrImageNeverPull", text)
+        reference = reference_of(config.image)
+        emit("Pulling", f"Pulling image {name}")
+        started_s = asyncio.get_running_loop().time()
+        logins = (*matching(reference, config.logins), *await self._node_logins(reference, emit))
+        try:
+            pulled = await store.pull_image(config, logins)
+        except StartError as error:
+            emit("Failed", f"Failed to pull image {name}: {error}")
+            raise
+        if reference.digest:
+            self._verified.append((reference, _keys(reference, config)))
+        duration = _seconds(asyncio.get_running_loop().time() - started_s)
+        took = f"in {duration} ({duration} including waiting)"
+        size = f"Image size: {pulled.size_bytes} bytes."
+        emit("Pulled", f"Successfully pulled image {name} {took}. {size}")
+        return pulled
+
+    def _is_current(self, store: ImageStore, config: ContainerConfig, image: Image) -> bool:
+        """Return whether `imagePullPolicy: Always` has nothing to ask the registry.
+
+        Differs: a digest is requested again only to check credentials that have not pulled it.
+        """
+        reference = reference_of(config.image)
+        if not reference.digest:
+            return is_loaded(reference, image.names)
+        keys = _keys(reference, config)
+        return store.checks_access or any(
+            pulled == reference and tried <= keys for pulled, tried in self._verified
+        )
+
+    async def _node_logins(self, reference: Reference, emit: EmitEvent) -> Sequence[Login]:
+        if self._docker_login is None:
+            return ()
+        logins, error = await self._docker_login.find(reference)
+        if error:
+            text = f"Pulling without the Docker login for {reference.registry}: {error}"
+            emit("FailedToRetrieveDockerLogin", text)
+        return logins
+
+
+def reference_of(name: str) -> Reference:
+    """Parse an image reference. Raises StartError with the kubelet's message."""
     try:
-        pulled = await store.pull_image(config)
-    except StartError as error:
-        emit("Failed", f"Failed to pull image {name}: {error}")
-        raise
-    duration = _seconds(asyncio.get_running_loop().time() - started_s)
-    size = f"Image size: {pulled.size_bytes} bytes."
-    emit(
-        "Pulled",
-        f"Successfully pulled image {name} in {duration} ({duration} including waiting). {size}",
-    )
-    return pulled
+        return parse(name)
+    except ValueError as error:
+        text = f'couldn\'t parse image name "{name}": {error}'
+        raise StartError(
+            "InvalidImageName",
+            f'Failed to apply default image tag "{name}": {text}',
+            event="InspectFailed",
+        ) from error
+
+
+def _keys(reference: Reference, config: ContainerConfig) -> frozenset[str]:
+    return frozenset(map(key_of, matching(reference, config.logins)))
 
 
 def _seconds(span_s: float) -> str:

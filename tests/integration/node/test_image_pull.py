@@ -1,6 +1,7 @@
 """Pulling valid and corrupt images from a local registry into the image store."""
 
 import asyncio
+import gzip
 import json
 import os
 import signal
@@ -220,6 +221,13 @@ def corrupt_layers() -> Iterator[tuple[str, bytes, str]]:
     """Yield (name, blob, expected error pattern) for layers that must fail to unpack."""
     yield "huge", layer(Entry("huge", size=1 << 60)), "not enough disk space"
     yield "cut", layer(Entry("cut", b"x" * 5000))[:3000], "layer is truncated|unexpected end"
+    two = layer(Entry("one", b"x"), Entry("two"))
+    yield "cut-content", layer(Entry("cut", b"xx"))[:513], "layer is truncated"
+    yield "cut-whiteout", layer(Entry(".wh.cut", b"xx"))[:513], "layer is truncated"
+    yield "cut-first-header", two[:300], "truncated"
+    yield "cut-header", two[:1300], "layer is truncated"
+    yield "bad-header", two[:1024] + b"x" * 512, "invalid tar header"
+    yield "cut-gzip", gzip.compress(two, mtime=0)[:-4], "damaged"
     yield "strange", layer(Entry("x", kind=b"Z", mode=0)), "not supported|damaged"
     yield "no-twin", layer(Entry("a", kind=tarfile.LNKTYPE, link="gone")), "No such file"
     yield "noise", b"\x1f\x8b" + bytes(range(256)), "damaged"
@@ -297,6 +305,49 @@ async def test_uncompressed_and_zstd_layers_are_unpacked(
         sent = zstd.compress(BASE[:half]) + skipped + zstd.compress(BASE[half:]) + skipped
     pulled = await pull(store, registry_.add("app:1", image(BASE, packed=(sent,))))
     assert (store.layer(pulled.layers[0]) / "bin/su").read_bytes() == b"program"
+
+
+async def test_layers_may_be_empty_or_lack_their_final_padding(
+    store: Store, registry_: ImageRegistry
+) -> None:
+    whole = layer(Entry("a", b"x"))
+    tars = [b"", *(whole[:size] for size in (513, 700, 1024, 1536)), b""]
+    packed = (b"", *map(gzip.compress, tars[1:]))
+    pulled = await pull(store, registry_.add("app:1", image(*tars, packed=packed)))
+    files = [[file.read_bytes() for file in store.layer(each).iterdir()] for each in pulled.layers]
+    assert files == [[], *[[b"x"]] * 4, []]
+
+
+async def test_no_request_is_sent_with_a_limited_login_before_retry_after(
+    store: Store, registry_: ImageRegistry
+) -> None:
+    one, other = (parse(registry_.add(f"{each}:1", image())) for each in ("one", "other"))
+    registry_.logins, registry_.rate_limited = {"ann:secret"}, lambda each: not each.authorization
+    puller = Puller(store, "x86_64")
+    for registry_.retry_after, wait in (("", ""), ("600", ", retry after 600 s")):
+        with pytest.raises(ImageError, match=rf"\(429 Too Many Requests{wait}\): pull quota"):
+            await puller.pull(one, ())
+    with pytest.raises(ImageError, match="retry after 600 s"):
+        await puller.pull(other, ())
+    assert len(registry_.requests) == 2
+    registry_.rate_limited = lambda _: False
+    assert await puller.pull(other, [Login("ann", "secret")]) == store.find(str(other))
+
+
+async def test_download_continues_after_a_short_rate_limit_and_fails_on_a_long_one(
+    store: Store, registry_: ImageRegistry, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(registry, "RETRY_S", 0.001)
+    name, blob = registry_.add("app:1", image(BASE)), digest_of(image(BASE).blobs[0])
+    limits = [True, True, False]
+    registry_.rate_limited = lambda each: each.path.endswith(blob) and limits.pop(0)
+    registry_.retry_after = "600"
+    with pytest.raises(ImageError, match="429 Too Many Requests, retry after 600 s"):
+        await pull(store, name)
+    assert limits == [True, False]
+    registry_.retry_after = "0"
+    assert await pull(store, name) == store.find(name)
+    assert limits == []
 
 
 async def test_image_without_layers_gets_an_empty_layer(

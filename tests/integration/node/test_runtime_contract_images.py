@@ -1,5 +1,6 @@
 """The image contract of every runtime: pulling, applying the image config, events and errors."""
 
+import json
 import uuid
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -46,7 +47,9 @@ def name(registry: ImageRegistry) -> str:
 async def bench(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Bench]:
     require_runtime(request.param)
     socket = request.getfixturevalue("containerd") if request.param == "cri" else ""
-    async with running(request.param, tmp_path, socket, images="always") as test_bench:
+    login = tmp_path / "config.json"
+    login.write_text("{}")
+    async with running(request.param, tmp_path, socket, "always", login) as test_bench:
         yield test_bench
 
 
@@ -88,6 +91,40 @@ async def test_image_is_pulled_and_its_config_is_applied(
     await bench.runtime.remove_sandbox(bench.uid)
     await bench.runtime.remove_image(pulled_image.id)
     assert pulled_image.id not in [each.id for each in await bench.runtime.images()]
+
+
+async def test_digest_is_requested_only_for_new_credentials_and_docker_login_serves_all_pods(
+    bench: Bench, registry: ImageRegistry, name: str, tmp_path: Path
+) -> None:
+    digest = registry.tags[name.partition("/")[2]]
+    pinned, attempts = f"{name.removesuffix(':1')}@{digest}", iter(range(9))
+    secret = {registry.host: (Login("ann", "secret"),)}
+
+    async def sends_requests(image: str, **more: Any) -> bool:
+        registry.requests.clear()
+        config = ContainerConfig(
+            name="main", attempt=next(attempts), image=image, pull_policy="Always", **more
+        )
+        await bench.runtime.start_container(bench.uid, config)
+        await bench.until_ended()
+        return bool(registry.requests)
+
+    await bench.sandbox()
+    assert await sends_requests(pinned, logins=secret)
+    assert not await sends_requests(pinned, logins=secret)
+    if bench.kind != "docker":  # which has cached the manifest, and checks no credentials
+        with pytest.raises(StartError) as denied:
+            await sends_requests(pinned)
+        assert denied.value.reason == "ErrImagePull"
+    registry.logins = {"an-identity-token"}
+    auths = {registry.host: {"identitytoken": "an-identity-token"}}
+    (tmp_path / "config.json").write_text(json.dumps({"auths": auths}))
+    assert await sends_requests(name)
+    await sends_requests(pinned)
+    assert not await sends_requests(pinned)
+    registry.rate_limited = lambda each: "/manifests/" in each.path
+    with pytest.raises(StartError, match="toomanyrequests|Too Many Requests"):
+        await sends_requests(name)
 
 
 @pytest.mark.parametrize(

@@ -1,13 +1,13 @@
-"""Selects registry credentials (imagePullSecrets) for an image, as the kubelet does. Pure.
+"""Selects an image's registry credentials from imagePullSecrets and Docker's config.json. Pure.
 
-Source: Kubernetes, pkg/credentialprovider/config.go and keyring.go.
+Source: Kubernetes, pkg/credentialprovider/config.go and keyring.go; docker/cli, cli/config.
 """
 
 import base64
-import binascii
 import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import field, replace
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -17,6 +17,10 @@ from .references import HUB, Reference
 
 HUB_LOGIN = f"index.{HUB}"
 """The key for Docker Hub in a Docker config file."""
+HUB_SERVER = f"https://{HUB_LOGIN}/v1/"
+"""The name under which credential helpers keep Docker Hub's login."""
+TOKEN_USER = "<token>"
+"""The user name with which a credential helper marks an identity token."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,9 +28,66 @@ class Login:
     """Credentials for a registry."""
 
     user: str = ""
-    password: str = ""
-    token: str = ""
+    password: str = field(default="", repr=False)
+    token: str = field(default="", repr=False)
     """An identity token, in place of a password."""
+    is_of_node: bool = False
+    """Whether it is the node's login, which serves every pod."""
+
+
+@dataclass(frozen=True, slots=True)
+class DockerConfig:
+    """The credentials in Docker's config.json."""
+
+    auths: Mapping[str, Any] = field(repr=False)
+    helpers: Mapping[str, str]
+    """Names of credential helpers by registry."""
+    default_helper: str
+
+    def helper_for(self, image: Reference) -> str:
+        """Return the program that keeps the login for an image's registry; empty if none does."""
+        helper = self.helpers.get(image.registry, self.default_helper)
+        return helper and f"docker-credential-{helper}"
+
+    def logins_for(self, image: Reference) -> tuple[Login, ...]:
+        """Return the logins for an image that are in the file itself. Raises ValueError."""
+        logins = []
+        for url, entry in self.auths.items():
+            if _matches(_docker_key(url), image.name):
+                members = _members(entry, f"auths[{url}]")
+                if login := _login(members):
+                    logins.append(replace(login, is_of_node=True))
+                elif any(map(members.get, ("auth", "password", "registrytoken"))):
+                    raise ValueError(f"auths[{url}] has no user:password and no identitytoken")
+        return tuple(logins)
+
+
+def docker_config(data: bytes) -> DockerConfig:
+    """Parse Docker's config.json. Raises ValueError, with a message that quotes no secret."""
+    tree = _members(_json(data) if data.strip() else None, "the file")
+    helpers = _object(tree.get("credhelpers"), "credHelpers")
+    default = tree.get("credsstore") or ""
+    for name in (default, *helpers.values()):
+        if not isinstance(name, str) or "/" in name or not name.isprintable():
+            raise ValueError(f"{name!r} is not the name of a credential helper")
+    auths = _object(tree.get("auths"), "auths")
+    return DockerConfig(auths, {_docker_key(url): each for url, each in helpers.items()}, default)
+
+
+def helper_server(image: Reference) -> str:
+    """Return the name under which a credential helper keeps the login for an image."""
+    return HUB_SERVER if image.registry == HUB else image.registry
+
+
+def helper_logins(output: bytes) -> tuple[Login, ...]:
+    """Parse the output of a credential helper's `get`. Raises ValueError."""
+    members = _members(_json(output), "it")
+    user, secret = members.get("username") or "", members.get("secret")
+    if not (isinstance(user, str) and isinstance(secret, str)):
+        raise ValueError("it lacks Username or Secret")
+    if user == TOKEN_USER:
+        return (Login(token=secret, is_of_node=True),)
+    return (Login(user, secret, is_of_node=True),) if secret else ()
 
 
 def logins_of(secrets: Iterable[Mapping[str, bytes]]) -> dict[str, tuple[Login, ...]]:
@@ -53,9 +114,12 @@ def matching(image: Reference, logins: Mapping[str, Sequence[Login]]) -> tuple[L
 
 
 def key_of(login: Login | None) -> str:
-    """Return a hash that identifies credentials; empty for an anonymous pull."""
-    if login is None:
-        return ""
+    """Return a hash that identifies credentials; empty if every pod could pull with them."""
+    return "" if login is None or login.is_of_node else fingerprint(login)
+
+
+def fingerprint(login: Login) -> str:
+    """Return a hash of the credentials."""
     return hashlib.sha256("\0".join((login.user, login.password, login.token)).encode()).hexdigest()
 
 
@@ -84,7 +148,7 @@ def _login(entry: Mapping[str, Any]) -> Login | None:
     if auth := entry.get("auth"):
         try:
             text = base64.b64decode(f"{str(auth).strip().rstrip('=')}==").decode()
-        except (binascii.Error, UnicodeDecodeError):
+        except ValueError:
             return None
         user, colon, password = text.partition(":")
         if not colon:
@@ -99,6 +163,32 @@ def _key(url: str) -> str:
     if f"{path}/".startswith(("v1/", "v2/")):
         path = path[3:]
     return f"{host}/{path}".rstrip("/")
+
+
+def _docker_key(url: str) -> str:
+    """Like `_key`, but with the name that references have for Docker Hub."""
+    key = _key(url)
+    return HUB if key == HUB_LOGIN else key
+
+
+def _json(data: bytes) -> Any:
+    try:
+        return json.loads(data)
+    except json.JSONDecodeError as error:
+        raise ValueError(f"invalid JSON: {error}") from None
+    except (UnicodeDecodeError, RecursionError):
+        raise ValueError("invalid JSON") from None
+
+
+def _object(tree: Any, name: str) -> Mapping[str, Any]:
+    if tree is not None and not isinstance(tree, Mapping):
+        raise ValueError(f"{name} is not a JSON object")
+    return tree or {}
+
+
+def _members(tree: Any, name: str) -> dict[str, Any]:
+    """Return an object's members by lower-case name, since Go ignores the case."""
+    return {key.lower(): value for key, value in _object(tree, name).items()}
 
 
 def _matches(key: str, name: str) -> bool:

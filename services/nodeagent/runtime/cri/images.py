@@ -1,5 +1,6 @@
 """The images of a CRI runtime."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -8,10 +9,10 @@ import grpc
 from pybernetes.rpc.cri import v1_pb2 as pb
 from pybernetes.rpc.cri import v1_pb2_grpc as pb_grpc
 
-from ...core.images.pull_credentials import matching
-from ...core.images.references import Reference, is_loaded, parse
+from ...core.images.pull_credentials import Login
 from ...core.pods.observed import Image
 from ..protocol import ContainerConfig, StartError
+from ..pulling import reference_of
 from .client import CALL_TIMEOUT_S
 from .messages import image_of
 
@@ -21,6 +22,8 @@ PULL_TIMEOUT_S = 3600.0
 
 class CriImages:
     """The client of the CRI image service."""
+
+    checks_access = False
 
     def __init__(self, channel: grpc.aio.Channel) -> None:
         self._stub = pb_grpc.ImageServiceStub(channel)
@@ -51,16 +54,14 @@ class CriImages:
 
     async def find_image(self, name: str) -> Image | None:
         """Look up an image by name. Raises StartError for an invalid name."""
-        request = pb.ImageStatusRequest(image=pb.ImageSpec(image=str(_reference(name))))
+        request = pb.ImageStatusRequest(image=pb.ImageSpec(image=str(reference_of(name))))
         response = await self._stub.ImageStatus(request, timeout=CALL_TIMEOUT_S)
         return image_of(response.image) if response.HasField("image") else None
 
-    async def pull_image(self, config: ContainerConfig) -> Image:
+    async def pull_image(self, config: ContainerConfig, logins: Sequence[Login] = ()) -> Image:
         """Pull a container's image. Raises StartError with the runtime's error."""
-        reference, failure = _reference(config.image), ""
-        if (image := await self.find_image(config.image)) and is_loaded(reference, image.names):
-            return image
-        for login in matching(reference, config.logins) or (None,):
+        reference, failure = reference_of(config.image), ""
+        for login in logins or (None,):
             request = pb.PullImageRequest(image=pb.ImageSpec(image=str(reference)))
             if login is not None:
                 request.auth.username = login.user
@@ -75,11 +76,3 @@ class CriImages:
                 return image
             failure = f"{config.image} was removed right after it was pulled"
         raise StartError("ErrImagePull", failure)
-
-
-def _reference(name: str) -> Reference:
-    try:
-        return parse(name)
-    except ValueError as error:
-        text = f'Failed to apply default image tag "{name}": {error}'
-        raise StartError("InvalidImageName", text) from error

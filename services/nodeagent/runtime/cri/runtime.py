@@ -39,7 +39,7 @@ from ..protocol import (
     StartError,
     discard_event,
 )
-from ..pulling import ensure_image
+from ..pulling import Pulls
 from ..refusals import refuse_apparmor, refuse_root, seccomp_path
 from ..sandbox_files import SandboxFiles
 from .changes import Changes
@@ -63,6 +63,7 @@ class CriRuntime(ContainerRuntime):
         self._config = config
         self._client = CriClient(config)
         self._images = CriImages(self._client.channel)
+        self._pulls = Pulls(config.docker_login)
         self._files = SandboxFiles(config.data_dir / "cri")
         self._logs = Logs(
             config.data_dir.absolute() / "cri-logs", self._client, settings or Settings()
@@ -137,7 +138,7 @@ class CriRuntime(ContainerRuntime):
     ) -> None:
         pod = self._files.load(uid)
         refuse_apparmor(config)
-        image = await ensure_image(self._images, config, emit)
+        image = await self._pulls.ensure(self._images, config, emit)
         refuse_root(pod, config, image.user)
         sandbox = await self._sandboxes.ready(uid)
         if sandbox is None:

@@ -1,4 +1,4 @@
-"""Finds and lists Docker images, and pulls them with a pod's imagePullSecrets."""
+"""Finds, lists and pulls Docker images."""
 
 import base64
 import platform
@@ -11,11 +11,11 @@ import aiohttp
 import orjson
 
 from ...core.images.manifests import ImageError
-from ...core.images.pull_credentials import Login, matching
-from ...core.images.references import is_loaded, parse
+from ...core.images.pull_credentials import Login
 from ...core.pods.observed import Image
 from ...uninterrupted import in_thread
 from ..protocol import ContainerConfig, StartError
+from ..pulling import reference_of
 from . import pause
 from .engine import BAD_REQUEST, CONFLICT, NOT_FOUND, Docker, DockerError
 
@@ -29,6 +29,8 @@ OVERLAY = "overlay2"
 
 class DockerImages:
     """Image operations on the Docker engine."""
+
+    checks_access = False
 
     def __init__(self, docker: Docker) -> None:
         self._docker = docker
@@ -57,17 +59,10 @@ class DockerImages:
                 raise
         return None
 
-    async def pull_image(self, config: ContainerConfig) -> Image:
+    async def pull_image(self, config: ContainerConfig, logins: Sequence[Login] = ()) -> Image:
         """Pull a container's image. Raises StartError with the engine's error."""
-        try:
-            reference = parse(config.image)
-        except ValueError as error:
-            text = f'Failed to apply default image tag "{config.image}": {error}'
-            raise StartError("InvalidImageName", text) from error
-        if (image := await self.find_image(config.image)) and is_loaded(reference, image.names):
-            return image
-        failure = ""
-        for login in matching(reference, config.logins) or (None,):
+        reference, failure = reference_of(config.image), ""
+        for login in logins or (None,):
             failure = await self._pull(str(reference), reference.registry, login)
             if not failure and (image := await self.find_image(config.image)):
                 return image

@@ -38,7 +38,7 @@ from ..protocol import (
     StartError,
     discard_event,
 )
-from ..pulling import ensure_image
+from ..pulling import Pulls
 from ..refusals import refuse_apparmor, refuse_root, seccomp_text
 from ..sandbox_files import SandboxFiles
 from .containers import DockerContainers
@@ -92,6 +92,7 @@ class DockerRuntime(ContainerRuntime):
         self._clock = clock
         self._docker = connect()
         self._images = DockerImages(self._docker)
+        self._pulls = Pulls(config.docker_login)
         self._files = SandboxFiles(config.data_dir / "docker")
         self._containers = DockerContainers(config, self._docker)
         self._sandboxes = DockerSandboxes(config, self._containers, self._files)
@@ -195,7 +196,7 @@ class DockerRuntime(ContainerRuntime):
         pod = self._files.load(uid)
         refuse_apparmor(config)
         seccomp = seccomp_text(self._config, config.security.seccomp)
-        image = await ensure_image(self._images, config, emit)
+        image = await self._pulls.ensure(self._images, config, emit)
         refuse_root(pod, config, image.user)
         await self._remove_old_runs(uid, config)
         name = f"{self._config.node_name}-{uid}-{config.name}-{config.attempt}"
@@ -281,7 +282,7 @@ class DockerRuntime(ContainerRuntime):
         self, uid: str, config: ContainerConfig, emit: EmitEvent = discard_event
     ) -> Sequence[Path]:
         """Return an image's layers; a container that is never started pins them for the pod."""
-        image = await ensure_image(self._images, config, emit)
+        image = await self._pulls.ensure(self._images, config, emit)
         labels = labels_of(self._config, uid) | {NAME: f"{config.name}.image", ATTEMPT: "0"}
         tree: dict[str, Any] = {"Image": image.id, "Cmd": ["none"], "Labels": labels}
         name = f"{self._config.node_name}-{uid}-{config.name}.image"

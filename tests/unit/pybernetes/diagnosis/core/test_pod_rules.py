@@ -90,6 +90,17 @@ def test_the_summary_explains_why_a_container_is_not_running(status, container, 
     ]
 
 
+@pytest.mark.parametrize(
+    "message", ["toomanyrequests: pull quota exceeded", "unexpected status: 429 Too Many Requests"]
+)
+def test_a_rate_limit_is_named_and_a_login_is_advised(message):
+    scene = Scene()
+    scene.pod("web", {"state": waiting("ErrImagePull", message)})
+    [finding] = scene.everything()
+    assert finding.summary.endswith("the registry's rate limit is reached (429).")
+    assert "pybernetes up --docker-login" in finding.next
+
+
 def test_a_restriction_of_the_host_is_reported_with_its_fix():
     scene = Scene()
     scene.pod(

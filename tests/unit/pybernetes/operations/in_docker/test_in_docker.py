@@ -30,6 +30,7 @@ def error(tmp_path, monkeypatch, capsys):
         ("up --owner 0", "--owner is not supported"),
         ("up --multi-machine", "--multi-machine is not supported"),
         ("up --etcd-cafile ca.crt", "--etcd-cafile is not supported"),
+        ("up --docker-login", "--docker-login is not supported"),
         ("up --stores 2", "--stores: Invalid value: 2"),
         ("up --full", "the docker command is not installed"),
         ("restore file --machine-name a", "--machine-name is not supported"),

@@ -1,0 +1,131 @@
+"""The node's registry logins: those that `docker login` keeps in a file or a credential helper.
+
+Both are read for each pull, so a new login needs no restart. A helper's output may contain secrets,
+and is never quoted. Source: docker/docker-credential-helpers, README.md.
+"""
+
+import asyncio
+import os
+import shlex
+import signal
+from contextlib import suppress
+from pathlib import Path
+from weakref import WeakValueDictionary
+
+from ..core.images import pull_credentials
+from ..core.images.pull_credentials import DockerConfig, Login
+from ..core.images.references import Reference
+from ..uninterrupted import in_thread
+
+HELPER_TIMEOUT_S, REAP_TIMEOUT_S = 30.0, 5.0
+OUTPUT_BYTES_MAX = 1 << 20
+NO_CREDENTIALS = b"credentials not found in native keychain"
+"""The output of a helper that has no login for a registry."""
+
+
+class LoginError(Exception):
+    """The logins cannot be read; the message gives the reason."""
+
+
+class _Lookup:
+    """A lookup whose result serves all pulls that wait for it."""
+
+    def __init__(self) -> None:
+        self.lock = asyncio.Lock()
+        self.result: tuple[tuple[Login, ...], str] | None = None
+
+
+class DockerLogin:
+    """The logins of one config.json."""
+
+    def __init__(self, path: Path) -> None:
+        self._path = path
+        self._lookups: WeakValueDictionary[str, _Lookup] = WeakValueDictionary()
+
+    async def find(self, image: Reference) -> tuple[tuple[Login, ...], str]:
+        """Return the logins for an image, and the error that prevented reading them, if any."""
+        lookup = self._lookups.setdefault(image.name, _Lookup())
+        async with lookup.lock:
+            if lookup.result is None:
+                try:
+                    lookup.result = await self._logins(image), ""
+                except LoginError as error:
+                    lookup.result = (), str(error)
+                self._lookups.pop(image.name, None)
+            return lookup.result
+
+    async def _logins(self, image: Reference) -> tuple[Login, ...]:
+        config = await in_thread(read, self._path)
+        helper, server = config.helper_for(image), pull_credentials.helper_server(image)
+        if helper and (logins := await _ask_helper(helper, server)):
+            return logins
+        try:
+            return config.logins_for(image)
+        except ValueError as error:
+            raise LoginError(f"{self._path}: {error}") from None
+
+
+def read(path: Path) -> DockerConfig:
+    """Read a config.json. Raises LoginError."""
+    try:
+        if not path.is_file():
+            raise LoginError(f"{path} is not a file; `docker login` creates Docker's config.json")
+        return pull_credentials.docker_config(path.read_bytes())
+    except OSError as error:
+        raise LoginError(f"{path}: {error.strerror}") from None
+    except ValueError as error:
+        raise LoginError(f"{path}: {error}") from None
+
+
+async def _ask_helper(helper: str, server: str) -> tuple[Login, ...]:
+    """Return the login that a credential helper keeps, if any. Raises LoginError."""
+    try:
+        code, output = await _run(helper, server)
+        if code == 0:
+            return pull_credentials.helper_logins(output)
+        if output.strip() == NO_CREDENTIALS:
+            return ()
+        problem = f"exited with code {code}"
+    except FileNotFoundError:
+        raise LoginError(f"{helper} is not on the node agent's PATH") from None
+    except TimeoutError:
+        problem = f"did not finish in {HELPER_TIMEOUT_S:g} s"
+    except OSError as error:
+        problem = f"cannot be started: {error.strerror}"
+    except ValueError as error:
+        problem = f"printed an invalid response: {error}"
+    command = f"echo {shlex.quote(server)} | {shlex.quote(helper)} get"
+    raise LoginError(f"{helper} {problem}; try `{command}` as the node agent's user")
+
+
+async def _run(helper: str, server: str) -> tuple[int, bytes]:
+    """Return a helper's exit code and output. Raises OSError, or ValueError if that is too long."""
+    child = await asyncio.create_subprocess_exec(
+        *(helper, "get"),
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.DEVNULL,
+        start_new_session=True,
+    )
+    assert child.stdin is not None
+    assert child.stdout is not None
+    try:
+        async with asyncio.timeout(HELPER_TIMEOUT_S):
+            if not child.stdin.is_closing():  # it may have exited already
+                child.stdin.write(server.encode())
+            child.stdin.close()
+            output = bytearray()
+            while chunk := await child.stdout.read(OUTPUT_BYTES_MAX):
+                output += chunk
+                if len(output) > OUTPUT_BYTES_MAX:
+                    raise ValueError(f"it is longer than {OUTPUT_BYTES_MAX} bytes")
+            return await child.wait(), bytes(output)
+    except BaseException:
+        with suppress(ProcessLookupError):
+            os.killpg(child.pid, signal.SIGKILL)  # many helpers are scripts that start a program
+        with suppress(TimeoutError):  # a daemon that it started may hold the pipe
+            async with asyncio.timeout(REAP_TIMEOUT_S):
+                while await child.stdout.read(OUTPUT_BYTES_MAX):
+                    pass
+                await child.wait()
+        raise
