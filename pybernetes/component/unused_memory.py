@@ -6,6 +6,8 @@ import gc
 import time
 from contextlib import suppress
 
+from pybernetes.machinery.memo import forget_memoized
+
 SETTLED_AFTER_S = 5.0
 """The time after which a service's startup is considered complete."""
 TRIMMED_EVERY_S = 60.0
@@ -35,6 +37,7 @@ async def release_periodically() -> None:
     collect_at_s = 0.0
     while True:
         await asyncio.sleep(TRIMMED_EVERY_S)
+        forget_memoized()
         if time.monotonic() >= collect_at_s:
             started_s = time.thread_time()
             gc.collect()

@@ -25,7 +25,7 @@ _MISSING: Final = "Required value"
 def validate(type_: Type, tree: Json, path: str = "") -> list[Cause]:
     """Return the structural errors of a normalised tree; `path` is the tree's field path."""
     causes: list[Cause] = []
-    check = _checker(type_)
+    check = _checker(type_) if type_.handling is None else None  # the cache would keep a CRD
     if check is not None:
         check(tree, f"{path}." if path else "", causes)
     return causes
@@ -34,7 +34,7 @@ def validate(type_: Type, tree: Json, path: str = "") -> list[Cause]:
 def validate_update(type_: Type, new: Json, old: Json) -> list[Cause]:
     """Return the errors for immutable fields that an update changes."""
     causes = []
-    for path in _immutable_paths(type_):
+    for path in _immutable_paths(type_) if type_.handling is None else ():
         before, after = _at(old, path), _at(new, path)
         if before is not None and before != after:
             message = f"Invalid value: {_json_text(after)}: field is immutable"

@@ -81,6 +81,7 @@ from .storage.compaction import compact_regularly, compacting_if_full
 from .storage.etcd import Etcd
 from .storage.etcd_timings import Timings
 from .storage.expiry import Leases
+from .storage.retention import HISTORY_S, expire_regularly
 from .system_objects import SystemObjects
 from .webhooks.client import Webhooks
 from .workers.coordination import Worker
@@ -161,7 +162,7 @@ async def start(
     local = LocalServices(served, registry, transactor, caches, clock, ids)
     parts = (local, served, registry, caches, webhooks, clock, rng, tls, documents, metrics.outages)
     _supervise(tasks, "aggregator", partial(aggregator.run, Parts(*parts)))
-    _compact(config, etcd, reader, tasks)
+    _expire(config, etcd, caches, reader, watches, recorder, tasks)
     withdraw = _advertise(config, etcd, caches, bootstrap, worker, tasks)
     return Service(partial(_drain, documents.health, withdraw, caches, http, rpc, worker))
 
@@ -244,8 +245,19 @@ def _supervise(tasks: asyncio.TaskGroup, name: str, run: Callable[[], Awaitable[
     tasks.create_task(restarted_on_error(name, run), name=name)
 
 
-def _compact(config: Config, etcd: Etcd, reader: Reader, tasks: asyncio.TaskGroup) -> None:
-    """Start periodic compaction of the store, unless it is disabled."""
+def _expire(
+    config: Config,
+    etcd: Etcd,
+    caches: Caches,
+    reader: Reader,
+    watches: Watches,
+    recorder: Recorder,
+    tasks: asyncio.TaskGroup,
+) -> None:
+    """Expire the caches' history periodically, and compact the store unless that is disabled."""
+    period_s = config.compaction_interval_s or HISTORY_S
+    metrics = (watches.forget, recorder.forget, etcd.timings.forget)
+    tasks.create_task(expire_regularly(caches, period_s, reader.forget, *metrics), name="retention")
     if config.compacts:
         compacting = compact_regularly(etcd, config.compaction_interval_s, reader.forget)
         tasks.create_task(compacting, name="compaction")

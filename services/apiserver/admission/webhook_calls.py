@@ -54,6 +54,10 @@ class WebhookCalls:
         self._stage = stage
         self._conditions: dict[str, tuple[Hook, Conditions]] = {}
 
+    def forget(self) -> None:
+        """Drop the compiled match conditions after a configuration changed."""
+        self._conditions.clear()
+
     async def matches_request(self, invocation: Invocation[Hook], attributes: Attributes) -> bool:
         """Return whether the selectors and matchConditions match. Raises NotFound, Forbidden."""
         hook, target = invocation.hook, place_of(attributes)

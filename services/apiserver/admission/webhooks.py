@@ -52,6 +52,7 @@ class _Webhooks:
     def __init__(self, settings: WebhookSettings, configurations: Resource, stage: str) -> None:
         self._settings = settings
         self._stage = stage
+        self._configurations = settings.objects.of(configurations)
         self._hooks = Summary(settings.objects, configurations, _read)
         settings.resources.custom.listeners.append(lambda before, after: self._hooks.forget())
 
@@ -66,7 +67,9 @@ class _Webhooks:
     def _calls(self) -> "WebhookCalls":
         from .webhook_calls import WebhookCalls
 
-        return WebhookCalls(self._settings, self._stage)
+        calls = WebhookCalls(self._settings, self._stage)
+        self._configurations.listen(calls.forget)
+        return calls
 
     def _invocations(self, target: RequestTarget) -> "Sequence[Invocation[Hook]]":
         hooks = self._hooks.get()

@@ -113,8 +113,11 @@ class Definitions:
         if before.accepted.plural and (after is None or after.accepted != before.accepted):
             for name in self._names.refused(before.group):
                 self.queue.add(name)
-        if after is None or after.changed_at != before.changed_at:
-            self._caches.of(stored_by(before).resource).finish_all()
+        objects = self._caches.of(stored_by(before).resource)
+        is_respecified = after is None or after.changed_at != before.changed_at
+        objects.forget_encodings(of_objects=is_respecified)
+        if is_respecified:
+            objects.finish_all()
         if after is None:
             self._names.settle(before, is_refused=False)
             self._caches.leave(stored_by(before).resource)

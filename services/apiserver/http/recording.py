@@ -6,7 +6,7 @@ increase the cardinality.
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/endpoints/metrics/metrics.go.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Final
 
 from pybernetes.component.metrics import Histogram
@@ -88,6 +88,12 @@ class Recorder:
     def series(self) -> list[Series]:
         """Return all series recorded so far."""
         return list(self._series.values())
+
+    def forget(self, deleted: Collection[tuple[str, str]]) -> None:
+        """Drop the series of deleted resources, given by group and plural."""
+        for key in [key for key in self._series if (key[1], key[3]) in deleted]:
+            del self._series[key]
+            self.sli_seconds.pop(key[:-1], None)
 
     def of(self, request: http.Request, *, is_stream: bool) -> Series:
         """Return the series for a REST request."""

@@ -19,6 +19,7 @@ from pybernetes.machinery.errors import BadRequest, Gone
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core.watching.entry import Entry
+from ..core.watching.history import TOTAL_BYTES_MAX, Budget
 from ..core.watching.segments import Ordered
 from ..core.watching.selection import Selection
 from ..core.watching.watch_cache import selected
@@ -104,12 +105,15 @@ def page(
 class Snapshots:
     """An LRU cache of the snapshots of paginated lists."""
 
-    def __init__(self) -> None:
-        self._snapshots: OrderedDict[tuple[Resource, int], Ordered] = OrderedDict()
+    def __init__(self, budget: Budget) -> None:
+        self._budget = budget
+        self._snapshots: OrderedDict[tuple[Resource, int], tuple[Ordered, int]] = OrderedDict()
+        """Each snapshot, with the budget's `added_bytes` when it was taken."""
 
     def keep(self, resource: Resource, revision: int, objects: Ordered) -> None:
         """Store a resource's snapshot at a revision."""
-        self._snapshots[resource, revision] = objects
+        self.forget(0)
+        self._snapshots[resource, revision] = objects, self._budget.added_bytes
         self._snapshots.move_to_end((resource, revision))
         if len(self._snapshots) > SNAPSHOTS_MAX:
             self._snapshots.popitem(last=False)
@@ -117,14 +121,20 @@ class Snapshots:
     def find(self, resource: Resource, revision: int) -> Ordered | None:
         """Return the snapshot at a revision; None if it was evicted."""
         snapshot = self._snapshots.get((resource, revision))
-        if snapshot is not None:
-            self._snapshots.move_to_end((resource, revision))
-        return snapshot
+        if snapshot is None:
+            return None
+        self._snapshots.move_to_end((resource, revision))
+        return snapshot[0]
 
     def forget(self, before: int) -> None:
-        """Drop snapshots older than a revision, so that lists expire with compaction."""
-        for key in [key for key in self._snapshots if key[1] < before]:
-            del self._snapshots[key]
+        """Drop snapshots older than a revision, so that lists expire with compaction.
+
+        A snapshot keeps the objects that were replaced after it, so it is also dropped once those
+        may be larger than the whole watch history.
+        """
+        for key, (_, added_bytes) in list(self._snapshots.items()):
+            if key[1] < before or self._budget.added_bytes - added_bytes > TOTAL_BYTES_MAX:
+                del self._snapshots[key]
 
 
 def expired(start: str) -> Gone:

@@ -82,7 +82,7 @@ class Reader:
     def __init__(self, etcd: Etcd, caches: Caches) -> None:
         self._etcd = etcd
         self._caches = caches
-        self._snapshots = Snapshots()
+        self._snapshots = Snapshots(caches.budget)
 
     def forget(self, before: int) -> None:
         """Expire paginated lists whose snapshot is older than a revision."""

@@ -1,7 +1,7 @@
 """Opens watches: finds the start revision and the kind of watch that a resource needs."""
 
 import random
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from pybernetes.machinery.resource import Resource
 from pybernetes.schema.scheme import ResourceType
@@ -10,7 +10,7 @@ from ..core.custom.kind import CustomResource
 from ..core.watching.list_rules import check_watch
 from ..core.watching.selection import Selection
 from ..core.writing import versions
-from ..storage.cache import Caches
+from ..storage.cache import Caches, Owner
 from ..workers.coordination import Worker
 from .reader import parse_version
 from .watching import EventCounter, Watch, WatchOptions
@@ -32,6 +32,11 @@ class Watches:
     def event_counts(self) -> Mapping[Resource, int]:
         """The number of events sent to all watchers, by resource."""
         return {resource: tally.count for resource, tally in self._counters.items()}
+
+    def forget(self, deleted: Collection[Owner]) -> None:
+        """Drop the counters of deleted resources."""
+        for resource in [each for each in self._counters if (each.group, each.plural) in deleted]:
+            del self._counters[resource]
 
     async def request_progress(self) -> int:
         """Request a bookmark on every watch; return a revision that all of them will reach."""

@@ -17,6 +17,7 @@ from pybernetes.machinery.errors import NO_QUORUM, STOPPING, ApiError, Timeout
 from pybernetes.machinery.resource import Resource
 
 from ..core.watching.entry import Entry, FieldsOf, with_version
+from ..core.watching.history import Budget
 from ..core.watching.selection import Selection
 from ..core.watching.unreadable import StoredVersions, Unreadable, decoding_fault, read_error
 from ..core.watching.watch_cache import Clock, WatchCache
@@ -98,13 +99,14 @@ class Caches:
         """How many objects of each resource were read when the caches were filled."""
         self.unreadable = UnreadableObjects()
         """Objects that cannot be read; a cache keeps their last readable state, if any."""
+        self.budget = Budget()
         self._etcd = etcd
         self._layout = layout
         self._versions: dict[Owner, StoredVersions] = {}
         self._is_outdated = self._is_stopping = False
         self._clock = Clock()
-        self._loaded_at = 0
-        self._caches = {owner: WatchCache(self._clock) for owner in layout.resources()}
+        self._empty_since = 0  # for every resource that has no cache
+        self._caches = {each: WatchCache(self._clock, 0, self.budget) for each in self.loaded}
         self._fields_of = fields_of
         self._fields = {owner: fields_of(*owner) for owner in layout.resources()}
         self._listeners: dict[Owner, Listener] = {}
@@ -124,7 +126,7 @@ class Caches:
 
     def _add_cache(self, owner: Owner) -> WatchCache:
         """Create a cache; those of custom resources are created on first use."""
-        cache = self._caches[owner] = WatchCache(self._clock, self._loaded_at)
+        cache = self._caches[owner] = WatchCache(self._clock, self._empty_since, self.budget)
         self._fields[owner] = self._fields_of(*owner)
         return cache
 
@@ -176,6 +178,22 @@ class Caches:
     def forget_versions(self, resource: Resource) -> None:
         """Drop the versions of a deleted CRD."""
         self._versions.pop((resource.group, resource.plural), None)
+
+    def expire_history(self, revision: int) -> set[Owner]:
+        """Drop old events, and the caches of CRDs deleted by then; return those resources."""
+        deleted = set()
+        for owner, cache in list(self._caches.items()):
+            history = cache.history
+            history.expire(revision)
+            is_defined = owner in self._layout.stored or owner in self._versions
+            if is_defined or history.newest > revision or not cache.is_unused:
+                continue
+            history.shrink_to(0)
+            self._empty_since = max(self._empty_since, history.floor)
+            del self._caches[owner], self._fields[owner]
+            self.loaded.pop(owner, None)
+            deleted.add(owner)
+        return deleted
 
     def counts(self) -> Mapping[tuple[str, str], int]:
         """Return the number of objects by resource."""
@@ -233,8 +251,10 @@ class Caches:
         for owner, fault in unreadable:
             self.unreadable.add(owner, fault)
         self.claims = claims
-        self._loaded_at = revision
+        self._empty_since = revision
         for owner, entries in loaded.items():
+            if owner not in self._caches:  # it expired meanwhile
+                self._add_cache(owner)
             self._caches[owner].refill(entries, revision)
             self.loaded[owner] = self.loaded.get(owner, 0) + len(entries)
         for owner, listener in list(self._listeners.items()):

@@ -1,6 +1,6 @@
 """Latency metrics of etcd requests, by operation and resource."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 
 from pybernetes.component.metrics import Histogram
 
@@ -29,6 +29,11 @@ class Timings:
         if histogram is None:
             histogram = self.histograms[labels] = Histogram(DURATIONS_S)
         histogram.observe(seconds)
+
+    def forget(self, deleted: Collection[tuple[str, str]]) -> None:
+        """Drop the histograms of deleted resources, given by group and plural."""
+        for labels in [each for each in self.histograms if each[1:] in deleted]:
+            del self.histograms[labels]
 
 
 def operation_of(guards: Mapping[str, int], puts: Mapping[str, bytes]) -> tuple[str, str]:

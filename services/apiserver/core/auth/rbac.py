@@ -87,6 +87,8 @@ class Policy:
         old = self._bindings.pop(key, None)
         if old is not None:
             self._bound[old.role].discard(key)
+            if not self._bound[old.role]:
+                del self._bound[old.role]
             for holder in self._holders(old):
                 holder.bindings.pop(key, None)
                 holder.rules = None

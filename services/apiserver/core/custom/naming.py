@@ -40,6 +40,8 @@ class NamesInUse:
                 used[name] += by
                 if not used[name]:
                     del used[name]
+        if not self._resources[group] and not self._kinds[group]:
+            del self._resources[group], self._kinds[group]
 
     def settle(self, definition: Definition, *, is_refused: bool) -> None:
         """Record whether a CRD has a name conflict."""
@@ -48,14 +50,16 @@ class NamesInUse:
             waiting[definition.name] = None
         else:
             waiting.pop(definition.name, None)
+        if not waiting:
+            del self._refused[definition.group]
 
     def refused(self, group: str) -> list[str]:
         """Return the CRDs of a group that have name conflicts."""
-        return list(self._refused[group])
+        return list(self._refused.get(group, ()))
 
     def of(self, group: str) -> tuple[Container[str], Container[str]]:
         """Return the resource names and the kind names in use in a group."""
-        return self._resources[group], self._kinds[group]
+        return self._resources.get(group, ()), self._kinds.get(group, ())
 
 
 def is_settled(definition: Definition) -> bool:

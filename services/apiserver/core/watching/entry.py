@@ -107,6 +107,10 @@ class Entry:
             encoded = forms[name] = trimmed(make(self.raw))
         return encoded
 
+    def bare(self) -> "Entry":
+        """Return a copy without what was computed from the JSON."""
+        return Entry(self.key, self.namespace, self.raw, self.revision, self._fields_of)
+
     def at(self, revision: int) -> "Entry":
         """Return the same object with a later resourceVersion."""
         raw = with_version(without_version(self.raw), revision)

@@ -5,21 +5,15 @@ JSON is built once per change and shared by all lists and watchers.
 Source: Kubernetes staging/src/k8s.io/apiserver/pkg/storage/cacher.
 """
 
-from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 
 from pybernetes.machinery.errors import Gone
 
 from .entry import Entry
+from .history import Budget, Event, History
 from .segments import Ordered, Segment, Segments
 from .selection import Selection
 from .watchers import Watchers
-
-HISTORY_EVENTS_MAX = 4_096
-"""The number of events that a watch can resume across; an older watch must relist."""
-
-HISTORY_BYTES_MAX = 32 << 20
-"""Enough for HISTORY_EVENTS_MAX pods; larger objects get a shorter history."""
 
 PENDING_EVENTS_MAX = 10_000
 PENDING_BYTES_MAX = 8 << 20
@@ -59,44 +53,21 @@ class Delivery:
         return encoded
 
 
-class Event:
-    """One change, with the new and the old object."""
+def _type_for(event: Event, selection: Selection) -> str:
+    """Return an event's type for a selection, or "". An update can look like a deletion."""
+    is_selected = event.entry is not None and selection.matches(event.entry)
+    was_selected = event.previous is not None and selection.matches(event.previous)
+    if is_selected:
+        return "MODIFIED" if was_selected else "ADDED"
+    return "DELETED" if was_selected else ""
 
-    __slots__ = ("_deliveries", "entry", "previous", "revision")
 
-    def __init__(self, revision: int, entry: Entry | None, previous: Entry | None) -> None:
-        self.revision = revision
-        self.entry = entry
-        self.previous = previous
-        self._deliveries: dict[str, Delivery] = {}
-
-    @property
-    def size(self) -> int:
-        """The bytes retained only by the event history: the size of the old object."""
-        return 0 if self.previous is None else len(self.previous.raw)
-
-    def delivery_for(self, selection: Selection) -> Delivery | None:
-        """Return the event as a watcher of this selection sees it; an update can look like a
-        deletion.
-        """
-        is_selected = self.entry is not None and selection.matches(self.entry)
-        was_selected = self.previous is not None and selection.matches(self.previous)
-        if is_selected:
-            return self._delivery("MODIFIED" if was_selected else "ADDED")
-        return self._delivery("DELETED") if was_selected else None
-
-    def _delivery(self, type: str) -> Delivery:
-        delivery = self._deliveries.get(type)
-        if delivery is None:
-            if type == "DELETED":
-                assert self.previous is not None
-                entry = self.previous.at(self.revision)
-            else:
-                assert self.entry is not None
-                entry = self.entry
-            before = self.previous if type == "MODIFIED" else None
-            delivery = self._deliveries[type] = Delivery(type, entry, before)
-        return delivery
+def _delivery(event: Event, type: str) -> Delivery:
+    if type == "DELETED":
+        assert event.previous is not None
+        return Delivery(type, event.previous.at(event.revision))
+    assert event.entry is not None
+    return Delivery(type, event.entry, event.previous if type == "MODIFIED" else None)
 
 
 class Watcher:
@@ -175,14 +146,14 @@ class Clock:
 class WatchCache:
     """The objects of one resource as of `revision`, and a history of recent events."""
 
-    def __init__(self, clock: Clock | None = None, floor: int = 0) -> None:
+    def __init__(
+        self, clock: Clock | None = None, floor: int = 0, budget: Budget | None = None
+    ) -> None:
         """Start empty; `floor` is the revision since which the resource has been empty."""
         self._clock = clock or Clock()
-        self._floor = floor  # every later event is in the history
+        self.history = History(budget or Budget(), floor)
         self._progress_requested = 0  # the revision of the last progress request
         self._objects = Segments()
-        self._history: deque[Event] = deque()
-        self._history_bytes = 0
         self._watchers: Watchers[Watcher] = Watchers()
         self._listeners: list[Callable[[], None]] = []
 
@@ -195,6 +166,11 @@ class WatchCache:
     def revision(self, revision: int) -> None:
         self._clock.revision = revision
 
+    @property
+    def is_unused(self) -> bool:
+        """Whether the cache has no objects, watchers or listeners."""
+        return not (len(self._objects) or self._listeners or any(self._watchers))
+
     def __len__(self) -> int:
         return len(self._objects)
 
@@ -204,9 +180,8 @@ class WatchCache:
     def refill(self, entries: Iterable[Entry], revision: int) -> None:
         """Replace the contents at a revision, clear the history and terminate all watches."""
         self._objects = Segments(entries)
-        self._history.clear()
-        self._history_bytes = 0
-        self._floor = self.revision = revision
+        self.history.shrink_to(0)
+        self.history.floor = self.revision = revision
         self.cut_all()
         for listener in self._listeners:
             listener()
@@ -219,19 +194,19 @@ class WatchCache:
         for listener in self._listeners:
             listener()
         event = Event(revision, entry, previous)
-        self._add_to_history(event)
+        self.history.add(event)
+        deliveries: dict[str, Delivery] = {}
         for group in self._watchers.candidates(entry, previous):
-            delivery = event.delivery_for(group.selection)
-            if delivery is not None:
+            if type := _type_for(event, group.selection):
+                delivery = deliveries.get(type)
+                if delivery is None:
+                    delivery = deliveries[type] = _delivery(event, type)
                 for watcher in list(group.watchers.values()):
                     watcher.offer(delivery, revision)
 
     def expire(self, revision: int) -> None:
         """Terminate all watches; resuming from before `revision` then gets Gone and must relist."""
-        history = self._history
-        while history and history[0].revision <= revision:
-            self._history_bytes -= history.popleft().size
-        self._floor = max(self._floor, revision)
+        self.history.drop_through(revision)
         self.cut_all()
 
     def replace(self, key: str, entry: Entry | None) -> None:
@@ -240,9 +215,14 @@ class WatchCache:
         for listener in self._listeners:
             listener()
 
+    def forget_encodings(self, *, of_objects: bool) -> None:
+        """Drop what lists cached for a former CRD, and optionally each object's conversions."""
+        entries = self.select("", Selection())
+        self._objects = Segments(map(Entry.bare, entries) if of_objects else entries)
+
     def last_change_of(self, matches: Callable[[Entry], object]) -> int:
         """Return the latest revision in the history whose old or new object matches, or 0."""
-        for event in reversed(self._history):
+        for event in self.history.newest_first():
             if any(entry and matches(entry) for entry in (event.entry, event.previous)):
                 return event.revision
         return 0
@@ -250,15 +230,6 @@ class WatchCache:
     def listen(self, listener: Callable[[], None]) -> None:
         """Register a permanent callback that is called whenever any object changes."""
         self._listeners.append(listener)
-
-    def _add_to_history(self, event: Event) -> None:
-        history = self._history
-        history.append(event)
-        self._history_bytes += event.size
-        while len(history) > HISTORY_EVENTS_MAX or self._history_bytes > HISTORY_BYTES_MAX:
-            evicted = history.popleft()
-            self._history_bytes -= evicted.size
-            self._floor = evicted.revision
 
     def get(self, key: str) -> Entry | None:
         return self._objects.get(key)
@@ -280,14 +251,13 @@ class WatchCache:
 
         The caller ends it with `unwatch`.
         """
-        if after < self._floor:
-            raise Gone(f"too old resource version: {after} ({self._floor})")
+        if after < self.history.floor:
+            raise Gone(f"too old resource version: {after} ({self.history.floor})")
         watcher = Watcher(selection, after, wake)
         watcher.needs_progress = after < self._progress_requested
-        for event in self._since(after):
-            delivery = event.delivery_for(selection)
-            if delivery is not None:
-                watcher.offer(delivery, event.revision)
+        for event in self.history.since(after):
+            if not watcher.is_cut and (type := _type_for(event, selection)):
+                watcher.offer(_delivery(self._replayed(event), type), event.revision)
         if watcher.is_cut:
             raise Gone(f"too old resource version: {after} ({self.revision})")
         self._watchers.add(watcher)
@@ -315,14 +285,13 @@ class WatchCache:
         """Unregister a watcher."""
         self._watchers.remove(watcher)
 
-    def _since(self, revision: int) -> list[Event]:
-        events: list[Event] = []
-        for event in reversed(self._history):
-            if event.revision <= revision:
-                break
-            events.append(event)
-        events.reverse()
-        return events
+    def _replayed(self, recorded: Event) -> Event:
+        """Copy an event, so that the encodings that a watch adds do not stay in the history."""
+        event = recorded.bare()
+        live = event.entry and self._objects.get(event.entry.key)
+        if live is not None and live.revision == event.revision:
+            event.entry = live  # its encodings are shared
+        return event
 
 
 def selected(

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from pybernetes.machinery.errors import BadRequest
 from pybernetes.machinery.resource import Resource
 from pybernetes.services.apiserver.core.watching.entry import Entry
+from pybernetes.services.apiserver.core.watching.history import TOTAL_BYTES_MAX, Budget
 from pybernetes.services.apiserver.core.watching.segments import Segments
 from pybernetes.services.apiserver.core.watching.selection import Selection
 from pybernetes.services.apiserver.reading.paging import (
@@ -64,7 +65,7 @@ def test_remaining_item_count_is_omitted_with_a_selector() -> None:
 
 
 def test_least_recently_used_snapshots_are_evicted() -> None:
-    snapshots = Snapshots()
+    snapshots = Snapshots(Budget())
     objects = Segments().snapshot()
     for revision in range(1, SNAPSHOTS_MAX + 2):
         snapshots.keep(PODS, revision, objects)
@@ -92,3 +93,12 @@ def test_expired_continue_error_has_a_token_to_resume_with() -> None:
     status = expired("default/a\0").to_status()
     assert (status["code"], status["reason"]) == (410, "Expired")
     assert Token.decode(status["metadata"]["continue"]) == Token(NEWEST, "default/a\0")
+
+
+def test_snapshot_is_dropped_once_too_much_was_replaced_after_it() -> None:
+    budget, objects = Budget(), Segments()
+    snapshots = Snapshots(budget)
+    for revision in (1, 2, 3, 4):
+        snapshots.keep(PODS, revision, objects)
+        budget.added_bytes += TOTAL_BYTES_MAX // 2
+    assert [snapshots.find(PODS, each) for each in (1, 2)] == [None, objects]

@@ -5,7 +5,7 @@ import pytest
 
 from pybernetes.machinery import fields, labels
 from pybernetes.machinery.errors import Gone
-from pybernetes.services.apiserver.core.watching import watch_cache
+from pybernetes.services.apiserver.core.watching import history, watch_cache
 from pybernetes.services.apiserver.core.watching.entry import Entry, with_version, without_version
 from pybernetes.services.apiserver.core.watching.selection import Selection
 from pybernetes.services.apiserver.core.watching.watch_cache import WatchCache, Watcher
@@ -87,7 +87,7 @@ def test_watch_from_a_future_revision_skips_older_events() -> None:
 
 
 def test_watch_from_before_the_history_raises_gone(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(watch_cache, "HISTORY_EVENTS_MAX", 2)
+    monkeypatch.setattr(history, "EVENTS_MAX", 2)
     cache = WatchCache()
     for revision in range(1, 6):
         put(cache, entry("a", revision))
