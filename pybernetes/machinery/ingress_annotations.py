@@ -43,6 +43,8 @@ _RESTRICTS: Final = (
     r"|satisfy|modsecurity|owasp|jwt|middlewares|plugins|tls\.options|ssl-passthrough"
     r"|proxy-ssl-(secret|verify)|client-ca|^config-|^waf|^methods$|^headers\.|router\.entrypoints"
 )
+_COVERS_HOST: Final = r"auth-tls-|server-snippet|client-ca|tls\.options"
+_HOST_NAME: Final = r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?"
 _OFF: Final = r"false|off|0"
 _SATISFIED: Final = {
     r"(allow|white)-?list(-source-range)?|inbound-cidrs": r"(.*[\s,])?0\.0\.0\.0/0([\s,].*)?",
@@ -77,6 +79,7 @@ def unsupported(annotations: Mapping[str, str]) -> list[str]:
         if key not in SUPPORTED
         and re.match(_CONTROLLER_PREFIX, key)
         and not _is_satisfied(key.partition("/")[2], value.strip())
+        and (key != NGINX + "server-alias" or re.search(r"[^a-zA-Z0-9.,\s-]", value))
         and not (
             key.startswith(NGINX + "auth-tls-")
             and annotations.get(NGINX + "auth-tls-verify-client") == "off"
@@ -103,14 +106,37 @@ def restricts_access(key: str, value: str) -> bool:
     return re.search(_RESTRICTS, name) is not None
 
 
+def restricting(annotations: Mapping[str, str]) -> list[str]:
+    """Return the unsupported annotations that close an Ingress."""
+    return [key for key in unsupported(annotations) if restricts_access(key, annotations[key])]
+
+
+def covers_host(key: str) -> bool:
+    """Return whether an annotation restricts the other Ingresses of its host too."""
+    return re.search(_COVERS_HOST, key.partition("/")[2]) is not None
+
+
+def asks_for_protection(annotations: Mapping[str, str]) -> bool:
+    """Return whether any annotation restricts access, even if it is invalid."""
+    supported = (key for key in annotations if key in SUPPORTED and "passthrough" not in key)
+    return any(restricts_access(key, "") for key in supported) or bool(restricting(annotations))
+
+
+def aliases(annotations: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the names in `server-alias`, without wildcards and regular expressions."""
+    names = (x.strip().lower() for x in annotations.get(NGINX + "server-alias", "").split(","))
+    return tuple(sorted({each for each in names if re.fullmatch(_HOST_NAME, each)}))
+
+
 def warnings(annotations: Mapping[str, str]) -> Iterator[str]:
     """Yield a message for each unsupported annotation."""
     for key in unsupported(annotations):
-        effect = (
-            "it may restrict access, so all requests get 403"
-            if restricts_access(key, annotations[key])
-            else "it has no effect"
-        )
+        effect = "it has no effect"
+        if restricts_access(key, annotations[key]):
+            scope = ", in every Ingress of its hosts" * covers_host(key)
+            effect = f"it may restrict access, so all requests get 403{scope}"
+        elif key == NGINX + "server-alias":
+            effect = "wildcards and regular expressions in it have no effect"
         yield f'annotation "{key}" is not supported by the built-in Ingress controller: {effect}'
 
 

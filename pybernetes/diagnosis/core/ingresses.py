@@ -34,6 +34,14 @@ _PROBLEMS: Final = {
         "refers to a Secret that is missing or unusable",
         "Create or correct the Secret, or name another",
     ),
+    "HostClosed": (
+        "is closed, because the built-in controller cannot enforce an annotation for its host",
+        "Remove that annotation from the other Ingress, or change the host",
+    ),
+    "DefaultBackendLimited": (
+        "has a defaultBackend that does not get all other requests",
+        "Add a rule for the requests that it should get",
+    ),
     "Conflict": ("conflicts with another Ingress", "Change the host or the path"),
 }
 _SOURCE_RANGES: Final = {"allowlist": True, "whitelist": True, "denylist": False}
@@ -83,15 +91,16 @@ def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
     ref, ignored = Ref.of(ingress), list[str]()
     by_reason: dict[str, list[str]] = {}
     for reason, message in ingress_problems.of(inquiry, ingress):
+        if reason == "DefaultBackendLimited" and not inquiry.is_explaining:
+            continue
         is_harmless = reason == "UnsupportedAnnotation" and _NO_EFFECT in message
         (ignored if is_harmless else by_reason.setdefault(reason, [])).append(message)
     for reason, messages in by_reason.items():
         problem, advice = _PROBLEMS.get(reason, _OTHER_PROBLEM)
         summary, step = f"{ref.title} {problem}.", f"{advice}: {kubectl('edit', ref)}"
         shown = messages[:NAMES_SHOWN]
-        yield Cause(
-            reason, summary, (ref,), shown, step, WARNING if reason == "Conflict" else ERROR
-        )
+        severity = WARNING if reason in ("Conflict", "DefaultBackendLimited") else ERROR
+        yield Cause(reason, summary, (ref,), shown, step, severity)
     if ignored and inquiry.is_explaining:
         summary = f"{ref.title} has annotations that are ignored."
         step = f"Remove them if the application works without them: {kubectl('edit', ref)}"

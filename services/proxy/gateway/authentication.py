@@ -82,13 +82,13 @@ class Authentication:
     async def _send(self, auth: ExternalAuth, request: Request, client: "_AuthClient") -> None:
         gateway, origin, target = self._gateway, self._routed.origin, auth.target
         if target is None:
-            self._serve(self._router, request, client)
+            self._serve(self._router, request, client, is_own_host="$" in auth.authority)
             return
         if isinstance(target.service, ExternalRef):
             await gateway.resolve(target.service, self._rule.owner)
             for each in gateway.endpoints.backends(target.service):
                 if (site := gateway.sites.get(each)) is not None:
-                    self._serve(site.router, request, client)
+                    self._serve(site.router, request, client, is_own_host=False)
                     return
         original = Request(request.method, b"", self._routed.request.authority, [], None)
         rule = replace(self._rule, rewrite_host="", request_headers=None, response_headers=None)
@@ -97,9 +97,11 @@ class Authentication:
         request.headers += access.without(forwarding, (x.encode() for x, _ in auth.request_headers))
         client.start(gateway, Exchange(gateway, client, origin.client_ip, request, rule, target))
 
-    def _serve(self, router: Router, request: Request, client: "_AuthClient") -> None:
+    def _serve(
+        self, router: Router, request: Request, client: "_AuthClient", *, is_own_host: bool
+    ) -> None:
         """Serve a request for one of the gateway's own hosts, without a connection to itself."""
-        found = router.route(request, None)
+        found = router.route_auth(request, is_own_host)
         policy = found[0].policy
         if policy and policy.access and policy.access.external:
             raise HttpError(500, f"{found[0].owner} serves it, and has an auth-url itself")

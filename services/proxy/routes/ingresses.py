@@ -14,6 +14,7 @@ from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
 from ..core.gateway.model import Certificate, Port
 from ..core.routes import addresses, ingress
 from ..core.routes.addresses import Published
+from ..core.routes.ingress_hosts import Compiled, Host
 from ..core.routes.references import Problem
 from .certificates import default_certificate
 from .lookups import Key, Lookups
@@ -38,7 +39,8 @@ class Ingresses:
         self._lookups = lookups
         self._publisher = publisher
         self._writer = writer
-        self._compiled: dict[Key, ingress.Compiled] = {}
+        self._compiled: dict[Key, Compiled] = {}
+        self._hosts: dict[str, Host] = {}
         self._conflicts: dict[tuple[str, str], list[Problem]] = {}
         self._reported: dict[Key, tuple[str, set[Problem]]] = {}
         self._warned_s: dict[Key, float] = {}
@@ -94,10 +96,12 @@ class Ingresses:
 
     def _merge(self) -> None:
         self._ports, self._conflicts = (), {}
-        if self._compiled:
+        if compiled := self._compiled.values():
             data_dir = self._proxy.config.data_dir
             self._default = self._default or default_certificate(data_dir, SystemClock().now())
-            self._ports, self._conflicts = ingress.merge(self._compiled.values(), self._default)
+            self._ports, self._conflicts = ingress.merge(compiled, self._default, self._hosts)
+        else:
+            self._hosts.clear()
 
     def _publish(self) -> Published:
         """Publish the ports, or release them if no Ingress is served.

@@ -132,17 +132,19 @@ def test_ingress_is_served_and_its_address_is_reported(shop: Pyb) -> None:
     api = ingress_path("/api/(.*)", type_="ImplementationSpecific")
     shop.apply(
         ingress("shop", "shop.localhost", api, nginx={"rewrite-target": "/$1"}),
-        ingress("admin", "shop.localhost", ingress_path("/admin"), nginx={"auth-tls-secret": "ca"}),
+        ingress("admin", "admin.localhost", ingress_path("/a"), nginx={"auth-tls-secret": "ca"}),
+        ingress("beside", "admin.localhost", ingress_path("/b")),
         ingress("copied", "copied.localhost", ingressClassName="nginx"),
     )
     controller = controller_service(shop)
     port, address = localhost_ports(controller)[80], controller.status.load_balancer.ingress[0].ip
     assert get(port, "shop.localhost", "/api/cart?id=1") == (200, "/cart?id=1")
-    assert get(port, "shop.localhost", "/admin")[0] == 403
+    assert [get(port, "admin.localhost", each)[0] for each in ("/a", "/b")] == [403, 403]
     assert get(port, "copied.localhost")[0] == 404
     assert shop.get("ingresses", "shop")["status"]["loadBalancer"]["ingress"] == [{"ip": address}]
     assert "http://shop.localhost" in events(shop, "shop")["Serving"]
     assert "auth-tls-secret" in events(shop, "admin")["UnsupportedAnnotation"]
+    assert "/admin applies to the host" in events(shop, "beside")["HostClosed"]
     assert "IngressClassNotFound" in events(shop, "copied")
     assert status.urls(shop.cluster.spec)["Ingress"][0].startswith("http://localhost")
 

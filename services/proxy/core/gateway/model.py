@@ -193,6 +193,8 @@ class Rule:
     """A fixed response status, set if the route is closed or invalid."""
     is_protected: bool = False
     """Whether access is restricted, so that every spelling of the path must get this rule."""
+    is_default: bool = False
+    """Whether it is an Ingress's default backend, which never gets an auth request."""
     policy: Policy | None = None
     redirect: Redirect | None = None
     targets: tuple[Target, ...] = ()
@@ -232,6 +234,12 @@ class VirtualHost:
     hostname: str
     """A name, `*.suffix`, or empty for any host."""
     rules: tuple[Rule, ...] = ()
+    locations: tuple[Rule, ...] = ()
+    """Only for a protected host of Ingresses: ingress-nginx's locations, for the decoded path.
+
+    If the first that matches is protected, it has priority over `rules`. No request for such a
+    host goes to a less specific one.
+    """
     is_one_label: bool = False
     """The `*` stands for exactly one label (Ingress), not for one or more (Gateway API)."""
 

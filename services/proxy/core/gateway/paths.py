@@ -38,7 +38,21 @@ def normalize(path: str) -> str:
     """
     if _MALFORMED.search(path):
         raise HttpError(400, "malformed percent-encoding in the path")
-    segments = _ESCAPE_OR_RAW.sub(_canonical, path).split("/")
+    return _resolved(_ESCAPE_OR_RAW.sub(_canonical, path))
+
+
+def nginx_reading(path: str) -> str:
+    """Return a path as nginx matches it: decoded first, and then resolved. Raises HttpError."""
+    if "%" not in path:
+        return path
+    decoded = unquote_to_bytes(path.encode("latin-1")).decode(errors="replace")
+    if decoded.endswith("\n"):  # `$` matches before it in PCRE, but not in RE2
+        raise HttpError(400, "the path ends with a line break")
+    return _resolved(decoded)
+
+
+def _resolved(path: str) -> str:
+    segments = path.split("/")
     resolved: list[str] = []
     for segment in segments:
         if segment == "..":

@@ -12,9 +12,10 @@ from pybernetes.machinery.cached import cached_property
 from . import paths
 from .hosts import HostTable, parse_authority
 from .messages import HttpError, Request, value_of
-from .model import Certificate, Listener, Match, Port, Rule, Target, ValueMatch
+from .model import Certificate, Listener, Match, Port, Rule, Target, ValueMatch, VirtualHost
 
 _ABSOLUTE_FORM: Final = re.compile(rb"https?://([^/?#]+)/?(.*)", re.IGNORECASE | re.DOTALL)
+_IPV4: Final = re.compile(r"[0-9.]+")
 _NOT_IN_TARGET: Final = re.compile(rb"[\x00-\x20\x7f#]")
 
 
@@ -55,13 +56,15 @@ class _Listener:
         self.passthrough = HostTable(listener.passthrough)
         self.certificates = HostTable(listener.certificates)
         self.first_certificate = listener.certificates[0][1] if listener.certificates else None
-        matches = (rule.match for host in listener.hosts for rule in host.rules)
+        matches = (rule.match for host in listener.hosts for rule in host.rules + host.locations)
         self._regexes = [each for match in matches for each in _regexes(match)]
 
     def rule_for(self, host: str, path: str, query: str, request: Request) -> Rule | None:
         for virtual in self.hosts.matches(host):
             if virtual.is_one_label and virtual.hostname.count(".") not in (0, host.count(".")):
                 continue
+            if virtual.locations and (location := _protected(virtual, path, query, request)):
+                return location
             for rule in virtual.rules:
                 match = rule.match
                 if (
@@ -72,6 +75,8 @@ class _Listener:
                     or _matches_conditions(match, query, request)
                 ):
                     return rule
+            if virtual.locations:
+                break
         return None
 
     def rule_for_any_spelling(
@@ -84,9 +89,16 @@ class _Listener:
         path = paths.normalize(sent)
         paths.check_length(path)
         lenient, rule = paths.lenient_reading(path), self.rule_for(host, path, query, request)
-        if lenient != path:
-            other = self.rule_for(host, lenient, query, request)
-            if other is not None and other is not rule and (other.status or other.is_protected):
+        if "%2f" in sent.lower() and paths.has_dot_segment(sent):  # nginx decodes, then resolves
+            other = self.rule_for(host, sent, query, request)
+            if other is not None and other is not rule and other.is_protected:
+                raise HttpError(400, "ambiguous dot segment in the path")
+        other = self.rule_for(host, lenient, query, request) if lenient != path else None
+        if other is not None and (other.status or other.is_protected):
+            is_served = not (other.status or other.redirect)
+            if is_served and rule and rule.is_protected and _access(rule) != _access(other):
+                raise HttpError(400, "the path could belong to two protected routes")
+            if other is not rule or _lacks_groups(other, path):
                 return other, lenient
         if rule is None or sent == path or paths.has_dot_segment(sent):
             return rule, path
@@ -146,6 +158,49 @@ class Router:
         if rule is None:
             raise HttpError(404, "no route matches the request")
         return rule, path, mark + query
+
+    def route_auth(self, request: Request, is_own_host: bool) -> tuple[Rule, str, str]:
+        """Like `route`, for a request to an auth-url, which no fallback may answer.
+
+        `is_own_host` says that its host is that of the protected request, which may be a wildcard.
+        """
+        found, host = self.route(request, None), parse_authority(request.authority)[0]
+        listener, name = self._listeners.best(host), "" if _IPV4.fullmatch(host) else host
+        for virtual in listener.hosts.matches(host) if listener else ():
+            is_intended = bool(virtual.locations) if is_own_host else virtual.hostname == name
+            rules = virtual.rules + virtual.locations if is_intended else ()
+            if not found[0].is_default and any(each is found[0] for each in rules):
+                return found
+        raise HttpError(404, f"no Ingress has a rule for {host}{found[1]}")
+
+
+def _protected(virtual: VirtualHost, path: str, query: str, request: Request) -> Rule | None:
+    decoded = paths.nginx_reading(path)
+    for rule in virtual.locations:
+        if matches_location(rule.match, decoded) and _matches_conditions(
+            rule.match, query, request
+        ):
+            return rule if rule.is_protected else None
+    return None
+
+
+def matches_location(match: Match, decoded: str) -> bool:
+    """Return whether a path from `paths.nginx_reading` matches one of `VirtualHost.locations`."""
+    if match.path_type == "regex":
+        return path_groups(match, decoded) is not None
+    if match.path_type == "exact":
+        return decoded == match.path
+    return (decoded + "/").startswith(match.path.rstrip("/") + "/")
+
+
+def _access(rule: Rule) -> object:
+    return rule.status, rule.policy and rule.policy.access
+
+
+def _lacks_groups(rule: Rule, path: str) -> bool:
+    """Return whether a regex location matches only the decoded path, so cannot rewrite this one."""
+    is_template = rule.rewrite_path is not None and rule.rewrite_path.kind == "template"
+    return is_template and not _matches_path(rule.match, path)
 
 
 def _check_characters(target: bytes) -> None:

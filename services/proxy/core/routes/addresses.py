@@ -164,16 +164,18 @@ def with_addresses(
 def _remap_host(
     host: VirtualHost, number: int, moved: Mapping[int, int], aliases: Mapping[int, int]
 ) -> VirtualHost:
-    if not any(rule.redirect for rule in host.rules):
+    def remapped(rules: Iterable[Rule]) -> Iterator[Rule]:
+        for rule in rules:
+            if number in aliases and (aliased := _remap_rule(rule, number, aliases)) is not rule:
+                via_alias = ValueMatch(name="host", value=f".*:{aliases[number]}", is_regex=True)
+                match = replace(rule.match, headers=(*rule.match.headers, via_alias))
+                yield replace(aliased, match=match)
+            yield _remap_rule(rule, number, moved)
+
+    if not any(rule.redirect for rule in host.rules + host.locations):
         return host
-    rules = []
-    for rule in host.rules:
-        if number in aliases and (aliased := _remap_rule(rule, number, aliases)) is not rule:
-            via_alias = ValueMatch(name="host", value=f".*:{aliases[number]}", is_regex=True)
-            match = replace(rule.match, headers=(*rule.match.headers, via_alias))
-            rules.append(replace(aliased, match=match))
-        rules.append(_remap_rule(rule, number, moved))
-    return replace(host, rules=tuple(rules))
+    rules, locations = tuple(remapped(host.rules)), tuple(remapped(host.locations))
+    return replace(host, rules=rules, locations=locations)
 
 
 def _remap_rule(rule: Rule, number: int, moved: Mapping[int, int]) -> Rule:

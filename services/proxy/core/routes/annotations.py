@@ -47,6 +47,10 @@ class Settings:
     redirects_www: bool = False
     passes_tls: bool = False
 
+    def enables_regex(self, path: str) -> bool:
+        """As in ingress-nginx, a rewrite enables regular expressions."""
+        return self.use_regex or self.rewrite_target not in ("", path)
+
 
 def parse(owner: str, meta: ObjectMeta, destinations: Destinations, secrets: Secrets) -> Settings:
     """Return the settings. Raises Invalid, which names the annotation."""

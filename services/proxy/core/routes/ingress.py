@@ -3,16 +3,14 @@
 import re
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace
-from typing import Final, NamedTuple
+from typing import Final
 
 from pybernetes.api.networking_v1 import HTTPIngressPath, Ingress, IngressBackend, IngressClass
 from pybernetes.machinery import ingress_annotations
-from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.ingress_annotations import CLASS, CONTROLLER
+from pybernetes.machinery.ingress_annotations import CLASS, CONTROLLER, NGINX
 from pybernetes.machinery.ingress_ports import CONTROLLER_NAME
 
 from ..gateway.model import (
-    Canary,
     Certificate,
     ExternalRef,
     Listener,
@@ -23,20 +21,22 @@ from ..gateway.model import (
     Redirect,
     Rule,
     Target,
-    VirtualHost,
 )
-from . import annotations, ingress_paths
+from . import annotations, ingress_hosts, ingress_paths
 from .annotations import Settings
 from .authentication import Secrets, Unread, unread
 from .destinations import Destinations
+from .ingress_hosts import Compiled, Host, Report
+from .ingress_locations import Backend, Claims, Entry, Location
 from .references import (
     REGEXES_MAX,
     TOO_MANY_REGEXES,
-    Age,
     Cluster,
     Invalid,
     Problem,
     age,
+    checked_regex,
+    covers,
     errors_as_invalid,
 )
 
@@ -45,36 +45,7 @@ HTTP_PORT, HTTPS_PORT = 80, 443
 _IS_DEFAULT: Final = "ingressclass.kubernetes.io/is-default-class"
 _OLD_CLASS: Final = "kubernetes.io/ingress.class"
 _ACME_PATH: Final = "/.well-known/acme-challenge"
-_TO_HTTPS: Final = Redirect(status=308, scheme="https")
 _COOKIE_PATH: Final = re.compile(r"[\w/.~%-]+", re.ASCII)
-
-
-class Entry(NamedTuple):
-    """One path of one host."""
-
-    host: str
-    rank: tuple[int, int]
-    """Lower ranks are tried first."""
-    over_http: Rule
-    over_https: Rule
-    is_implied: bool = False
-    """The Ingress does not name this host and path, so being overridden is not a conflict."""
-    path: HTTPIngressPath | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Compiled:
-    """The rules, certificates and problems of one Ingress."""
-
-    age: Age
-    entries: tuple[Entry, ...]
-    certificates: tuple[tuple[str, Certificate], ...]
-    problems: tuple[Problem, ...]
-    is_canary: bool = False
-    canary: Canary | None = None
-    """None if the Ingress is no canary, or an invalid one."""
-    passthrough: tuple[tuple[str, Target], ...] = ()
-    """The hosts whose TLS connections go to a backend."""
 
 
 def class_name(ingress: Ingress) -> str:
@@ -131,81 +102,137 @@ def compile_ingress(
     ingress: Ingress, cluster: Cluster, secrets: Secrets = unread, domain: str = "cluster.local"
 ) -> Compiled:
     """Return the rules, certificates and problems of one Ingress."""
+    destinations = Destinations(cluster, domain)
+    problems = [
+        Problem("UnsupportedAnnotation", text)
+        for text in ingress_annotations.warnings(ingress.metadata.annotations)
+    ]
     try:
         with errors_as_invalid():
-            return _compile(ingress, cluster, secrets, Destinations(cluster, domain))
+            settings = _settings(ingress, destinations, secrets, problems)
+            compiled = _compile(ingress, settings, destinations, problems)
+            certificates = tuple(_certificates(ingress, cluster, problems))
     except Invalid as error:
-        settings, entries = _closed_settings(ingress), []
-        for rule in ingress.spec.rules:
-            for path in rule.http.paths if rule.http else ():
-                closed = replace(settings.template, match=ingress_paths.stem_match(path, settings))
-                entries.append(Entry(rule.host, ingress_paths.rank(path), closed, closed))
-        problem = Problem("InternalError", f"{error}; its paths get 503")
-        return Compiled(age(ingress.metadata), tuple(entries), (), (problem,), _is_canary(ingress))
+        problems = [Problem("InternalError", f"{error}; its paths get 503")]
+        compiled, certificates = _compile(ingress, _closed_settings(ingress), None, problems), ()
+    return replace(compiled, certificates=certificates, problems=tuple(dict.fromkeys(problems)))
 
 
 def _compile(
-    ingress: Ingress, cluster: Cluster, secrets: Secrets, destinations: Destinations
+    ingress: Ingress, settings: Settings, destinations: Destinations | None, problems: list[Problem]
 ) -> Compiled:
-    meta, spec = ingress.metadata, ingress.spec
-    problems = [
-        Problem("UnsupportedAnnotation", text)
-        for text in ingress_annotations.warnings(meta.annotations)
-    ]
-    settings = _settings(ingress, destinations, secrets, problems)
+    """Without `destinations`, the rules have no backends."""
+    meta, spec, template = ingress.metadata, ingress.spec, settings.template
     entries, tls_hosts = [*_www_redirects(ingress, settings)], _tls_hosts(ingress)
 
-    def add(host: str, rank: tuple[int, int], rule: Rule, path: HTTPIngressPath | None) -> None:
-        is_implied = path is None and bool(rule.targets and spec.rules)  # the default backend
+    def entry(host: str, rank: tuple[int, int], rule: Rule, path: HTTPIngressPath | None) -> Entry:
         http_rule = _over_http(rule, settings, _has_tls(host, tls_hosts))
-        entries.append(Entry(host, rank, http_rule, rule, is_implied, path))
+        redirects = settings.ssl_redirect and not (path and path.path.startswith(_ACME_PATH))
+        is_implied = rule.is_default and bool(spec.rules)
+        return Entry(host, rank, http_rule, rule, is_implied, path, redirects)
 
-    def forwarding(backend: IngressBackend, path: str) -> Rule:
-        target = _target(meta.namespace, backend, settings, destinations, problems)
-        policy = _policy(settings.template.policy, path, target)
-        return replace(settings.template, targets=(target,), policy=policy)
+    def forwarding(backend: IngressBackend | None, path: str) -> Rule:
+        target = Target(service=None)
+        if backend and destinations:
+            target = _target(meta.namespace, backend, settings, destinations, problems)
+        return replace(template, targets=(target,), policy=_policy(template.policy, path, target))
 
     for host in _hosts(ingress) if settings.app_root else ():
         to_root = Redirect(path=PathChange(kind="full", value=settings.app_root))
         root = Match(path="/", path_type="exact")
-        root_rule = replace(settings.template, match=root, redirect=to_root, policy=None)
-        add(host, (-1, 0), root_rule, None)
-    regexes = 0
-    for rule in spec.rules:
-        for path in rule.http.paths if rule.http else ():
-            try:
-                if (
-                    ingress_paths.is_regex(path, settings)
-                    and (regexes := regexes + 1) > REGEXES_MAX
-                ):
-                    raise Invalid(TOO_MANY_REGEXES)
-                match, rewrite = ingress_paths.match_and_rewrite(path, settings)
-            except Invalid as error:
-                problems.append(Problem("InvalidPath", f"path {path.path!r}: {error}"))
-                if settings.template.status or settings.template.is_protected:
-                    status = settings.template.status or 503
-                    stem = ingress_paths.stem_match(path, settings)
-                    closed = replace(settings.template, match=stem, status=status)
-                    add(rule.host, ingress_paths.rank(path), closed, path)
-                continue
-            path_rule = replace(
-                forwarding(path.backend, path.path), match=match, rewrite_path=rewrite
-            )
-            add(rule.host, ingress_paths.rank(path), path_rule, path)
-    if spec.default_backend is not None:
-        fallback = forwarding(spec.default_backend, "/")
-        for host in dict.fromkeys((*_hosts(ingress), "")):
-            add(host, (3 if spec.rules else 2, 0), fallback, None)
-    certificates = tuple(_certificates(ingress, cluster, problems))
+        root_rule = replace(template, match=root, redirect=to_root, policy=None)
+        entries.append(entry(host, (-1, 0), root_rule, None))
+    locations = []
+    for host, path, is_valid_regex, matching in _paths(ingress, settings, problems):
+        if matching is None:
+            status = template.status or 503 * template.is_protected
+            rule = replace(template, match=ingress_paths.stem(path.path), status=status)
+        else:
+            rule = forwarding(path.backend, path.path)
+            rule = replace(rule, match=matching[0], rewrite_path=matching[1])
+        own, text = entry(host, ingress_paths.rank(path), rule, path), path.path or "/"
+        entries += [own] if matching or rule.status else ()
+        backend, enables = _backend(ingress, path.backend), settings.enables_regex(text)
+        is_exact = path.path_type == "Exact"
+        locations.append(Location(own, text, is_exact, backend, enables, is_valid_regex))
+    fallback = replace(forwarding(spec.default_backend, "/"), is_default=True)
+    rank = (3 if spec.rules else 2, 0)
+    if spec.default_backend is None:
+        fallback = replace(fallback, invalid_status=404)
+    else:
+        entries += (entry(x, rank, fallback, None) for x in dict.fromkeys((*_hosts(ingress), "")))
+    enables = bool(spec.rules) and settings.enables_regex("/")
+    roots = [
+        Location(entry(x, rank, fallback, None), enables_regex=enables) for x in _hosts(ingress)
+    ]
     passthrough = tuple(_passthrough(entries, problems)) if settings.passes_tls else ()
-    return Compiled(
-        age(meta),
-        tuple(entries),
-        certificates,
-        tuple(dict.fromkeys(problems)),
-        _is_canary(ingress),
-        None if settings.template.status else settings.canary,
-        passthrough,
+    compiled = Compiled(
+        owner=template.owner,
+        claims=_claims(ingress, locations, roots),
+        hosts=tuple(_hosts(ingress)),
+        entries=tuple(entries),
+        is_protected=template.is_protected,
+        is_canary=_is_canary(ingress),
+        canary=None if template.status else settings.canary,
+        passthrough=passthrough,
+        tls_hosts=tuple(each for each in _hosts(ingress) if _has_tls(each, tls_hosts)),
+    )
+    return _with_host_annotations(compiled, ingress) if spec.rules else compiled
+
+
+def _paths(
+    ingress: Ingress, settings: Settings, problems: list[Problem]
+) -> Iterator[tuple[str, HTTPIngressPath, bool, tuple[Match, PathChange | None] | None]]:
+    """Yield each host and path, whether it is valid as a regex, and its match and rewrite.
+
+    Any path becomes a regex if another Ingress of its host says so.
+    """
+    regexes = 0
+    for rule in ingress.spec.rules:
+        for path in rule.http.paths if rule.http else ():
+            is_regex, is_valid = ingress_paths.is_regex(path, settings), True
+            try:
+                if is_regex or not ingress_paths.is_plain(path.path):
+                    if (regexes := regexes + 1) > REGEXES_MAX:
+                        raise Invalid(TOO_MANY_REGEXES)
+                    checked_regex(f"(?i){path.path}")
+            except Invalid as error:
+                is_valid = False
+                if is_regex:
+                    problems.append(Problem("InvalidPath", f"path {path.path!r}: {error}"))
+            matching = ingress_paths.match_and_rewrite(path, settings)
+            yield rule.host, path, is_valid, matching if is_valid or not is_regex else None
+
+
+def _backend(ingress: Ingress, backend: IngressBackend | None) -> Backend | None:
+    if backend is None or (service := backend.service) is None:
+        return None
+    return ingress.metadata.namespace, service.name, service.port.name or service.port.number
+
+
+def _claims(ingress: Ingress, locations: list[Location], roots: list[Location]) -> Claims:
+    backends = (_backend(ingress, ingress.spec.default_backend), *(x.backend for x in locations))
+    return Claims(
+        age(ingress.metadata),
+        _is_true(ingress, "canary"),
+        tuple(filter(None, backends)),
+        tuple(locations),
+        tuple(roots),
+        bool(ingress.spec.rules),
+    )
+
+
+def _with_host_annotations(compiled: Compiled, ingress: Ingress) -> Compiled:
+    """Add the annotations that apply to whole hosts. They hold even if others are invalid."""
+    notes, is_canary = ingress.metadata.annotations, compiled.claims.is_canary
+    keys = [
+        x for x in ingress_annotations.restricting(notes) if not is_canary or "snippet" not in x
+    ]
+    return replace(
+        compiled,
+        aliases=() if is_canary else ingress_annotations.aliases(notes),
+        closes_hosts=next(filter(ingress_annotations.covers_host, keys), ""),
+        closes_tls_backends=next((x for x in keys if x == NGINX + "proxy-ssl-verify"), ""),
     )
 
 
@@ -231,13 +258,13 @@ def _has_tls(host: str, tls_hosts: Collection[str]) -> bool:
 
 def _over_http(rule: Rule, settings: Settings, has_tls: bool) -> Rule:
     redirects = settings.force_ssl_redirect or (settings.ssl_redirect and has_tls)
-    bare = Rule(owner=rule.owner, match=rule.match, is_protected=rule.is_protected)
     if (
         redirects
         and not rule.status
         and not rule.match.path.removeprefix("(?i)").startswith(_ACME_PATH)
     ):
-        return replace(bare, redirect=_TO_HTTPS)
+        return ingress_hosts.to_https(rule)
+    bare = Rule(owner=rule.owner, match=rule.match, is_protected=rule.is_protected)
     return rule if settings.allow_http else replace(bare, status=403)
 
 
@@ -269,8 +296,13 @@ def _passthrough(entries: list[Entry], problems: list[Problem]) -> Iterator[tupl
 
 def _is_canary(ingress: Ingress) -> bool:
     """An invalid value counts as true, so that a typo does not replace the main Ingress."""
-    text = ingress.metadata.annotations.get(ingress_annotations.NGINX + "canary", "false")
+    text = ingress.metadata.annotations.get(NGINX + "canary", "false")
     return text.strip().lower() not in ("false", "f", "0")
+
+
+def _is_true(ingress: Ingress, name: str) -> bool:
+    """As in ingress-nginx, an invalid value counts as false."""
+    return ingress.metadata.annotations.get(NGINX + name, "").strip().lower() in ("true", "t", "1")
 
 
 def _hosts(ingress: Ingress) -> list[str]:
@@ -293,20 +325,20 @@ def _settings(
         effect = "the canary gets no requests" if _is_canary(ingress) else "all requests get 503"
         problems.append(Problem(error.problem.reason, f"{error}; {effect}"))
         settings = _closed_settings(ingress)
-    unsupported = ingress_annotations.unsupported(meta.annotations)
-    if any(ingress_annotations.restricts_access(x, meta.annotations[x]) for x in unsupported):
-        return replace(settings, template=Rule(owner=owner, status=403))
+    if ingress_annotations.restricting(meta.annotations):
+        return replace(settings, template=Rule(owner=owner, status=403, is_protected=True))
     return settings
 
 
 def _closed_settings(ingress: Ingress) -> Settings:
     """Return settings that respond with 503, and keep the annotations' path matching mode."""
-    meta, nginx = ingress.metadata, ingress_annotations.NGINX
-    target = meta.annotations.get(nginx + "rewrite-target")
+    meta = ingress.metadata
+    owner = f"Ingress {meta.namespace}/{meta.name}"
+    is_protected = ingress_annotations.asks_for_protection(meta.annotations)
     return Settings(
-        template=Rule(owner=f"Ingress {meta.namespace}/{meta.name}", status=503),
-        use_regex=meta.annotations.get(nginx + "use-regex", "false") != "false",
-        rewrite_target=(target or "").strip(),
+        template=Rule(owner=owner, status=503, is_protected=is_protected),
+        use_regex=_is_true(ingress, "use-regex"),
+        rewrite_target=meta.annotations.get(NGINX + "rewrite-target", "").strip(),
     )
 
 
@@ -347,96 +379,55 @@ def _certificates(
 
 
 def merge(
-    ingresses: Iterable[Compiled], default: Certificate
+    ingresses: Iterable[Compiled], default: Certificate, cache: dict[str, Host] | None = None
 ) -> tuple[tuple[Port, ...], dict[tuple[str, str], list[Problem]]]:
-    """Return the ports, and the conflicts of each Ingress that lost one to an older Ingress."""
-    hosts: dict[str, dict[tuple[int, Match], Entry]] = {}
-    certificates: dict[str, tuple[Certificate, str]] = {}
-    conflicts: dict[tuple[str, str], list[Problem]] = {}
-    passthrough: dict[str, tuple[Target, str]] = {}
+    """Return the ports, and the problems that each Ingress has because of another.
+
+    With the `cache` of the last call, only the hosts that have changed are combined again.
+    """
     by_age = sorted(ingresses, key=lambda each: each.age)
-    for ingress in (each for each in by_age if not each.is_canary):
-        _, namespace, name = ingress.age
-        messages = [
-            f"HTTPS for {host} is passed through by the older Ingress {passthrough[host][1]}"
-            for host in dict.fromkeys(each.host for each in ingress.entries)
-            if host in passthrough
-        ]
-        for host, target in ingress.passthrough:
-            if host not in hosts:
-                passthrough[host] = target, f"{namespace}/{name}"
-            elif host not in passthrough:
-                messages.append(f"{host} is not passed through, because an older Ingress has it")
-        for entry in ingress.entries:
-            rule = entry.over_https
-            winner = hosts.setdefault(entry.host, {}).setdefault((entry.rank[0], rule.match), entry)
-            if winner.over_https.owner != rule.owner and not entry.is_implied:
-                location = f"{entry.host or '*'}{rule.match.path}"
-                messages.append(f"{location} is served by the older {winner.over_https.owner}")
+    problems: dict[str, dict[Problem, None]] = {}
+
+    def report(owner: str, reason: str, message: str) -> None:
+        problems.setdefault(owner, {})[Problem(reason, message)] = None
+
+    hosts, aliases = ingress_hosts.combine(by_age, report, {} if cache is None else cache)
+    mains = [each for each in by_age if not each.is_canary]
+    certificates: dict[str, tuple[Certificate, str]] = {}
+    for ingress in mains:
         for host, certificate in ingress.certificates:
-            used, owner = certificates.setdefault(host, (certificate, f"{namespace}/{name}"))
+            used, owner = certificates.setdefault(host, (certificate, ingress.owner))
             if used != certificate:
-                messages.append(f"{host or '*'} uses the certificate of Ingress {owner}")
-        if messages:
-            conflicts[namespace, name] = [Problem("Conflict", text) for text in messages]
-    for ingress in by_age:
-        if problems := [*_attach_canary(ingress, hosts)]:
-            conflicts[ingress.age[1:]] = problems
-    tunnels = [
-        Listener(hostname=host, passthrough=((host, (target,)),))
-        for host, (target, _) in passthrough.items()
-    ]
-    http_hosts, secure = [], []
-    for host, by_match in hosts.items():
-        entries = sorted(by_match.values(), key=lambda each: each.rank)
-        http_hosts.append(_virtual_host(host, (each.over_http for each in entries)))
-        secure.append(_virtual_host(host, (each.over_https for each in entries)))
+                report(ingress.owner, "Conflict", f"{host or '*'} uses the certificate of {owner}")
     by_name = {"": default} | {host: each for host, (each, _) in certificates.items()}
-    http = Listener(hosts=tuple(http_hosts))
-    https = Listener(hosts=tuple(secure), certificates=tuple(by_name.items()))
+    by_name = {x: by_name[y] for x, y in aliases.items() if y and y in by_name} | by_name
+    http = Listener(hosts=tuple(each for each, _ in hosts))
+    https = Listener(hosts=tuple(each for _, each in hosts), certificates=tuple(by_name.items()))
+    listeners = (https, *_tunnels(mains, https, report))
     return (
         Port(owner=OWNER, number=HTTP_PORT, addresses=(), listeners=(http,)),
-        Port(
-            owner=OWNER, number=HTTPS_PORT, addresses=(), is_tls=True, listeners=(https, *tunnels)
-        ),
-    ), conflicts
+        Port(owner=OWNER, number=HTTPS_PORT, addresses=(), is_tls=True, listeners=listeners),
+    ), {each.age[1:]: [*problems[each.owner]] for each in by_age if each.owner in problems}
 
 
-def _attach_canary(
-    ingress: Compiled, hosts: dict[str, dict[tuple[int, Match], Entry]]
-) -> Iterator[Problem]:
-    """Add a canary's backends to the entries with the same host and path, or yield why not."""
-    if ingress.canary is None:
-        return
-    for entry in (each for each in ingress.entries if each.over_https.targets):
-        entries, location = hosts.get(entry.host, {}), _location(entry)
-        key = next(
-            (x for x, y in entries.items() if y.over_https.targets and _location(y) == location),
-            None,
-        )
-        subject = f"the canary for {entry.host or '*'}{location[0]} gets no requests"
-        if key is None:
-            if not entry.is_implied:
-                cause = "no other Ingress serves this host, path and pathType"
-                yield Problem("InvalidCanary", f"{subject}: {cause}")
-            continue
-        main, own = entries[key], entry.over_https.policy or Policy()
-        rule, policy = main.over_https, main.over_https.policy or Policy()
-        if policy.canary is not None:
-            yield Problem("Conflict", f"{subject}: {rule.owner} has an older canary")
-        elif own.access not in (None, policy.access):
-            yield Problem("InvalidCanary", f"{subject}: {rule.owner} restricts access differently")
-        else:
-            target = replace(entry.over_https.targets[0], protocol=rule.targets[0].protocol)
-            policy = replace(policy, canary=replace(ingress.canary, target=target))
-            split = replace(rule, policy=policy)
-            over_http = split if main.over_http is rule else main.over_http
-            entries[key] = main._replace(over_http=over_http, over_https=split)
-
-
-def _location(entry: Entry) -> tuple[str, str | None]:
-    return (entry.path.path or "/", entry.path.path_type) if entry.path else ("", None)
-
-
-def _virtual_host(host: str, rules: Iterable[Rule]) -> VirtualHost:
-    return VirtualHost(hostname=host, rules=tuple(rules), is_one_label=True)
+def _tunnels(by_age: list[Compiled], https: Listener, report: Report) -> Iterator[Listener]:
+    """Yield the listeners for ssl-passthrough. A wildcard does not take a protected host."""
+    closed = {host for each in by_age if each.closes_hosts for host in each.hosts}
+    taken, tunnels = set[str](), dict[str, str]()
+    for ingress in by_age:
+        hosts = dict.fromkeys(each.host for each in ingress.entries)
+        for host in (each for each in hosts if each in tunnels):
+            text = f"HTTPS for {host} is passed through by the older {tunnels[host]}"
+            report(ingress.owner, "Conflict", text)
+        for host, target in ingress.passthrough:
+            if host not in taken and host not in closed:
+                tunnels[host] = ingress.owner
+                yield Listener(hostname=host, passthrough=((host, (target,)),))
+            elif host not in tunnels and host not in closed:
+                text = f"{host} is not passed through, because an older Ingress has it"
+                report(ingress.owner, "Conflict", text)
+        taken.update(hosts)
+    wildcards = [each for each in tunnels if each.startswith("*")]
+    for virtual in (x for x in https.hosts if x.locations and x.hostname not in tunnels):
+        if any(covers(each, virtual.hostname) for each in wildcards):
+            yield replace(https, hostname=virtual.hostname, hosts=(virtual,))

@@ -1,6 +1,6 @@
 """Matches and rewrites the paths of an Ingress as ingress-nginx does.
 
-Differs: regular expressions apply to the Ingress that enables them, not to all paths of its host.
+Differs: `ImplementationSpecific` is a string prefix, and an open `Exact` path is never a regex.
 """
 
 import re
@@ -10,10 +10,12 @@ from pybernetes.api.networking_v1 import HTTPIngressPath
 
 from ..gateway.model import Match, PathChange
 from .annotations import Settings
-from .references import checked_regex
 
 _STEM: Final = re.compile(r"(?:[^\\.^$*+?()\[{|](?![*?{])){0,200}")
 """The literal text that all matches of a regular expression without alternatives start with."""
+
+is_plain: Final = re.compile(r"[\w/.~%-]{0,256}", re.ASCII).fullmatch
+"""Matches paths that are certainly valid and cheap as regular expressions."""
 
 
 def rank(path: HTTPIngressPath) -> tuple[int, int]:
@@ -23,9 +25,7 @@ def rank(path: HTTPIngressPath) -> tuple[int, int]:
 
 
 def is_regex(path: HTTPIngressPath, settings: Settings) -> bool:
-    """As in ingress-nginx, a rewrite enables regular expressions."""
-    rewrites = settings.rewrite_target not in ("", path.path or "/")
-    return path.path_type != "Exact" and (settings.use_regex or rewrites)
+    return path.path_type != "Exact" and settings.enables_regex(path.path or "/")
 
 
 def _literal_match(path: HTTPIngressPath) -> Match:
@@ -36,24 +36,22 @@ def _literal_match(path: HTTPIngressPath) -> Match:
     return Match(path=path.path.rstrip("/") or "/")
 
 
-def stem_match(path: HTTPIngressPath, settings: Settings) -> Match:
-    """Return a match that includes all requests for a path, even if its regex is invalid."""
-    if not is_regex(path, settings):
-        return _literal_match(path)
-    found, depth = _STEM.match(path.path), 0
-    stem = found[0] if found else ""
-    for token in re.findall(r"\\.|\[[^\]]{0,200}\]|[()|]", path.path):
+def stem(regex: str) -> Match:
+    """Return a match that includes all requests for a regular expression, even an invalid one."""
+    found, depth = _STEM.match(regex), 0
+    start = found[0] if found else ""
+    for token in re.findall(r"\\.|\[[^\]]{0,200}\]|[()|]", regex):
         depth += (token == "(") - (token == ")")
         if token == "|" and depth <= 0:
-            stem = ""
-    return Match(path=f"(?i)(?:{re.escape(stem)})", path_type="regex")
+            start = ""
+    return Match(path=f"(?i)(?:{re.escape(start)})", path_type="regex")
 
 
 def match_and_rewrite(path: HTTPIngressPath, settings: Settings) -> tuple[Match, PathChange | None]:
     """As in ingress-nginx, regular expressions ignore case."""
     text, target = path.path or "/", settings.rewrite_target
     if is_regex(path, settings):
-        match = Match(path=checked_regex(f"(?i){text}"), path_type="regex")
+        match = Match(path=f"(?i){text}", path_type="regex")
     else:
         match = _literal_match(path)
     if target in ("", text):

@@ -20,9 +20,9 @@ BASIC = {"auth-type": "basic", "auth-secret": "users", "auth-realm": "Staff"}
 AUTH_URL = {"auth-url": "http://web-auth.default.svc.cluster.local/check?h=$host"}
 
 
-def serve(lab: Lab, nginx: Json, *others: Json) -> None:
+def serve(lab: Lab, nginx: Json, *others: Json, main_path: str = "/") -> None:
     compiled = []
-    for tree in (ingress("shop", "shop", nginx=nginx), *others):
+    for tree in (ingress("shop", "shop", ingress_path(main_path), nginx=nginx), *others):
         tree["metadata"]["namespace"] = "default"
         obj = msgspec.convert(tree, Ingress)
         compiled.append(compile_ingress(obj, FakeCluster(), lambda *_: USERS))
@@ -134,6 +134,27 @@ async def test_auth_url_on_the_same_host_is_served_by_its_ingress(lab: Lab) -> N
     assert (await reply(auth, 401))[0] == "GET /oauth2/auth HTTP/1.1"
     location = "Location: https://shop/oauth2/start?rd=http://shop%2Fa%3Fb%3Dc"
     assert location in (await client.message())[0]
+
+
+@pytest.mark.parametrize("url", ["https://$host/oauth2/auth", "http://login.localhost/auth"])
+async def test_auth_request_is_answered_by_no_other_host_or_default_backend(
+    lab: Lab, url: str
+) -> None:
+    site = await lab.backend("web-2")
+    path = ingress_path("/", "web-2")
+    others = [ingress(name, host, path) for name, host in (("any", ""), ("all", "*.localhost"))]
+    fallback = ingress("z", "shop", ingress_path("/z"), defaultBackend=path["backend"])
+    serve(
+        lab,
+        {},
+        *others,
+        fallback,
+        ingress("app", "shop", ingress_path("/a"), nginx={"auth-url": url}),
+        main_path="/b",
+    )
+    head, body = await (await lab.client(message())).message()
+    assert (head[0].split()[1], b"no Ingress has a rule for" in body) == ("500", True)
+    assert site.accepted.empty()
 
 
 async def test_external_names_do_not_reach_the_loopback_interface(lab: Lab) -> None:

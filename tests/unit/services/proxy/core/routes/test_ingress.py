@@ -343,7 +343,7 @@ def statuses(result: Compiled, *targets: str) -> list[int]:
 def test_regex_path_with_unsupported_auth_fails_closed(
     path: str, nginx: Json, expected: list[int]
 ) -> None:
-    tree = ingress("z", "a", ingress_path(path), nginx=nginx | {"auth-tls-secret": "ca"})
+    tree = ingress("z", "a", ingress_path(path), nginx=nginx | {"enable-modsecurity": "true"})
     assert statuses(compiled(tree, day=2), "/admin/a", "/ADMIN/a", "/shop") == expected
 
 
