@@ -74,7 +74,8 @@ def _start_time(inputs: Inputs) -> datetime:
     """Return when the node began to start the pod, which may be long before its first status."""
     sandbox = inputs.observed.sandbox
     runs = [run.started_at for runs in inputs.observed.runs.values() for run in runs]
-    return min(filter(None, (inputs.now, sandbox and sandbox.created_at, *runs)))
+    created_at = sandbox.created_at if sandbox else None
+    return min(inputs.now, created_at or inputs.now, *runs)
 
 
 def _allocated(pod: Pod) -> dict[str, str]:
