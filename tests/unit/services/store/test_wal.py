@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from pybernetes.services.store.disk import DiskFailed, SystemDisk
-from pybernetes.services.store.wal import CorruptLog, Kind, Record, Wal
+from pybernetes.services.store.wal import CorruptLog, Kind, Record, Wal, segment_start
 from tests.support.disk import Medium, PowerLost
 
 ENTRIES = [Record(Kind.ENTRY, index, 1, bytes([index]) * 700) for index in range(2, 12)]
@@ -124,6 +124,27 @@ def test_only_whole_segments_before_the_index_are_deleted(tmp_path: Path) -> Non
     wal.close()
     assert len(list(tmp_path.glob("*.wal"))) == 2
     assert [record.index for record in replay_entries(tmp_path)] == [12]
+
+
+@RESERVES
+def test_deletion_keeps_a_segment_until_the_next_one_has_begun(
+    tmp_path: Path, reserve_bytes: int
+) -> None:
+    """`delete_before` runs on the WAL's thread, and can see any part of an inline `begin`."""
+    first = write_log(tmp_path, reserve_bytes)
+    wal = Wal(SystemDisk(), tmp_path, reserve_bytes)
+    wal.replay(lambda record: None)
+    wal.begin(11, 1, VOTE)
+    second = tmp_path / f"{2:016d}.wal"
+    written = second.read_bytes()
+    for size in range(len(segment_start(2, 11, 1).encode())):
+        second.write_bytes(written[:size])
+        wal.delete_before(11)
+        assert first.exists()
+    second.write_bytes(written)
+    wal.delete_before(11)
+    wal.close()
+    assert list(tmp_path.glob("*.wal")) == [second]
 
 
 def test_replay_syncs_records_left_by_a_killed_process() -> None:
