@@ -12,7 +12,8 @@ endef
 export PYBERNETES_DATA_DIR ?= $(CURDIR)/.pybernetes
 # Compiled once, not by each of the hundreds of processes that tests and clusters start.
 export PYTHONDONTWRITEBYTECODE :=
-STORES ?= 1
+# Empty: 1 for a new cluster (3 in `make demo`), otherwise what the cluster had.
+STORES ?=
 NODES ?= 2
 RUNTIME ?= auto
 # Empty: h2 for a new cluster, otherwise what the cluster had.
@@ -158,8 +159,8 @@ imports: setup  ## check the import layering rules
 	$(BIN)/lint-imports
 
 up: setup  ## start a local cluster (STORES=1 NODES=2 RUNTIME=auto TRANSPORT=h2|grpcio ROOTLESS_NETWORK=host|isolated)
-	$(BIN)/pybernetes up --stores $(STORES) --nodes $(NODES) --runtime $(RUNTIME) $(TRANSPORT:%=--transport %) \
-		$(ROOTLESS_NETWORK:%=--rootless-network %)
+	$(BIN)/pybernetes up $(patsubst %,--stores %,$(or $(STORES),$(DEMO_STORES))) --nodes $(NODES) --runtime $(RUNTIME) \
+		$(TRANSPORT:%=--transport %) $(ROOTLESS_NETWORK:%=--rootless-network %)
 
 down: setup  ## stop the local cluster; its data is kept
 	$(BIN)/pybernetes down
@@ -167,7 +168,9 @@ down: setup  ## stop the local cluster; its data is kept
 status: setup  ## show the local cluster's processes
 	$(BIN)/pybernetes status
 
-demo: up  ## start a local cluster and deploy the guestbook example
+# Every cluster's directory has a cluster.json or an in-docker.json.
+demo: DEMO_STORES = $(if $(wildcard $(PYBERNETES_DATA_DIR)/*.json),,3)
+demo: up  ## start a local cluster (STORES=3 if it is new), deploy the guestbook, and kill the store's leader
 	$(BIN)/python examples/demo.py $(PYBERNETES_DATA_DIR)/kubeconfig
 	@echo 'See what runs where with `pybernetes console`; for this cluster, run `make console`.'
 

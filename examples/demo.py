@@ -1,30 +1,44 @@
 """Deploy the guestbook on a cluster, delete pods, release a broken version, and lose nothing.
 
-Needs only this Python environment: it calls the REST API as kubectl would.
+Needs only this Python environment: it calls the REST API as kubectl would. If the kubeconfig is
+that of a local cluster with three or five store members, the demo also kills the store's leader.
 """
 
 import asyncio
 import copy
 import json
 import os
+import reprlib
 import ssl
 import sys
 import tempfile
+import time
 from base64 import b64decode
 from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 import yaml
 
+from pybernetes.cluster import control, plan
 from pybernetes.cluster.host_isolation import namespace_restriction
+from pybernetes.cluster.spec import ClusterSpec, load
+from pybernetes.component import rpc_pair
+from pybernetes.machinery.errors import Unavailable
 from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.operations import faults
+from pybernetes.operations.machines import store_members
 
 MANIFEST = Path(__file__).with_name("guestbook.yaml")
 PORT = 30080
 NAMESPACE = "default"
 TIMEOUT_S = 180
+POLL_S = 0.1
+CONFIGMAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
+ENTRIES_PER_STEP = 10
+"""Entries written before the store's leader is killed, around the kill, and after it."""
 LOCALHOST_PORTS = "pybernetes.io/localhost-ports"
 
 
@@ -139,6 +153,25 @@ class Api:
             for port, local in pairs
         ]
 
+    async def record(self, entry: str) -> bool:
+        """Create a ConfigMap for an entry; return whether the write was acknowledged."""
+        metadata = {"name": entry, "labels": {"app": "guestbook-entry"}}
+        async with self.http.post(CONFIGMAPS, json={"metadata": metadata}) as response:
+            if response.status >= 500:  # the store's leader died with this write in flight
+                return False
+            await check(response)
+            return True
+
+    async def take_records(self) -> set[str]:
+        """Delete the entries' ConfigMaps; return those that existed."""
+        query = {"labelSelector": "app=guestbook-entry"}
+        async with self.http.get(CONFIGMAPS, params=query) as response:
+            await check(response)
+            items = json.loads(await response.text())["items"]
+        async with self.http.delete(CONFIGMAPS, params=query) as response:
+            await check(response)
+        return {each["metadata"]["name"] for each in items}
+
     async def delete_pod(self, name: str) -> None:
         """Delete a pod, as `kubectl delete pod` does."""
         async with self.http.delete(f"/api/v1/namespaces/{NAMESPACE}/pods/{name}") as response:
@@ -182,7 +215,7 @@ async def reachable(url: str) -> None:
             await entries(url)
             return
         except aiohttp.ClientConnectionError:
-            await asyncio.sleep(0.1)
+            await asyncio.sleep(POLL_S)
 
 
 async def ask(url: str, times: int) -> Counter[str]:
@@ -215,6 +248,76 @@ async def release_broken_version(api: Api, url: str, deployment: dict[str, Any])
     await api.rolled_out("deployment", "guestbook")
 
 
+def local_cluster(kubeconfig: Path) -> ClusterSpec | None:
+    """Return the cluster whose data directory holds the kubeconfig, if there is one."""
+    path = kubeconfig.resolve()
+    spec = load(path.parent) if path.with_name("cluster.json").exists() else None
+    return spec if spec and spec.kubeconfig == path else None
+
+
+async def store_leader(spec: ClusterSpec) -> str:
+    """Return the process name of the store's leader, once there is one."""
+    os.environ.setdefault(rpc_pair.VARIABLE, spec.transport)  # ngh2 may not be installed
+    names = {peer: name for name, peer in plan.initial_cluster(spec).items()}
+    async with store_members.connect(spec) as members:
+        assert members is not None
+        while True:
+            with suppress(Unavailable):  # an election is running
+                if peer := await members.leader():
+                    return names[peer]
+            await asyncio.sleep(POLL_S)
+
+
+def wait_restarted(spec: ClusterSpec, name: str, killed_pid: int) -> None:
+    """Return once the supervisor has replaced a killed process, and the new one is ready."""
+    for status in control.statuses(spec, TIMEOUT_S):
+        process = next(each for each in status["processes"] if each["name"] == name)
+        if process["state"] == "ready" and process["pid"] != killed_pid:
+            return
+    raise SystemExit(f"the cluster stopped before {name} was restarted")
+
+
+async def kill_store_leader(api: Api, url: str, spec: ClusterSpec) -> None:
+    """Kill the store's leader while entries are written, and check that none is lost.
+
+    The guestbook's database does not use the store, so each entry is also written as a ConfigMap.
+    """
+    signed: set[str] = set()
+    waits_s: dict[str, float] = {}  # by acknowledged ConfigMap
+
+    async def write() -> None:
+        goal = len(waits_s) + ENTRIES_PER_STEP
+        while len(waits_s) < goal:
+            entry = f"guest-{os.urandom(4).hex()}"
+            await sign(url, entry)
+            signed.add(entry)
+            started_s = time.monotonic()
+            if await api.record(entry):
+                waits_s[entry] = time.monotonic() - started_s
+
+    print("writing entries to the guestbook, and to the store as ConfigMaps ...")
+    await write()
+    leader = await store_leader(spec)
+    print(f"killing the store's leader, {leader}, while the writes continue ...")
+    async with asyncio.TaskGroup() as tasks:
+        killed = tasks.create_task(asyncio.to_thread(faults.kill, spec, leader))
+        await write()
+    await write()
+    print(
+        f"{await store_leader(spec)} was elected; no write took over {max(waits_s.values()):.1f} s"
+    )
+    if lost := (signed - set(await entries(url))) | (waits_s.keys() - await api.take_records()):
+        raise SystemExit(f"acknowledged entries were lost: {sorted(lost)}")
+    print(
+        f"no acknowledged entry was lost: {len(signed)} in the guestbook,"
+        f" {len(waits_s)} in the store"
+    )
+    if failed := len(signed) - len(waits_s):
+        print(f"ConfigMap writes that got an error instead of an acknowledgement: {failed}")
+    await asyncio.to_thread(wait_restarted, spec, leader, killed.result())
+    print(f"{leader} has been restarted")
+
+
 async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
     """Run the demo."""
     async with Api(kubeconfig) as api, asyncio.timeout(TIMEOUT_S):
@@ -228,7 +331,7 @@ async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
         url = f"http://{await api.node_address()}:{PORT}"
         await reachable(url)
         await sign(url, "Hello from the demo")
-        print(f"{url}/ says: {await entries(url)}")
+        print(f"{url}/ says: {reprlib.repr(await entries(url))}")
         pods = await ask(url, 60)
         print("60 requests were answered by:", dict(pods))
         victim = next(iter(pods))
@@ -238,13 +341,27 @@ async def main(kubeconfig: Path, restriction: Restriction | None) -> None:
         await api.rolled_out("deployment", "guestbook")
         print("three replicas are available again:", dict(await ask(url, 60)))
         await release_broken_version(api, url, manifests[-1])
+        spec = local_cluster(kubeconfig)
+        if spec is None or spec.machine or spec.etcd_servers:
+            print("not killing the store's leader: its members are not a local cluster's processes")
+        elif spec.stores == 1:
+            print(
+                "not killing the store's leader: this cluster was created with one store member,"
+                " and failover needs three; `make clean demo` DELETES the checkout's cluster and"
+                " creates one with three"
+            )
+        else:
+            await kill_store_leader(api, url, spec)
         if restriction:
             print(f"the database has no volume, and would lose its entries, because {restriction}")
         else:
             print("deleting the database's pod ...")
+            before = await entries(url)
             await api.replace_pod("guestbook-db-0")
             await reachable(url)
-            print("its successor has kept all entries:", await entries(url))
+            if lost := set(before) - set(await entries(url)):
+                raise SystemExit(f"the database has lost entries: {sorted(lost)}")
+            print("its successor has kept all entries:", reprlib.repr(before))
         print(f"\nThe guestbook stays at {url}/ ; `make down` stops the cluster.")
         if urls := await api.ingress_urls():
             print("Open it in a browser, through its Ingress:", " or ".join(urls))

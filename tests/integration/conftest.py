@@ -62,7 +62,9 @@ def transport_clusters(
 
         @cache
         def cluster_on(transport: str) -> LocalCluster:
-            instance = LocalCluster(tmp_path_factory.mktemp(transport) / "c", transport=transport)
+            stores = 3 if transport == "grpcio" else 1  # the demo kills the leader of three
+            directory = tmp_path_factory.mktemp(transport) / "c"
+            instance = LocalCluster(directory, stores=stores, transport=transport)
             run(*instance.up_command, env=without_ngh2 if transport == "grpcio" else None)
             stack.callback(instance.down)
             return instance

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import ssl
 import sys
 import urllib.request
@@ -61,8 +62,15 @@ def test_one_port_serves_health_metrics_and_grpc(
 
 @on_grpcio
 @pytest.mark.needs("kubectl")
-def test_the_demo_passes_and_logs_and_exec_reach_its_pods(transport_cluster: LocalCluster) -> None:
-    assert "The guestbook stays at" in run(sys.executable, DEMO, transport_cluster.kubeconfig)
+def test_the_demo_passes_and_logs_and_exec_reach_its_pods(
+    transport_cluster: LocalCluster, without_ngh2: dict[str, str]
+) -> None:
+    output = run(sys.executable, DEMO, transport_cluster.kubeconfig, env=without_ngh2)
+    assert "no acknowledged entry was lost" in output
+    assert "The guestbook stays at" in output
+    (leader,) = re.findall(r"killing the store's leader, (store-\d)", output)
+    process = transport_cluster.processes()[leader]
+    assert (process["state"], process["detail"]) == ("ready", "killed by SIGKILL")
     warnings = transport_cluster.kubectl("events", "--for=ingress/guestbook")
     assert "not served: ngh2 is not installed" in warnings
     assert "listening on" in transport_cluster.kubectl("logs", "guestbook-db-0")

@@ -142,7 +142,8 @@ class TestHealthy:
         assert why(*arguments.split()) == f"No problems found in {subject}.\n"
 
     def test_the_guestbook_has_no_findings(self, cluster):
-        run(sys.executable, EXAMPLES / "demo.py", cluster.kubeconfig)
+        output = run(sys.executable, EXAMPLES / "demo.py", cluster.kubeconfig)
+        assert "not killing the store's leader: this cluster was created with one" in output
         assert report() == EMPTY_REPORT
         cluster.kubectl("delete", "--wait=false", "-f", str(EXAMPLES / "guestbook.yaml"))
 
