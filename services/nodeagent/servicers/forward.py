@@ -21,7 +21,7 @@ async def relay(
         async with TaskGroup() as tasks:
             sending = tasks.create_task(_send(requests, writer), name="forward-input")
             try:
-                with suppress(ConnectionError):
+                with suppress(OSError):
                     while data := await reader.read(CHUNK_BYTES):
                         yield pb.ForwardOutput(data=data)
                     yield pb.ForwardOutput(closed=True)
@@ -32,13 +32,13 @@ async def relay(
                 sending.cancel()
     finally:
         writer.close()
-        with suppress(ConnectionError):
+        with suppress(OSError):  # also ENOTCONN, from a half-close after a reset
             await writer.wait_closed()
 
 
 async def _send(requests: AsyncIterator[pb.ForwardInput], writer: asyncio.StreamWriter) -> None:
     """Write the client's data to the socket; `closed` only half-closes it."""
-    with suppress(ConnectionError):
+    with suppress(OSError):
         async for message in requests:
             if writer.is_closing():  # the pod has reset the connection
                 return

@@ -1,0 +1,24 @@
+import asyncio
+import select
+import socket
+import struct
+
+from pybernetes.rpc.node import v1_pb2 as pb
+from pybernetes.services.nodeagent.servicers.forward import relay
+
+
+async def test_a_half_close_after_the_pods_reset_ends_the_connection_without_an_error():
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        sock = socket.create_connection(listener.getsockname())
+        pod, _ = listener.accept()
+
+    async def requests():
+        pod.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        pod.close()
+        select.select([sock], [], [], 10)  # the reset has arrived, and the loop has not seen it
+        yield pb.ForwardInput(closed=True)
+
+    async with asyncio.timeout(10):
+        outputs = [each async for each in relay(requests(), sock)]
+    assert outputs[0] == pb.ForwardOutput(connected=True)
+    assert not any(each.data for each in outputs)
