@@ -1,6 +1,7 @@
 """Sets the title that `ps` shows for a forked process, instead of its parent's command line."""
 
 import ctypes
+import os
 from pathlib import Path
 
 _PR_SET_NAME = 15
@@ -14,8 +15,11 @@ def set_process_title(name: str, command: str) -> None:
 
     /proc/PID/cmdline reads the argument memory, and continues into the environment's if the last
     byte is not zero. Source: Linux fs/proc/base.c, get_mm_cmdline. A longer title is truncated.
-    Overwriting the environment is safe: the interpreter copied it at startup.
     """
+    # OpenSSL and child processes read the environment from that memory. putenv makes a copy.
+    for variable, value in os.environb.items():
+        if variable:  # exec allows an empty name, and putenv does not
+            os.putenv(variable, value)
     ctypes.CDLL(None).prctl(_PR_SET_NAME, name.encode()[:_NAME_BYTES_MAX], 0, 0, 0)
     fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
     start, end, last = (int(fields[at]) for at in (_ARG_START, _ARG_END, _ENV_END))

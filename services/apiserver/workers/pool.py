@@ -188,7 +188,6 @@ class FirstWorker(CoordinatedWorker):
             process = await asyncio.create_subprocess_exec(
                 *(sys.executable, "-P", "-m", __package__, str(number)),
                 pass_fds=(load.closed, *passed.values()),
-                env={**os.environ},  # the process title may have overwritten the original
                 stdin=pipe,
                 stdout=pipe,
                 stderr=pipe,

@@ -26,6 +26,18 @@ def test_process_title_is_set(command: str) -> None:
     assert result.stdout == f"{command} node-1\n\n"
 
 
+@pytest.mark.parametrize("title_bytes", [5, 600, 100_000])
+def test_a_title_leaves_the_c_environment_intact(title_bytes: int) -> None:
+    program = (
+        "import os; from pybernetes.component.process_title import set_process_title;"
+        f"set_process_title('node-1', 'x' * {title_bytes}); os.execv('/usr/bin/env', ['env', '-0'])"
+    )
+    variables = {b"SSL_CERT_FILE": b"company.pem", b"LC_ALL": b"C.UTF-8", b"EMPTY": b""}
+    variables |= {b"BINARY": b"\xff=\n", b"LONG": b"y" * 2000}
+    output = subprocess.check_output([sys.executable, "-c", program], env=variables)
+    assert dict(each.split(b"=", 1) for each in output.split(b"\0")[:-1]) == variables
+
+
 def test_every_console_script_can_be_forked() -> None:
     scripts = (ROOT / "pyproject.toml").read_text()
     for program, module in MODULES.items():
