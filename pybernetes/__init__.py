@@ -1,11 +1,5 @@
 """Pybernetes: Kubernetes in Python, as asyncio microservices over gRPC."""
 
-import os
-
-# gRPC's fork handlers start threads in the child, which occasionally crash it before exec. We never
-# keep using gRPC in a forked child. gRPC reads this when first imported.
-os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
-
 __version__: str
 
 

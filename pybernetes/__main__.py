@@ -3,13 +3,12 @@
 import gc
 from collections.abc import Sequence
 
-from pybernetes.cluster import bytecode
+from pybernetes import own_process
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Run one command; return its exit code."""
-    bytecode.cache_if_missing()
-    bytecode.find_own_modules()
+    own_process.claim()
     from pybernetes.cli import main as cli
 
     gc.freeze()  # so that Python does not search the modules for garbage when it exits

@@ -12,7 +12,6 @@ from pathlib import Path
 import msgspec
 
 from pybernetes import transport
-from pybernetes.component import unused_memory
 from pybernetes.component.rpc_pair import Pair, chosen_pair
 
 from . import programs
@@ -36,4 +35,3 @@ def prepare_fork(ca: Path) -> None:
     """Initialize state that would otherwise cost memory in each fork. `ca` is any certificate."""
     with suppress(OSError):  # the service will report it
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(ca)  # OpenSSL builds tables
-    unused_memory.fill_gaps()

@@ -12,6 +12,7 @@ from typing import TypeVar
 
 import uvloop
 
+from pybernetes import own_process
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport import activation
 from pybernetes.transport.tasks import TaskGroup
@@ -91,6 +92,7 @@ def run(program: str, config: type[C], start: Start[C], argv: Sequence[str] | No
 
 def run_with(program: str, settings: C, start: Start[C]) -> int:
     """Like `run`, with settings that are already parsed."""
+    own_process.disable_grpc_fork_handlers()
     raise_descriptor_limit(DESCRIPTORS)
     logs.configure(program)
     log = logs.get_logger("run")

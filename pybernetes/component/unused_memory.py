@@ -21,10 +21,6 @@ as the buffers of closed TLS connections.
 """
 
 _MADV_DONTNEED = 4
-_PAGE_BYTES = 4096
-_SMALLEST_BLOCK_BYTES = 32
-"""The smallest chunk of glibc's malloc, including its header."""
-_GAP_BLOCKS_MAX = 10_000
 
 
 async def release_periodically() -> None:
@@ -50,24 +46,6 @@ def release() -> None:
     with suppress(OSError):  # /proc/self/smaps is not available everywhere
         _drop_pages()
     _trim()
-
-
-def fill_gaps() -> None:
-    """Use up the small gaps in the C heap, before a fork.
-
-    Loading leaves about a thousand of them, and a fork copies a page for each one that it uses.
-    malloc hands out the smallest gaps first, so a page of adjacent blocks means that none is left.
-    """
-    malloc = ctypes.CDLL(None).malloc
-    malloc.restype = ctypes.c_size_t
-    start = previous = 0
-    for _ in range(_GAP_BLOCKS_MAX):
-        address = malloc(1)
-        if address != previous + _SMALLEST_BLOCK_BYTES:
-            start = address
-        elif address - start >= _PAGE_BYTES:
-            return
-        previous = address
 
 
 def _drop_pages() -> None:

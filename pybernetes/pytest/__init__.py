@@ -60,19 +60,11 @@ def require_unix() -> None:
         pytest.fail("Pybernetes does not run on Windows; run pytest in WSL 2", pytrace=False)
 
 
-def prepare_imports() -> None:
-    """Call this before importing the fixtures' modules."""
-    require_unix()
-    from pybernetes.cluster import bytecode
-
-    bytecode.find_own_modules(may_cache=sys.dont_write_bytecode)
-
-
 def __getattr__(name: str) -> Any:
     """Import a class on first use, because every pytest run imports this package."""
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    prepare_imports()
+    require_unix()
     from importlib import import_module
 
     return getattr(import_module(f".{_MODULES[name]}", __name__), name)

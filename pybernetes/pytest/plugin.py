@@ -15,7 +15,7 @@ from weakref import WeakKeyDictionary, WeakSet
 
 import pytest
 
-from . import prepare_imports
+from . import require_unix
 
 if TYPE_CHECKING:
     from pybernetes.testbed.snapshot import Snapshot
@@ -91,7 +91,7 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.fixture(scope="session")
 def pyb_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
     """A factory for additional clusters; each stops with its `with` block or with the session."""
-    prepare_imports()
+    require_unix()
     from pybernetes.services.nodeagent.node import private_dirs
 
     from .clusters import Clusters

@@ -15,7 +15,8 @@ import uvloop
 
 from pybernetes.cluster import forks, preload, programs
 from pybernetes.cluster.spec import ClusterError
-from pybernetes.component.run import GC_THRESHOLDS
+from pybernetes.component.descriptors import raise_descriptor_limit
+from pybernetes.component.run import DESCRIPTORS, GC_THRESHOLDS
 from pybernetes.services.nodeagent.images.folders import remove
 from pybernetes.services.nodeagent.node import private_dirs
 from pybernetes.transport.log import NullOutput, write_to
@@ -61,6 +62,7 @@ def _work(descriptor: int, directory: Path) -> int:
 
 def main() -> None:
     """Fork a worker for each socket that the pool sends, and leave no files."""
+    raise_descriptor_limit(DESCRIPTORS)
     gc.set_threshold(*GC_THRESHOLDS)
     preload.load(programs.MODULES)
     import_module("pybernetes.cluster.pki.issuer")

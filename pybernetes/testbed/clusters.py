@@ -19,12 +19,12 @@ import os
 import pickle
 import signal
 import socket
-import sys
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 
+from pybernetes import own_process
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
 
 if TYPE_CHECKING:
@@ -96,7 +96,7 @@ class ClusterPool:
         self._control, theirs = socket.socketpair()
         with theirs:
             self._server = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-P", "-m", f"{__package__}.cluster_worker"),
+                *own_process.command(f"{__package__}.cluster_worker"),
                 stdin=theirs.fileno(),
                 start_new_session=True,  # Ctrl-C is for the parent, which then closes the pool
             )

@@ -3,8 +3,8 @@
 This is independent of structlog's global configuration, which belongs to the importing application.
 The output is a context variable, since several services may share one process.
 
-structlog is imported with `rich` hidden: its coloured tracebacks are unused here, and importing
-them takes a fifth of a service's startup time.
+Our own programs import structlog without `rich`: they do not use its coloured tracebacks, whose
+import takes a fifth of a service's startup time.
 """
 
 import logging

@@ -4,6 +4,7 @@ import os
 import sys
 
 from pybernetes.component.config import ConfigError, parse
+from pybernetes.component.descriptors import raise_descriptor_limit
 from pybernetes.component.run import run
 
 from . import anyip, machines, policies, routing_rules, snapshot
@@ -39,6 +40,7 @@ def main() -> int:
         Firewall(config).remove()
         policies.remove(config)
         return 0
+    raise_descriptor_limit()  # each connection takes two
     return run(PROGRAM, Config, start)
 
 

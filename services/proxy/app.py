@@ -11,7 +11,6 @@ from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock, cluster_clock
-from pybernetes.component.descriptors import raise_descriptor_limit
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Progress, serve_progress
@@ -66,7 +65,6 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     resources.push_async_callback(channel.close, None)
     client = ObjectsClient(channel, field_manager=FIELD_MANAGER, progress=progress)
     syncs, load, outliers, bound = Syncs(clock), Load(), Outliers(), Bound()
-    log.info("file descriptor limit", limit=raise_descriptor_limit())  # two for each connection
     predecessor = Predecessor.find(bound)
     engine = _engine(config, load, outliers, bound, resources)
     informers = Informers(client, tasks, managed_fields=False)

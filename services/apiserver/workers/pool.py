@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final, TextIO
 
+from pybernetes import own_process
 from pybernetes.component import crashes
 from pybernetes.component.pids import thread_states
 from pybernetes.component.rpc_pair import Pair, chosen_pair
@@ -186,7 +187,8 @@ class FirstWorker(CoordinatedWorker):
                 kept[name] = closing.enter_context(here)
                 passed[name] = theirs.enter_context(there).fileno()
             process = await asyncio.create_subprocess_exec(
-                *(sys.executable, "-P", "-m", __package__, str(number)),
+                *own_process.command(__package__),
+                str(number),
                 pass_fds=(load.closed, *passed.values()),
                 stdin=pipe,
                 stdout=pipe,

@@ -19,6 +19,7 @@ SUPERVISOR = "from pybernetes.cluster import preload, programs; preload.load(pro
     ],
 )
 def test_startup_does_not_import_slow_modules(code: str, unwanted: list[str]) -> None:
-    program = f"import sys; {code}; print([name for name in {unwanted} if name in sys.modules])"
+    program = "import sys; from pybernetes import own_process; own_process.claim();"
+    program += f"{code}; print([name for name in {unwanted} if name in sys.modules])"
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
     assert result.stdout == "[]\n", result.stdout + result.stderr

@@ -1,0 +1,58 @@
+"""A bytecode cache in ~/.cache/pybernetes, for an installation that has no bytecode.
+
+uv writes no bytecode, and Python writes none with PYTHONDONTWRITEBYTECODE or into a read-only
+installation. Every `up` would then compile 1,500 modules. The environment is unchanged, so pods and
+other child processes are not affected.
+"""
+
+import os
+import stat
+import sys
+from contextlib import suppress
+from importlib import util
+from pathlib import Path
+
+
+def cache_if_missing() -> None:
+    """Use the cache for later imports, unless this module got bytecode in the usual place."""
+    if not __file__.endswith(".py") or os.path.exists(util.cache_from_source(__file__)):
+        return
+    if (cache := _private_cache()) is None:
+        return
+    if not os.path.isdir(cache + os.path.dirname(__file__)):  # a new installation
+        _prune(cache)
+    sys.pycache_prefix, sys.dont_write_bytecode = cache, False
+
+
+def _private_cache() -> str | None:
+    """Create the cache directory; return None if another user could put code into it."""
+    base = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
+    if not os.path.isabs(base):
+        return None
+    path, user = Path(os.path.realpath(f"{base}/pybernetes/bytecode")), os.geteuid()
+    with suppress(OSError):  # without a cache, commands are only slower
+        nearest = next(each for each in (path, *path.parents) if each.exists())
+        if nearest.stat().st_uid == user:  # it differs with `sudo -E`
+            path.mkdir(mode=0o700, parents=True, exist_ok=True)
+            own = path.stat()
+            is_private = own.st_uid == user and stat.S_IMODE(own.st_mode) == 0o700
+            if is_private and os.access(path, os.W_OK) and all(map(_is_safe, path.parents)):
+                return str(path)
+    return None
+
+
+def _is_safe(directory: Path) -> bool:
+    """Return whether only this user, its own group and root can replace a subdirectory."""
+    found, user = directory.stat(), os.geteuid()
+    others = stat.S_IWOTH if found.st_gid == user else stat.S_IWOTH | stat.S_IWGRP
+    is_shared = found.st_mode & others and not found.st_mode & stat.S_ISVTX
+    return found.st_uid in (0, user) and not is_shared
+
+
+def _prune(cache: str) -> None:
+    """Delete the bytecode of installations that are gone. The cache mirrors their paths."""
+    import shutil
+
+    for directory, _, _ in os.walk(cache):
+        if not os.path.isdir(directory.removeprefix(cache) or "/"):
+            shutil.rmtree(directory, ignore_errors=True)  # another process may be pruning too

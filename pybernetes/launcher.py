@@ -1,0 +1,11 @@
+"""`python -m pybernetes.launcher MODULE ...` is `python -m MODULE ...` in a process of our own."""
+
+import runpy
+import sys
+
+from pybernetes import own_process
+
+if __name__ == "__main__":
+    own_process.claim()
+    del sys.argv[0]
+    runpy.run_module(sys.argv[0], run_name="__main__", alter_sys=True)
