@@ -1,4 +1,4 @@
-"""The state of a supervisor's child processes, and their restart backoff. Pure."""
+"""The state of a supervisor's child processes, and the order in which they start and stop. Pure."""
 
 from collections.abc import Iterable
 from dataclasses import field
@@ -6,29 +6,10 @@ from typing import Any
 
 import orjson
 
+from pybernetes.component.supervision import Supervised
 from pybernetes.machinery.dataclass import dataclass
 
 from .plan import Process
-
-BACKOFF_FIRST_S = 0.1
-BACKOFF_MAX_S = 5.0
-STABLE_AFTER_S = 10.0
-"""A process that ran for this long is restarted without delay."""
-
-CHECK_INTERVAL_S = 1.0
-"""The interval of liveness checks.
-
-Limits count checks, not seconds, so that neither a suspended machine nor a frozen supervisor makes
-services look hung.
-"""
-UNRESPONSIVE_CHECKS = 3
-"""After this many checks without a heartbeat, a ready process is shown as unresponsive."""
-HUNG_IDLE_CHECKS = 5
-"""After this many checks without a heartbeat or activity, a process counts as frozen or
-deadlocked.
-"""
-HUNG_BUSY_CHECKS = 120
-"""The limit for a process that uses the CPU or the disk, as when it loads gigabytes."""
 
 START_ORDER = (
     "store-",
@@ -52,7 +33,7 @@ STOP_ORDER = (
 
 
 @dataclass(slots=True)
-class Child:
+class Child(Supervised):
     """The state of one supervised process."""
 
     plan: Process
@@ -62,62 +43,28 @@ class Child:
     restarts: int = 0
     detail: str = ""
     """The exit status and last log line, after an unexpected exit."""
-    started_s: float = 0.0
-    delay_s: float = 0.0
     due_s: float = 0.0
     """When a waiting process is due to start."""
     is_leaving: bool = False
     """Whether the process is being stopped, and must not be restarted."""
-    silent_checks: int = 0
-    """Liveness checks since the last heartbeat."""
-    idle_checks: int = 0
-    """Consecutive liveness checks that found the process idle and without a heartbeat."""
-    is_paused: bool = False
-    """Whether a user or a debugger has paused the process on purpose."""
 
     @property
     def shown_state(self) -> str:
         """The state shown to users, which can also be `paused` or `unresponsive`."""
         if self.is_paused:
             return "paused"
-        is_silent = self.state == "ready" and self.silent_checks > UNRESPONSIVE_CHECKS
-        return "unresponsive" if is_silent else self.state
-
-    @property
-    def is_hung(self) -> bool:
-        """Whether the process must be killed and restarted."""
-        return self.idle_checks >= HUNG_IDLE_CHECKS or self.silent_checks >= HUNG_BUSY_CHECKS
-
-    def heartbeat(self) -> None:
-        """Record a heartbeat from the process's event loop."""
-        self.silent_checks, self.idle_checks, self.is_paused = 0, 0, False
-
-    def check(self, *, is_busy: bool, is_paused: bool) -> None:
-        """Count one liveness check."""
-        self.is_paused = is_paused
-        self.silent_checks = 0 if is_paused else self.silent_checks + 1
-        self.idle_checks = 0 if is_busy or self.silent_checks <= 1 else self.idle_checks + 1
+        return "unresponsive" if self.state == "ready" and self.is_unresponsive else self.state
 
     def start(self, pid: int, now_s: float) -> None:
         """Record that the process has started."""
         self.state, self.pid, self.started_s = "starting", pid, now_s
 
     def end(self, detail: str, now_s: float, *, was_killed: bool = False) -> None:
-        """Record that the process has exited, and schedule its restart.
-
-        A crash causes backoff. A killed process would work if restarted, so it never backs off.
-        """
+        """Record that the process has exited, and schedule its restart."""
         self.pid = 0
         self.restarts += 1
         self.detail = detail
-        self.heartbeat()
-        ran_s = now_s - self.started_s
-        if ran_s > STABLE_AFTER_S:
-            self.delay_s = 0.0
-        elif was_killed:
-            self.delay_s = max(0.0, BACKOFF_FIRST_S - ran_s)
-        else:
-            self.delay_s = min(max(BACKOFF_FIRST_S, self.delay_s * 2), BACKOFF_MAX_S)
+        self.back_off(now_s, was_killed=was_killed)
         self.state, self.due_s = "waiting", now_s + self.delay_s
 
 

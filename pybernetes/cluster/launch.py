@@ -4,14 +4,13 @@ The record exists from `up` until `down`. With it a later `up` detects a package
 replaces the supervisor without losing a setting such as the encryption configuration.
 """
 
-import hashlib
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from dataclasses import asdict, field, replace
-from pathlib import Path
 
 import orjson
 
+from pybernetes.component import code_version
 from pybernetes.component.config import environment_prefix, variable_of
 from pybernetes.component.files import replace_file
 from pybernetes.component.pids import read_proc_file, start_time
@@ -32,7 +31,7 @@ class Launch:
     """The content of launch.json."""
 
     code: str = ""
-    """The result of `code_version`; empty for releases that kept no record."""
+    """The result of `code_version.running`; empty for releases that kept no record."""
     settings: dict[str, str] = field(default_factory=dict)
     owner: int | None = None
     owner_start_time: str | None = None
@@ -42,21 +41,6 @@ class Launch:
         """The pid of the owner, unless that process has exited."""
         is_alive = self.owner is not None and start_time(self.owner) == self.owner_start_time
         return self.owner if is_alive else None
-
-
-def code_version() -> str:
-    """Return a digest that changes whenever the installed package does."""
-    package = str(Path(__file__).parents[1])
-    return hashlib.sha256(repr(sorted(_sources(package))).encode()).hexdigest()
-
-
-def _sources(directory: str) -> Iterator[tuple[str, int, int]]:
-    for entry in os.scandir(directory):
-        if entry.name.endswith(".py"):
-            stat = entry.stat()
-            yield entry.path, stat.st_size, stat.st_mtime_ns
-        elif entry.name != "__pycache__" and entry.is_dir():
-            yield from _sources(entry.path)
 
 
 def settings_of(environ: Mapping[str, str]) -> dict[str, str]:
@@ -77,7 +61,7 @@ def overridden(spec: ClusterSpec, environ: Mapping[str, str]) -> list[str]:
 def record(spec: ClusterSpec, owner: int | None) -> None:
     """Record that this process starts the cluster. Raises OSError."""
     started = None if owner is None else start_time(owner)
-    launch = Launch(code_version(), settings_of(os.environ), owner, started)
+    launch = Launch(code_version.running(), settings_of(os.environ), owner, started)
     if launch != read(spec):  # so that a supervisor can be replaced on a full disk
         _write(spec, launch)
 

@@ -11,9 +11,9 @@ from typing import Final
 
 from pybernetes.component.files import socket_address
 from pybernetes.component.pids import thread_states
+from pybernetes.component.supervision import CHECK_INTERVAL_S, HUNG_IDLE_CHECKS
 
 from . import run_dir
-from .children import CHECK_INTERVAL_S, HUNG_IDLE_CHECKS
 from .plan import HANDOVER_SOCKET
 from .spec import ClusterSpec
 

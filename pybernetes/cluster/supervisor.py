@@ -26,11 +26,12 @@ from typing import Protocol
 
 from pybernetes.component import crashes, unused_memory
 from pybernetes.component.pids import pidfd_open, thread_states
+from pybernetes.component.supervision import CHECK_INTERVAL_S
 from pybernetes.transport import activation
 from pybernetes.transport.activation import Activation
 
 from . import cleanup, forks, old_proxy, preload, programs, rootless, run_dir, store_data
-from .children import CHECK_INTERVAL_S, Child, Processes
+from .children import Child, Processes
 from .listeners import Listeners
 from .pki.certificates import Issuing
 from .pki.renewal import Renewal
@@ -166,7 +167,7 @@ class Supervisor:
                 continue
             states = thread_states(child.pid) if child.silent_checks or child.is_paused else set()
             is_held = "T" in states and run_dir.pause_marker(self._spec.run, name).exists()
-            child.check(is_busy=bool(states & {"R", "D"}), is_paused=is_held or "t" in states)
+            child.check(states, is_held=is_held)
             if child.is_hung:
                 os.kill(child.pid, signal.SIGKILL)
 
@@ -309,6 +310,7 @@ class Supervisor:
         for state in states:
             child.heartbeat()
             if state == activation.SERVING:
+                child.has_served = True
                 store_data.note_ready(self._spec, child.plan.name)
             if state in STATES:
                 child.state = STATES[state]

@@ -6,13 +6,13 @@ from contextlib import contextmanager
 
 from pybernetes.component.rpc_pair import Pair
 from pybernetes.machinery import ingress_ports, names
+from pybernetes.services.apiserver.workers.count import WORKERS_MAX
 
 from .spec import IMAGES, ISOLATED, NODES_MAX, ROOTLESS_NETWORKS, ClusterError, ClusterSpec
 
 STORES_ALLOWED = (1, 3, 5)
 SIMULATED_MAX = 8_000
 """Each simulated node owns one /24 of a separate network."""
-WORKERS_MAX = 64
 CERTIFICATE_LIFETIME_MIN_S = 10
 CERTIFICATE_LIFETIME_MAX_S = 10 * 365 * 86_400
 """The lifetime of a CA."""

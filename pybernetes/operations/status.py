@@ -7,6 +7,7 @@ from pybernetes.cluster import control, launch, run_dir
 from pybernetes.cluster.control import Status
 from pybernetes.cluster.plan import processes
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
+from pybernetes.component import code_version
 from pybernetes.machinery.ingress_ports import URLS_FILE
 
 RESPONSE_TIMEOUT_S = 5.0
@@ -27,7 +28,7 @@ def observe(spec: ClusterSpec) -> Status | None:
     pid = run_dir.locked_by(spec.run)
     status = None if pid is None else _query_supervisor(spec)
     if status is not None:
-        state = "running" if launch.read(spec).code == launch.code_version() else "outdated"
+        state = "running" if launch.read(spec).code == code_version.installed() else "outdated"
         return {**status, "supervisor": {"state": state, "pid": pid}}
     pid, running = run_dir.locked_by(spec.run), run_dir.running_pids(spec.run)
     if pid is None and not running:

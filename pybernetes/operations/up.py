@@ -42,6 +42,7 @@ from pybernetes.cluster.spec import (
     save,
 )
 from pybernetes.cluster.validation import validate
+from pybernetes.component import code_version
 from pybernetes.component.process_title import set_process_title
 from pybernetes.component.rpc_pair import VARIABLE, Pair, chosen_pair
 
@@ -91,7 +92,7 @@ def bring_up(
     supervisor = run_dir.locked_by(spec.run)
     if saved and _network_mode(saved) != _network_mode(spec) and launch.exists(spec):
         _refuse_live_changes(spec, saved)  # also without a supervisor: pods keep their networks
-    is_restart = supervisor is None or launch.read(spec).code != launch.code_version()
+    is_restart = supervisor is None or launch.read(spec).code != code_version.running()
     if saved and is_restart and not force:
         require_spare_member(saved)
     size = {key: overrides[key] for key in NODE_SIZE if key in overrides}

@@ -16,7 +16,6 @@ from .flow_control.options import FlowControlOptions
 from .workers import count
 
 PORT = 6443
-WORKERS_MAX = 64
 TOKEN_LIFETIME_MIN_S = 10
 """Differs: Kubernetes requires at least an hour, which is too long for testing renewal."""
 
@@ -45,7 +44,7 @@ class Config(FlowControlOptions):
         "processes that serve the same addresses, each with its own watch caches; 0 means half of"
         f" the CPUs, at most {count.AUTOMATIC_MAX}",
         minimum=0,
-        maximum=WORKERS_MAX,
+        maximum=count.WORKERS_MAX,
     )
     etcd_servers: tuple[str, ...] = option(
         ("127.0.0.1:2379",), "store or etcd members, as host:port or URL"

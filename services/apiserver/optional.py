@@ -19,6 +19,7 @@ from .served_resources import ServedResources
 from .storage import paths
 from .storage.cache import Caches
 from .workers.coordination import Worker
+from .workers.upgrades import may_start_workers
 from .writing.registry import Registry
 
 if TYPE_CHECKING:
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 
 def first_worker(config: Config, caches: Caches, tasks: asyncio.TaskGroup) -> Worker:
     """Return worker 1, and start the others, if there are any."""
-    if config.workers == 1:
+    if config.workers == 1 or not may_start_workers():
         return Worker(caches)
     from .workers.pool import FirstWorker
 

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.cluster import control
-from pybernetes.cluster.children import STABLE_AFTER_S
+from pybernetes.component.supervision import STABLE_AFTER_S
 from tests.support import interpreter
 from tests.support.local_cluster import LocalCluster, running
 

@@ -1,4 +1,4 @@
-"""Runs one of workers 2 to N. Only the first worker starts this program."""
+"""Runs one of workers 2 to N. The first worker passes it its number and the code version."""
 
 import asyncio
 import ctypes
@@ -10,7 +10,7 @@ import sys
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 
-from pybernetes.component import crashes
+from pybernetes.component import code_version, crashes
 from pybernetes.component.run import Service, run_with
 from pybernetes.transport import activation
 
@@ -27,6 +27,9 @@ PR_SET_PDEATHSIG = 1
 def main() -> int:
     """Run until SIGTERM, or until the first worker exits; return the exit code."""
     ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
+    if any(version != code_version.installed() for version in sys.argv[2:]):  # after all imports
+        sys.stderr.write("this worker has loaded another version of the package than the first\n")
+        return 1
     setup: Setup = pickle.load(sys.stdin.buffer)
     crashes.links.extend(setup.crash_links)
     control = socket.socket(fileno=setup.control)

@@ -1,10 +1,11 @@
-"""Chooses the number of workers for `--workers 0`."""
+"""The number of workers: its limit, and the choice for `--workers 0`."""
 
 import os
 import sys
 from pathlib import Path
 from typing import Final
 
+WORKERS_MAX: Final = 64
 AUTOMATIC_MAX: Final = 4
 """With more, the store limits the rate of writes: it sends each write to every worker."""
 CPU_MAX: Final = Path("/sys/fs/cgroup/cpu.max")

@@ -6,16 +6,18 @@ import pickle
 import signal
 import socket
 import sys
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final, TextIO
+from typing import TextIO
 
 from pybernetes import own_process
-from pybernetes.component import crashes
+from pybernetes.component import code_version, crashes
 from pybernetes.component.pids import thread_states
 from pybernetes.component.rpc_pair import Pair, chosen_pair
+from pybernetes.component.supervision import CHECK_INTERVAL_S, Supervised
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport import activation, listener
 from pybernetes.transport.tasks import TaskGroup
@@ -25,14 +27,7 @@ from ..storage.cache import Caches
 from . import sockets
 from .coordination import CoordinatedWorker
 from .sockets import CHUNK_BYTES, Counted, log
-
-CHECK_S: Final = 1.0
-"""The interval of liveness checks. Limits count checks, so that a pause of all workers is safe."""
-UNRESPONSIVE_CHECKS: Final = 3
-"""After this many checks without a heartbeat, a worker gets no new connections or questions."""
-HUNG_IDLE_CHECKS: Final = 8
-HUNG_BUSY_CHECKS: Final = 120
-"""After this many, it is killed; later if it uses the CPU or the disk."""
+from .upgrades import may_start_workers
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,15 +65,16 @@ class _Child:
     inboxes: Mapping[str, socket.socket]
     load: _Load
     has_started: asyncio.Event
+    health: Supervised
     state: str = ""
     """Its last report of SERVING or NOT_SERVING."""
-    silent_checks: int = 0
 
     def note(self, state: str) -> None:
-        self.silent_checks = 0
+        self.health.heartbeat()
         if state != activation.ALIVE:
             self.state = state
         if state == activation.SERVING:
+            self.health.has_served = True
             self.has_started.set()
 
     def signal(self, *numbers: int) -> None:
@@ -87,12 +83,10 @@ class _Child:
                 self.process.send_signal(number)
 
     async def kill_if_hung(self) -> None:
-        idle_checks = 0
-        while idle_checks < HUNG_IDLE_CHECKS and self.silent_checks < HUNG_BUSY_CHECKS:
-            await asyncio.sleep(CHECK_S)
-            self.silent_checks += 1
-            is_idle = self.silent_checks > 1 and not thread_states(self.process.pid) & {"R", "D"}
-            idle_checks = idle_checks + 1 if is_idle else 0
+        while not self.health.is_hung:
+            await asyncio.sleep(CHECK_INTERVAL_S)
+            is_late = self.health.silent_checks or self.health.is_paused
+            self.health.check(thread_states(self.process.pid) if is_late else set())
         log.error("killing a worker that hangs", pid=self.process.pid)
         self.signal(signal.SIGKILL)
 
@@ -108,7 +102,7 @@ class FirstWorker(CoordinatedWorker):
         self._load = _Load()
         self._children: dict[int, _Child] = {}
         self._have_started = {number: asyncio.Event() for number in range(2, config.workers + 1)}
-        self._is_stopping = False
+        self._stopping = asyncio.Event()
         self._keepers = [
             tasks.create_task(self._keep_running(number), name=f"worker-{number}")
             for number in self._have_started
@@ -120,14 +114,14 @@ class FirstWorker(CoordinatedWorker):
             await has_started.wait()
 
     async def stop_others(self) -> None:
-        self._is_stopping = True
+        self._stopping.set()
         for child in self._children.values():
             child.signal(signal.SIGTERM, signal.SIGCONT)
         await asyncio.wait(self._keepers)
 
     def _serving(self) -> list[_Child]:
         serving = (each for each in self._children.values() if each.state == activation.SERVING)
-        return [each for each in serving if each.silent_checks < UNRESPONSIVE_CHECKS]
+        return [each for each in serving if not each.health.is_unresponsive]
 
     def _distribute(self, address: str, connection: socket.socket) -> socket.socket | None:
         """Pass a connection to the worker that has the fewest; return it if that is this one."""
@@ -153,20 +147,41 @@ class FirstWorker(CoordinatedWorker):
         return own + b"".join(each.result() for each in others)
 
     async def _keep_running(self, number: int) -> None:
-        """Restart a worker whenever it exits. One that fails to start stops the API server."""
-        while not self._is_stopping:
-            with ExitStack() as closing:
-                child = self._children[number] = await self._spawn(number, closing)
-                closing.callback(child.signal, signal.SIGKILL)
-                closing.callback(self._children.pop, number)
-                code = await self._supervise(child)
-            log.info("worker exited", worker=number, code=code)
-            if code > 0 and not child.state and not self._is_stopping:
+        """Restart a worker with backoff, until the package changes.
+
+        A worker that fails in the API server's own startup stops the API server.
+        """
+        health, has_started = Supervised(), self._have_started[number]
+        while not self._stopping.is_set():
+            health.started_s = time.monotonic()
+            code = await self._run(number, health)
+            health.back_off(time.monotonic(), was_killed=code == -signal.SIGKILL)
+            if self._stopping.is_set():
+                return
+            if code > 0 and not has_started.is_set():
                 raise crashes.Fatal(f"worker {number} could not start; its error is in the log")
+            log.info("worker exited", worker=number, code=code, delay_s=round(health.delay_s, 1))
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._stopping.wait(), health.delay_s)
+            if not await asyncio.to_thread(may_start_workers):
+                has_started.set()  # the API server serves without it
+                return
+
+    async def _run(self, number: int, health: Supervised) -> int:
+        """Run a worker once; return its exit code."""
+        with ExitStack() as closing:
+            try:
+                child = self._children[number] = await self._spawn(number, health, closing)
+            except OSError as error:  # out of memory, processes or descriptors
+                log.error("cannot start a worker", worker=number, why=str(error))
+                return 1
+            closing.callback(child.signal, signal.SIGKILL)
+            closing.callback(self._children.pop, number)
+            return await self._supervise(child)
 
     async def _supervise(self, child: _Child) -> int:
         """Serve a worker until it exits; return its exit code."""
-        if self._is_stopping:  # since it was spawned
+        if self._stopping.is_set():  # since it was spawned
             child.signal(signal.SIGTERM)
         async with TaskGroup() as tasks:
             tasks.create_task(_copy_lines(child.process.stdout, sys.stdout))
@@ -177,7 +192,7 @@ class FirstWorker(CoordinatedWorker):
             checking.cancel()
         return code
 
-    async def _spawn(self, number: int, closing: ExitStack) -> _Child:
+    async def _spawn(self, number: int, health: Supervised, closing: ExitStack) -> _Child:
         config, load, pipe = self._config, _Load(), asyncio.subprocess.PIPE
         closing.callback(os.close, load.closed)
         with ExitStack() as theirs:
@@ -189,6 +204,7 @@ class FirstWorker(CoordinatedWorker):
             process = await asyncio.create_subprocess_exec(
                 *own_process.command(__package__),
                 str(number),
+                code_version.running(),
                 pass_fds=(load.closed, *passed.values()),
                 stdin=pipe,
                 stdout=pipe,
@@ -198,7 +214,7 @@ class FirstWorker(CoordinatedWorker):
         setup = Setup(number, config, passed.pop("control"), load.closed, passed, crashes.links)
         process.stdin.write(pickle.dumps(setup))
         process.stdin.close()
-        return _Child(process, kept.pop("control"), kept, load, self._have_started[number])
+        return _Child(process, kept.pop("control"), kept, load, self._have_started[number], health)
 
 
 async def _copy_lines(source: asyncio.StreamReader | None, target: TextIO) -> None:

@@ -2,7 +2,9 @@
 
 import gzip
 import os
+import shutil
 import signal
+import subprocess
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack, closing, contextmanager, suppress
@@ -12,6 +14,8 @@ from pathlib import Path
 import orjson
 import pytest
 
+import pybernetes
+from pybernetes import own_process
 from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client import ObjectsClient
 from pybernetes.cluster.pki import issuer
@@ -93,6 +97,7 @@ async def test_long_lived_connections_are_spread_evenly_among_short_ones(server)
     assert min(lists) >= 4  # a short connection may still count when the next one arrives
 
 
+@pytest.mark.quick
 def test_a_write_is_visible_on_the_other_worker_when_it_returns(server):
     subject = {"kind": "User", "name": BOB}
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"}
@@ -159,6 +164,52 @@ def test_a_failed_worker_is_replaced_and_loses_no_acknowledged_write(server, num
         for each in connections:
             listed = {item["metadata"]["name"] for item in send(each, "GET", MAPS)[1]["items"]}
             assert listed >= set(acknowledged)
+
+
+def test_a_worker_that_cannot_start_backs_off_while_the_first_one_serves(server):
+    (worker,) = children(server.pid("apiserver"))
+    policy = server.directory / "policy.yaml"
+    hidden = policy.rename(policy.with_suffix(".hidden"))
+    os.kill(worker, signal.SIGKILL)
+    until(lambda: "code=1 delay_s=0.2" in server.log("apiserver"))
+    assert server.request("GET", MAPS)[0] == 200
+    hidden.rename(policy)
+    with on_each_worker(server) as connections:
+        assert [send(each, "GET", MAPS)[0] for each in connections] == [200, 200]
+
+
+def test_no_worker_starts_between_an_upgrade_and_the_next_up(tmp_path, monkeypatch):
+    installed = tmp_path / "site-packages" / "pybernetes"
+    shutil.copytree(Path(pybernetes.__file__).parent, installed)
+    monkeypatch.setenv("PYTHONPATH", str(installed.parent))
+    cluster = LocalCluster(tmp_path / "c", nodes=0, simulated_nodes=1)
+
+    def workers():
+        return children(cluster.processes()["apiserver"]["pid"])
+
+    def refusals():
+        return (cluster.spec.logs / "apiserver.log").read_text().count("no worker is started")
+
+    try:
+        run(*cluster.up_command, "--apiserver-workers=2")
+        (installed / "new_module.py").touch()
+        os.kill(*workers(), signal.SIGKILL)
+        until(refusals, 1)
+        assert workers() == []
+        cluster.kill("apiserver")
+        until(refusals, 2)
+        cluster.settle()
+        assert workers() == []
+        cluster.up()
+        assert len(workers()) == 1
+    finally:
+        cluster.down(purge=True)
+
+
+def test_a_worker_refuses_a_version_that_was_installed_while_it_started():
+    command = own_process.command("pybernetes.services.apiserver.workers")
+    result = subprocess.run([*command, "2", "older"], input="", capture_output=True, text=True)
+    assert (result.returncode, "another version" in result.stderr) == (1, True)
 
 
 def test_workers_end_with_the_first_one_even_if_frozen(server):

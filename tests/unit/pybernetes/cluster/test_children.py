@@ -2,8 +2,9 @@
 
 import orjson
 
-from pybernetes.cluster.children import BACKOFF_MAX_S, HUNG_BUSY_CHECKS, Processes
+from pybernetes.cluster.children import Processes
 from pybernetes.cluster.plan import Process
+from pybernetes.component.supervision import BACKOFF_MAX_S, HUNG_BUSY_CHECKS
 
 NAMES = ("store-1", "apiserver", "scheduler", "controller", "proxy", "node-1")
 
@@ -52,11 +53,24 @@ def test_a_repeatedly_killed_process_restarts_without_backoff() -> None:
     child = cluster().children["proxy"]
     for now_s in range(8):
         child.start(7, now_s)
+        child.has_served = True
         child.end("killed by SIGKILL", now_s + 0.5, was_killed=True)
         assert child.due_s == now_s + 0.5
     child.start(7, 10.0)
+    child.has_served = True
     child.end("killed by SIGKILL", 10.0, was_killed=True)
     assert child.due_s == 10.1
+
+
+def test_a_process_that_is_killed_during_its_startup_backs_off() -> None:
+    child = cluster().children["proxy"]
+    child.has_served = True
+    delays = []
+    for now_s in range(4):
+        child.start(7, now_s)
+        child.end("killed by SIGKILL", now_s + 0.5, was_killed=True)
+        delays.append(child.delay_s)
+    assert delays == [0.0, 0.1, 0.2, 0.4]
 
 
 def checks_until_hung(*, is_busy=False, is_paused=False, sends_heartbeats=False) -> int | None:
@@ -65,7 +79,7 @@ def checks_until_hung(*, is_busy=False, is_paused=False, sends_heartbeats=False)
     for number in range(1, 1_000):
         if sends_heartbeats:
             child.heartbeat()
-        child.check(is_busy=is_busy, is_paused=is_paused)
+        child.check({"R" if is_busy else "S"}, is_held=is_paused)
         if child.is_hung:
             return number
     return None
@@ -83,7 +97,7 @@ def test_a_ready_process_without_heartbeats_is_shown_as_unresponsive() -> None:
     child.state = "ready"
     states = []
     for _ in range(4):
-        child.check(is_busy=True, is_paused=False)
+        child.check({"R"})
         states.append(child.shown_state)
     child.heartbeat()
     assert [*states, child.shown_state] == ["ready", "ready", "ready", "unresponsive", "ready"]
