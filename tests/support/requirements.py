@@ -66,6 +66,11 @@ def _has_grpc_go() -> bool:
     )
 
 
+UNSHARE = (
+    *("unshare", "--map-root-user", "--net", "--mount-proc", "--pid", "--kill-child", "sh", "-c"),
+    *('mount -t tmpfs none /run && mount -t tmpfs none /sys/fs && exec "$@"', "sh"),
+)
+"""A command prefix: run as root of new namespaces, without the host's /run and cgroups."""
 CLIENTS = "run `make clients` for kubectl 1.36 and helm 4"
 REQUIREMENTS = {
     "root": Requirement(advice="run as root", check=lambda: os.geteuid() == 0),
@@ -122,6 +127,11 @@ REQUIREMENTS = {
     "chromium": Requirement("chromium"),
     "axe": Requirement(advice="run `make console-tools`", check=AXE.exists),
     # Debian does not package these, so a CI machine may have no way to get them.
+    "user-namespaces": Requirement(
+        advice="allow unprivileged user namespaces",
+        check=lambda: _output(*UNSHARE, "true") is not None,
+        required_in_ci=False,
+    ),
     "cgroup-v1": Requirement(
         advice="boot with cgroup v1",
         check=lambda: os.path.isdir("/sys/fs/cgroup/systemd"),
