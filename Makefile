@@ -142,8 +142,9 @@ chaos: setup  ## kill and freeze the services of a cluster under load (SEED=1 or
 robustness: setup  ## inject faults into the store under load; some need root (SEEDS=1-10 STORE=ours|etcd)
 	$(BIN)/python -m pybernetes.testing.robustness --store $(STORE) --seeds $(SEEDS)
 
-soak: clients  ## check a cluster for leaks during upgrades, rotations and restarts (MINUTES=10)
-	$(BIN)/python -m tests.support.soak --minutes $(MINUTES)
+soak: RUNTIME = process
+soak: clients  ## check a cluster for crashes and leaks under a mixed workload (MINUTES=10 RUNTIME=process|docker)
+	$(BIN)/python -m tests.support.soak --minutes $(MINUTES) --runtime $(RUNTIME)
 
 churn: RUNTIME = process
 churn: setup  ## create and delete pods while killing the node agent; needs root (PODS=3000 RUNTIME=process)

@@ -1,30 +1,28 @@
 """Decides whether a series of measurements levels off. Pure.
 
-The series is cut into three windows. It grows if its minimum and its maximum both rise from each
-window to the next. So neither a sawtooth (a log between snapshots) nor one step (a cache that
-fills) is a leak.
+The samples are taken after equal amounts of work, so the speed of the host does not matter. The
+series is cut into quarters, and the first is ignored as warm-up. It grows if its low and its high
+values both rise from each other quarter to the next. So neither a sawtooth (a log between
+snapshots), nor one step (a cache that fills), nor a spike is a leak, and a spike hides none.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from enum import StrEnum
 from itertools import pairwise
 from typing import Final
 
 from pybernetes.machinery.dataclass import dataclass
 
-MEMORY: Final = "memory MiB"
-DISK: Final = "disk MiB"
-DESCRIPTORS: Final = "file descriptors"
-
-NOISE: Final[Mapping[str, float]] = {MEMORY: 1.0, DISK: 0.02, DESCRIPTORS: 1.0}
-"""The noise threshold per measure: smaller increases between windows are ignored."""
 SWING_SHARE: Final = 0.25
 """An increase must also exceed this fraction of a window's range, because sampling misses a
 sawtooth's peaks.
 """
+OUTLIERS_SHARE: Final = 0.1
+"""The fraction of a window's samples that is ignored at each end of its range."""
 
-WINDOWS: Final = 3
+WINDOWS: Final = 4
 WINDOW_SAMPLES_MIN: Final = 5
+SAMPLES_MIN: Final = WINDOWS * WINDOW_SAMPLES_MIN
 
 
 class Verdict(StrEnum):
@@ -37,22 +35,23 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Trend:
-    """A verdict, and the maximum of each window."""
+    """A verdict, and the high value of each window."""
 
     verdict: Verdict
     peaks: tuple[float, ...]
 
 
-def judge(measure: str, samples: Sequence[float]) -> Trend:
-    """Return the trend of samples that were taken after equal amounts of work."""
-    size = len(samples) // WINDOWS
-    if size < WINDOW_SAMPLES_MIN:
+def judge(samples: Sequence[float], noise: float) -> Trend:
+    """Return the trend of a series. Increases of up to `noise` between windows are ignored."""
+    if len(samples) < SAMPLES_MIN:
         return Trend(Verdict.TOO_SHORT, (max(samples),))
-    recent = samples[-size * WINDOWS :]
-    windows = [recent[start : start + size] for start in range(0, len(recent), size)]
-    noise = max(NOISE[measure], SWING_SHARE * min(max(window) - min(window) for window in windows))
+    size = len(samples) // WINDOWS
+    recent, outliers = samples[-size * WINDOWS :], int(size * OUTLIERS_SHARE)
+    windows = [sorted(recent[start : start + size]) for start in range(0, len(recent), size)]
+    ranges = [(window[outliers], window[-1 - outliers]) for window in windows]
+    noise = max(noise, SWING_SHARE * min(high - low for low, high in ranges[1:]))
     grows = all(
-        min(min(later) - min(earlier), max(later) - max(earlier)) > noise
-        for earlier, later in pairwise(windows)
+        min(next_low - low, next_high - high) > noise
+        for (low, high), (next_low, next_high) in pairwise(ranges[1:])
     )
-    return Trend(Verdict.GROWS if grows else Verdict.LEVEL, tuple(map(max, windows)))
+    return Trend(Verdict.GROWS if grows else Verdict.LEVEL, tuple(high for _, high in ranges))

@@ -8,10 +8,21 @@ from pathlib import Path
 
 import orjson
 
+from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
+from tests.support import python_image
 
 GROUP = "soak.example.com"
 WEB_PORT = 8080
+JOB_PARALLELISM = 5
+KUBELET_CONFIGURATION = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
+    "kind": "KubeletConfiguration",
+    "evictionHard": {"memory.available": "100Mi"},
+    "imageGCHighThresholdPercent": 100,
+    "imageMinimumGCAge": "30s",
+    "imageMaximumGCAge": "60s",
+}
 
 _SERVER = f"""
 import os, signal, socket, sys
@@ -24,32 +35,41 @@ while True:
 """
 
 
-def write_chart(directory: Path) -> None:
+@dataclass(frozen=True, slots=True)
+class Programs:
+    """Builds containers for a runtime."""
+
+    runtime: str
+    shell_image: str
+
+    def shell(self, script: str, name: str = "main", **more: object) -> Json:
+        """Return a container that runs a shell script."""
+        return {"name": name, "image": self.shell_image, "command": ["sh", "-c", script], **more}
+
+    def python(self, program: str, **more: object) -> Json:
+        """Return a container that runs a Python program, with its address in POD_IP."""
+        interpreter = "python3" if self.runtime == "docker" else sys.executable
+        return {
+            "name": "main",
+            "image": python_image.IMAGE,
+            "command": [interpreter, "-S", "-c", program],
+            "env": [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
+            **more,
+        }
+
+
+def write_chart(directory: Path, programs: Programs) -> None:
     """Write a Helm chart: a Deployment and Service that serve the revision, and a hook Job."""
-    web = {
-        "name": "web",
-        "image": "python",
-        "command": [sys.executable, "-S", "-c", _SERVER],
-        "env": [
-            {"name": "REVISION", "value": "{{ .Release.Revision }}"},
-            {"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
-        ],
-        "readinessProbe": {"tcpSocket": {"port": WEB_PORT}, "periodSeconds": 1},
-    }
+    web = programs.python(_SERVER, readinessProbe=probe(tcpSocket={"port": WEB_PORT}))
+    web["env"].append({"name": "REVISION", "value": "{{ .Release.Revision }}"})
     labels = {"app": "web"}
-    template = {"metadata": {"labels": labels}, "spec": {"containers": [web]}}
+    template = {"metadata": {"labels": labels}, "spec": pod_spec(web)}
     deployment = {"selector": {"matchLabels": labels}, "revisionHistoryLimit": 2}
-    hook = {"name": "hook", "image": "sh", "command": ["true"]}
-    job = _object(
-        "batch/v1",
-        "Job",
-        "hook",
-        spec={"template": {"spec": {"restartPolicy": "Never", "containers": [hook]}}},
-    )
-    job["metadata"]["annotations"] = {"helm.sh/hook": "pre-install,pre-upgrade"}
+    hook = job("hook", programs.shell("true"), pods=1)
+    hook["metadata"]["annotations"] = {"helm.sh/hook": "pre-install,pre-upgrade"}
     files = {
         "Chart.yaml": {"apiVersion": "v2", "name": "web", "version": "1.0.0"},
-        "templates/job.yaml": job,
+        "templates/job.yaml": hook,
         "templates/deployment.yaml": _object(
             "apps/v1", "Deployment", "web", spec={**deployment, "template": template}
         ),
@@ -107,11 +127,30 @@ def secret(name: str, data: bytes) -> Json:
     return _object("v1", "Secret", name, data={"data": _base64(data)})
 
 
-def sleeper() -> Json:
-    """Return a pod that runs for the whole test."""
-    container = {"name": "main", "image": "sh", "command": ["sleep", "infinity"]}
-    spec = {"containers": [container], "terminationGracePeriodSeconds": 1}
-    return _object("v1", "Pod", "sleeper", spec=spec)
+def probe(period_s: int = 1, **action: Json) -> Json:
+    """Return a probe whose verdict does not depend on the speed of the host."""
+    return {**action, "periodSeconds": period_s, "timeoutSeconds": 30, "failureThreshold": 10}
+
+
+def pod_spec(*containers: Json, **more: object) -> Json:
+    """Return the spec of a pod that is not evicted when its node misses heartbeats."""
+    return {
+        "containers": containers,
+        "tolerations": [{"operator": "Exists"}],
+        **more,
+    }
+
+
+def pod(name: str, *containers: Json, **more: object) -> Json:
+    """Return a pod."""
+    return _object("v1", "Pod", name, spec=pod_spec(*containers, **more))
+
+
+def job(name: str, container: Json, *, pods: int) -> Json:
+    """Return a Job that fails with its first failed pod."""
+    template = {"spec": pod_spec(container, restartPolicy="Never")}
+    spec = {"completions": pods, "parallelism": JOB_PARALLELISM, "backoffLimit": 0}
+    return _object("batch/v1", "Job", name, spec={**spec, "template": template})
 
 
 def _object(api_version: str, kind: str, name: str, **rest: object) -> Json:

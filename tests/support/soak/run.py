@@ -1,144 +1,240 @@
-"""One soak run: a new cluster, rounds of activities, and measurements after each.
+"""One soak run on a new cluster, while 16 pods are probed all the time. It has three parts:
 
-Every process is killed at least once during the first third. The rest is measured without
-restarts, which would hide a leak.
+1. Bursts. The cheap activities of misbehaving clients are repeated alone, with a measurement after
+   each. This finds a large leak per request within seconds, in a run of any length.
+2. Planned restarts, one before each round of activities, until every process has had one.
+3. Rounds without restarts, which would hide a leak, and with a measurement after each.
+
+The activities of a round run concurrently, and leave no object behind.
 """
 
 import os
-import subprocess
 import time
+import traceback
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import field
 from functools import partial
-from itertools import cycle
 from pathlib import Path
 
-from pybernetes.cluster.spec import ClusterError
+import orjson
+
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.operations import faults
 from tests.support import local_cluster
 from tests.support.local_cluster import LocalCluster
+from tests.support.python_image import ensure_python_image
+from tests.support.requirements import unmet
 
-from . import usage
-from .activities import Activities
-from .judge import Trend, Verdict, judge
+from . import logs, manifests, requests, streams, usage
+from .api import Api
+from .judge import SAMPLES_MIN, Trend, Verdict, judge
+from .maintenance import Maintenance, write_keys
+from .pods import Pods
+from .registry import FailingRegistry
+from .usage import DESCRIPTORS, DISK, MEMORY
 
-RESTARTS_SHARE = 1 / 3
-LIFETIME_S = 30
+RESTARTS_SHARE = 1 / 6
+"""The fraction of the run after which all outstanding planned restarts happen at once."""
+ROUND_MIN_S = 20
+"""Rounds start at most this often, which limits the load."""
+LIFETIME_S = 120
 """The lifetime of certificates and service account tokens."""
 COMPACTION_S = 5
+FAILURE_CHARS = 2_000
+
+BURSTS, ROUNDS = "bursts", "rounds"
+NOISE = {
+    BURSTS: {MEMORY: 6.0, DESCRIPTORS: 2.0},
+    ROUNDS: {MEMORY: 2.0, DESCRIPTORS: 2.0, DISK: 0.02},
+}
+"""The increase between windows that is ignored. Bursts end before a full garbage collection."""
+
+Activities = Mapping[str, Callable[[], object]]
+Series = tuple[str, str, str]
+"""The part of the run, the process or directory, and the measure."""
 
 
 @dataclass(slots=True)
 class Result:
     """The activities and measurements of a run."""
 
-    rounds: int = 0
     durations_s: dict[str, list[float]] = field(default_factory=lambda: defaultdict(list))
     """The duration of each successful activity, by name."""
-    samples: dict[tuple[str, str], list[float]] = field(default_factory=lambda: defaultdict(list))
-    """The sample series, keyed by (process or directory, measure)."""
-    certificates: int = 0
-    tokens: int = 0
-    failure: str = ""
-    """The activity that ended the run early, and why."""
+    samples: dict[Series, list[float]] = field(default_factory=lambda: defaultdict(list))
+    counts: dict[str, int] = field(default_factory=dict)
+    failures: list[str] = field(default_factory=list)
+    """Failed activities, unplanned restarts and internal errors. The first ends the run."""
 
     @property
-    def trends(self) -> dict[tuple[str, str], Trend]:
+    def trends(self) -> dict[Series, Trend]:
         """The trend of each series."""
-        return {key: judge(key[1], values) for key, values in self.samples.items()}
+        return {key: judge(values, NOISE[key[0]][key[2]]) for key, values in self.samples.items()}
 
     @property
     def problems(self) -> list[str]:
         """The problems that make the run fail."""
-        growing = [key for key, trend in self.trends.items() if trend.verdict is Verdict.GROWS]
-        leaks = [f"{subject}: {measure} does not level off" for subject, measure in growing]
-        return [self.failure, *leaks] if self.failure else leaks
+        return self.failures + [
+            f"{subject}: {measure} grows during the {part}: {[round(n, 2) for n in trend.peaks]}"
+            for (part, subject, measure), trend in self.trends.items()
+            if trend.verdict is Verdict.GROWS
+        ]
 
 
 class _Failed(Exception):
-    """An activity failed; the run stops because later activities depend on it."""
+    """The run stops, and its result has the reason."""
 
 
-def run(seconds: float, directory: Path, echo: Callable[[str], None]) -> Result:
-    """Run the soak test in an empty directory.
+def run(
+    seconds: float, directory: Path, echo: Callable[[str], None], runtime: str = "process"
+) -> Result:
+    """Run the soak test in an empty directory, for at least one measured round.
 
     The cluster is stopped afterwards; its files are kept.
     """
-    result, cluster = Result(), LocalCluster(directory / "cluster")
-    activities = Activities(cluster, directory)
-    settings = {
-        "ENCRYPTION_PROVIDER_CONFIG": activities.encryption_file,
-        "ENCRYPTION_PROVIDER_CONFIG_AUTOMATIC_RELOAD": "true",
-        "SERVICE_ACCOUNT_MAX_TOKEN_EXPIRATION": f"{LIFETIME_S}s",
-        "COMPACTION_INTERVAL_S": COMPACTION_S,
-    }
-    env = {**os.environ, **{f"PYBERNETES_APISERVER_{k}": str(v) for k, v in settings.items()}}
-    command = (*cluster.up_command, f"--certificate-lifetime={LIFETIME_S}s")
-    try:
-        _perform(result, "up", partial(local_cluster.run, *command, env=env))
-        _perform(result, "prepare", activities.prepare)
-        _rounds(seconds, cluster, activities, result, echo)
-        _perform(result, "restart", partial(activities.restart, "apiserver"))
-    except _Failed as error:
-        result.failure = str(error)
-    finally:
-        if (cluster.data_dir / "cluster.json").exists():
-            cluster.down()
-    result.certificates, result.tokens = len(activities.certificates), len(activities.tokens)
+    result, cluster = Result(), LocalCluster(directory / "cluster", runtime=runtime, images="auto")
+    with FailingRegistry() as registry:
+        try:
+            _up(cluster, directory)
+            with closing(Api(cluster)) as api:
+                _Soak(cluster, api, registry, result, echo).run(seconds)
+        except _Failed:
+            echo("Stopped after a failure.")
+        finally:
+            if (cluster.data_dir / "cluster.json").exists():
+                cluster.down()
+    result.failures += logs.problems(cluster.data_dir / "logs")
     return result
 
 
-def _rounds(
-    seconds: float,
-    cluster: LocalCluster,
-    activities: Activities,
-    result: Result,
-    echo: Callable[[str], None],
-) -> None:
-    spec, started_s = cluster.spec, time.monotonic()
-    work = {
-        "objects at the size limits": activities.write_large_objects,
-        "Helm upgrade": activities.upgrade_release,
-        "CRD version change": activities.change_crd_version,
-        "encryption key rotation": activities.rotate_key,
-        "token and certificate": activities.use_credentials,
+def _up(cluster: LocalCluster, directory: Path) -> None:
+    if cluster.runtime == "docker":
+        ensure_python_image()
+    (kubelet := directory / "kubelet.json").write_bytes(
+        orjson.dumps(manifests.KUBELET_CONFIGURATION)
+    )
+    settings = {
+        "APISERVER_ENCRYPTION_PROVIDER_CONFIG": write_keys(directory, 1),
+        "APISERVER_ENCRYPTION_PROVIDER_CONFIG_AUTOMATIC_RELOAD": "true",
+        "APISERVER_SERVICE_ACCOUNT_MAX_TOKEN_EXPIRATION": f"{LIFETIME_S}s",
+        "APISERVER_COMPACTION_INTERVAL_S": COMPACTION_S,
+        "NODEAGENT_CONFIG": kubelet,
     }
-    targets = faults.targets(spec)
-    victims, pids = cycle(targets), usage.pids(spec)
+    env = {**os.environ, **{f"PYBERNETES_{name}": str(each) for name, each in settings.items()}}
+    local_cluster.run(*cluster.up_command, f"--certificate-lifetime={LIFETIME_S}s", env=env)
 
-    def measure() -> None:
-        crashed = [name for name, pid in usage.pids(spec).items() if pid != pids[name]]
-        assert not crashed, f"restarted without being killed: {', '.join(crashed)}"
-        usage.check_logs(spec)
-        for key, value in usage.measure(spec).items():
-            result.samples[key].append(value)
 
-    while not result.samples or time.monotonic() - started_s < seconds:
-        for name, activity in work.items():
-            _perform(result, name, activity)
-        result.rounds += 1
-        restarts = len(result.durations_s["restart"])
-        due = len(targets) - restarts
-        if time.monotonic() - started_s < seconds * RESTARTS_SHARE:
-            due = 1
-        killed = [next(victims) for _ in range(due)]
-        for name in killed:
-            _perform(result, "restart", partial(activities.restart, name))
-            pids = usage.pids(spec)
-        if not killed:
-            _perform(result, "measure", measure)
-        note = f"restarted {', '.join(killed)}" if killed else "measured"
-        echo(
-            f"{time.monotonic() - started_s:5.0f} s of {seconds:.0f}: round {result.rounds}, {note}"
+class _Soak:
+    """The parts of a run. Raises _Failed."""
+
+    def __init__(
+        self,
+        cluster: LocalCluster,
+        api: Api,
+        registry: FailingRegistry,
+        result: Result,
+        echo: Callable[[str], None],
+    ) -> None:
+        self._spec, self._api, self._result, self._echo = cluster.spec, api, result, echo
+        self._pids = usage.pids(self._spec)
+        self._registry = None if unmet("root", "busybox") else registry
+        shell_image = registry.add_shell() if self._registry else "busybox"
+        self._programs = manifests.Programs(cluster.runtime, shell_image)
+        self._pods = Pods(api, self._programs)
+        self._maintenance = Maintenance(cluster, api, cluster.data_dir.parent)
+        self._clients: Activities = {
+            "refused requests": partial(requests.send_refused, api),
+            "disconnecting clients": partial(streams.disconnect, api),
+        }
+
+    def run(self, seconds: float) -> None:
+        started_s, maintenance = time.monotonic(), self._maintenance
+        if self._registry is None:
+            self._echo("Pods run without images, and nothing is pulled: needs root and busybox.")
+        self._perform({"start pods": partial(self._pods.prepare, pull=bool(self._registry))})
+        self._perform({"Helm install": partial(maintenance.prepare, self._programs)})
+        meter = usage.Meter(self._pids)
+        for _ in range(SAMPLES_MIN):
+            self._perform(self._clients)
+            self._perform({"measure": partial(self._measure, BURSTS, meter.measure)})
+        victims = faults.targets(self._spec)
+        while victims:
+            self._restart(victims.pop())
+            if time.monotonic() - started_s < seconds * RESTARTS_SHARE:
+                self._round()
+        meter, rounds = usage.Meter(self._pids), 0
+        while not rounds or time.monotonic() - started_s < seconds:
+            next_s = min(time.monotonic() + ROUND_MIN_S, started_s + seconds)
+            self._round()
+            time.sleep(max(0, next_s - time.monotonic()))
+            measure = partial(self._measure, ROUNDS, meter.measure, partial(usage.disk, self._spec))
+            self._perform({"measure": measure})
+            rounds += 1
+            self._echo(f"{time.monotonic() - started_s:5.0f} s of {seconds:.0f}: round {rounds}")
+        self._restart("apiserver")  # it now has only the newest encryption key
+
+    def _round(self) -> None:
+        pods, maintenance = self._pods, self._maintenance
+        self._perform(
+            {
+                "objects at the size limits": maintenance.write_large_objects,
+                "Helm upgrade": maintenance.upgrade_release,
+                "CRD version change": maintenance.change_crd_version,
+                "encryption key rotation": maintenance.rotate_key,
+                "token and certificate": maintenance.use_credentials,
+            },
+            {"Job of short pods": pods.run_job},
+            {"pods with hooks": pods.run_hooks, **self._clients},
+            {"CRD and namespace churn": partial(requests.churn, self._api)},
+            {"failing pulls": partial(pods.pull_images, self._registry)} if self._registry else {},
         )
+        self._perform({"check probes": pods.check_probes, "check Events": pods.delete_events})
+        self._result.counts = {
+            "successful probes": pods.probes,
+            "API server certificates": len(maintenance.certificates),
+            "service account tokens": len(maintenance.tokens),
+        }
+        if logs.problems(self._spec.data_dir / "logs"):
+            raise _Failed
 
+    def _restart(self, name: str) -> None:
+        def restart() -> None:
+            self._maintenance.restart(name)
+            pids = usage.pids(self._spec)
+            self._pids = pids if name == faults.SUPERVISOR else {**self._pids, name: pids[name]}
 
-def _perform(result: Result, name: str, activity: Callable[[], object]) -> None:
-    started_s = time.monotonic()
-    try:
-        activity()
-    except (AssertionError, ClusterError, OSError, subprocess.TimeoutExpired) as error:
-        raise _Failed(f"{name} failed in round {result.rounds + 1}: {str(error)[:2000]}") from None
-    result.durations_s[name].append(time.monotonic() - started_s)
+        self._perform({"planned restart": restart})
+        self._echo(f"Restarted {name}.")
+
+    def _measure(self, part: str, *meters: Callable[[], dict[tuple[str, str], float]]) -> None:
+        for meter in meters:
+            for key, value in meter().items():
+                self._result.samples[part, *key].append(value)
+
+    def _perform(self, *sequences: Activities) -> None:
+        """Run sequences of activities concurrently, then check that no process has restarted."""
+        with ThreadPoolExecutor(len(sequences)) as threads:
+            failures = [each for each in threads.map(self._in_order, sequences) if each]
+        self._api.close()
+        self._result.failures += [
+            f"{name} exited without being killed; see supervisor.log"
+            for name, pid in usage.pids(self._spec).items()
+            if pid != self._pids[name]
+        ] + failures
+        if self._result.failures:
+            raise _Failed
+
+    def _in_order(self, activities: Activities) -> str:
+        """Run activities until one fails; return its failure."""
+        for name, activity in activities.items():
+            started_s = time.monotonic()
+            try:
+                activity()
+            except AssertionError as error:
+                return f"{name} failed: {str(error)[:FAILURE_CHARS]}"
+            except Exception:  # the report, with the services' own errors, must still be printed
+                return f"{name} failed: {traceback.format_exc()[-FAILURE_CHARS:]}"
+            self._result.durations_s[name].append(time.monotonic() - started_s)
+        return ""

@@ -5,13 +5,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from pybernetes.cluster import run_dir
-from pybernetes.cluster.log_file import SIZE_BYTES_MAX
 from pybernetes.cluster.spec import ClusterSpec
 from pybernetes.operations import faults
 
-from .judge import DESCRIPTORS, DISK, MEMORY
-
-LOGS = "logs"
+MEMORY, DESCRIPTORS, DISK = "memory MiB", "descriptors", "disk MiB"
+UNMEASURED = ("logs", "images")
+"""Directories that grow for a long time before rotation or garbage collection."""
 
 
 def pids(spec: ClusterSpec) -> dict[str, int]:
@@ -27,23 +26,43 @@ def pids(spec: ClusterSpec) -> dict[str, int]:
     }
 
 
-def measure(spec: ClusterSpec) -> dict[tuple[str, str], float]:
-    """Return the current values by (process or directory, measure). Raises OSError."""
-    samples: dict[tuple[str, str], float] = {}
-    for name, pid in pids(spec).items():
-        samples[name, MEMORY] = _anonymous_mib(pid)
-        samples[name, DESCRIPTORS] = len(list(Path(f"/proc/{pid}/fd").iterdir()))
-    for directory in sorted(spec.data_dir.iterdir()):
-        if directory.is_dir() and directory.name != LOGS:
-            samples[f"{directory.name}/", DISK] = _bytes_below(directory) / 2**20
-    return samples
+class Meter:
+    """Measures a set of processes repeatedly. Raises OSError if one has exited."""
+
+    def __init__(self, pids: dict[str, int]) -> None:
+        self._pids = pids
+        self._open = {name: _descriptors(pid) for name, pid in pids.items()}
+
+    def measure(self) -> dict[tuple[str, str], float]:
+        """Return the current values by (process, measure).
+
+        A descriptor counts only if it was also open the last time. That leaves out those of
+        running probes, whose number depends on the load of the host.
+        """
+        samples: dict[tuple[str, str], float] = {}
+        for name, pid in self._pids.items():
+            before, self._open[name] = self._open[name], _descriptors(pid)
+            samples[name, MEMORY] = _anonymous_mib(pid)
+            samples[name, DESCRIPTORS] = len(before & self._open[name])
+        return samples
 
 
-def check_logs(spec: ClusterSpec) -> None:
-    """Assert that logs are rotated: they grow for hours before they reach their limit."""
-    for path in (spec.data_dir / LOGS).iterdir():
-        with suppress(FileNotFoundError):
-            assert path.stat().st_size < 2 * SIZE_BYTES_MAX, f"{path} is not rotated"
+def disk(spec: ClusterSpec) -> dict[tuple[str, str], float]:
+    """Return the current sizes by (directory, measure)."""
+    return {
+        (f"{directory.name}/", DISK): _bytes_below(directory) / 2**20
+        for directory in sorted(spec.data_dir.iterdir())
+        if directory.is_dir() and directory.name not in UNMEASURED
+    }
+
+
+def _descriptors(pid: int) -> set[tuple[str, Path]]:
+    """Return the number and target of each descriptor; a pipe's or socket's target is unique."""
+    descriptors = set()
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):  # it was closed concurrently
+            descriptors.add((link.name, link.readlink()))
+    return descriptors
 
 
 def _anonymous_mib(pid: int) -> float:
