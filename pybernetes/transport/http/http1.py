@@ -89,6 +89,7 @@ class Http1Connection(asyncio.Protocol):
         """Cancel the handler of the current request."""
         self.is_lost = self.is_writable = True
         self._writable.set()
+        self._parser.detach()
         if self.duplex is not None:
             self.duplex.feed(b"")
         self.owner.anonymous.discard(self._key)

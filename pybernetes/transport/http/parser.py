@@ -6,7 +6,7 @@ nothing after it is read.
 """
 
 from collections import deque
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import httptools
 
@@ -173,6 +173,15 @@ class RequestParser:
     def close(self, error: HttpError) -> None:
         """Stop parsing; an incomplete body fails with `error`."""
         self._fail(error)
+
+    def detach(self) -> None:
+        """Drop the references to a lost connection.
+
+        A reference cycle would keep its TLS buffers, up to megabytes, until a garbage collection.
+        """
+        self._flow = cast("Flow", None)
+        self._body = None
+        self.requests.clear()
 
     def _read_body(self, rest: bytes) -> None:
         """Read the body of a request whose upgrade is ignored.

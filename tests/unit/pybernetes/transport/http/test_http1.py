@@ -1,7 +1,11 @@
 import asyncio
+import gc
+import weakref
 from typing import Any
 
 import pytest
+
+from tests.support.waiting import eventually
 
 GET = b"GET /%b HTTP/1.1\r\nHost: a\r\n\r\n"
 CLOSE = b"GET /%b HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"
@@ -215,3 +219,22 @@ async def test_handler_is_cancelled_when_the_client_disconnects(serve: Any) -> N
         await started.wait()
         await peer.close()
         await cancelled.wait()
+
+
+async def test_closed_connection_is_freed_without_a_garbage_collection(serve: Any) -> None:
+    connections = weakref.WeakSet()
+
+    async def handle(request: Any, reply: Any) -> None:
+        connections.add(reply._connection)
+        await reply.respond(200, (), await request.read())
+
+    gc.disable()
+    try:
+        async with serve(handle) as server:
+            peer = await server.connect()
+            peer.send(b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nhi")
+            assert (await peer.response(), len(connections)) == ((200, b"hi"), 1)
+            await peer.close()
+            await eventually(lambda: len(connections), 0)
+    finally:
+        gc.enable()
