@@ -18,7 +18,7 @@ AGGREGATED_DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupD
 
 def send_refused(api: Api) -> None:
     """Send invalid, forbidden and unauthenticated requests. No value is ever sent twice."""
-    container = {"name": "main", "image": "none", "resources": {"limits": {_large(): "1"}}}
+    container = {"name": "main", "image": "none", "resources": {"limits": {_text(): "1"}}}
     for status, method, path, body in (
         (422, "POST", CONFIG_MAPS, {"metadata": {"name": "a", "labels": {"a": _large()}}}),
         (422, "POST", PODS, {"metadata": {"name": "a"}, "spec": {"containers": [container]}}),
