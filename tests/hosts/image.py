@@ -116,7 +116,7 @@ def _build_system(directory: Path, requirements: list[str]) -> None:
 def _download(wheels: Path, requirements: list[str]) -> None:
     pip, common = (sys.executable, "-m", "pip", "--quiet"), ("-c", ROOT / "constraints.txt")
     # pysyncobj is published only as an sdist
-    run(*pip, "wheel", *common, "--wheel-dir", wheels, "pysyncobj")
+    run(*pip, "wheel", "--use-pep517", *common, "--wheel-dir", wheels, "pysyncobj")
     (wheels / "requirements.txt").write_text("\n".join(requirements))
     target = ("--python-version", PYTHON, "--only-binary", ":all:", "--find-links", wheels)
     run(*pip, "download", *common, *target, "--dest", wheels, "hatchling", *requirements)
@@ -151,7 +151,8 @@ def checkout(system: Path, disk: Path) -> None:
     with TemporaryDirectory(dir=system) as name:
         stage = Path(name) / "checkout"
         run("cp", "--archive", "--link", root / "opt/checkout", stage)
-        run("cp", "-r", *(ROOT / each for each in CHECKOUT_FILES), shutil.which("kubectl"), stage)
+        run("cp", "-r", *(ROOT / each for each in CHECKOUT_FILES), stage)
+        run("cp", "--dereference", shutil.which("kubectl"), stage)
         build = (sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", stage / "dist")
         subprocess.run(build, cwd=ROOT, check=True)
         install = f"/{VENV}/bin/pip install --quiet --no-index --no-deps /opt/checkout/dist/*.whl"
