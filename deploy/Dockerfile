@@ -3,9 +3,20 @@ ARG BASE=python:3.11-slim
 FROM $BASE
 ARG PIP_BREAK_SYSTEM_PACKAGES=1
 
+# modprobe loads br_netfilter. Without it the image works if the host has loaded that module.
+RUN command -v modprobe || { \
+        apt-get -o Acquire::Retries=0 -o Acquire::http::Timeout=10 update \
+        && apt-get install -y --no-install-recommends kmod && rm -rf /var/lib/apt/lists/*; \
+    } || echo "cannot install kmod; continuing without modprobe"
+
 # The dependencies come first, so that their layer stays cached when only the code changes.
-COPY pyproject.toml constraints.txt /src/
-RUN cd /src && python3 -c 'import tomllib; \
+# host-ca.pem is optional: `pybernetes up --in-docker` passes $SSL_CERT_FILE under that name.
+COPY pyproject.toml constraints.txt host-ca.pe[m] /src/
+RUN cd /src && if [ -e host-ca.pem ]; then \
+        export PIP_CERT=/src/pip-ca.pem; \
+        { cat /etc/ssl/certs/ca-certificates.crt; cat host-ca.pem; } >"$PIP_CERT"; \
+    fi \
+    && python3 -c 'import tomllib; \
         print(*tomllib.load(open("pyproject.toml", "rb"))["project"]["dependencies"], sep="\n")' \
         >requirements.txt \
     && python3 -m pip install --no-cache-dir --constraint=constraints.txt -r requirements.txt

@@ -15,6 +15,7 @@ from pathlib import Path
 from pybernetes.cluster import data_dirs, run_dir
 from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.component.descriptors import raise_descriptor_limit
+from pybernetes.services.nodeagent.volumes import mounting
 
 from . import tunnel
 
@@ -95,4 +96,6 @@ async def _main() -> None:
 
 if __name__ == "__main__":
     raise_descriptor_limit(tunnel.DESCRIPTORS)
+    # Docker's mounts are private, and `mountPropagation` needs shared ones.
+    mounting.mount("none", Path("/"), flags=mounting.MS_REC | mounting.MS_SHARED)
     asyncio.run(_main())

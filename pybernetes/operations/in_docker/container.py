@@ -32,6 +32,8 @@ HOST_FILES = f"{VOLUME}/host"
 ON_HOST = re.compile(rf"{DATA}(?=/kubeconfig|/logs|/pki/(ca\.crt|admin\.)|[^/])")
 """Matches the container's data directory in paths that also exist on the host."""
 DATA_VARIABLE = "PYBERNETES_DATA_DIR"
+MODULES = "--mount=type=bind,source=/lib/modules,target=/lib/modules,readonly"
+"""For `modprobe`. Unlike --volume, it fails if the engine's host lacks the directory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +81,8 @@ class Container:
             docker("container", "rm", self.name)
         # In the environment, so that the process list does not show it.
         os.environ[tunnel.TOKEN_VARIABLE] = secrets.token_hex(tunnel.TOKEN_BYTES)
-        self._run_privileged(
-            *("create", f"--name={self.name}", "--hostname=pybernetes", "--init", "--tmpfs=/run"),
+        arguments = (
+            *(f"--name={self.name}", "--hostname=pybernetes", "--init", "--tmpfs=/run"),
             *("--privileged", "--userns=host", "--cgroupns=private", "--no-healthcheck"),
             f"--stop-timeout={STOP_TIMEOUT_S}",
             f"--volume={self.name}:{VOLUME}",
@@ -88,6 +90,8 @@ class Container:
             *(f"--env={DATA_VARIABLE}={DATA}", f"--env={tunnel.TOKEN_VARIABLE}"),
             *("--entrypoint=python3", image_name, "-m", f"{__package__}.agent"),
         )
+        if engine.attempt("create", MODULES, *arguments).returncode != 0:
+            self._run_privileged("create", *arguments)
         image.remove_unused([inspection["Config"]["Image"]] if inspection else [])
 
     def start(self) -> None:
@@ -167,6 +171,8 @@ class Container:
         for name, value in launch.settings_of(os.environ).items():
             if os.path.isabs(value) and os.path.isfile(value):
                 variables[name] = self.copy(value)
+        if ca_file := image.ca_file():
+            variables[image.CA_VARIABLE] = self.copy(ca_file)
         return variables
 
     def copy(self, path: str) -> str:

@@ -18,6 +18,10 @@ NOT_INSTALLED = Restriction(
     "the docker command is not installed",
     "install Docker Engine or Docker Desktop (https://docs.docker.com/get-docker/)",
 )
+PODMAN = Restriction(
+    "the docker command is Podman, which is not supported",
+    "install Docker Engine or Docker Desktop, or on Linux run `pybernetes up --full` instead",
+)
 
 
 def attempt(
@@ -56,7 +60,10 @@ def has(kind: str, name: str) -> bool:
 def require() -> None:
     """Raise ClusterError, with the cause and the fix, unless the engine can run a cluster."""
     template = "--format={{.Endpoints.docker.Host}}"
-    endpoint = os.environ.get("DOCKER_HOST") or docker("context", "inspect", template)
+    # If this fails, as with Podman, `docker info` shows why.
+    endpoint = (
+        os.environ.get("DOCKER_HOST") or attempt("context", "inspect", template).stdout.strip()
+    )
     if remote := of_endpoint(endpoint):
         raise _refusal(remote)
     result = attempt("info", "--format={{json .}}")
@@ -80,6 +87,8 @@ def of_endpoint(endpoint: str) -> Restriction | None:
 def of_info(info: dict[str, list[str]], stderr: str, endpoint: str) -> Restriction | None:
     """Return a restriction for the result of `docker info`."""
     if not info.get("ServerVersion"):
+        if "host" in info or "Cannot connect to Podman" in stderr:
+            return PODMAN
         error = " ".join(info.get("ServerErrors") or ()) or stderr
         if "permission denied" in error.lower():
             fix = 'sudo usermod -aG docker "$USER", then log in again'

@@ -8,7 +8,8 @@ import json
 import os
 import socket
 import sys
-from contextlib import closing, suppress
+import time
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from pathlib import Path
 
@@ -21,6 +22,8 @@ from . import ports, tunnel
 
 REPORT_BYTES_MAX = 4 << 20
 FIRST_REPORT_TIMEOUT_S = 60
+CONNECT_TIMEOUT_S, CONNECT_RETRY_S = 30, 0.2
+"""An engine in a VM, such as colima, opens a published port seconds after the container starts."""
 
 
 class Forwarder:
@@ -41,11 +44,8 @@ class Forwarder:
 
     async def run(self) -> None:
         """Run until the container stops. Closing standard output signals readiness to `up`."""
-        reader, writer = await self._connect(tunnel.REPORTS)
+        (reader, writer), first = await self.first_report()
         with closing(writer):
-            first = await asyncio.wait_for(reader.readline(), FIRST_REPORT_TIMEOUT_S)
-            if not first:
-                raise ConnectionError("the container has closed the connection")
             await self._apply_report(first)
             print("ready", flush=True)
             os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
@@ -54,6 +54,24 @@ class Forwarder:
                     await self._apply_report(line)
                 except (OSError, ClusterError) as error:  # on a full disk, ports keep working
                     print(error, file=sys.stderr)
+
+    async def first_report(self) -> tuple[tunnel.Stream, bytes]:
+        """Wait until the agent is reachable; return its stream and first report. Raises OSError."""
+        deadline_s = time.monotonic() + CONNECT_TIMEOUT_S
+        while True:
+            try:
+                with ExitStack() as on_failure:
+                    reader, writer = await self._connect(tunnel.REPORTS)
+                    on_failure.callback(writer.close)
+                    first = await asyncio.wait_for(reader.readline(), FIRST_REPORT_TIMEOUT_S)
+                    if not first:  # an engine's proxy accepts before it can reach the container
+                        raise ConnectionError("the container has closed the connection")
+                    on_failure.pop_all()
+                    return (reader, writer), first
+            except ConnectionError:
+                if time.monotonic() >= deadline_s:
+                    raise
+            await asyncio.sleep(CONNECT_RETRY_S)
 
     async def _connect(self, port: int) -> tunnel.Stream:
         stream = await asyncio.open_connection(LOOPBACK, self._tunnel_port, limit=REPORT_BYTES_MAX)

@@ -24,6 +24,7 @@ PROXY_VARIABLES = tuple(
     for kind in ("http", "https", "all", "no")
     for spell in (str.lower, str.upper)
 )
+CA_VARIABLE = "SSL_CERT_FILE"
 WHEEL = b"Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 ERROR_LINES = 15
 TAG_LENGTH = 12
@@ -51,6 +52,8 @@ def ensure(base: str) -> str:
         for name, content in context.items():
             Path(scratch, name).write_bytes(content)
             Path(scratch, name).chmod(0o644)  # the build cache compares modes
+        if trusted := ca_file():  # like a proxy, it is not part of the image's name
+            Path(scratch, "host-ca.pem").write_bytes(Path(trusted).read_bytes())
         wheel_name = f"pybernetes-{package.version}-py3-none-any.whl"
         with zipfile.ZipFile(Path(scratch, wheel_name), "w") as archive:
             for name, content in wheel.items():
@@ -59,6 +62,12 @@ def ensure(base: str) -> str:
         values = [f"PACKAGE=/src/{wheel_name}", *([f"BASE={base}"] if base else ()), *proxies]
         _build(image, scratch, values)
     return image
+
+
+def ca_file() -> str:
+    """Return the path in SSL_CERT_FILE; empty if that is no file, which OpenSSL ignores too."""
+    path = os.environ.get(CA_VARIABLE, "")
+    return os.path.abspath(path) if os.path.isfile(path) else ""
 
 
 def _context(package: metadata.Distribution) -> dict[str, bytes]:

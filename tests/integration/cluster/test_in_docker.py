@@ -70,12 +70,14 @@ class Host:
     def __init__(self, machine):
         self.machine = machine
         (machine.directory / "sitecustomize.py").write_text(SITECUSTOMIZE)
+        self.ca = machine.directory / "ca.pem"
+        self.ca.write_text("# the company's CA\n")
         base_image.start_docker(machine)
 
     def attempt(self, *arguments, **variables):
-        env = {"PYTHONPATH": str(self.machine.directory), **variables}
+        env = {"PYTHONPATH": str(self.machine.directory), "SSL_CERT_FILE": str(self.ca)}
         command = (*WITHOUT_LINUX, "pybernetes", *arguments)
-        return self.machine.attempt(*command, env=env, timeout_s=BUILD_TIMEOUT_S)
+        return self.machine.attempt(*command, env=env | variables, timeout_s=BUILD_TIMEOUT_S)
 
     def run(self, *arguments, **variables):
         result = self.attempt(*arguments, **variables)
@@ -109,6 +111,7 @@ def test_cluster_in_docker_behaves_like_a_native_cluster(lab):
         output = host.create(PYBERNETES_APISERVER_TOKEN_FILE=str(tokens))
         assert f"export KUBECONFIG={machine.kubeconfig}\n" in output
         check_ports(host)
+    check_container(machine, host.ca)
     check_commands(host)
     check_upgrade(host)
     check_restore(host)
@@ -135,6 +138,17 @@ def check_ports(host):
     assert machine.kubectl("exec", "deployment/web", "--", "wget", "-qO-", "web") == "hello\n"
     rows = [each.split() for each in machine.path("/proc/1/net/tcp").read_text().splitlines()]
     assert {each[1].partition(":")[0] for each in rows if each[3] == "0A"} == {"0100007F"}
+
+
+def check_container(machine, ca):
+    def cat(path):
+        return machine.run("docker", "exec", container.of(machine.data_dir).name, "cat", path)
+
+    mounts = {row[4]: row[5:] for row in map(str.split, cat("/proc/1/mountinfo").splitlines())}
+    assert all(mounts[each][1].startswith("shared:") for each in ("/", container.VOLUME))
+    modules = [options[0][:2] for path, options in mounts.items() if path.endswith("/lib/modules")]
+    assert modules == ["ro"] * machine.path("/lib/modules").is_dir()
+    assert cat(f"{container.HOST_FILES}{ca}") == cat("/src/pip-ca.pem") == ca.read_text()
 
 
 def check_commands(host):

@@ -1,5 +1,6 @@
 """The parts of `pybernetes up --in-docker` that need no Docker."""
 
+import asyncio
 import socket
 
 import pytest
@@ -7,7 +8,7 @@ import pytest
 from pybernetes.cli import in_docker_up, main
 from pybernetes.cli.in_docker import without_selection
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load, save
-from pybernetes.operations.in_docker import agent, container, engine, ports
+from pybernetes.operations.in_docker import agent, container, engine, forwarder, ports
 
 
 @pytest.fixture
@@ -52,6 +53,42 @@ def test_a_variable_with_a_host_directory_is_refused(tmp_path, error, monkeypatc
 def test_a_remote_engine_is_refused_before_it_is_contacted(error, monkeypatch):
     monkeypatch.setenv("DOCKER_HOST", "ssh://builder.invalid")
     assert "the engine at ssh://builder.invalid is remote" in error("up --in-docker")
+
+
+@pytest.mark.parametrize(
+    "info", ["""echo '{"host": {}}'""", "echo Cannot connect to Podman. >&2; exit 125"]
+)
+def test_podmans_docker_command_is_refused_by_name(tmp_path_factory, error, monkeypatch, info):
+    docker = tmp_path_factory.mktemp("bin") / "docker"
+    docker.write_text(f'#!/bin/sh\n[ "$1" = info ] || exit 125\n{info}\n')
+    docker.chmod(0o755)
+    monkeypatch.setenv("PATH", str(docker.parent))
+    monkeypatch.delenv("DOCKER_HOST", raising=False)
+    assert "the docker command is Podman" in error("up --in-docker")
+
+
+async def test_forwarder_waits_for_a_port_that_opens_late(tmp_path, monkeypatch):
+    responses = [b"", b"report\n"]
+
+    async def respond(reader, writer):
+        await reader.readline()
+        writer.write(responses.pop(0))
+        writer.close()
+
+    with socket.socket() as listener:
+        listener.bind(("127.0.0.1", 0))
+        waiting = forwarder.Forwarder(tmp_path, listener.getsockname()[1], "token")
+        with monkeypatch.context() as impatient:
+            impatient.setattr(forwarder, "CONNECT_TIMEOUT_S", 0)
+            with pytest.raises(ConnectionRefusedError):
+                await waiting.first_report()
+        monkeypatch.setattr(forwarder, "CONNECT_RETRY_S", 0.001)
+        first_report = asyncio.create_task(waiting.first_report())
+        await asyncio.sleep(0)
+        async with await asyncio.start_server(respond, sock=listener):
+            (_, writer), report = await first_report
+            writer.close()
+    assert report == b"report\n"
 
 
 def test_only_a_new_cluster_can_be_put_in_docker(tmp_path, error):
