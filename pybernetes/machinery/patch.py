@@ -10,6 +10,7 @@ from typing import Any, Final
 import orjson
 
 from .errors import BadRequest, Invalid, RequestEntityTooLarge
+from .json_values import equal
 
 COPIED_BYTES_MAX = 3 << 20
 """The size limit for `copy` operations, as in Kubernetes: each one can double the document."""
@@ -45,7 +46,7 @@ def diff(old: Any, new: Any) -> Any:
     for key, value in new.items():
         if key not in old:
             changes[key] = value
-        elif old[key] != value:
+        elif not equal(old[key], value):
             changes[key] = diff(old[key], value)
     return changes
 

@@ -8,6 +8,7 @@ Source: structured-merge-diff typed/{tofieldset,compare,merge,remove}.go.
 from typing import Any, Final
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.json_values import equal
 
 from .fieldsets import (
     LEAF,
@@ -73,7 +74,7 @@ def compare(shape: Shape, old: Any, new: Any) -> Differences:
     names = {**before, **after}
     for name in sorted_steps(names) if items else sorted(names):
         old_value, new_value = before.get(name, _MISSING), after.get(name, _MISSING)
-        if old_value == new_value:
+        if old_value is new_value or equal(old_value, new_value):
             continue
         step, below = (name, items) if items else children.get(name) or shape.child(name)
         if old_value is _MISSING:
@@ -137,7 +138,7 @@ def merge(shape: Shape, live: Any, config: Any) -> Any:
     """
     if shape.is_open:
         shape = resolved(shape, live, config)
-    if shape is ATOMIC or not live or live == config:
+    if shape is ATOMIC or not live or equal(live, config):
         return config
     if not config:
         return live

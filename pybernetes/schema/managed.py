@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
 
 from . import apply, fieldsets
@@ -140,7 +141,7 @@ def applied(
         raise Conflicts(conflicts)
     owned_fields = fieldsets.difference(applied_fields, _SYSTEM)
     if owned_fields:
-        time = before.time if before and before.time and merged == live else now
+        time = before.time if before and before.time and equal(merged, live) else now
         result[manager] = Owned(owned_fields, time)
     return merged, result
 

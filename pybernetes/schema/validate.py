@@ -12,6 +12,7 @@ from functools import cache
 from typing import Any, Final
 
 from pybernetes.machinery.causes import Cause
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
 
 from .types import Field, Scalar, Type
@@ -36,7 +37,7 @@ def validate_update(type_: Type, new: Json, old: Json) -> list[Cause]:
     causes = []
     for path in _immutable_paths(type_) if type_.handling is None else ():
         before, after = _at(old, path), _at(new, path)
-        if before is not None and before != after:
+        if before is not None and not equal(before, after):
             message = f"Invalid value: {_json_text(after)}: field is immutable"
             causes.append(Cause(".".join(path), "FieldValueInvalid", message))
     return causes

@@ -5,6 +5,7 @@ Source: Kubernetes pkg/registry/resource/utils.go.
 """
 
 from pybernetes.machinery import errors
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.machinery.service_accounts import account_of
 
@@ -37,7 +38,9 @@ class ResourceClaimStatus:
             return
         new, old = trees.members(attributes.new, "status"), trees.members(attributes.old, "status")
         verb = "patch" if attributes.is_patch else "update"
-        is_binding = any(new.get(part) != old.get(part) for part in ("allocation", "reservedFor"))
+        is_binding = any(
+            not equal(new.get(part), old.get(part)) for part in ("allocation", "reservedFor")
+        )
         if is_binding and (denial := await self._refusal(user, _access(verb, "binding"))):
             requirement = f'resource="resourceclaims/binding", verb="{verb}" permission: {denial}'
             detail = f"changing status.allocation or status.reservedFor requires {requirement}"

@@ -11,6 +11,7 @@ import orjson
 
 from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.patch import apply_json_patch
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.transport.tasks import TaskGroup
@@ -142,7 +143,7 @@ class MutatingWebhooks(_Webhooks):
             raise internal(error.message) from None
         after = await calls.convert_object(tree, attributes, target, attributes.resource)
         assert after is not None
-        if after == new:
+        if equal(after, new):
             return False
         new.clear()
         new.update(after)

@@ -23,6 +23,7 @@ from typing import ClassVar, Final, Protocol
 
 from pybernetes.machinery import names
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
 
 from . import trees
@@ -139,7 +140,7 @@ class Strategy:
     def count_generation(self, new: Json, old: Json) -> None:
         """Carry over the generation, incremented if the desired state changed."""
         generation = trees.count(old, "metadata.generation")
-        if self.has_generation and self.desired_state(new) != self.desired_state(old):
+        if self.has_generation and not equal(self.desired_state(new), self.desired_state(old)):
             generation += 1
         metadata = trees.ensure(new, "metadata")
         if generation:

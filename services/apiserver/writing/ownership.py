@@ -14,6 +14,7 @@ import orjson
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import auto_rollback, errors, timestamps
 from pybernetes.machinery.errors import Conflict, Unexplained
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema import entries, fieldsets, managed
 from pybernetes.schema.entries import APPLY, UPDATE, Manager
@@ -182,7 +183,7 @@ def set_managed_fields(new: Json, managed_fields: list[Json], old: Json | None =
     if (
         old is not None
         and (before := _entries(old))
-        and managed.without_managers(new) == managed.without_managers(old)
+        and equal(managed.without_managers(new), managed.without_managers(old))
         and _without_times(before) == _without_times(managed_fields)
     ):
         managed_fields = before

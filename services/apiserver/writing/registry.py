@@ -15,6 +15,7 @@ from pybernetes.component.ids import Ids
 from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.errors import AlreadyExists, NotFound
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 
@@ -312,7 +313,7 @@ class Registry:
                 raise errors.not_found(resource, name)
             current = versions.from_storage(old, served)
             new = change(current)
-            return Leave() if new == current else Store(versions.to_storage(new, served))
+            return Leave() if equal(new, current) else Store(versions.to_storage(new, served))
 
         outcome = await self._transactor.write(
             versions.stored_as(served), namespace, name, decide, dry_run=dry_run

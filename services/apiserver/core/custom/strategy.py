@@ -7,6 +7,7 @@ Source: Kubernetes staging/src/k8s.io/apiextensions-apiserver/pkg/registry/custo
 from collections.abc import Mapping
 
 from pybernetes.machinery.cached import cached_property
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.custom import CustomType
 
@@ -67,7 +68,7 @@ class CustomStrategy(Strategy):
                 new["status"] = old["status"]
         before, after = trees.without(old, "metadata"), trees.without(new, "metadata")
         generation = trees.count(old, "metadata.generation")
-        trees.ensure(new, "metadata")["generation"] = generation + (before != after)
+        trees.ensure(new, "metadata")["generation"] = generation + (not equal(before, after))
 
     def validate_create(self, obj: Json) -> Causes:
         """Validate against the schema and the scale paths."""

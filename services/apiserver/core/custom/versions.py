@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 import orjson
 
 from pybernetes.machinery.errors import StorageReadError
+from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -100,7 +101,9 @@ class Versions:
 
             schema = self._schemas[version]
             same_schema = (
-                other for name, other in self._handlings.items() if self._schemas[name] == schema
+                other
+                for name, other in self._handlings.items()
+                if equal(self._schemas[name], schema)
             )
             cached = self._handlings[version] = next(same_schema, None) or Structural(schema)
         return cached

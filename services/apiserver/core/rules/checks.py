@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from pybernetes.machinery import names
 from pybernetes.machinery.causes import Cause
+from pybernetes.machinery.json_values import equal
 
 IMMUTABLE = "field is immutable"
 WHOLE = "[]"
@@ -104,7 +105,7 @@ def port(field: str, number: int) -> Found:
 
 def immutable(field: str, new: Any, old: Any) -> Causes:
     """Forbid changing a field."""
-    if new != old:
+    if not equal(new, old):
         yield invalid(field, new, IMMUTABLE)
 
 
