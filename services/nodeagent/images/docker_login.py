@@ -109,6 +109,7 @@ async def _run(helper: str, server: str) -> tuple[int, bytes]:
     )
     assert child.stdin is not None
     assert child.stdout is not None
+    code = None
     try:
         async with asyncio.timeout(HELPER_TIMEOUT_S):
             if not child.stdin.is_closing():  # it may have exited already
@@ -119,13 +120,19 @@ async def _run(helper: str, server: str) -> tuple[int, bytes]:
                 output += chunk
                 if len(output) > OUTPUT_BYTES_MAX:
                     raise ValueError(f"it is longer than {OUTPUT_BYTES_MAX} bytes")
-            return await child.wait(), bytes(output)
-    except BaseException:
-        with suppress(ProcessLookupError):
-            os.killpg(child.pid, signal.SIGKILL)  # many helpers are scripts that start a program
-        with suppress(TimeoutError):  # a daemon that it started may hold the pipe
-            async with asyncio.timeout(REAP_TIMEOUT_S):
-                while await child.stdout.read(OUTPUT_BYTES_MAX):
-                    pass
-                await child.wait()
-        raise
+            code = await child.wait()
+    finally:
+        if code is None:
+            await _kill(child)
+    return code, bytes(output)
+
+
+async def _kill(child: asyncio.subprocess.Process) -> None:
+    """Kill a helper and the programs that it started, and read its pipe so that it closes."""
+    with suppress(ProcessLookupError):
+        os.killpg(child.pid, signal.SIGKILL)
+    with suppress(TimeoutError):  # a daemon may hold the pipe
+        async with asyncio.timeout(REAP_TIMEOUT_S):
+            while child.stdout and await child.stdout.read(OUTPUT_BYTES_MAX):
+                pass
+            await child.wait()
