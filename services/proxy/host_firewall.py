@@ -81,7 +81,9 @@ class HostFirewall:
     def _apply_iptables(
         self, backend: str, listing: Sequence[str], desired: Sequence[Opening]
     ) -> Iterator[Restriction]:
-        for chain in (*openings.HOOKS, "DOCKER"):
+        if desired and (restriction := self._kill_switch(backend, listing)):
+            yield restriction
+        for chain in (*openings.HOOKS, "DOCKER", "DOCKER-USER"):
             if commands := openings.iptables_changes(listing, chain, self._pods, desired):
                 script = "\n".join(("*filter", *commands, "COMMIT\n"))
                 try:
@@ -93,6 +95,19 @@ class HostFirewall:
                     if not desired or any(f"-A {each}" not in listing for each in rules):
                         fix = " && ".join(f"sudo iptables-{backend} -I {each}" for each in rules)
                         yield Restriction(f"cannot change the iptables chain {chain}: {error}", fix)
+
+    def _kill_switch(self, backend: str, listing: Sequence[str]) -> Restriction | None:
+        """Return the restriction if a kill switch leaves pods no way out."""
+        if openings.kill_switch_exits(listing) != []:
+            return None
+        if openings.allows_egress(listing, self._pods, self._bridge):
+            return None
+        chain = openings.egress_chain(listing, self._bridge)
+        fix = f"sudo iptables-{backend} -I {chain} -i {self._bridge or ANY_BRIDGE} -j ACCEPT"
+        if chain == "FORWARD" and "-N ufw-user-forward" in listing:
+            fix = f"sudo ufw route allow from {self._pods}"
+        cause = "iptables denies the host's outgoing connections, so pods cannot reach the outside"
+        return Restriction(cause, fix)
 
     def _apply_nftables(
         self, chains: Sequence[Chain], desired: Sequence[Opening]
@@ -190,6 +205,11 @@ def filter_chains() -> list[Chain]:
         if error.errno not in NO_NFTABLES:
             raise
         return []
+
+
+def modprobe(*arguments: str) -> None:
+    """Run modprobe, which may not be on the PATH. Raises OSError."""
+    _run("modprobe", *arguments)
 
 
 def _backends(chains: Sequence[Chain]) -> Iterator[str]:

@@ -3,6 +3,9 @@
 A packet must pass every base chain of its hook, so an accept in our own table does not override a
 drop in another. The rules are therefore inserted into the chains that deny by default. Each has a
 comment that identifies its cluster and its content.
+
+Pods' packets are forwarded, so they never meet a kill switch in iptables' chain OUTPUT. While there
+is one, a further rule drops their connections to the outside.
 """
 
 import re
@@ -22,9 +25,20 @@ ICMP_PROTOCOL: Final = 1
 _TAG: Final = re.compile(r"pybernetes(-\d+){4}-[0-9a-f]{8}")
 _UNCONDITIONAL: Final = r"-A \S+( -m (comment|limit) .*)? -j "
 _DENIES: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT)\b")
-_ENDS: Final = re.compile(_UNCONDITIONAL + r"(DROP|REJECT|LOG|ufw-(after-logging|reject|track))\b")
+_ENDS: Final = re.compile(
+    _UNCONDITIONAL + r"(DROP|REJECT|RETURN$|LOG|ufw-(after-logging|reject|track))\b"
+)
 _DOCKER_DENIES: Final = re.compile(r"-A DOCKER ! -i pyb\w+ -o pyb\w+ -j DROP")
 """Matches the drop rule that Docker 28+ adds for a network in the default gateway mode."""
+_INTERFACE: Final = r"-o ([\w.+-]+)"
+_ONLY_THROUGH: Final = re.compile(
+    rf"-A OUTPUT (?:! -d \S+ )?! {_INTERFACE}(?: -m (?:mark !|addrtype !|comment) .*)?"
+    r" -j (DROP|REJECT)\b"
+)
+"""Matches the kill switch that wg-quick's manual suggests."""
+_ALLOWED_THROUGH: Final = re.compile(
+    rf"-A (?:OUTPUT|ufw-user-output) {_INTERFACE}(?: -m comment .*)? -j ACCEPT$"
+)
 _DROP: Final = nft.encode({1: nft.DROP})
 
 
@@ -41,6 +55,8 @@ class Opening(NamedTuple):
     of the host's servers are not. `transparent` matches a listener on an external IP."""
     is_last: bool = False
     """Whether the host's own rules come first."""
+    drops: bool = False
+    """Instead, it drops the connections that `source` opens to the outside. Only for iptables."""
 
     @property
     def iptables(self) -> str:
@@ -48,6 +64,8 @@ class Opening(NamedTuple):
         values = (self.source, self.destination, self.interface_in, self.interface_out)
         words = [f"-{flag} {value}" for flag, value in zip("sdio", values, strict=True) if value]
         sockets = {"": [], "bound": ["-m socket"], "transparent": ["-m socket --transparent"]}
+        if self.drops:
+            words.append(f"! -d {self.source} ! -o {ANY_BRIDGE} -m conntrack --ctdir ORIGINAL")
         return " ".join(words + sockets[self.socket])
 
     @property
@@ -144,6 +162,48 @@ def required_openings(
     ]
 
 
+def kill_switch_exits(listing: Sequence[str]) -> list[str] | None:
+    """Return the interfaces that iptables leaves to the host; None if it has no kill switch."""
+    output = [each for each in listing if each.startswith("-A OUTPUT ")]
+    if "-P OUTPUT DROP" in listing or any(map(_DENIES.match, output)):
+        exits = map(_ALLOWED_THROUGH.match, listing)
+    elif any(map(_ONLY_THROUGH.match, output)):
+        exits = map(_ONLY_THROUGH.match, output)
+    else:
+        return None
+    return sorted({x[1] for x in exits if x and x[1] != "lo" and not x[1].startswith("pyb")})
+
+
+def egress_chain(listing: Sequence[str], bridge: str) -> str:
+    """Return the chain that decides on pods' egress. Docker accepts it before FORWARD ends."""
+    to_docker = re.compile(rf"-A \S+ -o {re.escape(bridge) or 'pyb[^ ]+'} -j DOCKER")
+    is_docker = "-N DOCKER-USER" in listing and any(map(to_docker.fullmatch, listing))
+    return "DOCKER-USER" if is_docker else "FORWARD"
+
+
+def allows_egress(listing: Sequence[str], pods: IPv4Network, bridge: str) -> bool:
+    """Return whether a rule of the host lets pods pass its kill switch."""
+    chain = egress_chain(listing, bridge).replace("FORWARD", "(FORWARD|ufw-user-forward)")
+    sources = "|".join(map(re.escape, (f"-s {pods}", f"-i {ANY_BRIDGE}", f"-i {bridge}")))
+    rule = re.compile(rf"-A {chain} ({sources}) (?!-o pyb)(.* )?-j ACCEPT")
+    return any(rule.fullmatch(each) and not _tag_in(each) for each in listing)
+
+
+def _egress_limits(
+    listing: Sequence[str], pods: IPv4Network, openings: Sequence[Opening]
+) -> list[Opening]:
+    """Return the rules that apply a kill switch to pods, the one that comes last first."""
+    if not openings or (exits := kill_switch_exits(listing)) is None:
+        return []
+    local = {x.destination for x in openings if x.hook == nft.INPUT and x.destination} - {pods}
+    return [
+        Opening(nft.FORWARD, pods, is_last=True, drops=True),
+        *(Opening(nft.FORWARD, pods, interface_out=each, is_last=True) for each in exits),
+        # a worker routes the addresses of gateways to another machine
+        *(Opening(nft.FORWARD, pods, each, is_last=True) for each in sorted(local)),
+    ]
+
+
 def iptables_changes(
     listing: Sequence[str], chain: str, pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[str]:
@@ -158,20 +218,29 @@ def iptables_changes(
         to_pods = (each for each in openings if each.is_last and each.destination)
         desired = [each._replace(is_last=False) for each in to_pods if not each.interface_out]
         denies = any(map(_DOCKER_DENIES.match, lines))
+    elif chain == "DOCKER-USER":
+        bridge = next((each.interface_in for each in openings if each.hook == nft.FORWARD), "")
+        denies = egress_chain(listing, bridge) == chain
+        desired = _egress_limits(listing, pods, openings) if denies else []
     else:
         desired = [each for each in openings if each.hook == HOOKS[chain]]
         denies = f"-P {chain} DROP" in listing or any(map(_DENIES.match, lines))
         denies |= chain == "FORWARD" and not all(each.endswith(" -j ACCEPT") for each in lines)
+        if chain != "INPUT" and (limits := _egress_limits(listing, pods, openings)):
+            desired, denies = desired + limits * (chain == "FORWARD"), True
     # Rules stay while a chain is open, as it is during `ufw reload`.
     desired = desired if denies or owned else []
     end = _catch_all_index(tags, [bool(_ENDS.match(each)) for each in lines])
-    if _is_up_to_date(tags, end, pods, desired):
+    above = takewhile(lambda each: each not in owned, lines if chain == "OUTPUT" else ())
+    is_shadowed = bool(desired) and any(_DENIES.match(x) or _ONLY_THROUGH.match(x) for x in above)
+    if _is_up_to_date(tags, end, pods, desired) and not is_shadowed:
         return []
     commands = ["-D" + each.removeprefix("-A") for each in owned]
     last = 1 + sum(not each.startswith(_prefix(pods)) for each in tags[:end])
     for each in sorted(desired, key=lambda each: not each.is_last):
-        rule = f"{each.iptables} -m comment --comment {_tag(pods, each)} -j ACCEPT"
-        commands.append(f"-I {chain} {last if each.is_last else 1} {rule}")
+        rule = f"{each.iptables} -m comment --comment {_tag(pods, each)}"
+        target = "DROP" if each.drops else "ACCEPT"
+        commands.append(f"-I {chain} {last if each.is_last else 1} {rule} -j {target}")
     return commands
 
 

@@ -22,7 +22,7 @@ EXTERNAL_IP = "203.0.113.9"
 LIKE_UFW = """*filter
 :INPUT DROP
 :FORWARD DROP
-:OUTPUT DROP
+:OUTPUT ACCEPT
 :user-forward -
 -A INPUT -i lo -j ACCEPT
 -A INPUT -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
@@ -137,6 +137,44 @@ def test_default_deny_firewalls_are_opened_only_for_the_cluster(lab):
         pods.wait()
     host.pybernetes("down")
     assert "pybernetes" not in host.run("nft", "list", "ruleset")
+
+
+def test_pods_obey_an_iptables_kill_switch_while_it_is_on(lab):
+    host, outside = lab.add("host"), lab.add("outside")
+    host.run("iptables", "-P", "FORWARD", "DROP")  # as Docker does
+
+    def restrictions():
+        return host_network.firewall_restrictions(host.spec)
+
+    def wait_until_blocked():
+        until(lambda: not connects(pods.client, outside.address, PORT))
+        until(
+            lambda: pods.client.reaches(pods.server.address) and pods.client.reaches(pods.service)
+        )
+
+    with cluster(host, outside) as pods:
+        pods.wait()
+        host.run("iptables-restore", stdin=LIKE_UFW.replace("OUTPUT ACCEPT", "OUTPUT DROP"))
+        until(lambda: len(restrictions()), 1)
+        wait_until_blocked()
+        host.run("sh", "-c", restrictions()[0].fix.removeprefix("sudo "))
+        pods.wait()
+        until(restrictions, [])
+
+        host.run(
+            "iptables-restore",
+            stdin="*filter\n:INPUT ACCEPT\n:FORWARD ACCEPT\n:OUTPUT ACCEPT\nCOMMIT\n",
+        )
+        for interface, wait in (("wg0", wait_until_blocked), ("lan", pods.wait)):
+            rule = f"OUTPUT ! -o {interface} -m addrtype ! --dst-type LOCAL -j REJECT"
+            host.run("iptables", "-I", *rule.split())
+            until(lambda each=interface: f"16 -o {each} -m comment" in host.run("iptables", "-S"))
+            wait()
+            host.run("iptables", "-D", *rule.split())
+            until(lambda: "DROP" not in host.run("iptables", "-S"))
+            pods.wait()
+    host.pybernetes("down")
+    assert "pybernetes" not in host.run("iptables", "-S")
 
 
 def test_pods_are_reachable_with_legacy_iptables_and_docker_28(lab):
