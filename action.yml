@@ -56,6 +56,16 @@ runs:
           echo "::warning::AppArmor restricts user namespaces, so pods have no images, volumes or" \
             "cluster DNS. Fix: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0"
         fi
+    # Without it, NetworkPolicies do not separate pods.
+    - name: Load br_netfilter
+      shell: bash
+      run: |
+        [ ! -d /proc/sys/net/bridge ] || exit 0
+        if sudo -n modprobe br_netfilter; then
+          echo "Used sudo to load the kernel module br_netfilter."
+        else
+          echo "::warning::NetworkPolicies are not enforced. Fix: sudo modprobe br_netfilter"
+        fi
     - name: Create the cluster
       shell: bash
       env:

@@ -46,6 +46,11 @@ NAMESPACES: Final = (
     *(UNPRIVILEGED_CONTAINER, NAMESPACES_DENIED),
 )
 
+# Kernel modules.
+NO_BRIDGE_FILTER: Final = Restriction(
+    "the host has not loaded the kernel module br_netfilter", "sudo modprobe br_netfilter"
+)
+
 # cgroups.
 CGROUPS_READ_ONLY: Final = Restriction(
     "/sys/fs/cgroup is not writable, as in an unprivileged container", UNPRIVILEGED_CONTAINER.fix

@@ -5,7 +5,7 @@ Like the routes, the tables outlive the process, so pods stay connected while it
 
 import asyncio
 import json
-import subprocess
+import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from ipaddress import IPv4Network
@@ -14,12 +14,12 @@ from typing import Final
 
 from pybernetes.component.files import replace_file
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, Restriction
+from pybernetes.machinery.host_restrictions import FIREWALL_REPORT, NO_BRIDGE_FILTER, Restriction
 from pybernetes.transport.tasks import TaskGroup
 
 from .config import Config, cluster_networks, has_host_bridge, protected_networks
 from .core import firewall, nft, openings
-from .host_firewall import HostFirewall
+from .host_firewall import HostFirewall, modprobe
 from .nftables import Nftables, foreign_change
 
 CHECK_S: Final = 30.0
@@ -54,6 +54,8 @@ class Firewall:
 
     async def run(self) -> None:
         """Install the rules, and restore them when they are deleted, until cancelled."""
+        if has_host_bridge(self._config) or (self._config.rootless_network and os.geteuid() == 0):
+            await asyncio.to_thread(_load_bridge_filter)
         async with TaskGroup() as tasks:
             if protected_networks(self._config):
                 table = firewall.isolation_table(self._config.local_bridge)
@@ -62,7 +64,6 @@ class Firewall:
                     _maintain_table(self._nftables, table, self._isolation, consequence)
                 )
             if has_host_bridge(self._config):
-                await asyncio.to_thread(_load_bridge_filter)
                 consequence = "pods cannot reach other machines, and backends do not see client IPs"
                 table = firewall.nat_table(self._pods)
                 tasks.create_task(_maintain_table(self._nftables, table, self._nat, consequence))
@@ -191,11 +192,12 @@ def _load_bridge_filter() -> None:
     if is_bridge_filtered():
         return
     try:
-        subprocess.run(["modprobe", "br_netfilter"], capture_output=True, check=True)
+        modprobe("br_netfilter")
         for setting in BRIDGE_SYSCTLS.glob("bridge-nf-call-*"):
             setting.write_text("0")
-    except (OSError, subprocess.CalledProcessError) as error:
-        log.warning("without br_netfilter, backends do not see client IPs", error=str(error))
+    except OSError as error:
+        effect = "NetworkPolicies do not separate pods, and backends do not see client IPs"
+        log.warning(f"without br_netfilter, {effect}", error=str(error), fix=NO_BRIDGE_FILTER.fix)
 
 
 def _set_sysctls() -> None:

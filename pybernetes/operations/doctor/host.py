@@ -4,12 +4,12 @@ import ctypes
 import os
 import resource
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Final
 
 from pybernetes.cluster import host_isolation, host_network, preflight
 from pybernetes.cluster.spec import ClusterError, ClusterSpec
-from pybernetes.machinery.host_restrictions import Restriction
+from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER, Restriction
 
 from .checks import ERROR, OK, WARNING, Check, check
 
@@ -30,6 +30,7 @@ def checks(spec: ClusterSpec | None, *, is_up: bool) -> Iterator[Check]:
     yield check("logout", host_isolation.linger_restriction(), "clusters keep running", WARNING)
     is_bridged = spec.privileged if spec else is_privileged
     yield from _firewall(spec if is_up else None, is_bridged=is_bridged)
+    yield _policies(will_load=is_bridged and not is_up)
     yield from _routes(spec, is_privileged=is_privileged)
     yield file_limit()
     yield check("inotify", _inotify_restriction(), "instances and watches are free", WARNING)
@@ -44,6 +45,19 @@ def _firewall(running: ClusterSpec | None, *, is_bridged: bool) -> list[Check]:
         return [Check("firewall", OK, f"{names}; a rootless cluster needs no rules")]
     state = "open for pods" if running else "`up` opens it for pods, or prints the rule to add"
     return [Check("firewall", OK, f"{names}; {state}")]
+
+
+def _policies(*, will_load: bool) -> Check:
+    from pybernetes.services.proxy import firewall, host_firewall
+
+    if firewall.is_bridge_filtered():
+        return Check("policies", OK, "br_netfilter is loaded")
+    if will_load:
+        with suppress(OSError):  # no modprobe, or no such module
+            host_firewall.modprobe("--dry-run", "br_netfilter")
+            return Check("policies", OK, "`up` loads br_netfilter")
+    cause, fix = NO_BRIDGE_FILTER
+    return Check("policies", WARNING, f"{cause}, so NetworkPolicies do not separate pods", fix)
 
 
 def _routes(spec: ClusterSpec | None, *, is_privileged: bool) -> list[Check]:

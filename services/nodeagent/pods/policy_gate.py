@@ -25,6 +25,7 @@ from pybernetes.machinery import policy_table
 from pybernetes.machinery.backoff import doubled_s
 from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.errors import Forbidden, NotFound
+from pybernetes.machinery.host_restrictions import NO_BRIDGE_FILTER
 
 from ..config import Config
 from ..core.pods.mirrors import is_static
@@ -50,9 +51,7 @@ class PolicyGate:
 
     def annotations(self) -> dict[str, str]:
         """Return the Node's enforcement annotation. The proxy may load br_netfilter late."""
-        limitation = (
-            "" if BRIDGE_FILTER.exists() else "the kernel module br_netfilter is not loaded"
-        )
+        limitation = "" if BRIDGE_FILTER.exists() else str(NO_BRIDGE_FILTER)
         return {
             policy_table.ANNOTATION: self._unsupported_reason or limitation or policy_table.ENFORCED
         }

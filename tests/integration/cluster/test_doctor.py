@@ -79,12 +79,14 @@ def as_user(lab, home):
 @pytest.mark.needs("setpriv")
 def test_doctor_without_a_cluster_suggests_a_fix_for_each_restriction(home):
     limits = 'ulimit -n 256; echo 1 >/proc/sys/user/max_inotify_instances; exec "$@"'
+    limits = f"mount -t tmpfs none /proc/sys/net; {limits}"  # hides br_netfilter
     unshare, drop_capabilities = NO_USER_NAMESPACES[:3], NO_USER_NAMESPACES[3:]
-    restricted = (*unshare, "sh", "-c", limits, "sh", *drop_capabilities)
+    restricted = (*unshare, "--mount", "sh", "-c", limits, "sh", *drop_capabilities)
     found = checks(run(*as_non_root(), *restricted, PYBERNETES, "doctor", "--json"))
     assert list(failed(found)) == ["namespaces"]
     assert "user.max_user_namespaces=" in found["namespaces"]["fix"]
     assert "fs.inotify.max_user_instances=" in found["inotify"]["fix"]
+    assert found["policies"]["fix"] == "sudo modprobe br_netfilter"
     assert "limit of 256 open files" in found["open-files"]["message"]
     assert found["routes"]["message"].startswith("a new cluster gets 127.")
     assert not (home / ".pybernetes").exists()
