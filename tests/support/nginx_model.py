@@ -12,7 +12,7 @@ from pybernetes.machinery.resource import Json
 
 def note(ingress: Json, name: str) -> str:
     """Return an ingress-nginx annotation."""
-    return ingress["metadata"]["annotations"].get(f"nginx.ingress.kubernetes.io/{name}", "")
+    return str(ingress["metadata"]["annotations"].get(f"nginx.ingress.kubernetes.io/{name}", ""))
 
 
 @dataclass

@@ -99,8 +99,8 @@ def _problems(inquiry: Inquiry, ingress: Ingress) -> Iterator[Cause]:
         problem, advice = _PROBLEMS.get(reason, _OTHER_PROBLEM)
         summary, step = f"{ref.title} {problem}.", f"{advice}: {kubectl('edit', ref)}"
         shown = messages[:NAMES_SHOWN]
-        severity = WARNING if reason in ("Conflict", "DefaultBackendLimited") else ERROR
-        yield Cause(reason, summary, (ref,), shown, step, severity)
+        is_mild = reason in ("Conflict", "DefaultBackendLimited")
+        yield Cause(reason, summary, (ref,), shown, step, WARNING if is_mild else ERROR)
     if ignored and inquiry.is_explaining:
         summary = f"{ref.title} has annotations that are ignored."
         step = f"Remove them if the application works without them: {kubectl('edit', ref)}"
