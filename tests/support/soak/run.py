@@ -1,7 +1,7 @@
 """One soak run on a new cluster, while 16 pods are probed all the time. It has three parts:
 
-1. Bursts. The cheap activities of misbehaving clients are repeated alone, with a measurement after
-   each. This finds a large leak per request within seconds, in a run of any length.
+1. Bursts. Each cheap activity of a misbehaving client is repeated alone, with a measurement every
+   time. This finds a large leak per request within seconds, in a run of any length.
 2. Planned restarts, one before each round of activities, until every process has had one.
 3. Rounds without restarts, which would hide a leak, and with a measurement after each.
 
@@ -45,9 +45,10 @@ LIFETIME_S = 120
 COMPACTION_S = 5
 FAILURE_CHARS = 2_000
 
-BURSTS, ROUNDS = "bursts", "rounds"
+DISCONNECTS, REFUSALS, ROUNDS = "disconnects", "refused requests", "rounds"
 NOISE = {
-    BURSTS: {MEMORY: 6.0, DESCRIPTORS: 2.0},
+    DISCONNECTS: {MEMORY: 6.0, DESCRIPTORS: 2.0},
+    REFUSALS: {MEMORY: 6.0, DESCRIPTORS: 2.0},
     ROUNDS: {MEMORY: 2.0, DESCRIPTORS: 2.0, DISK: 0.02},
 }
 """The increase between windows that is ignored. Bursts end before a full garbage collection."""
@@ -145,8 +146,8 @@ class _Soak:
         self._pods = Pods(api, self._programs)
         self._maintenance = Maintenance(cluster, api, cluster.data_dir.parent)
         self._clients: Activities = {
-            "refused requests": partial(requests.send_refused, api),
-            "disconnecting clients": partial(streams.disconnect, api),
+            DISCONNECTS: partial(streams.disconnect, api),
+            REFUSALS: partial(requests.send_refused, api),
         }
 
     def run(self, seconds: float) -> None:
@@ -156,9 +157,10 @@ class _Soak:
         self._perform({"start pods": partial(self._pods.prepare, pull=bool(self._registry))})
         self._perform({"Helm install": partial(maintenance.prepare, self._programs)})
         meter = usage.Meter(self._pids)
-        for _ in range(SAMPLES_MIN):
-            self._perform(self._clients)
-            self._perform({"measure": partial(self._measure, BURSTS, meter.measure)})
+        for name, activity in self._clients.items():
+            for _ in range(SAMPLES_MIN):
+                self._perform({name: activity})
+                self._perform({"measure": partial(self._measure, name, meter.measure)})
         victims = faults.targets(self._spec)
         while victims:
             self._restart(victims.pop())
