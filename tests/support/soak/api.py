@@ -7,6 +7,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from functools import partial
 from http.client import HTTPSConnection
 from typing import Any
 
@@ -79,7 +80,11 @@ class Api:
         for path in paths:
             self.send("DELETE", path)
         for path in paths:
-            until(lambda path=path: self.request("GET", path)[0], 404, what=f"deletion of {path}")
+            until(partial(self.status, path), 404, what=f"the deletion of {path}")
+
+    def status(self, path: str) -> int:
+        """Return the status of a GET."""
+        return self.request("GET", path)[0]
 
     def connect(self, *, with_certificate: bool = True) -> HTTPSConnection:
         """Return a new connection."""
@@ -95,9 +100,9 @@ class Api:
                 assert (response.status, len(response.read(1))) == (200, 1), path
 
     @contextmanager
-    def websocket(self, path: str) -> Iterator[websocket.WebSocket]:
+    def websocket(self, path: str) -> Iterator[Any]:
         """Open a stream to a pod. It ends with a reset instead of a close frame."""
-        stream = websocket.create_connection(
+        stream: Any = websocket.create_connection(
             f"wss://{HOST}:{self._port}{path}",
             STALL_S,
             sslopt={"context": self._context(with_certificate=True)},

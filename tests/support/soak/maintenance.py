@@ -4,7 +4,6 @@ import os
 import socket
 import ssl
 from collections.abc import Callable
-from contextlib import closing
 from http.client import HTTPException
 from pathlib import Path
 
@@ -144,8 +143,7 @@ class Maintenance:
         faults.resume(spec, name)
 
         def is_ready() -> bool:
-            with closing(control.statuses(spec, STALL_S)) as statuses:
-                processes = next(statuses)["processes"]
+            processes = next(control.statuses(spec, STALL_S))["processes"]
             return all(each["state"] == "ready" and each["pid"] != killed for each in processes)
 
         _retry(is_ready, f"{name} is ready again")

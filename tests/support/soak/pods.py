@@ -3,6 +3,7 @@
 import os
 import re
 from collections import Counter
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -94,8 +95,7 @@ class Pods:
         self._api.delete(*paths)
         for path, (_, reason) in zip(paths, cases, strict=True):
             selector = f"involvedObject.name={path.rpartition('/')[2]},reason={reason}"
-            events = f"{EVENTS}?fieldSelector={selector}"
-            until(lambda events=events: self._api.get(events)["items"], what=events)
+            until(partial(self._items, f"{EVENTS}?fieldSelector={selector}"), what=selector)
 
     def pull_images(self, registry: FailingRegistry) -> None:
         """Fail a running pod's pulls. After recovery it must finish, with its emptyDir intact."""
@@ -136,7 +136,7 @@ class Pods:
         def succeeded() -> int:
             status = self._status(path)
             assert not status.get("failed"), f"a pod of {path} failed: {self._failed_pods()}"
-            return status.get("succeeded", 0)
+            return int(status.get("succeeded", 0))
 
         until(succeeded, pods, what=f"the pods of {path}")
         self._api.delete(f"{path}?propagationPolicy=Foreground")
@@ -148,6 +148,9 @@ class Pods:
     def _create(self, prefix: str, *containers: Json, **more: object) -> str:
         pod = manifests.pod(_unique(prefix), *containers, restartPolicy="Never", **more)
         return self._api.create(PODS, pod)
+
+    def _items(self, path: str) -> Any:
+        return self._api.get(path)["items"]
 
     def _status(self, path: str) -> Any:
         return self._api.get(path).get("status", {})
