@@ -104,7 +104,7 @@ def running_kube_scheduler(
     file: Path = api.directory / "kube-scheduler.yaml"
     file.write_text(yaml.safe_dump(settings))
     command = [path, f"--config={file}", "--secure-port=0", "-v=2", "--vmodule=schedule_one=10"]
-    # Otherwise it may delete a victim after it has bound the preemptor.
+    # Otherwise it logs its decision before it has deleted the victims.
     command.append("--feature-gates=SchedulerAsyncPreemption=false")
     process = subprocess.Popen(
         command, stderr=subprocess.PIPE, stdout=subprocess.DEVNULL, env=environment, text=True

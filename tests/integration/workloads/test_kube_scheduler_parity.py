@@ -228,43 +228,37 @@ def test_preemption_victims_match_kube_scheduler(world: World) -> None:
         created["status"] = status | {"currentHealthy": 9, "desiredHealthy": 8}
         created = world.request("PUT", f"{path}/{app}/status", created)
         evaluator.pdbs[f"default/{app}"] = msgspec.convert(created, PodDisruptionBudget)
-    placed: dict[str, Pod] = {}
     preemptions = 0
-
-    def forget_evicted() -> set[str]:
-        pods = world.request("GET", "/api/v1/pods")["items"]
-        evicted = placed.keys() - {each["metadata"]["uid"] for each in pods}
-        for uid in evicted:
-            del placed[uid]
-            world.cluster.remove_pod(uid)
-        return evicted
-
     # distinct priorities: Kubernetes leaves the order of ties unspecified
     for number in world.rng.sample(range(PODS), PODS):
         manifest = generated.simple_pod(world.rng, f"pod-{number}", f"class-{number}")
+        # Victims then stay, terminating, so kube-scheduler has no reason to try again.
+        manifest["spec"]["terminationGracePeriodSeconds"] = 30
         pod = world.add_pod(manifest)
-        info, name = PodInfo.of(pod), f"default/{pod.metadata.name}"
-        upstream = world.kube_scheduler.decision(name)
-        if upstream.node:  # this pod evicted none, but a late retry of the last one may have
-            forget_evicted()
+        info = PodInfo.of(pod)
+        upstream = world.kube_scheduler.decision(f"default/{pod.metadata.name}")
         outcome = schedule(info, world.cluster.snapshot(), world.profile, world.rng)
         if isinstance(outcome, Assigned):
             assert upstream.node in outcome.totals
-            placed[pod.metadata.uid] = world.sync_pod(pod)
+            world.sync_pod(pod)
             continue
         assert upstream.message.startswith(outcome.message)
         actual = evaluator.candidates(info, outcome, world.profile)
+        pods = msgspec.convert(world.request("GET", "/api/v1/pods")["items"], list[Pod])
+        victims = [each for each in pods if each.metadata.deletion_timestamp]
+        world.remove(pod)
         if isinstance(actual, Declined):
             assert upstream.message.endswith(actual.message)
-            world.remove(pod)
+            assert victims == []
             continue
         preemptions += 1
-        while not upstream.node:  # the pod is retried after each victim is deleted
-            upstream = world.kube_scheduler.decision(name)
-        candidate = next(each for each in actual if each.node == upstream.node)
-        # kube-scheduler may evict more pods, because it retries before all first victims are
-        # deleted.
-        assert {each.uid for each in candidate.victims} <= forget_evicted()
+        (node,) = {each.spec.node_name for each in victims}
+        candidate = next(each for each in actual if each.node == node)
+        assert {each.uid for each in candidate.victims} == {each.metadata.uid for each in victims}
         assert candidate.cost == min(each.cost for each in actual)
-        placed[pod.metadata.uid] = world.sync_pod(pod)
+        for victim in victims:
+            world.remove(victim)
+            world.cluster.remove_pod(victim.metadata.uid)
+        manifest["spec"]["nodeName"] = node
+        world.sync_pod(world.add_pod(manifest))
     assert preemptions > 3
