@@ -17,9 +17,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     # .ci/run installs Debian's packages, and the tests need root and a Docker Engine of their own.
+    # NetworkPolicy needs the runner's br_netfilter module, which is not loaded.
     container:
       image: python:${{ matrix.python }}-bookworm
-      options: --privileged --init --volume /tmp
+      options: --privileged --init --volume /tmp --volume /lib/modules:/lib/modules:ro
     strategy:
       fail-fast: false
       matrix:
@@ -33,6 +34,12 @@ jobs:
           init-shell: none
       - run: git config --global --add safe.directory "$PWD"
       - run: PYTHON=/usr/local/bin/python3 .ci/run
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: durations-${{ matrix.python }}
+          path: dist/durations.json
+          if-no-files-found: ignore
 
   hosts:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
