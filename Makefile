@@ -33,7 +33,10 @@ KUBE_APISERVER ?= kube-apiserver
 WORKERS ?=
 # Tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
-PYTEST_LANES = $(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder
+PYTEST_LANES = $(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder \
+	--durations-file dist/durations.json
+# Set by CI: a few failed long tests run once more, and are reported as flaky if they pass.
+RERUN ?=
 MYPY_WORKERS ?= auto
 
 .PHONY: help setup clients upgrade proto proto-release fmt lint check test unit integration chaos robustness soak churn fuzz simulation imports up down status demo bench bench-api bench-network bench-store clean
@@ -113,7 +116,7 @@ test: try-clients  ## run the quick tests, which touch every feature (LANES=5 wo
 
 .PHONY: test-long
 test-long: try-clients  ## run all other tests; many need root, Docker or etcd (LANES=5 workers)
-	$(PYTEST_LANES) -m 'long and not hosts'
+	$(PYTEST_LANES) -m 'long and not hosts' $(if $(RERUN),--rerun-alone)
 
 .PHONY: test-hosts
 test-hosts: clients  ## check firewalls, systemd, cgroup v2 and Docker in a Debian VM (as root; needs qemu and mmdebstrap)

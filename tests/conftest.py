@@ -1,13 +1,12 @@
-"""Shared test set-up: requirements, the quick and long suites, test order, and service crashes.
+"""Shared test set-up: requirements, the quick and long suites, the event loop, and crashes.
 
 Programs that `make clients` fetches take precedence over those on the PATH.
 """
 
+import asyncio
 import gc
-import json
 import os
 import re
-from collections import Counter
 from collections.abc import Callable, Generator
 from contextlib import ExitStack
 from pathlib import Path
@@ -17,6 +16,9 @@ import pytest
 
 from pybernetes.component import crashes
 from tests.support.requirements import SKIP_PREFIX, remedy, require
+from tests.support.suite.event_loop import new_uvloop
+
+pytest_plugins = [f"tests.support.suite.{name}" for name in ("groups", "durations", "reruns")]
 
 TESTS = Path(__file__).parent
 FETCHED = TESTS.parent / ".clients" / "bin"
@@ -28,29 +30,12 @@ os.environ.setdefault("GOGC", "400")
 # Use the same examples in every run; `--hypothesis-profile=default` generates new ones.
 hypothesis.settings.load_profile("ci")
 
-DURATIONS = TESTS / "durations.json"
-"""Recorded seconds per xdist group.
-
-The slowest groups start first, so that no worker runs alone at the end.
-"""
-RECORDED_MIN_S = 1.0
-DEFAULT_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
-"""The assumed duration of an unrecorded file, by directory."""
 LONG_BY_DEFAULT = ("integration", "robustness")
-SHARED = frozenset({"pyb_cluster", "transport_clusters"})
-"""Session fixtures that keep a cluster running."""
 CRASHES_SHOWN = 3
 CRASH_REPORTS = pytest.StashKey[Callable[[], list[str]]]()
 
-_with_clusters: set[str] = set()
-_seconds: Counter[str] = Counter()
 _missing: list[list[str]] = []
 """The unmet requirements of each skipped test."""
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    text = f"write how long each file took into {DURATIONS.relative_to(TESTS.parent)}"
-    parser.addoption("--note-durations", action="store_true", help=text)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -99,58 +84,17 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(pytest.mark.long)
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Assign each test to an xdist group, and run the slowest groups first."""
-    durations = json.loads(DURATIONS.read_text())
-    groups = {item: _group(item) for item in items}
-    duration_s = {
-        group: durations.get(group, DEFAULT_S.get(group.partition("/")[0], 0.0))
-        for group in groups.values()
-    }
-    items.sort(key=lambda item: -duration_s[groups[item]])
-    for item, group in groups.items():
-        item.add_marker(pytest.mark.xdist_group(group))
-        item.user_properties.append(("group", group))
-
-
-def _group(item: pytest.Item) -> str:
-    """Return a test's xdist group: that of its shared cluster, or else its file."""
-    params = getattr(getattr(item, "callspec", None), "params", {})
-    suffix = " quick" if item.get_closest_marker("quick") else ""
-    if "cluster" in params:
-        return f"cluster {params['cluster']}{suffix}"  # xdist ignores groups that end in a bracket
-    if "transport_cluster" in params:
-        return f"cluster on {params['transport_cluster']}{suffix}"
-    return f"{item.path.relative_to(TESTS)}{suffix}"
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
-    """Stop shared clusters after a group of tests: even idle, each takes 3 to 5% of a core."""
-    group = _group(item)
-    if group.startswith("cluster ") or not SHARED.isdisjoint(getattr(item, "fixturenames", ())):
-        _with_clusters.add(group)
-    if nextitem and group in _with_clusters and _group(nextitem) != group:
-        item.session._setupstate.teardown_exact(None)  # pytest has no scope for a group
+def pytest_asyncio_loop_factories() -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:
+    """Run async tests on uvloop, as the services run."""
+    return {"uvloop": new_uvloop}
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Add up how long each group takes, and note unmet requirements."""
-    _seconds[dict(report.user_properties)["group"]] += report.duration
+    """Note unmet requirements."""
     if report.skipped and isinstance(report.longrepr, tuple):
         _, separator, names = report.longrepr[2].partition(f"Skipped: {SKIP_PREFIX}")
         if separator:
             _missing.append(names.split(", "))
-
-
-def pytest_sessionfinish(session: pytest.Session) -> None:
-    """Write the durations, in the xdist controller, if --note-durations is given."""
-    if session.config.getoption("--note-durations") and not hasattr(session.config, "workerinput"):
-        noted = {**json.loads(DURATIONS.read_text()), **_seconds}
-        long = {group: round(s, 1) for group, s in noted.items() if s >= RECORDED_MIN_S}
-        ordered = dict(sorted(long.items(), key=lambda each: -each[1]))
-        DURATIONS.write_text(json.dumps(ordered, indent=1) + "\n")
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -5,19 +5,19 @@ from collections.abc import Mapping
 from typing import Any
 
 import pytest
-import uvloop
 
 from tests.support.grpc_pairs import Implementation, Pairing
 from tests.support.one_host import OneHostLoop
+from tests.support.suite.event_loop import new_uvloop
 
 PAIRINGS = {
     pairing.name: pairing
     for pairing in (
-        Pairing(Implementation.GRPCIO, Implementation.GRPCIO, asyncio.SelectorEventLoop),
-        Pairing(Implementation.GRPCIO, Implementation.H2, asyncio.SelectorEventLoop),
-        Pairing(Implementation.H2, Implementation.GRPCIO, asyncio.SelectorEventLoop),
+        Pairing(Implementation.GRPCIO, Implementation.GRPCIO, new_uvloop),
+        Pairing(Implementation.GRPCIO, Implementation.H2, new_uvloop),
+        Pairing(Implementation.H2, Implementation.GRPCIO, new_uvloop),
         Pairing(Implementation.H2, Implementation.H2, asyncio.SelectorEventLoop),
-        Pairing(Implementation.H2, Implementation.H2, uvloop.new_event_loop, "uvloop"),
+        Pairing(Implementation.H2, Implementation.H2, new_uvloop, "uvloop"),
         Pairing(Implementation.H2, Implementation.H2, OneHostLoop, "simulated"),
     )
 }

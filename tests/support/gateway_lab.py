@@ -33,8 +33,6 @@ HOST: Final = "127.0.0.1"
 OWNER: Final = "Ingress default/shop"
 GET: Final = b"GET / HTTP/1.1\r\nHost: shop\r\n\r\n"
 OK: Final = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
-TIMEOUT_S: Final = 50.0
-"""The timeout after which all tasks are cancelled; uvloop swallows pytest-timeout's exception."""
 
 
 def target(service: str = "web", **fields: Any) -> model.Target:
@@ -252,15 +250,8 @@ async def gateway_lab(**limits: Any) -> AsyncIterator[Lab]:
                 pass
 
         running = asyncio.ensure_future(run())  # fixture setup and teardown run in different tasks
-        watchdog = asyncio.get_running_loop().call_later(TIMEOUT_S, _cancel_tasks)
         try:
             yield await ready
         finally:
             stop.set()
             await running
-            watchdog.cancel()
-
-
-def _cancel_tasks() -> None:
-    for task in asyncio.all_tasks():
-        task.cancel()

@@ -42,7 +42,6 @@ def test_expected():
 
 def test_a_crash_fails_a_test_unless_it_is_expected(pytester: pytest.Pytester) -> None:
     shutil.copy(ROOT / "tests" / "conftest.py", pytester.path)
-    (pytester.path / "durations.json").write_text("{}")
     (pytester.path / "test_it.py").write_text(TESTS)
     result = pytester.runpytest_subprocess()
     result.assert_outcomes(passed=3, errors=2)

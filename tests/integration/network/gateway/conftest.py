@@ -1,16 +1,10 @@
-"""The gateway's tests run on uvloop, as the proxy does."""
+"""The gateway under test."""
 
-import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 
 import pytest
-import uvloop
 
 from tests.support.gateway_lab import Lab, gateway_lab, rule
-
-
-def pytest_asyncio_loop_factories() -> dict[str, Callable[[], asyncio.AbstractEventLoop]]:
-    return {"uvloop": uvloop.new_event_loop}
 
 
 @pytest.fixture

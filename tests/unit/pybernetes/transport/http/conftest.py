@@ -7,12 +7,12 @@ from typing import Any, cast
 
 import ngh2
 import pytest
-import uvloop
 
 from pybernetes.component.clock import FakeClock
 from pybernetes.transport.http.front import Front, GrpcAccept
 from pybernetes.transport.http.limits import HttpLimits
 from pybernetes.transport.http.reply import Handler
+from tests.support.suite.event_loop import new_uvloop
 
 WAIT_S = 5.0
 
@@ -184,7 +184,7 @@ def pytest_asyncio_loop_factories(
     config: pytest.Config, item: pytest.Item
 ) -> Mapping[str, Callable[[], asyncio.AbstractEventLoop]]:
     """Run every test on both event loops, whose transports behave differently."""
-    return {"asyncio": asyncio.new_event_loop, "uvloop": uvloop.new_event_loop}
+    return {"asyncio": asyncio.new_event_loop, "uvloop": new_uvloop}
 
 
 @pytest.fixture

@@ -1,0 +1,1 @@
+"""The pytest plugins that order, time and rerun this repository's tests."""

@@ -1,0 +1,76 @@
+"""Assigns the tests to xdist groups, each run by one worker, longest first.
+
+A *part* is the tests of one file that are in the same suite and use the same shared cluster. A
+part is a group of its own, with two exceptions: all parts that share a cluster form one group, and
+the multi-machine parts are divided among `MACHINE_LANES` groups, so that no more run at once.
+"""
+
+import json
+from collections import defaultdict
+from collections.abc import Mapping
+from pathlib import Path
+
+import pytest
+
+DURATIONS = Path(__file__).parents[2] / "durations.json"
+DEFAULT_S = {"robustness": 10.0, "simulation": 10.0, "integration": 10.0}
+"""The assumed duration of an unrecorded part, by directory."""
+MULTI_MACHINE = ("integration/machines/", "integration/docs/test_deployment_and_runbook.py")
+MACHINE_LANES = 2
+"""Each such test runs up to twenty services. More at once starve their elections and heartbeats."""
+SHARED = frozenset({"pyb_cluster", "transport_clusters"})
+"""Session fixtures that keep a cluster running."""
+GROUP = pytest.StashKey[str]()
+
+_with_clusters: set[str] = set()
+
+
+def part_of(item: pytest.Item) -> str:
+    """Return the name of a test's part, such as `integration/test_x.py quick, cluster docker`."""
+    params = getattr(getattr(item, "callspec", None), "params", {})
+    file = item.nodeid.partition("::")[0].removeprefix("tests/")
+    part = f"{file} {'long' if item.get_closest_marker('long') else 'quick'}"
+    shared = params.get("cluster") or params.get("transport_cluster")
+    return f"{part}, cluster {shared}" if shared else part
+
+
+def assign(duration_s: Mapping[str, float]) -> dict[str, str]:
+    """Return the group of each part, with the parts in the order in which they should run."""
+    groups: dict[str, str] = {}
+    total_s: dict[str, float] = defaultdict(float)
+    lanes = [f"machines {number}" for number in range(MACHINE_LANES)]
+    for part in sorted(duration_s, key=lambda part: -duration_s[part]):
+        group = part.partition(", ")[2] or part
+        if part.startswith(MULTI_MACHINE):
+            group = min(lanes, key=total_s.__getitem__)
+        groups[part] = group
+        total_s[group] += duration_s[part]
+    return dict(sorted(groups.items(), key=lambda each: (-total_s[each[1]], each[1], each[0])))
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    recorded = json.loads(DURATIONS.read_text())
+    by_part: dict[str, list[pytest.Item]] = {}
+    for item in items:
+        by_part.setdefault(part_of(item), []).append(item)
+    duration_s = {
+        part: recorded[part]["wall_s"] if part in recorded else DEFAULT_S.get(part.split("/")[0], 0)
+        for part in by_part
+    }
+    items.clear()
+    for part, group in assign(duration_s).items():
+        for item in by_part[part]:
+            item.add_marker(pytest.mark.xdist_group(group))
+            item.stash[GROUP] = group
+            items.append(item)
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> None:
+    """Stop shared clusters after a group of tests: even idle, each takes 3 to 5% of a core."""
+    group = item.stash[GROUP]
+    if group.startswith("cluster ") or not SHARED.isdisjoint(getattr(item, "fixturenames", ())):
+        _with_clusters.add(group)
+    if nextitem and group in _with_clusters and nextitem.stash[GROUP] != group:
+        item.session._setupstate.teardown_exact(None)  # pytest has no scope for a group

@@ -1,0 +1,106 @@
+"""The order of the tests, their recorded times, their event loop, and what CI reruns."""
+
+import json
+import shutil
+import subprocess
+import sys
+from random import Random
+
+import pytest
+
+from tests.support.paths import ROOT
+from tests.support.suite.groups import MACHINE_LANES, assign
+from tests.support.suite.reruns import objection
+
+FLAKY = """
+import asyncio, pathlib, pytest, time, uvloop
+
+def test_flaky():
+    marker = pathlib.Path(__file__).with_name("ran")
+    had_run = marker.exists()
+    marker.touch()
+    assert had_run, "the first failure"
+
+@pytest.mark.asyncio
+async def test_loop():
+    assert isinstance(asyncio.get_running_loop(), uvloop.Loop)
+    start_s = time.process_time()
+    while time.process_time() < start_s + 1:
+        pass
+"""
+HANGS = """
+import asyncio, pytest
+
+@pytest.mark.timeout(0.1, func_only=True)
+@pytest.mark.asyncio
+async def test_hangs():
+    await asyncio.Event().wait()
+"""
+
+
+def run_suite(directory, source, *flags):
+    shutil.copy(ROOT / "tests" / "conftest.py", directory)
+    (directory / "test_it.py").write_text(source)
+    command = [sys.executable, "-m", "pytest", "-q", "--rerun-alone", *flags]
+    return subprocess.run(command, cwd=directory, capture_output=True, text=True, check=False)
+
+
+def failure(nodeid="tests/integration/test_a.py::test", text="timeout", when="call", **more):
+    keywords = more.pop("keywords", {})
+    return pytest.TestReport(nodeid, (nodeid, 0, ""), keywords, "failed", text, when, **more)
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_groups_are_contiguous_longest_first_and_few_have_several_machines(seed):
+    rng = Random(seed)
+    names = ["integration/machines/{} long", "unit/{} quick", "integration/{} long, cluster docker"]
+    duration_s = {rng.choice(names).format(number): rng.uniform(0, 300) for number in range(60)}
+    groups = assign(duration_s)
+    assert groups.keys() == duration_s.keys()
+    totals = [
+        sum(duration_s[part] for part in groups if groups[part] == group)
+        for group in groups.values()
+    ]
+    assert totals == sorted(totals, reverse=True)
+    assert len({groups[part] for part in groups if "machines/" in part}) == MACHINE_LANES
+    assert {groups[part] for part in groups if "docker" in part} == {"cluster docker"}
+
+
+@pytest.mark.parametrize(
+    ("failures", "reason"),
+    [
+        ([failure(text="Traceback (most recent call last):")], "a crash or a traceback"),
+        ([failure(sections=[("log", "Fatal Python error: Aborted")])], "a crash or a traceback"),
+        ([failure(text="worker 'gw0' crashed while running 'x'")], "a crash or a traceback"),
+        ([failure(), failure(text="proxy crashed (pid 1):", when="teardown")], "a crash"),
+        ([failure(keywords={"invariant": 1})], "stored data or an invariant"),
+        ([failure("tests/robustness/test_a.py::test")], "stored data or an invariant"),
+        ([failure(f"test_{number}") for number in range(4)], "more than 3 tests failed"),
+    ],
+)
+def test_serious_failures_are_not_rerun(failures, reason):
+    assert reason in objection(failures)
+
+
+def test_three_ordinary_failures_are_rerun():
+    in_setup = failure("c", when="setup", keywords={"invariant": 1})
+    assert objection([failure("a"), failure("a", when="teardown"), failure("b"), in_setup]) is None
+
+
+@pytest.mark.long
+def test_a_flaky_test_is_reported_and_times_are_recorded(tmp_path):
+    flags = ("--numprocesses=1", "--dist=loadgroup", "--durations-file=times.json")
+    result = run_suite(tmp_path, FLAKY, *flags)
+    assert result.returncode == 0, result.stdout
+    assert "the first failure" in result.stdout.partition("FLAKY: test_it.py::test_flaky")[2]
+    times = json.loads((tmp_path / "times.json").read_text())["test_it.py quick"]
+    assert min(times["wall_s"], times["cpu_s"]) >= 0.9
+
+
+@pytest.mark.long
+def test_a_test_that_hangs_on_uvloop_times_out_and_fails_its_rerun(tmp_path):
+    result = run_suite(tmp_path, HANGS)
+    assert result.returncode == 1, result.stdout
+    assert result.stdout.count("\n1 failed") == 2
+    assert "CancelledError: Timeout" in result.stdout
+    assert "FLAKY" not in result.stdout
