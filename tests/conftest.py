@@ -14,7 +14,9 @@ from pathlib import Path
 import hypothesis
 import pytest
 
+from pybernetes import own_process
 from pybernetes.component import crashes
+from pybernetes.component.descriptors import raise_descriptor_limit
 from tests.support.requirements import SKIP_PREFIX, remedy, require
 from tests.support.suite.event_loop import new_uvloop
 
@@ -26,6 +28,9 @@ FETCHED = TESTS.parent / ".clients" / "bin"
 os.environ["PATH"] = f"{FETCHED}{os.pathsep}{os.environ['PATH']}"
 # kubectl is short-lived, and would spend a quarter of its time on garbage collection.
 os.environ.setdefault("GOGC", "400")
+# Tests use grpcio and start programs in one process, which also runs many clusters.
+own_process.disable_grpc_fork_handlers()
+raise_descriptor_limit(65_536)
 
 # Use the same examples in every run; `--hypothesis-profile=default` generates new ones.
 hypothesis.settings.load_profile("ci")

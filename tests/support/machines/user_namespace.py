@@ -28,7 +28,7 @@ def _configure(netlink: Netlink, lan: str, address: str, *others: str) -> None:
 
 
 def _pybernetes(machine: str, *arguments: str) -> str:
-    command = (BIN / "pybernetes", *arguments, f"--data-dir={machine}")
+    command = (str(BIN / "pybernetes"), *arguments, f"--data-dir={machine}")
     return subprocess.check_output(command, text=True)
 
 
