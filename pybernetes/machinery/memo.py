@@ -35,7 +35,7 @@ def size_of(*values: object) -> int:
     size = 0
     parts: list[Any] = list(values)
     for part in parts:
-        kind = type(part)
+        kind: type = type(part)
         if kind is str:  # several times faster than getsizeof
             size += _TEXT_BYTES + (len(part) if part.isascii() else 4 * len(part))
             continue
