@@ -232,8 +232,12 @@ async def _send_stream(reply: Reply, response: Stream, extra_headers: Headers) -
     async with aclosing(response.chunks) as chunks:
         headers = [*extra_headers, *response.headers, ("Content-Type", response.content_type)]
         reply.start(response.status, headers)
-        async for chunk in chunks:
-            await reply.write(chunk)
+        try:
+            async for chunk in chunks:
+                await reply.write(chunk)
+        except ApiError as error:  # such as a node agent that stops during a log stream
+            log.warning("stream failed", error=error.message)
+            raise HttpError(error.http_code, error.message) from error  # aborts the response
         reply.end()
 
 

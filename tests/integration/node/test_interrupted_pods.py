@@ -126,7 +126,7 @@ async def test_cancelling_an_exec_during_startup_leaks_no_file_descriptors(tmp_p
             for _ in range(5):  # the event loop needs a few iterations to close the last files
                 await asyncio.sleep(0)
             assert open_files() == before
-            assert number > 1
+            assert number > 0  # it waits once, for the connection to the shim
             await actions.remove(pod)
     finally:
         await cleanup(node, SystemClock())

@@ -12,7 +12,12 @@ from collections.abc import Generator
 import pytest
 
 RERUNS_MAX = 3
-INVARIANT_DIRECTORIES = ("tests/property/", "tests/robustness/", "tests/simulation/")
+INVARIANT = re.compile(
+    r"^tests/(property|robustness|simulation|integration/store)/"
+    r"|backup|restor|chaos|failover|upgrade_from|volume_snap|interrupted|power"
+    r"|kill|surviv|_lose|_lost|_data|_persist"
+)
+"""The IDs of tests that check stored data or an invariant; a test's name states its behaviour."""
 CRASH = re.compile(
     r"Traceback \(most recent call last\)|Fatal Python error| crashed (while running|\(pid)"
 )
@@ -24,8 +29,6 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    text = "invariant: checks stored data or an invariant, so CI never runs it a second time"
-    config.addinivalue_line("markers", text)
     if config.getoption("--rerun-alone") and not hasattr(config, "workerinput"):
         config.pluginmanager.register(Reruns())
 
@@ -35,10 +38,7 @@ def objection(failures: list[pytest.TestReport]) -> str | None:
     for report in failures:
         if CRASH.search("\n".join([report.longreprtext, *(text for _, text in report.sections)])):
             return f"{report.nodeid} shows a crash or a traceback"
-        is_invariant = "invariant" in report.keywords or report.nodeid.startswith(
-            INVARIANT_DIRECTORIES
-        )
-        if is_invariant and report.when != "setup":
+        if INVARIANT.search(report.nodeid) and report.when != "setup":
             return f"{report.nodeid} checks stored data or an invariant"
     if len({report.nodeid for report in failures}) > RERUNS_MAX:
         return f"more than {RERUNS_MAX} tests failed"

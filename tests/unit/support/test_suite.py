@@ -46,8 +46,7 @@ def run_suite(directory, source, *flags):
 
 
 def failure(nodeid="tests/integration/test_a.py::test", text="timeout", when="call", **more):
-    keywords = more.pop("keywords", {})
-    return pytest.TestReport(nodeid, (nodeid, 0, ""), keywords, "failed", text, when, **more)
+    return pytest.TestReport(nodeid, (nodeid, 0, ""), {}, "failed", text, when, **more)
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -73,7 +72,7 @@ def test_groups_are_contiguous_longest_first_and_few_have_several_machines(seed)
         ([failure(sections=[("log", "Fatal Python error: Aborted")])], "a crash or a traceback"),
         ([failure(text="worker 'gw0' crashed while running 'x'")], "a crash or a traceback"),
         ([failure(), failure(text="proxy crashed (pid 1):", when="teardown")], "a crash"),
-        ([failure(keywords={"invariant": 1})], "stored data or an invariant"),
+        ([failure("test_a.py::test_writes_survive_a_restart")], "stored data or an invariant"),
         ([failure("tests/robustness/test_a.py::test")], "stored data or an invariant"),
         ([failure(f"test_{number}") for number in range(4)], "more than 3 tests failed"),
     ],
@@ -83,7 +82,7 @@ def test_serious_failures_are_not_rerun(failures, reason):
 
 
 def test_three_ordinary_failures_are_rerun():
-    in_setup = failure("c", when="setup", keywords={"invariant": 1})
+    in_setup = failure("test_backup.py::test", when="setup")
     assert objection([failure("a"), failure("a", when="teardown"), failure("b"), in_setup]) is None
 
 
