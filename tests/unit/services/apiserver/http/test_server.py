@@ -1,0 +1,33 @@
+"""Streamed responses."""
+
+import pytest
+
+from pybernetes.machinery.errors import Internal
+from pybernetes.services.apiserver.http.messages import Stream
+from pybernetes.services.apiserver.http.server import _send_stream
+from pybernetes.transport.http.request import HttpError
+
+
+class FakeReply:
+    def __init__(self):
+        self.sent = []
+
+    def start(self, status, headers):
+        self.sent.append(status)
+
+    async def write(self, data):
+        self.sent.append(data)
+
+    def end(self):
+        self.sent.append("end")
+
+
+async def test_a_stream_whose_source_fails_is_aborted_as_an_expected_error():
+    async def chunks():
+        yield b"line"
+        raise Internal("the node agent has stopped")
+
+    reply = FakeReply()
+    with pytest.raises(HttpError) as raised:
+        await _send_stream(reply, Stream(chunks()), ())
+    assert (reply.sent, raised.value.text) == ([200, b"line"], "the node agent has stopped")
