@@ -34,7 +34,7 @@ WORKERS ?=
 # Tests wait for programs and for seconds to pass: two cores keep up with so many.
 LANES ?= 5
 PYTEST_LANES = $(BIN)/pytest -q --numprocesses $(LANES) --dist loadgroup --no-loadscope-reorder \
-	--durations-file dist/durations.json
+	--durations-file=dist/durations.json
 # Set by CI: a few failed long tests run once more, and are reported as flaky if they pass.
 RERUN ?=
 MYPY_WORKERS ?= auto
