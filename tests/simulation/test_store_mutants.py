@@ -118,7 +118,7 @@ def reads_before_applying_the_read_index(patch: Patch) -> None:
 
 
 def renames_a_snapshot_before_fsync(patch: Patch) -> None:
-    def write(path: Any, file: Any, data: bytes, is_sync: bool) -> None:
+    def write(path: Any, file: Any, in_use: Any, data: bytes, is_sync: bool) -> None:
         file.write(data)
 
     patch.setattr(snapshots, "_write", write)
