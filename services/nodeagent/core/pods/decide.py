@@ -21,6 +21,7 @@ from .plan import (
 )
 from .resize import resize
 from .restarts import Backoff, Reset, reset_of, restarts
+from .status import start_time
 from .stop_order import (
     DEADLINE_EXCEEDED,
     is_sidecar,
@@ -53,10 +54,8 @@ def decide(inputs: Inputs) -> Plan:
 
 
 def _deadline(inputs: Inputs) -> datetime | None:
-    deadline_s, start = inputs.pod.spec.active_deadline_seconds, inputs.pod.status.start_time
-    if deadline_s is None or start is None:
-        return None
-    return start + timedelta(seconds=deadline_s)
+    deadline_s = inputs.pod.spec.active_deadline_seconds
+    return None if deadline_s is None else start_time(inputs) + timedelta(seconds=deadline_s)
 
 
 def _sync(inputs: Inputs) -> Plan:

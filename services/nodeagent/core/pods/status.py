@@ -55,7 +55,7 @@ def status(report: Report) -> PodStatus:
         host_ips=(HostIP(ip=report.node_ip),),
         pod_ip=ip,
         pod_ips=(PodIP(ip=ip),) if ip else (),
-        start_time=pod.status.start_time or _start_time(inputs),
+        start_time=start_time(inputs),
         init_container_statuses=inits,
         container_statuses=mains,
         ephemeral_container_statuses=tuple(
@@ -70,8 +70,10 @@ def status(report: Report) -> PodStatus:
     )
 
 
-def _start_time(inputs: Inputs) -> datetime:
+def start_time(inputs: Inputs) -> datetime:
     """Return when the node began to start the pod, which may be long before its first status."""
+    if inputs.pod.status.start_time:
+        return inputs.pod.status.start_time
     sandbox = inputs.observed.sandbox
     runs = [run.started_at for runs in inputs.observed.runs.values() for run in runs]
     created_at = sandbox.created_at if sandbox else None

@@ -282,6 +282,12 @@ def test_pod_fails_after_active_deadline_seconds() -> None:
     assert (final.terminal, final.ending) == ("Failed", DEADLINE_EXCEEDED)
 
 
+def test_the_active_deadline_is_scheduled_before_the_first_status_is_written() -> None:
+    inputs = inputs_of(pod(activeDeadlineSeconds=86_400), run())
+    assert inputs.pod.status.start_time is None
+    assert decide(inputs).recheck_at == run().started_at + timedelta(days=1)
+
+
 @pytest.mark.parametrize(
     ("runs", "phase"),
     [((), "Failed"), ((run(code=0),), "Succeeded"), ((run(code=143),), "Failed")],
