@@ -41,7 +41,7 @@ from ..core.pods.plan import (
     Step,
     StopContainer,
 )
-from ..core.pods.resize import with_effective_resources
+from ..core.pods.resize import is_deferred, with_effective_resources
 from ..core.pods.restarts import PULL_FAILED, Backoff, Failure, next_failure
 from ..core.pods.stop_order import spec_grace_s
 from ..core.volumes.ephemeral import all_containers
@@ -293,7 +293,9 @@ class PodWorker:
             await self._poked.wait()
             return None
         is_idle = not plan.steps or any(isinstance(step, RemoveSandbox) for step in plan.steps)
-        if is_idle and not (plan.finished and (is_terminal(self._pod) or self._is_removed)):
+        # Containers start with their old resources until the status drops the deferral.
+        is_due = is_idle or (is_deferred(inputs.pod) and not (inputs.shortage or plan.terminal))
+        if is_due and not (plan.finished and (is_terminal(self._pod) or self._is_removed)):
             await self._report(inputs, plan)
         if plan.steps:
             await self._perform_and_report(plan, inputs.observed)

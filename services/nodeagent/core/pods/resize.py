@@ -110,6 +110,11 @@ def is_pending(pod: Pod) -> bool:
     return any(each.type == PENDING and each.status == "True" for each in pod.status.conditions)
 
 
+def is_deferred(pod: Pod) -> bool:
+    """Return whether the pod's status says that its resize waits for capacity."""
+    return any(each.type == PENDING and each.reason == DEFERRED for each in pod.status.conditions)
+
+
 def requests_increase(pod: Pod) -> bool:
     """Return whether the pod requests more CPU or memory than it is allocated."""
     before = with_allocated_resources(pod)
