@@ -91,6 +91,8 @@ class Prober:
         except OSError as error:
             raise_if_exhausted(error)
             return False, f"dial tcp {host}:{port}: {(error.strerror or str(error)).lower()}"
+        except ValueError:  # a malformed name
+            return False, f"dial tcp {host}:{port}: no such host"
         writer.close()
         return True, ""
 

@@ -171,6 +171,13 @@ async def test_a_redirect_to_another_protocol_is_a_failure() -> None:
         assert await probe({"httpGet": {"port": port}}) == (False, message)
 
 
+@pytest.mark.parametrize("action", ["httpGet", "tcpSocket"])
+async def test_a_malformed_host_is_a_failure(action: str) -> None:
+    success, output = await probe({action: {"host": "a..b", "port": 80}})
+    assert not success
+    assert "a..b:80" in output
+
+
 @pytest.mark.parametrize("action", ["httpGet", "tcpSocket", "grpc"])
 async def test_a_probe_has_no_result_while_the_agent_is_out_of_descriptors(action: str) -> None:
     tree = {action: {"port": free_port()}}
