@@ -192,7 +192,7 @@ def allows_egress(listing: Sequence[str], pods: IPv4Network, bridge: str) -> boo
 def _egress_limits(
     listing: Sequence[str], pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[Opening]:
-    """Return the rules that apply a kill switch to pods, the one that comes last first."""
+    """Return the rules that apply a kill switch to pods, in reverse order of evaluation."""
     if not openings or (exits := kill_switch_exits(listing)) is None:
         return []
     local = {x.destination for x in openings if x.hook == nft.INPUT and x.destination} - {pods}
