@@ -28,6 +28,7 @@ class TaskGroup(asyncio.TaskGroup):
             try:
                 return await super().__aexit__(et, exc, tb)
             except BaseExceptionGroup:
-                if parent.cancelling() > requests:
+                # Only the group knows whether the request is its own, or came from outside.
+                if vars(self)["_parent_cancel_requested"] and parent.cancelling() > requests:
                     parent.uncancel()
                 raise

@@ -50,3 +50,25 @@ async def test_a_timeout_around_a_group_is_a_timeout():
     with pytest.raises(TimeoutError):
         async with asyncio.timeout(0), TaskGroup() as tasks:
             tasks.create_task(asyncio.Event().wait())
+
+
+async def test_a_cancellation_from_outside_stays_if_a_task_fails_during_its_cleanup():
+    started = asyncio.Event()
+
+    async def fail_when_cancelled():
+        try:
+            started.set()
+            await asyncio.Event().wait()
+        finally:
+            raise OSError("failed")
+
+    async def parent():
+        with pytest.raises(ExceptionGroup):
+            async with TaskGroup() as tasks:
+                tasks.create_task(fail_when_cancelled())
+        return asyncio.current_task().cancelling()
+
+    task = asyncio.create_task(parent())
+    await started.wait()
+    task.cancel()
+    assert await task == 1
