@@ -143,8 +143,16 @@ class Connector:
         await self._state_changed.wait()
 
     async def close(self, grace: float | None) -> None:
-        """Close all connections; calls in flight have `grace` seconds to finish."""
+        """Close all connections, even if cancelled; calls have `grace` seconds to finish."""
         self._set_state(State.SHUTDOWN)
+        try:
+            await self._close_gracefully(grace)
+        finally:
+            for connection in list(self._connections):
+                connection.abort()
+        await self._wait_all_closed(CLOSE_TIMEOUT_S)
+
+    async def _close_gracefully(self, grace: float | None) -> None:
         for task in filter(None, [self._task, *self._probes.values()]):
             task.cancel()
             await asyncio.wait([task])
@@ -161,9 +169,6 @@ class Connector:
                     cancel()
             connection.flush()
             connection.close()
-        await self._wait_all_closed(CLOSE_TIMEOUT_S)
-        for connection in list(self._connections):
-            connection.abort()
         await self._wait_all_closed(CLOSE_TIMEOUT_S)
 
     async def _wait_all_closed(self, timeout_s: float) -> None:

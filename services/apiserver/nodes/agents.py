@@ -2,7 +2,7 @@
 
 from collections import OrderedDict
 from collections.abc import AsyncGenerator
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 
 import grpc
 
@@ -73,15 +73,15 @@ class Nodes:
 
     async def _release(self, address: str, channel: grpc.aio.Channel, *, is_healthy: bool) -> None:
         """Keep a healthy connection for reuse; evict the least recently used over the limit."""
-        previous = self._idle.pop(address, None)
-        if is_healthy:
-            self._idle[address] = channel
-        else:
-            await channel.close()
-        if previous is not None:
-            await previous.close()
-        if len(self._idle) > IDLE_MAX:
-            await self._idle.popitem(last=False)[1].close()
+        async with AsyncExitStack() as closing:  # closes each, even if the request is cancelled
+            if previous := self._idle.pop(address, None):
+                closing.push_async_callback(previous.close)
+            if is_healthy:
+                self._idle[address] = channel
+            else:
+                closing.push_async_callback(channel.close)
+            if len(self._idle) > IDLE_MAX:
+                closing.push_async_callback(self._idle.popitem(last=False)[1].close)
 
     async def address(self, node_name: str) -> str:
         """Return the address of a node's agent; nodes may share one. Raises NotFound."""

@@ -352,6 +352,17 @@ async def test_closed_channel_cancels_its_calls_and_rejects_new_ones() -> None:
             await echo(b"x")
 
 
+async def test_a_cancelled_close_still_closes_the_connection() -> None:
+    async with serving() as (_, port):
+        channel = Channel(f"127.0.0.1:{port}")
+        await channel.channel_ready()
+        call = channel.unary_unary("/t.T/Echo")(b"wait")
+        with pytest.raises(TimeoutError):
+            async with asyncio.timeout(0):
+                await channel.close(grace=1_000)
+        assert await call.code() is Code.UNAVAILABLE
+
+
 async def test_large_messages_pass_both_ways() -> None:
     async with serving() as (_, port), Channel(f"127.0.0.1:{port}") as channel:
         message = bytes(range(256)) * 12_000
