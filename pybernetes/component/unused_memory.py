@@ -17,7 +17,7 @@ COLLECTING_SHARE = 0.0002
 """The share of time for full garbage collections.
 
 The collector's own thresholds count objects, so it rarely frees the few large ones in cycles, such
-as the buffers of closed TLS connections.
+as the body of a cancelled request.
 """
 
 _MADV_DONTNEED = 4

@@ -36,6 +36,7 @@ from ngh2 import (
     TrailersReceived,
 )
 
+from .closed import CLOSED
 from .limits import Limits
 from .log import get_logger
 
@@ -100,7 +101,7 @@ class Http2Connection(asyncio.Protocol):
         )
         self._receive: Callable[[bytes], object] = self.engine.receive_data
         self.is_open = False
-        self._transport: asyncio.Transport = cast("asyncio.Transport", None)
+        self._transport = CLOSED
         self._is_receiving = False
         self._is_scheduled = False
         self._is_write_paused = False
@@ -184,6 +185,7 @@ class Http2Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Mark the connection as closed and stop the keepalive timer."""
         self.is_open = False
+        self._transport = CLOSED
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

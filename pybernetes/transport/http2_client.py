@@ -185,6 +185,7 @@ class ClientConnection(MultiplexedConnection):
     def connection_lost(self, exc: Exception | None) -> None:
         """Close every stream."""
         super().connection_lost(exc)
+        self.before_tick = lambda: None  # it may refer to the transport
         if exc is not None:
             self.reason = str(exc) or type(exc).__name__
         self._on_lost(self)

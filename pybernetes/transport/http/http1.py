@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final, Protocol, cast
 
 from ..anonymous import AnonymousConnections
+from ..closed import CLOSED
 from ..log import get_logger
 from ..peer import Peer
 from .http1_reply import Http1Duplex, Http1Reply
@@ -54,7 +55,7 @@ class Http1Connection(asyncio.Protocol):
         self.owner = owner
         self._key = object()
         self.peer = peer = replace(peer, authenticated=partial(owner.anonymous.discard, self._key))
-        self.transport = cast("asyncio.Transport", None)
+        self.transport = CLOSED
         self.is_lost = False
         self.is_draining = False
         self.is_writable = True
@@ -88,6 +89,7 @@ class Http1Connection(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Cancel the handler of the current request."""
         self.is_lost = self.is_writable = True
+        self.transport = CLOSED
         self._writable.set()
         self._parser.detach()
         if self.duplex is not None:

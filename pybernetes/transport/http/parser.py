@@ -175,10 +175,7 @@ class RequestParser:
         self._fail(error)
 
     def detach(self) -> None:
-        """Drop the references to a lost connection.
-
-        A reference cycle would keep its TLS buffers, up to megabytes, until a garbage collection.
-        """
+        """Drop the references to a lost connection, so that it needs no garbage collection."""
         self._flow = cast("Flow", None)
         self._body = None
         self.requests.clear()

@@ -47,9 +47,9 @@ FAILURE_CHARS = 2_000
 
 DISCONNECTS, REFUSALS, ROUNDS = "disconnects", "refused requests", "rounds"
 NOISE = {
-    DISCONNECTS: {MEMORY: 12.0, DESCRIPTORS: 4.0},
-    REFUSALS: {MEMORY: 6.0, DESCRIPTORS: 2.0},
-    ROUNDS: {MEMORY: 2.0, DESCRIPTORS: 2.0, DISK: 0.02},
+    DISCONNECTS: {MEMORY: 3.0, DESCRIPTORS: 1.0},
+    REFUSALS: {MEMORY: 6.0, DESCRIPTORS: 1.0},
+    ROUNDS: {MEMORY: 1.0, DESCRIPTORS: 1.0, DISK: 0.02},
 }
 """The increase between windows that is ignored. Bursts end before a full garbage collection."""
 
