@@ -4,22 +4,26 @@ gRPC clients reject trailers above 8 KiB and then report RESOURCE_EXHAUSTED inst
 error, so the details are cut to fit.
 """
 
-from typing import Final
+from itertools import chain
+from typing import Any, Final
 
 import grpc
+import orjson
 
 from pybernetes.component import rpc_server
-from pybernetes.component.rpc_server import Metadata
+from pybernetes.component.rpc_server import STATUS_METADATA_KEY, Metadata
 from pybernetes.machinery.errors import ApiError
 
 DETAILS_METADATA_KEY: Final = "grpc-status-details-bin"
 DOMAIN: Final = "kubernetes.io"
 
 TRAILER_BYTES_MAX: Final = 5_000
-"""Maximum size of the error details trailer, before base64 encoding adds a third."""
+"""Maximum size of the message and the trailers, before base64 encoding adds a third."""
 MESSAGE_BYTES_MAX: Final = 800
 """Maximum size of the error message, which is sent twice, once percent-encoded."""
 FIELD_BYTES_MAX: Final = 300
+STATUS_CUTS: Final = ((2_000, 20), (800, 10), (800, 3), (300, 3), (100, 1))
+"""Limits to try on a Status that is too large: the bytes of a string, and the items of a list."""
 
 
 def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metadata]:
@@ -27,11 +31,29 @@ def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metada
     code, message, trailers = rpc_server.failure(error, method)
     if not isinstance(error, ApiError):
         return code, message, trailers
-    if method.startswith("/kube."):
-        message, trailers = _truncate(message, MESSAGE_BYTES_MAX), ()
-    used = _encoded_size(message) + sum(len(value) for _, value in trailers)
-    details = _details(error, code, message, TRAILER_BYTES_MAX - used)
-    return code, message, (*trailers, (DETAILS_METADATA_KEY, details)) if details else trailers
+    message = _truncate(message, MESSAGE_BYTES_MAX)
+    bytes_left = TRAILER_BYTES_MAX - _encoded_size(message)
+    status = b"" if method.startswith("/kube.") else _status(error, bytes_left)
+    details = _details(error, code, message, bytes_left - len(status))
+    trailers = ((STATUS_METADATA_KEY, status), (DETAILS_METADATA_KEY, details))
+    return code, message, tuple((key, value) for key, value in trailers if value)
+
+
+def _status(error: ApiError, bytes_max: int) -> bytes:
+    """Return the meta/v1 Status as JSON, shortened if necessary; empty if that does not suffice."""
+    status = error.to_status()
+    for tree in chain([status], (_shortened(status, *cut) for cut in STATUS_CUTS)):
+        if len(raw := orjson.dumps(tree)) <= bytes_max:
+            return raw
+    return b""
+
+
+def _shortened(tree: Any, bytes_max: int, items_max: int) -> Any:
+    if isinstance(tree, dict):
+        return {key: _shortened(value, bytes_max, items_max) for key, value in tree.items()}
+    if isinstance(tree, list):
+        return [_shortened(each, bytes_max, items_max) for each in tree[:items_max]]
+    return _truncate(tree, bytes_max) if isinstance(tree, str) else tree
 
 
 def _details(error: ApiError, code: grpc.StatusCode, message: str, bytes_max: int) -> bytes:
@@ -77,4 +99,5 @@ def _truncate(text: str, bytes_max: int = FIELD_BYTES_MAX) -> str:
 
 
 def _encoded_size(message: str) -> int:
-    return len(message) if message.isascii() else 3 * len(message.encode(errors="replace"))
+    is_plain = message.isascii() and message.isprintable() and "%" not in message
+    return len(message) if is_plain else 3 * len(message.encode())

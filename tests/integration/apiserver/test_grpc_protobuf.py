@@ -1,13 +1,16 @@
 """Objects over gRPC in Kubernetes' protobuf: the same objects and the same errors as in JSON."""
 
 from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 
 import grpc
 import orjson
 import pytest
 
-from pybernetes.client.calls import STATUS_METADATA_KEY
+from pybernetes.client.calls import STATUS_METADATA_KEY, api_error
 from pybernetes.component.rpc_channel import dial
+from pybernetes.component.rpc_pair import VARIABLE, Pair
+from pybernetes.machinery.errors import Invalid
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects import v1_pb2_grpc as pb_grpc
@@ -121,3 +124,26 @@ async def test_malformed_payload_is_rejected(stub: "pb_grpc.ObjectsAsyncStub") -
         with pytest.raises(grpc.aio.AioRpcError) as raised:
             await stub.Create(request, timeout=TIMEOUT_S)
         assert raised.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+
+
+@pytest.mark.parametrize("server_pair", Pair)
+async def test_error_about_huge_or_many_values_keeps_its_code_and_first_cause(
+    server_pair: Pair, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(VARIABLE, server_pair)
+    huge = [{"a": char * (1 << 20)} for char in "x%ü"] + [{"a": "\x01" * 10_000}]
+    with running_apiserver(tmp_path, "pybernetes") as api:
+        for pair in Pair:
+            address = f"127.0.0.1:{api.grpc_port}"
+            async with dial(address, api.certificates[ADMIN], pair=pair) as channel:
+                for labels in (*huge, {f"ü {number}": "ü" for number in range(500)}):
+                    obj = orjson.dumps({"metadata": {"name": "a", "labels": labels}})
+                    with pytest.raises(grpc.aio.AioRpcError) as raised:
+                        await pb_grpc.ObjectsStub(channel).Create(
+                            pb.CreateRequest(ref=MAPS, object=obj), timeout=TIMEOUT_S
+                        )
+                    assert raised.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+                    error = api_error(raised.value)
+                    assert isinstance(error, Invalid)
+                    assert error.message.startswith('ConfigMap "a" is invalid: ')
+                    assert error.causes[0].field == "metadata.labels"
