@@ -3,6 +3,7 @@
 Source: Kubernetes plugin/pkg/admission/eventratelimit.
 """
 
+import hashlib
 from collections import OrderedDict
 from collections.abc import Sequence
 from typing import Final
@@ -30,14 +31,15 @@ class Limit:
         self._per_s = float(config["qps"])
         self._burst = float(config["burst"])
         self._buckets_max: int = config.get("cacheSize") or BUCKETS_MAX
-        self._buckets: OrderedDict[str, tuple[float, float]] = OrderedDict()
+        self._buckets: OrderedDict[bytes, tuple[float, float]] = OrderedDict()
 
     def try_accept(self, key: str, now_s: float) -> bool:
         """Count one event, and return whether it is within the limit."""
-        tokens, updated_s = self._buckets.pop(key, (self._burst, now_s))
+        digest = hashlib.sha256(key.encode()).digest()  # a key can be as large as its Event
+        tokens, updated_s = self._buckets.pop(digest, (self._burst, now_s))
         tokens = min(self._burst, tokens + (now_s - updated_s) * self._per_s)
         is_allowed = tokens >= 1
-        self._buckets[key] = (tokens - 1 if is_allowed else tokens, now_s)
+        self._buckets[digest] = (tokens - 1 if is_allowed else tokens, now_s)
         if len(self._buckets) > self._buckets_max:
             self._buckets.popitem(last=False)
         return is_allowed

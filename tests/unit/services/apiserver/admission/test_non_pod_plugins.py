@@ -1,6 +1,7 @@
 """Admission plugins for Ingresses, Services, Events and namespaces, and plugin selection."""
 
 import re
+import tracemalloc
 from pathlib import Path
 
 import pytest
@@ -21,6 +22,7 @@ from pybernetes.services.apiserver.admission.networking import (
 )
 from pybernetes.services.apiserver.admission.selection import enabled_plugins
 from pybernetes.services.apiserver.admission.settings import read_configurations
+from pybernetes.services.apiserver.core.admission.event_limits import Limit
 from tests.support.admission import Objects, admitted, rejection_message
 
 INGRESS = ("Ingress", "networking.k8s.io/v1")
@@ -93,6 +95,17 @@ async def test_event_rate_limit_rejects_events_over_the_burst() -> None:
     assert [bool(await rejection_message(plugin, "Event")) for _ in range(2)] == [False, True]
     with pytest.raises(ValueError, match=r"limits\[0\].burst: Invalid value: 0: must be positive"):
         EventRateLimit({"limits": [{"type": "User", "qps": 1}]}, clock)
+
+
+def test_event_rate_limit_does_not_keep_long_keys() -> None:
+    limit, padding = Limit({"type": "SourceAndObject", "qps": 1, "burst": 1}), "x" * 100_000
+    tracemalloc.start()
+    try:
+        accepted = [limit.try_accept(f"{padding}{number % 20}", 0) for number in range(40)]
+        assert tracemalloc.get_traced_memory()[0] < len(padding)
+    finally:
+        tracemalloc.stop()
+    assert accepted == [True] * 20 + [False] * 20
 
 
 async def test_missing_namespace_is_rejected_or_auto_provisioned() -> None:
