@@ -1,7 +1,7 @@
 """Prometheus metrics of admission webhooks."""
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
@@ -48,6 +48,13 @@ class WebhookMetrics:
     def excluded(self, labels: tuple[str, str, str]) -> None:
         """Count a request excluded from a webhook by a match condition."""
         self._excluded[labels] += 1
+
+    def keep_only(self, stage: str, names: Container[str]) -> None:
+        """Drop the series of a stage's other webhooks."""
+        counters = (self._requests, self._rejections, self._failed_open, self._excluded)
+        for series in (self._seconds, *counters):
+            for labels in [each for each in series if each[1] == stage and each[0] not in names]:
+                del series[labels]
 
     def collect(self) -> "Iterator[Metric]":
         prefix = "apiserver_admission_webhook"

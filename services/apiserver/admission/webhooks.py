@@ -17,6 +17,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.transport.tasks import TaskGroup
 
 from .. import request_notes
+from ..core import trees
 from ..core.admission.matching import RequestTarget
 from ..wire.decode import FieldValidation, normalised
 from .chain import Attributes
@@ -54,7 +55,7 @@ class _Webhooks:
         self._settings = settings
         self._stage = stage
         self._configurations = settings.objects.of(configurations)
-        self._hooks = Summary(settings.objects, configurations, _read)
+        self._hooks = Summary(settings.objects, configurations, self._read)
         settings.resources.custom.listeners.append(lambda before, after: self._hooks.forget())
 
     def handles(self, verb: str, resource: Resource, subresource: str) -> bool:
@@ -71,6 +72,17 @@ class _Webhooks:
         calls = WebhookCalls(self._settings, self._stage)
         self._configurations.listen(calls.forget)
         return calls
+
+    def _read(self, configurations: Iterable[Json]) -> "Hooks | None":
+        """Return the configurations' webhooks, if any, and drop the metrics of deleted ones."""
+        current = list(configurations)
+        names = {hook["name"] for each in current for hook in trees.items(each, "webhooks")}
+        self._settings.metrics.keep_only(self._stage, names)
+        if not current:
+            return None
+        from ..core.webhooks.hooks import Hooks
+
+        return Hooks(current)
 
     def _invocations(self, target: RequestTarget) -> "Sequence[Invocation[Hook]]":
         hooks = self._hooks.get()
@@ -188,13 +200,3 @@ class ValidatingWebhooks(_Webhooks):
         except ApiError as error:
             return error
         return None
-
-
-def _read(configurations: Iterable[Json]) -> "Hooks | None":
-    """Return the webhooks of all configurations, or None if there are none."""
-    configuration_list = list(configurations)
-    if not configuration_list:
-        return None
-    from ..core.webhooks.hooks import Hooks
-
-    return Hooks(configuration_list)

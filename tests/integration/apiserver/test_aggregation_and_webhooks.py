@@ -20,6 +20,7 @@ from pybernetes.component.tls import TlsFiles
 from pybernetes.pytest import Cluster, Clusters, Pyb
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.rpc.objects.v1_pb2_grpc import ObjectsStub
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.usefixtures("kubectl")
 
@@ -195,6 +196,7 @@ def _check_metrics_api_override(pyb: Pyb, environment: dict[str, str]) -> None:
     assert f"_apiservice_total{{{outage}}} 1.0\n" in kubectl("get", "--raw", "/metrics")
     kubectl("delete", name)
     assert is_served_locally()
+    until(lambda: outage in kubectl("get", "--raw", "/metrics"), False)
 
 
 async def _delete_some_notes(cluster: Cluster, group: str) -> None:

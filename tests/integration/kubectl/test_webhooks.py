@@ -301,9 +301,14 @@ $ kubectl patch mutatingwebhookconfiguration gone --type=json -p '[{"op": "repla
 mutatingwebhookconfiguration.admissionregistration.k8s.io/gone patched
 $ kubectl create cm one
 configmap/one created
-$ kubectl delete mutatingwebhookconfiguration gone
-mutatingwebhookconfiguration.admissionregistration.k8s.io "gone" deleted
 """)
     metrics = session.run("kubectl get --raw /metrics")
     labels = 'name="gone.example.com",operation="CREATE",rejected="false",type="admit"'
     assert f'apiserver_admission_webhook_request_total{{code="503",{labels}}} 1.0' in metrics
+    session.play("""
+$ kubectl delete mutatingwebhookconfiguration gone
+mutatingwebhookconfiguration.admissionregistration.k8s.io "gone" deleted
+$ kubectl create cm two
+configmap/two created
+""")
+    assert "gone.example.com" not in session.run("kubectl get --raw /metrics")
