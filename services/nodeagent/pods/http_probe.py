@@ -11,10 +11,11 @@ import ssl
 from contextlib import suppress
 from dataclasses import replace
 from typing import Final
-from urllib.parse import quote, urljoin, urlsplit
+from urllib.parse import quote, urljoin
 
 from pybernetes.api.core_v1 import HTTPGetAction
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.urls import urlsplit
 
 from ..boundaries import raise_if_exhausted
 from .connections import SocketFor, open_connection
@@ -24,6 +25,8 @@ WARNING: Final = range(300, 400)
 """A redirect that is not followed is a success, with a warning."""
 REDIRECTS: Final = (301, 302, 303, 307, 308)
 REDIRECTS_MAX: Final = 10
+REDIRECT_CHARACTERS_MAX: Final = 16 << 10
+"""Differs: a redirect between longer URLs is not followed, since `urljoin` keeps the last 128."""
 FINAL: Final = 200
 """The lowest final HTTP status; lower ones are informational and precede the final response."""
 BODILESS: Final = (204, 304)
@@ -82,6 +85,8 @@ async def get(
         for _ in range(REDIRECTS_MAX):
             response = await _request(socket_for, url, headers)
             if response.status not in REDIRECTS or not response.location:
+                return response
+            if len(url) + len(response.location) > REDIRECT_CHARACTERS_MAX:
                 return response
             url = urljoin(url, response.location)
             if urlsplit(url).hostname != urlsplit(first).hostname:

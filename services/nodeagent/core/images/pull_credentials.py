@@ -6,9 +6,10 @@ Source: Kubernetes, pkg/credentialprovider/config.go and keyring.go; docker/cli,
 import base64
 import hashlib
 import json
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field, replace
-from fnmatch import fnmatchcase
+from fnmatch import translate
 from typing import Any
 
 from pybernetes.machinery.dataclass import dataclass
@@ -21,6 +22,8 @@ HUB_SERVER = f"https://{HUB_LOGIN}/v1/"
 """The name under which credential helpers keep Docker Hub's login."""
 TOKEN_USER = "<token>"
 """The user name with which a credential helper marks an identity token."""
+HOST_CHARACTERS_MAX = 260
+"""The longest DNS name, with a port. A longer pattern is not compiled, since `re` would keep it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -197,8 +200,9 @@ def _matches(key: str, name: str) -> bool:
     host, _, path = name.partition("/")
     parts, host_parts = host_pattern.split("."), host.split(".")
     return (
-        host_pattern.partition(":")[2] == host.partition(":")[2]
+        len(host_pattern) <= HOST_CHARACTERS_MAX
+        and host_pattern.partition(":")[2] == host.partition(":")[2]
         and len(parts) == len(host_parts)
-        and all(map(fnmatchcase, host_parts, parts))
+        and all(map(re.match, map(translate, parts), host_parts))  # fnmatch keeps 32,768 patterns
         and path.startswith(prefix)
     )

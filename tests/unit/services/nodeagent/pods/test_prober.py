@@ -3,6 +3,7 @@
 import asyncio
 import resource
 import ssl
+import tracemalloc
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
@@ -79,6 +80,23 @@ async def test_request_matches_the_kubelets_plus_the_probes_headers() -> None:
         "",
         "",
     ]
+
+
+async def test_long_paths_and_redirects_are_not_kept() -> None:
+    padding = "x" * 50_000
+    redirects = [f"HTTP/1.1 302 Found\r\nLocation: /{n}{padding}\r\n".encode() for n in range(21)]
+    async with serving(*(each + EMPTY for each in redirects)) as (port, requests):
+        expected = (True, "Probe terminated redirects, Response body: ")
+        assert await probe({"httpGet": {"port": port}}) == expected
+        tracemalloc.start()
+        try:
+            for number in range(20):
+                path = f"/{number}{padding}"
+                assert await probe({"httpGet": {"port": port, "path": path}}) == expected
+            requests.clear()
+            assert tracemalloc.get_traced_memory()[0] < 10 * len(padding)
+        finally:
+            tracemalloc.stop()
 
 
 async def test_a_redirect_is_followed_on_the_same_host_only() -> None:

@@ -1,5 +1,6 @@
 import base64
 import json
+import tracemalloc
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -194,6 +195,17 @@ def test_pull_secret_credentials_are_tried_longest_path_first() -> None:
     assert matching(parse("r.example.com:5000/app"), logins) == (Login("u", "", "t"),)
     assert matching(parse("r.example.com/app"), logins) == ()
     assert matching(parse("nginx"), logins) == (Login("ann", "a:b"),)
+
+
+def test_long_registry_patterns_of_pull_secrets_are_not_kept() -> None:
+    image, padding = parse("quay.io/app"), "x" * 20_000
+    tracemalloc.start()
+    try:
+        for number in range(5):
+            assert matching(image, {f"*{padding}{number}.io": (Login("ann", "a"),)}) == ()
+        assert tracemalloc.get_traced_memory()[0] < len(padding)
+    finally:
+        tracemalloc.stop()
 
 
 def test_cached_image_requires_credentials_that_pulled_it() -> None:
