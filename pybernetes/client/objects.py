@@ -63,7 +63,8 @@ class ObjectsClient(RawObjects):
 
         Raises NotFound if the object does not exist.
         """
-        return self._decode(kind, await self._calls.get(ref(kind.resource, namespace, name)))
+        response = await self._calls.get(ref(kind.resource, namespace, name))
+        return msgspec.json.decode(response, type=kind)
 
     async def list(
         self,
@@ -80,7 +81,7 @@ class ObjectsClient(RawObjects):
         object's JSON.
         """
         selection = selection_of(label_selector, field_selector)
-        decode = decode or self._decoder(kind).decode
+        decode = decode or msgspec.json.Decoder(kind).decode
         items: list[T] = []
         pages = self._calls.pages(
             ref(kind.resource, namespace),
@@ -111,7 +112,7 @@ class ObjectsClient(RawObjects):
         """
         selection = selection_of(label_selector, field_selector)
         pages = self._calls.pages(ref(kind.resource, namespace), selection, limit)
-        decode = self._decoder(kind).decode
+        decode = msgspec.json.Decoder(kind).decode
         async with aclosing(pages):
             async for page in pages:
                 yield Listed([decode(item) for item in page.items], page.resource_version)
@@ -140,7 +141,7 @@ class ObjectsClient(RawObjects):
             bookmarks=bookmarks,
             metadata_only=is_metadata_only(kind),
         )
-        decode = decode or self._decoder(kind).decode
+        decode = decode or msgspec.json.Decoder(kind).decode
         async with aclosing(events):
             async for event in events:
                 yield Event(event.type, decode(event.object))
@@ -164,7 +165,7 @@ class ObjectsClient(RawObjects):
         response = await self._create(kind.resource, tree, namespace, subresource, name)
         if subresource and orjson.loads(response).get("kind") == "Status":
             response = b"{}"
-        return self._decode(kind, response)
+        return msgspec.json.decode(response, type=kind)
 
     async def update(
         self, kind: type[T], obj: Json, namespace: str = "", *, subresource: str = ""
@@ -186,7 +187,7 @@ class ObjectsClient(RawObjects):
                 options=self._options,
             )
         )
-        return self._decode(kind, response)
+        return msgspec.json.decode(response, type=kind)
 
     async def patch(
         self,
@@ -207,7 +208,7 @@ class ObjectsClient(RawObjects):
         response = await self._patch(
             kind.resource, name, patch, namespace, patch_type, subresource, force
         )
-        return self._decode(kind, response)
+        return msgspec.json.decode(response, type=kind)
 
     async def apply(
         self,
@@ -282,15 +283,6 @@ class ObjectsClient(RawObjects):
             grace_period_s=grace_period_s,
             propagation=propagation,
         )
-
-    def _decoder(self, kind: type[T]) -> msgspec.json.Decoder[T]:
-        decoder = self._decoders.get(kind)
-        if decoder is None:
-            decoder = self._decoders[kind] = msgspec.json.Decoder(kind)
-        return decoder
-
-    def _decode(self, kind: type[T], raw: bytes) -> T:
-        return self._decoder(kind).decode(raw)
 
 
 def _tree(kind: type[Kind], obj: Any, *, defaults: bool) -> Json:

@@ -8,10 +8,9 @@ import random
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from enum import Enum
-from typing import Any, Self
+from typing import Self
 
 import grpc
-import msgspec
 import orjson
 
 from pybernetes.component.progress import Progress
@@ -86,7 +85,6 @@ class RawObjects:
             token=token,
         )
         self._options = pb.WriteOptions(field_manager=field_manager)
-        self._decoders: dict[type, msgspec.json.Decoder[Any]] = {}
 
     @property
     def requests(self) -> Requests:

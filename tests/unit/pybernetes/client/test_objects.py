@@ -1,6 +1,8 @@
 """The typed client: responses, errors, retries, preconditions and watches."""
 
 import asyncio
+import gc
+import weakref
 from contextlib import aclosing
 
 import pytest
@@ -132,3 +134,15 @@ async def test_list_returns_all_pages(
         fake.put(Node, {"metadata": {"name": f"node-{i}"}})
     names = [tree["metadata"]["name"] for tree in await client.list_raw(Node.resource)]
     assert names == [f"node-{i}" for i in range(5)]
+
+
+async def test_client_does_not_keep_a_type_alive(client: ObjectsClient) -> None:
+    class Temporary(Pod, frozen=True):
+        pass
+
+    await client.create(Temporary, {"metadata": {"name": "a"}}, "default")
+    await client.list(Temporary)
+    kind = weakref.ref(Temporary)
+    del Temporary
+    gc.collect()
+    assert kind() is None
