@@ -74,6 +74,8 @@ class Informer(Generic[T]):
         self.kind = kind
         self.synced = asyncio.Event()
         """Set once the cache holds its first full list and its handlers have been called."""
+        self.is_dropped = False
+        """Whether `Informers.drop` has stopped it for good."""
         self._client = client
         self._namespace = namespace
         self._label_selector = label_selector
@@ -285,6 +287,7 @@ class Informers:
             for cache_key, cached_informer in self._all.items()
             if cached_informer is not informer
         }
+        informer.is_dropped = True
         self._client.progress.leave(informer)
         task = self._running.pop(informer, None)
         if task is not None:

@@ -6,15 +6,20 @@ caught up. Source: Kubernetes pkg/controller/util/consistency.
 """
 
 from collections.abc import Callable, Hashable
-from typing import Generic, Protocol, TypeVar
+from typing import Final, Generic, Protocol, TypeVar
 
 from .kinds import Kind
 
 K = TypeVar("K", bound=Hashable)
 
+SWEEP_KEYS_MIN: Final = 16
+"""Settled keys are swept at this many keys, or at twice as many as the last sweep left."""
+
 
 class Cache(Protocol):
     """The part of an Informer that this module uses."""
+
+    is_dropped: bool
 
     @property
     def revision(self) -> int:
@@ -35,11 +40,12 @@ class Writes(Generic[K]):
 
     def __init__(self) -> None:
         self._unseen: dict[K, list[Callable[[], bool]]] = {}
+        self._sweep_at = SWEEP_KEYS_MIN
 
     def wrote(self, key: K, cache: Cache, written: Kind) -> None:
         """Record that a create or a patch returned `written`, which `cache` will receive."""
         revision = int(written.metadata.resource_version or 0)
-        self._record(key, lambda: cache.revision >= revision)
+        self._record(key, lambda: cache.is_dropped or cache.revision >= revision)
 
     def deleted(self, key: K, cache: Cache, gone: Kind) -> None:
         """Record that `gone` was deleted, or marked for deletion."""
@@ -49,7 +55,8 @@ class Writes(Generic[K]):
         def is_observed() -> bool:
             cached = cache.get(namespace, name)
             return (
-                cached is None
+                cache.is_dropped
+                or cached is None
                 or cached.metadata.uid != uid
                 or cached.metadata.deletion_timestamp is not None
             )
@@ -70,4 +77,8 @@ class Writes(Generic[K]):
         self._unseen.pop(key, None)
 
     def _record(self, key: K, is_observed: Callable[[], bool]) -> None:
+        if len(self._unseen) >= self._sweep_at:  # a deleted object's key is never checked again
+            for each in [*self._unseen]:
+                self.settled(each)
+            self._sweep_at = max(SWEEP_KEYS_MIN, 2 * len(self._unseen))
         self._unseen.setdefault(key, []).append(is_observed)

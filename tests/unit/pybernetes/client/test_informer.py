@@ -1,13 +1,14 @@
 """Informer caches stay in sync with the server across changes, broken watches and restarts."""
 
 import asyncio
+import weakref
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.client.writes import Writes
+from pybernetes.client.writes import SWEEP_KEYS_MIN, Writes
 from pybernetes.machinery import errors
 from tests.support.objects import FakeObjects
 
@@ -130,4 +131,31 @@ async def test_writes_are_settled_once_the_cache_has_seen_them(
         assert not writes.settled("key")
         await client.delete(Pod, "a", "default")
         await log.watch_until(lambda changes: ("deleted", "a") in changes)
+        assert writes.settled("key")
+
+
+async def test_writes_of_keys_that_never_return_are_forgotten(client: ObjectsClient) -> None:
+    class Key:
+        pass
+
+    async with running_informer(client) as (pods, log):
+        created = await client.create(Pod, pod("a"), "default")
+        await log.watch_until(bool)
+        writes, unseen = Writes[Key](), Key()
+        writes.deleted(unseen, pods, created)
+        kept = weakref.WeakSet[Key]()
+        for _ in range(10 * SWEEP_KEYS_MIN):
+            kept.add(key := Key())
+            writes.wrote(key, pods, created)
+        assert len(kept) < 2 * SWEEP_KEYS_MIN
+        assert not writes.settled(unseen)
+
+
+async def test_writes_do_not_wait_for_a_dropped_informer(client: ObjectsClient) -> None:
+    async with asyncio.TaskGroup() as tasks:
+        informers, writes = Informers(client, tasks), Writes[str]()
+        pods = informers.of(Pod)
+        writes.wrote("key", pods, await client.create(Pod, pod("a"), "default"))
+        assert not writes.settled("key")
+        informers.drop(pods)
         assert writes.settled("key")
