@@ -94,6 +94,7 @@ class Caches:
         informer = self._unfiltered.pop((resource.group, resource.plural))
         del self._by_kind[informer.kind]
         self._informers.drop(informer)
+        informer.synced.set()  # its first list may never come; waiters check `is_dropped`
         return informer.list()
 
     def find(self, kind: type[Kind]) -> Informer[Kind] | None:

@@ -10,7 +10,7 @@ from typing import Any, cast
 
 from pybernetes.api.meta_v1 import OwnerReference
 from pybernetes.client.informer import Informer
-from pybernetes.client.kinds import Kind
+from pybernetes.client.kinds import Kind, is_metadata_only
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import errors
 from pybernetes.machinery.backoff import delay_s
@@ -115,9 +115,13 @@ class GarbageCollector:
             for key, entry in discovered.items()
             if key not in _IGNORED and entry.verbs >= _REQUIRED_VERBS
         }
-        for key, informer in [*self._informers.items()]:
-            if key not in deletable or not self._context.discovery.has(informer.kind.resource):
-                del self._informers[key]
+        for key, informer in self._context.caches.unfiltered().items():
+            # the quota controller starts informers too, and their CRD may be gone by now
+            if key not in self._informers and not is_metadata_only(informer.kind):
+                continue
+            is_undeletable = key in self._informers and key not in deletable
+            if is_undeletable or not self._context.discovery.has(informer.kind.resource):
+                self._informers.pop(key, None)
                 for obj in self._context.caches.drop(informer.kind.resource):
                     self._changed(obj, None)
         for key, resource in deletable.items():
@@ -147,6 +151,7 @@ class GarbageCollector:
         for uid in self._graph.change(old, new):
             self._controller.queue.add(uid)
         if old is not None and new is None:
+            self._unconfirmed.pop(old.metadata.uid, None)
             for handler in self._context.removal_handlers:
                 handler(old.metadata.namespace)
 

@@ -3,13 +3,14 @@
 from collections.abc import Callable, Iterator
 from datetime import datetime, timedelta
 from typing import Any
+from weakref import WeakSet
 
 import msgspec
 
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod, Service
 from pybernetes.api.resource_v1 import DeviceClass, ResourceClaim
 from pybernetes.client.informer import Informer
-from pybernetes.machinery import device_claims, device_quota, quota
+from pybernetes.machinery import device_claims, device_quota, errors, quota
 from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
@@ -42,7 +43,7 @@ class Usages:
             quota.DEVICE_CLAIMS: context.caches.of(ResourceClaim),
         }
         """Resources whose usage depends on the objects' content, not only on their number."""
-        self._informers: dict[quota.GroupResource, Informer[Any]] = {}
+        self._followed: WeakSet[Informer[Any]] = WeakSet()
         self._usage_cache: dict[str, _CachedUsage] = {}
         self._absent: dict[quota.GroupResource, None] = {}
         """Resources that quotas limit but the API server does not serve yet."""
@@ -56,7 +57,10 @@ class Usages:
         return classes
 
     async def follow(self, resource: quota.GroupResource) -> Informer[Any] | None:
-        """Return the synced informer of a resource; None if the API server does not serve it."""
+        """Return the synced informer of a resource; None if the API server does not serve it.
+
+        Raises Conflict if its CRD was deleted or changed meanwhile.
+        """
         informer = self._typed_informers.get(resource)
         if informer is None:
             discovered = (await self._context.discovery.all()).get(resource)
@@ -69,18 +73,21 @@ class Usages:
                 return None
             informer = self._context.caches.of_resource(discovered.resource)
         await informer.synced.wait()
+        if informer.is_dropped:
+            raise errors.Conflict(f"the {informer.name} was stopped")
         if resource == quota.DEVICE_CLAIMS:
             await self._classes.synced.wait()
-        if self._informers.get(resource) is not informer:  # the CRD may have been recreated
-            self._informers[resource] = informer
+        if informer not in self._followed:  # the CRD may have been recreated
+            self._followed.add(informer)
             informer.add_handler(lambda old, new: self._object_changed(resource, old, new))
         return informer
 
     def of(
-        self, resource: quota.GroupResource, namespace: str, spec: Json, now: datetime
+        self, informer: Informer[Any], namespace: str, spec: Json, now: datetime
     ) -> Iterator[quota.Amounts]:
         """Yield the usage of each object in a namespace that is in a quota's scope."""
-        objects = self._informers[resource].list(namespace)
+        resource = (informer.kind.resource.group, informer.kind.resource.plural)
+        objects = informer.list(namespace)
         if resource not in self._typed_informers:
             if quota.is_in_scope(spec, resource, {}):
                 yield from [quota.usage(resource, {}, now)] * len(objects)
