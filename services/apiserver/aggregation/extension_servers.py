@@ -138,8 +138,8 @@ class ExtensionServers:
             self._described.pop(name, None)
             self._swaggers.pop(name, None)
             self._update_discovery(name, None)
-        for labels in [each for each in self._outages if each[0] not in remote]:
-            del self._outages[labels]
+        for series in [each for each in self._outages if each[0] not in remote]:
+            del self._outages[series]
         now_s = self._clock.monotonic_s()
         async with TaskGroup() as tasks:
             for name, tree in remote.items():

@@ -48,10 +48,7 @@ def resource_quotas(context: ControllerContext, _: Config) -> Loop:
         await check_caches_current(key, obj, synced)
         now, namespace = clock.now(), obj.metadata.namespace
         spec = msgspec.to_builtins(obj.spec)
-        by_kind = {
-            resource: [*usages.of(cache, namespace, spec, now)]
-            for resource, cache in synced.items()
-        }
+        by_kind = {kind: [*usages.of(each, namespace, spec, now)] for kind, each in synced.items()}
         recheck_at = usages.next_expiry(namespace, now) if quota.PODS in synced else None
         return resourcequota.Observed(obj, by_kind, recheck_at)
 
