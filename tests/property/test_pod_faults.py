@@ -19,6 +19,8 @@ from pybernetes.component.clock import use_cluster_clock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.timers import MovableClock
+from pybernetes.services.nodeagent import boundaries
+from pybernetes.services.nodeagent.pods import actions as pod_actions
 from pybernetes.services.nodeagent.pods.manager import PodManager
 from pybernetes.services.nodeagent.runtime.fake import FakeExec, FakeRuntime, Program, World
 from pybernetes.services.nodeagent.runtime.protocol import StartError
@@ -141,7 +143,8 @@ class Node(PodBench):
 
 
 @pytest.mark.parametrize("seed", range(20))
-async def test_pods_converge_and_start_once_whichever_calls_fail(tmp_path, seed):
+async def test_pods_converge_and_start_once_whichever_calls_fail(tmp_path, monkeypatch, seed):
+    monkeypatch.setattr(pod_actions, "HOOK_RETRIES_MAX", FAULTS_MAX)
     rng = random.Random(seed)
     faults = Faults(rng, rng.choice([0.05, 0.15, 0.3]))
     async with FakeObjects(ids=SystemIds()) as api:
@@ -197,3 +200,24 @@ async def test_an_error_is_an_event_of_its_pod_alone(tmp_path, call, reason, pre
             setattr(node.runtime, call, works)
             await node.until(lambda: node.is_ready("sick"))
     assert node.starts == {"sick": 1, "well": 1}
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_hook_that_can_never_run_does_not_block_its_pod(tmp_path, monkeypatch, is_deleted):
+    monkeypatch.setattr(boundaries, "RESTART_MAX_S", 10 if is_deleted else 0.001)
+
+    async def fails(*_args, **_kwargs):
+        raise StartError("ExecError", "exec is not supported")
+
+    async with FakeObjects(ids=SystemIds()) as api:
+        node = Node(api, tmp_path, Faults(random.Random(0), 0))
+        hooked = container("hooked", "", lifecycle={"postStart": run("post-start")})
+        node.run("web", containers=[hooked, container("next", "")])
+        node.runtime.exec = fails
+        async with node.agent(), asyncio.timeout(10):
+            await node.until(lambda: "FailedPostStartHook" in dict(node.events("web")))
+            if not is_deleted:
+                await node.until(lambda: node.is_ready("web"))
+                assert node.pod("web").status.container_statuses[0].state.terminated
+            node.delete("web")
+            await node.until(lambda: not api.list(Pod) and not node.world.pods)

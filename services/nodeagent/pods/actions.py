@@ -2,9 +2,8 @@
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from socket import gethostname
 from typing import TYPE_CHECKING
@@ -15,7 +14,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport.tasks import TaskGroup
 
 from .. import log_links
-from ..boundaries import restarted
+from ..boundaries import contained, restarted
 from ..cgroups.pods import PodGroups
 from ..config import Config
 from ..core.images.pull_credentials import logins_of
@@ -59,6 +58,8 @@ if TYPE_CHECKING:
 HOSTS = Path("/etc/hosts")
 GRACE_MIN_S = 2.0
 """Minimum time between SIGTERM and SIGKILL. Source: minimumGracePeriodInSeconds."""
+HOOK_RETRIES_MAX = 9
+"""Retries of a hook that the node cannot run: about 30 s. Differs: the kubelet has none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -332,11 +333,19 @@ class PodActions:
         def emit(reason: str, message: str) -> None:
             self.event(pod, "", "Warning", reason, message)
 
+        errors: list[str] = []
+
         def errored(text: str) -> None:
+            errors.append(text)
             message = f"{name} could not be run, will retry: {text}"
             self.event(pod, container.name, "Warning", f"Failed{name}", message)
 
-        perform = partial(hooks.perform, self.prober, pod.metadata.uid, container, hook, ip, emit)
+        async def perform() -> bool:
+            is_last = len(errors) >= HOOK_RETRIES_MAX
+            with contained("hook", pod=pod.metadata.name) if is_last else nullcontext():
+                return await hooks.perform(self.prober, pod.metadata.uid, container, hook, ip, emit)
+            return False
+
         if await restarted("hook", perform, errored, passing=(), pod=pod.metadata.name):
             return True
         self.event(pod, container.name, "Warning", f"Failed{name}", f"{name} failed")
