@@ -127,9 +127,11 @@ class ExecSession(Session):
 
     async def close(self) -> None:
         """Kill the command if it is still running, and close the connection."""
-        if not self.has_exited:
-            await self.end()
-        await super().close()
+        try:
+            if not self.has_exited:
+                await self.end()
+        finally:
+            await super().close()
 
 
 Kind = TypeVar("Kind", bound=Session)

@@ -1,6 +1,9 @@
 """Requests to and responses from Docker and CRI runtimes."""
 
+import asyncio
+import errno
 import json
+import socket
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,7 +14,7 @@ from pybernetes.services.nodeagent.config import Config
 from pybernetes.services.nodeagent.core.pods.observed import Image, Limits, Phase
 from pybernetes.services.nodeagent.core.pods.security import Security, non_root_violation
 from pybernetes.services.nodeagent.runtime.cri import logs, messages, network
-from pybernetes.services.nodeagent.runtime.cri.sessions import exit_code
+from pybernetes.services.nodeagent.runtime.cri.sessions import ExecSession, exit_code
 from pybernetes.services.nodeagent.runtime.docker.engine import api_version
 from pybernetes.services.nodeagent.runtime.docker.images import pull_error
 from pybernetes.services.nodeagent.runtime.docker.privileges import privileges
@@ -191,3 +194,17 @@ def test_docker_api_version_is_the_closest_to_the_tested_one(
 def test_pull_error_is_parsed_from_both_the_legacy_and_current_field() -> None:
     lines = [{"error": "denied"}, {"errorDetail": {"message": "denied"}}, {"status": "Pulling"}]
     assert [pull_error(each) for each in lines] == ["denied", "denied", ""]
+
+
+async def test_cri_exec_closes_its_connection_if_the_command_cannot_be_killed() -> None:
+    async def end() -> None:
+        raise OSError(errno.EMFILE, "Too many open files")
+
+    ours, theirs = socket.socketpair()
+    with theirs:
+        reader, writer = await asyncio.open_connection(sock=ours)
+        session = ExecSession(reader, writer, tty=False, stdin=False)
+        session.end = end
+        with pytest.raises(OSError, match="Too many open files"):
+            await session.close()
+        assert writer.is_closing()
