@@ -113,7 +113,8 @@ class Puller:
         """
         if self._store.find(str(image)) is None:
             return None
-        digest = await registry.digest(image.version)
+        reported = await registry.digest(image.version)  # also checks the login
+        digest = image.digest or reported
         stored = self._store.find(f"{image.name}@{digest}") if digest else None
         if stored is not None:
             self._store.tag(replace(stored, keys=(key,)), [str(image)])

@@ -143,6 +143,16 @@ async def test_cached_images_and_layers_are_not_downloaded_again(
     assert store.find(second.id) is not None
 
 
+@pytest.mark.quick
+async def test_a_registry_cannot_point_a_pinned_digest_at_another_cached_image(
+    store: Store, registry_: ImageRegistry
+) -> None:
+    first = await pull(store, registry_.add("app:1", image(BASE)))
+    second = await pull(store, registry_.add("app:2", image(HELLO)))
+    registry_.tags[f"app:{first.digest}"] = second.digest
+    assert (await pull(store, f"{registry_.host}/app@{first.digest}")).id == first.id
+
+
 async def test_concurrent_pulls_download_each_layer_once(
     tmp_path: Path, store: Store, registry_: ImageRegistry
 ) -> None:
