@@ -97,6 +97,7 @@ class PodManager:
         self.synced.set()
         self._actions.addresses.finish_restore()
         self._progress.moved()
+        self._swept_at_s = self._clock.monotonic_s()  # the health check also covers this wait
         await self._knows_static.wait()  # until then, a static pod looks like an orphan
         while True:
             self._swept_at_s = self._clock.monotonic_s()

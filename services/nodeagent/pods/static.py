@@ -28,13 +28,22 @@ async def follow_static(
     if not path:
         on_change([])
         return
-    watcher = DirectoryWatcher(Path(path))
+    try:
+        watcher = DirectoryWatcher(Path(path))
+    except OSError:  # the caller's retries then poll the directory
+        files = await in_thread(_entries, Path(path))
+        on_change(await in_thread(_read_all, files, config.node_name))
+        raise
     try:
         while True:
             files = await watcher.changed()
             on_change(await in_thread(_read_all, files, config.node_name))
     finally:
         watcher.close()
+
+
+def _entries(directory: Path) -> set[Path]:
+    return set(directory.iterdir()) if directory.is_dir() else set()
 
 
 def _read_all(files: set[Path], node_name: str) -> list[Pod]:
