@@ -180,6 +180,12 @@ class PodGroups:
             return False
         return self._pod_values.get(pod.metadata.uid) != self._values_of(pod)
 
+    def resize_error(self, uid: str) -> str:
+        """Return why `follow` did not lower a pod's memory limit; empty if it did."""
+        values = self._pod_values.get(uid)
+        text = "cannot decrease memory limits: the pod's limit would be below current usage"
+        return text if values and values.memory_bytes is None else ""
+
     def follow(self, pod: Pod) -> None:
         """Update a pod's cgroup, if it has one, as far as its containers' limits allow.
 
@@ -190,7 +196,8 @@ class PodGroups:
         self._pod_values.pop(pod.metadata.uid, None)
         values = self._values_of(pod)
         usage = self.usage_of_pod(pod) if values.memory_bytes else None
-        if usage and (values.memory_bytes or 0) <= usage.working_set_bytes:
+        limit = values.memory_bytes or 0
+        if usage and limit <= usage.working_set_bytes and not 0 < usage.memory_limit_bytes <= limit:
             values = replace(values, memory_bytes=None)  # cgroup v2 would kill the containers
         try:
             with self.timings.timed("update"):

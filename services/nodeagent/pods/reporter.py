@@ -1,6 +1,7 @@
 """Writes one pod's status to the API server, only when it has changed."""
 
 from contextlib import suppress
+from dataclasses import replace
 
 import msgspec
 
@@ -38,12 +39,15 @@ class Reporter:
         self._messages = await termination.messages(
             runtime, self._actions.pod_dir(pod), pod, inputs.observed, self._messages
         )
+        resizing = resize(pod, inputs.observed, inputs.shortage, inputs.started_with)
+        if inputs.observed.running():
+            resizing = replace(resizing, error=self._actions.groups.resize_error(pod.metadata.uid))
         desired = status(
             Report(
                 inputs,
                 plan,
                 self._actions.config.node_ip,
-                resize(pod, inputs.observed, inputs.shortage, inputs.started_with),
+                resizing,
                 self._messages,
                 self._users,
                 self._actions.devices.health(pod),

@@ -143,6 +143,8 @@ def _resizes(report: Report) -> Iterator[PodCondition]:
         failures = (report.inputs.failures.get(each.name) for each in resize.changes)
         cause = next((("Error", each.message) for each in failures if each), ("", ""))
         yield _condition(pod, now, resizing.IN_PROGRESS, True, *cause)
+    elif resize.error:
+        yield _condition(pod, now, resizing.IN_PROGRESS, True, "Error", resize.error)
 
 
 def _condition(

@@ -55,6 +55,8 @@ class Resize:
     """The actual resources of each running container."""
     allocated: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
     """The allocated requests of containers whose resize is deferred."""
+    error: str = ""
+    """Why the pod's own cgroup lacks its new limits."""
 
 
 def limits_of(pod: Pod, container: Container) -> Limits:

@@ -44,7 +44,7 @@ def status(report: Report) -> PodStatus:
     )
     phase = pod.status.phase if is_terminal(pod) else plan.terminal or _phase(pod, mains)
     ip = inputs.observed.sandbox.ip if inputs.observed.sandbox else pod.status.pod_ip
-    is_resizing = report.resize.pending or report.resize.changes
+    is_resizing = report.resize.pending or report.resize.changes or report.resize.error
     return PodStatus(
         observed_generation=pod.metadata.generation,
         phase=phase,

@@ -1,6 +1,7 @@
 """The pod worker, on the fake runtime."""
 
 import asyncio
+from dataclasses import replace
 
 import msgspec
 import pytest
@@ -10,6 +11,9 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import SystemClock
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc_channel import dial
+from pybernetes.services.nodeagent.cgroups.hierarchy import V2, Mount
+from pybernetes.services.nodeagent.cgroups.pods import PodGroups
+from pybernetes.services.nodeagent.core.resources.groups import pod_path
 from pybernetes.services.nodeagent.pods.worker import PodWorker
 from pybernetes.services.nodeagent.runtime.choose import choose
 from tests.support import one_node
@@ -69,3 +73,37 @@ async def test_a_deferred_resize_restarts_its_container_once(tmp_path):
             [status] = (await settled()).container_statuses
             running.cancel()
     assert (status.restart_count, status.resources.requests) == (1, new["requests"])
+
+
+async def test_a_pod_level_memory_limit_below_usage_is_an_error_until_usage_falls(tmp_path):
+    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    runtime = await choose(config, clock)
+    groups = PodGroups(V2(Mount(tmp_path / "cgroup", "/")))
+    actions = replace(one_node.actions(config, runtime), groups=groups)
+    async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
+        node, client = PodBench(api, config), ObjectsClient(channel, field_manager="test")
+        node.run("web", resources={"limits": {"memory": "64Mi"}})
+        group = tmp_path / "cgroup" / pod_path(node.pod("web"))
+        group.mkdir(parents=True)
+        (group / "cgroup.controllers").write_text("memory")
+        (group / "memory.max").touch()
+        worker = PodWorker(node.pod("web"), actions, client, clock)
+        await runtime.start(lambda _uid: worker.poke())
+
+        async def settled(limit, used_mib):
+            (group / "memory.current").write_text(str(used_mib << 20))
+            node.change("web", {"spec": {"resources": {"limits": {"memory": limit}}}})
+            worker.update(node.pod("web"))
+            worker.poke()
+            await eventually(lambda: not worker.left())
+            status = node.pod("web").status
+            reasons = [x.reason for x in status.conditions if x.type == "PodResizeInProgress"]
+            written_mib = int((group / "memory.max").read_text()) >> 20
+            return written_mib, status.resources.limits["memory"], reasons
+
+        async with asyncio.TaskGroup() as tasks:
+            running = tasks.create_task(worker.run())
+            assert await settled("64Mi", 64) == (64, "64Mi", [])
+            assert await settled("32Mi", 48) == (64, "64Mi", ["Error"])
+            assert await settled("32Mi", 16) == (32, "32Mi", [])
+            running.cancel()
