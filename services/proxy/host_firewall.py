@@ -98,7 +98,8 @@ class HostFirewall:
 
     def _kill_switch(self, backend: str, listing: Sequence[str]) -> Restriction | None:
         """Return the restriction if a kill switch leaves pods no way out."""
-        if openings.kill_switch_exits(listing) != []:
+        denies = openings.kill_switch(listing)
+        if openings.ANY_INTERFACE not in denies or not all(denies.values()):
             return None
         if openings.allows_egress(listing, self._pods, self._bridge):
             return None

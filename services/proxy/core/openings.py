@@ -9,7 +9,7 @@ is one, a further rule drops their connections to the outside.
 """
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Network
 from itertools import takewhile
 from typing import Final, NamedTuple
@@ -20,6 +20,7 @@ from . import nft
 HOOKS: Final = {"INPUT": nft.INPUT, "FORWARD": nft.FORWARD, "OUTPUT": nft.OUTPUT}
 ANY_BRIDGE: Final = "pyb+"
 """The bridges and VXLAN devices of all clusters, in iptables' notation."""
+ANY_INTERFACE: Final = "+"
 ICMP_PROTOCOL: Final = 1
 
 _TAG: Final = re.compile(r"pybernetes(-\d+){4}-[0-9a-f]{8}")
@@ -30,15 +31,14 @@ _ENDS: Final = re.compile(
 )
 _DOCKER_DENIES: Final = re.compile(r"-A DOCKER ! -i pyb\w+ -o pyb\w+ -j DROP")
 """Matches the drop rule that Docker 28+ adds for a network in the default gateway mode."""
-_INTERFACE: Final = r"-o ([\w.+-]+)"
-_ONLY_THROUGH: Final = re.compile(
-    rf"-A OUTPUT (?:! -d \S+ )?! {_INTERFACE}(?: -m (?:mark !|addrtype !|comment) .*)?"
-    r" -j (DROP|REJECT)\b"
+_GENERAL: Final = re.compile(
+    r"-A (?P<chain>\S+)(?: ! -d \S+)?(?: (?P<negated>! )?-o (?P<interface>[\w.+-]+))?"
+    r"(?: -m (?:(?:mark|connmark|owner|cgroup) ! \S+ \S+"
+    r"|(?:addrtype|iprange) ! --dst-\w+ \S+|set ! --match-set \S+ dst"
+    r'|(?:conntrack|state) --(?:ct)?state \S*NEW\S*|comment --comment (?:"(?:\\.|[^"\\])*"|\S+)))*'
+    r" -(?P<jump>[jg]) (?P<target>\S+)"
 )
-"""Matches the kill switch that wg-quick's manual suggests."""
-_ALLOWED_THROUGH: Final = re.compile(
-    rf"-A (?:OUTPUT|ufw-user-output) {_INTERFACE}(?: -m comment .*)? -j ACCEPT$"
-)
+"""Matches a rule for all new connections through an interface, but for some exceptions."""
 _DROP: Final = nft.encode({1: nft.DROP})
 
 
@@ -65,7 +65,8 @@ class Opening(NamedTuple):
         words = [f"-{flag} {value}" for flag, value in zip("sdio", values, strict=True) if value]
         sockets = {"": [], "bound": ["-m socket"], "transparent": ["-m socket --transparent"]}
         if self.drops:
-            words.append(f"! -d {self.source} ! -o {ANY_BRIDGE} -m conntrack --ctdir ORIGINAL")
+            outside = "" if self.interface_out else f" ! -o {ANY_BRIDGE}"
+            words.append(f"! -d {self.source}{outside} -m conntrack --ctdir ORIGINAL")
         return " ".join(words + sockets[self.socket])
 
     @property
@@ -162,16 +163,49 @@ def required_openings(
     ]
 
 
-def kill_switch_exits(listing: Sequence[str]) -> list[str] | None:
-    """Return the interfaces that iptables leaves to the host; None if it has no kill switch."""
-    output = [each for each in listing if each.startswith("-A OUTPUT ")]
-    if "-P OUTPUT DROP" in listing or any(map(_DENIES.match, output)):
-        exits = map(_ALLOWED_THROUGH.match, listing)
-    elif any(map(_ONLY_THROUGH.match, output)):
-        exits = map(_ONLY_THROUGH.match, output)
-    else:
-        return None
-    return sorted({x[1] for x in exits if x and x[1] != "lo" and not x[1].startswith("pyb")})
+def kill_switch(listing: Sequence[str]) -> dict[str, bool]:
+    """Return whether iptables denies the host each interface; empty if it denies none.
+
+    A name overrides the patterns before it, such as `tun+` and ANY_INTERFACE.
+    """
+    chains = _general_rules(listing)
+    policy = "DROP" if "-P OUTPUT DROP" in listing else "ACCEPT"
+    names = {x["interface"] or ANY_INTERFACE for rules in chains.values() for x in rules}
+    denies = {
+        name: (_verdict(chains, "OUTPUT", name) or policy) != "ACCEPT"
+        for name in sorted(names | {ANY_INTERFACE}, key=lambda x: (not x.endswith("+"), x))
+        if name != "lo" and not name.startswith("pyb")
+    }
+    return {
+        name: is_denied
+        for name, is_denied in denies.items()
+        if (is_denied and name == ANY_INTERFACE)
+        or any(_covers(each, name) and denies[each] != is_denied for each in denies)
+    }
+
+
+def _general_rules(listing: Iterable[str]) -> dict[str, list[re.Match[str]]]:
+    chains: dict[str, list[re.Match[str]]] = {}
+    for rule in filter(None, map(_GENERAL.match, listing)):
+        chains.setdefault(rule["chain"], []).append(rule)
+    return chains
+
+
+def _verdict(chains: Mapping[str, Sequence[re.Match[str]]], chain: str, interface: str) -> str:
+    """Return the target that ends a new connection's way through a chain; empty if it returns."""
+    for rule in chains.get(chain, ()):
+        if _covers(rule["interface"] or ANY_INTERFACE, interface) == bool(rule["negated"]):
+            continue
+        if (target := rule["target"]) in ("ACCEPT", "DROP", "REJECT"):
+            return target
+        verdict = _verdict(chains, target, interface)  # the kernel refuses loops
+        if verdict or target == "RETURN" or rule["jump"] == "g":
+            return verdict
+    return ""
+
+
+def _covers(pattern: str, interface: str) -> bool:
+    return interface.startswith(pattern[:-1]) if pattern.endswith("+") else interface == pattern
 
 
 def egress_chain(listing: Sequence[str], bridge: str) -> str:
@@ -193,12 +227,14 @@ def _egress_limits(
     listing: Sequence[str], pods: IPv4Network, openings: Sequence[Opening]
 ) -> list[Opening]:
     """Return the rules that apply a kill switch to pods, in reverse order of evaluation."""
-    if not openings or (exits := kill_switch_exits(listing)) is None:
+    if not openings or not (denies := kill_switch(listing)):
         return []
     local = {x.destination for x in openings if x.hook == nft.INPUT and x.destination} - {pods}
     return [
-        Opening(nft.FORWARD, pods, is_last=True, drops=True),
-        *(Opening(nft.FORWARD, pods, interface_out=each, is_last=True) for each in exits),
+        *(
+            Opening(nft.FORWARD, pods, interface_out=name.lstrip("+"), is_last=True, drops=drops)
+            for name, drops in denies.items()
+        ),
         # a worker routes the addresses of gateways to another machine
         *(Opening(nft.FORWARD, pods, each, is_last=True) for each in sorted(local)),
     ]
@@ -231,8 +267,11 @@ def iptables_changes(
     # Rules stay while a chain is open, as it is during `ufw reload`.
     desired = desired if denies or owned else []
     end = _catch_all_index(tags, [bool(_ENDS.match(each)) for each in lines])
-    above = takewhile(lambda each: each not in owned, lines if chain == "OUTPUT" else ())
-    is_shadowed = bool(desired) and any(_DENIES.match(x) or _ONLY_THROUGH.match(x) for x in above)
+    is_shadowed = False
+    if desired and chain == "OUTPUT":
+        above = takewhile(lambda each: each not in owned, lines)
+        chains = _general_rules([*above, *(x for x in listing if not x.startswith("-A OUTPUT "))])
+        is_shadowed = _verdict(chains, chain, ANY_BRIDGE) in ("DROP", "REJECT")
     if _is_up_to_date(tags, end, pods, desired) and not is_shadowed:
         return []
     commands = ["-D" + each.removeprefix("-A") for each in owned]

@@ -49,6 +49,13 @@ def test_egress_is_dropped_while_output_is_denied(program: str, others: str, cha
 
         iptables("-F OUTPUT")
         iptables("-P OUTPUT ACCEPT")
+        for line in ("-N vpn", "-A vpn -o eth0 -j DROP", "-A OUTPUT -j vpn"):
+            iptables(line)
+        assert firewall.apply(desired) == []
+        assert ["-o eth0" in each for each in drops()] == [True]
+
+        for line in ("-F OUTPUT", "-F vpn", "-X vpn"):
+            iptables(line)
         assert (firewall.apply(desired), drops()) == ([], [])
         firewall.remove()
         assert iptables("-S") == before
