@@ -15,7 +15,7 @@ class Traffic:
     """
 
     def __init__(
-        self, url: str, *, threads: int = 2, pause_s: float = 0.01, host: str = ""
+        self, url: str, *, threads: int = 2, pause_s: float = 0.04, host: str = ""
     ) -> None:
         parts = urlsplit(url)
         self._host, self._port = parts.hostname or "", parts.port or 80

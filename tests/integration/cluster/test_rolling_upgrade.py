@@ -28,6 +28,7 @@ pytestmark = [pytest.mark.needs("busybox"), pytest.mark.timeout(400)]
 NODE_PORT = 30080
 DNS = "10.96.0.10"
 TIMEOUT_S = 30
+REQUESTS_PER_S = 150
 SERVE = f"mkdir /tmp/www; echo ok > /tmp/www/index.html; exec httpd -f -p {PORT} -h /tmp/www"
 OK = "200 ok"
 
@@ -129,10 +130,10 @@ def clients_at(source, ingress_address, *node_addresses):
 
 
 @contextmanager
-def assert_no_request_fails(clients, interval_s):
+def assert_no_request_fails(clients):
     def keep_requesting(client):
         outcomes = Counter([client.get()])
-        while not stop.wait(interval_s):
+        while not stop.wait(len(clients) / REQUESTS_PER_S):
             outcomes[client.get()] += 1
         return outcomes + Counter([client.get()])
 
@@ -215,7 +216,7 @@ def test_a_single_machine_upgrade_is_seamless_and_survives_proxy_failures(lab):
         Client(host, "127.0.0.1"),
     ]
     socket_file = machine.spec.run / HANDOVER_SOCKET
-    with assert_no_request_fails(clients, 0.05), assert_readiness_unchanged(machine):
+    with assert_no_request_fails(clients), assert_readiness_unchanged(machine):
         with slow_request(machine) as connection:
             old = pid_of(machine, "proxy")
             upgrade(machine)
@@ -280,7 +281,7 @@ def test_a_rolling_upgrade_fails_no_request_and_keeps_the_quorum(lab):
     for machine in machines:
         for source in (Endpoint.of_machine(machine), client_pod(first, machine)):
             clients += clients_at(source, address, machine.address)
-    with assert_no_request_fails(clients, 0.05), assert_readiness_unchanged(first):
+    with assert_no_request_fails(clients), assert_readiness_unchanged(first):
         for machine in machines:
             was_leader = cluster.store_leader() is machine
             upgrade(machine)

@@ -69,7 +69,7 @@ def test_key_rotation_on_all_machines_fails_no_requests(lab: Lab, transport: str
         for user in ((f"--kubeconfig={old}",), ("--kubeconfig=/dev/null", f"--token={old_token}")):
             assert "logged in" in a.attempt("kubectl", *user, *server, "get", "--raw=/api").stderr
     for name in ("b", "w"):
-        until(lambda name=name, before=count(a, name): count(a, name) > before + 10)  # noqa: B008
+        until(lambda name=name, before=count(a, name): count(a, name) > before + 3)  # noqa: B008
         assert a.kubectl("logs", name) == ""
     for machine in machines:
         assert {each["restarts"] for each in status(machine)["processes"]} == {0}

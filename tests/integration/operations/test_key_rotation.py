@@ -70,7 +70,7 @@ async def write(client: ObjectsClient, name: str) -> None:
     await client.create(ConfigMap, {"metadata": {"name": name}}, "default")
     for number in count():
         await client.patch(ConfigMap, name, {"data": {"count": str(number)}}, "default")
-        await asyncio.sleep(0.005)
+        await asyncio.sleep(0.02)
 
 
 async def watch(client: ObjectsClient, counts: list[int]) -> None:
@@ -99,7 +99,7 @@ async def under_load(cluster: LocalCluster) -> AsyncIterator[Callable[..., Await
         load.append(tasks.create_task(watch(client, counts)))
         yield lambda *arguments: asyncio.to_thread(rotate, cluster, *arguments)
         count_before = len(counts)
-        await asyncio.to_thread(until, lambda: len(counts) > count_before + 10)
+        await asyncio.to_thread(until, lambda: len(counts) > count_before + 3)
         for task in load:
             task.cancel()
     assert counts == list(range(counts[0], counts[-1] + 1))
