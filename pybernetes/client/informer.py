@@ -81,8 +81,11 @@ class Informer(Generic[T]):
         self._label_selector = label_selector
         self._field_selector = field_selector
         self._rng = rng
-        self._decoder = CacheDecoder(kind, managed_fields=managed_fields)
         self._reflector: Reflector[T] = Reflector()
+        reflector = self._reflector
+        self._decoder = CacheDecoder(
+            kind, managed_fields=managed_fields, live=lambda: len(reflector.items)
+        )
         self._handlers: list[Handler[T]] = []
         self._index_functions: dict[str, Callable[[T], Iterable[str]]] = {}
         self._indexes: dict[str, dict[str, dict[Key, T]]] = {}

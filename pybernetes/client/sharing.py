@@ -20,8 +20,10 @@ from .kinds import T
 SHARED_AFTER: Final = 100
 """Sharing starts after this many objects of a kind; for fewer it is not worth setting up."""
 
-REMEMBERED_BYTES_MAX: Final = 1 << 20
+REMEMBERED_BYTES_PER_OBJECT: Final = 1 << 10
 """The cache size for one kind's parts; parts that do not recur within it are dropped."""
+REMEMBERED_BYTES_MIN: Final = 32 << 10
+REMEMBERED_BYTES_MAX: Final = 1 << 20
 PART_BYTES_MAX: Final = 16 << 10
 PART_OVERHEAD_BYTES: Final = 100
 
@@ -35,8 +37,12 @@ Make = Callable[[Any], Any]
 class CacheDecoder(Generic[T]):
     """Decodes the objects of one kind. They share parts, so they must not be modified."""
 
-    def __init__(self, kind: type[T], *, managed_fields: bool) -> None:
+    def __init__(
+        self, kind: type[T], *, managed_fields: bool, live: Callable[[], int] = int
+    ) -> None:
+        """`live` returns the number of objects that the cache has now."""
         self._kind = kind
+        self._live = live
         self._managed_fields = managed_fields
         self._count = 0
         self._whole = msgspec.json.Decoder(kind)
@@ -48,7 +54,7 @@ class CacheDecoder(Generic[T]):
             return self._shared(raw)
         self._count += 1
         if self._count >= SHARED_AFTER:
-            self._shared = sharing(self._kind, managed_fields=self._managed_fields)
+            self._shared = sharing(self._kind, managed_fields=self._managed_fields, live=self._live)
         obj = self._whole.decode(raw)
         metadata: Any = obj.metadata
         managed = getattr(metadata, _MANAGED, ())
@@ -57,9 +63,11 @@ class CacheDecoder(Generic[T]):
         return obj
 
 
-def sharing(kind: type[T], *, managed_fields: bool) -> Callable[[bytes], T]:
+def sharing(
+    kind: type[T], *, managed_fields: bool, live: Callable[[], int] = int
+) -> Callable[[bytes], T]:
     """Return a decoder whose objects share equal parts."""
-    members, make = _inline(kind, _Parts("" if managed_fields else _MANAGED), is_whole=True)
+    members, make = _inline(kind, _Parts("" if managed_fields else _MANAGED, live), is_whole=True)
     decode = msgspec.json.Decoder(members).decode
     return lambda raw: make(decode(raw))
 
@@ -67,10 +75,11 @@ def sharing(kind: type[T], *, managed_fields: bool) -> Callable[[bytes], T]:
 class _Parts:
     """The caches of decoded parts, one per type, with a shared size limit."""
 
-    def __init__(self, left_out: str) -> None:
+    def __init__(self, left_out: str, live: Callable[[], int]) -> None:
         self.left_out = left_out
         """The name of a field to omit when decoding."""
         self._of: dict[Any, _Part] = {}
+        self._live = live
         self._bytes = 0
 
     def of(self, type_: Any) -> "_Part":
@@ -80,7 +89,8 @@ class _Parts:
 
     def _count(self, size: int) -> None:
         self._bytes += size
-        if self._bytes > REMEMBERED_BYTES_MAX:
+        needed = REMEMBERED_BYTES_MIN + REMEMBERED_BYTES_PER_OBJECT * self._live()
+        if self._bytes > min(needed, REMEMBERED_BYTES_MAX):
             self._bytes = 0
             for part in self._of.values():
                 part.age()

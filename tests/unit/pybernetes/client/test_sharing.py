@@ -58,3 +58,13 @@ def test_pods_of_a_workload_share_equal_parts() -> None:
     assert first.metadata.labels is second.metadata.labels
     assert first.spec.containers is second.spec.containers
     assert first.spec.tolerations is second.spec.tolerations
+
+
+@pytest.mark.parametrize(("live", "is_remembered"), [(10, False), (1_000, True)])
+def test_a_small_cache_remembers_few_parts(live: int, is_remembered: bool) -> None:
+    decode = sharing(Pod, managed_fields=False, live=lambda: live)
+    pods = [
+        decode(orjson.dumps({"metadata": {"labels": {"job": str(number)}}}))
+        for number in (*range(1_000), 0)
+    ]
+    assert (pods[0].metadata.labels is pods[-1].metadata.labels) == is_remembered
