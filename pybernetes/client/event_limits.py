@@ -23,8 +23,8 @@ OBJECTS_MAX: Final = 4_096
 
 @dataclass(slots=True)
 class _Messages:
+    last: datetime
     texts: set[str] = field(default_factory=set)
-    last: datetime | None = None
 
 
 class EventAggregator:
@@ -36,8 +36,8 @@ class EventAggregator:
     def is_too_much(self, key: Hashable, message: str, now: datetime) -> bool:
         """Whether an event should be aggregated with similar ones."""
         messages = self._entries.pop(key, None)
-        if messages is None or messages.last is None or now - messages.last > AGGREGATION_INTERVAL:
-            messages = _Messages()
+        if messages is None or now - messages.last > AGGREGATION_INTERVAL:
+            messages = _Messages(now)
         self._entries[key] = messages
         if len(self._entries) > OBJECTS_MAX:
             self._entries.popitem(last=False)
@@ -47,11 +47,20 @@ class EventAggregator:
             return False
         return True
 
+    def expire(self, now: datetime) -> None:
+        """Drop the entries that no longer affect a result."""
+        for key, messages in [*self._entries.items()]:
+            if now - messages.last > AGGREGATION_INTERVAL:
+                del self._entries[key]
+
 
 @dataclass(slots=True)
 class _Bucket:
     left: float
     since: datetime
+
+    def left_at(self, now: datetime) -> float:
+        return min(BURST, self.left + (now - self.since).total_seconds() / REFILL_S)
 
 
 class SpamFilter:
@@ -63,8 +72,7 @@ class SpamFilter:
     def takes(self, key: Hashable, now: datetime) -> bool:
         """Take a token for one event, if one is left."""
         bucket = self._entries.pop(key, None) or _Bucket(BURST, now)
-        refilled = (now - bucket.since).total_seconds() / REFILL_S
-        bucket.left, bucket.since = min(BURST, bucket.left + refilled), now
+        bucket.left, bucket.since = bucket.left_at(now), now
         self._entries[key] = bucket
         if len(self._entries) > OBJECTS_MAX:
             self._entries.popitem(last=False)
@@ -72,3 +80,9 @@ class SpamFilter:
             return False
         bucket.left -= 1
         return True
+
+    def expire(self, now: datetime) -> None:
+        """Drop the buckets that are full again."""
+        for key, bucket in [*self._entries.items()]:
+            if bucket.left_at(now) >= BURST:
+                del self._entries[key]

@@ -12,7 +12,7 @@ import random
 from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from pybernetes.api.core_v1 import Event
 from pybernetes.component.clock import Clock
@@ -32,6 +32,9 @@ PENDING_MAX = 1_000
 
 KNOWN_MAX = 4_096
 """Sent events remembered for counting. Source: client-go maxLruCacheEntries."""
+KNOWN_FOR = timedelta(minutes=10)
+"""Differs: an event that recurs after a longer pause becomes a new Event, not a higher count."""
+EXPIRE_EVERY = timedelta(minutes=1)
 
 ATTEMPTS_MAX = 12
 """Maximum send attempts per event. Source: client-go maxTriesPerEvent."""
@@ -81,6 +84,7 @@ class _SentEvent:
 
     name: str
     count: int
+    last: datetime
 
 
 class EventRecorder:
@@ -109,6 +113,7 @@ class EventRecorder:
         self._pending: OrderedDict[_Subject, _Occurrences] = OrderedDict()
         self._sent: OrderedDict[_Subject, _SentEvent] = OrderedDict()
         self._similar, self._budget = EventAggregator(), SpamFilter()
+        self._expired_at = clock.now()
         self._sending: tuple[_Subject, ...] = ()
         self._recorded = asyncio.Event()
         self._idle = asyncio.Event()
@@ -142,6 +147,8 @@ class EventRecorder:
         overrides the recorder's source component.
         """
         meta, now = obj.metadata, self._clock.now()
+        if now - self._expired_at > EXPIRE_EVERY:
+            self._expire(now)
         object_key = (
             obj.resource.api_version,
             obj.resource.kind,
@@ -186,6 +193,15 @@ class EventRecorder:
         """Wait until every recorded event has been sent or dropped."""
         await self._idle.wait()
 
+    def _expire(self, now: datetime) -> None:
+        """Forget past events, most of whose objects are gone."""
+        self._expired_at = now
+        self._similar.expire(now)
+        self._budget.expire(now)
+        for subject, sent in [*self._sent.items()]:
+            if now - sent.last > KNOWN_FOR and subject not in self._sending:
+                del self._sent[subject]
+
     async def _send(self, subject: _Subject, occurrences: _Occurrences) -> None:
         for attempt in range(ATTEMPTS_MAX):
             try:
@@ -216,13 +232,14 @@ class EventRecorder:
                 del self._sent[subject]
             else:
                 sent.count += occurrences.count
+                sent.last = occurrences.last
                 self._sent.move_to_end(subject)
                 return
         occurrences.name = occurrences.name or f"{subject.name}.{self._ids.suffix(16)}"
         # created by an earlier attempt whose response was lost
         with suppress(errors.AlreadyExists):
             await self._client.create(Event, self._tree(subject, occurrences), _namespace(subject))
-        self._sent[subject] = _SentEvent(occurrences.name, occurrences.count)
+        self._sent[subject] = _SentEvent(occurrences.name, occurrences.count, occurrences.last)
         if len(self._sent) > KNOWN_MAX:
             self._sent.popitem(last=False)
 

@@ -1,6 +1,7 @@
 """The event recorder: writing, deduplication, retries and rate limits."""
 
 import asyncio
+import weakref
 
 import pytest
 
@@ -117,3 +118,21 @@ async def test_events_are_rate_limited_per_object(client: ObjectsClient, fake: F
     recorder.event(POD, "Warning", "Unhealthy", "no")
     await flush(recorder)
     assert [each.count for each in fake.list(Event)] == [26]
+
+
+async def test_events_of_past_objects_are_forgotten(
+    client: ObjectsClient, fake: FakeObjects
+) -> None:
+    class Name(str):
+        """Can be referenced weakly."""
+
+    clock, names = FakeClock(), weakref.WeakSet()
+    recorder = EventRecorder(client, component="test", clock=clock, ids=SequentialIds())
+    for minute in range(0, 60, 2):
+        names.add(name := Name(f"job-{minute}"))
+        recorder.event(Pod(metadata=ObjectMeta(name="job", uid=name)), "Normal", "Started", "")
+        recorder.event(POD, "Warning", "Unhealthy", "probe failed")
+        await flush(recorder)
+        clock.advance(120)
+    assert set(names) == {f"job-{minute}" for minute in range(48, 60, 2)}
+    assert [each.count for each in fake.list(Event, "default") if each.type == "Warning"] == [30]
