@@ -127,7 +127,8 @@ class Load:
                 raise
         else:
             self._record(name, request, True, started_s)
-        self._observed.registers[name].remove(unknown)
+        operations = self._observed.registers[name]
+        del operations[next(-n for n in count(1) if operations[-n] is unknown)]  # near the end
 
     def _record(
         self, name: str, request: RegisterRequest, response: RegisterAnswer, started_s: float
