@@ -286,6 +286,8 @@ class PodWorker:
             return Plan()
         inputs = await self._observe()
         plan = decide(inputs)
+        # Before the first status, the deadline counts from the sandbox, which this plan may stop.
+        self._pod_failure = self._pod_failure or plan.ending
         if inputs.observed.sandbox is not None and not (plan.terminal or _grace(self._pod)[0]):
             await self._actions.resize_pod(inputs.pod, is_deferred=bool(inputs.shortage))
         if not plan.steps and self._probes.is_starting():

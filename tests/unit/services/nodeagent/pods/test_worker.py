@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from datetime import timedelta
 
 import msgspec
 import pytest
@@ -13,6 +14,7 @@ from pybernetes.component.ids import SystemIds
 from pybernetes.component.rpc_channel import dial
 from pybernetes.services.nodeagent.cgroups.hierarchy import V2, Mount
 from pybernetes.services.nodeagent.cgroups.pods import PodGroups
+from pybernetes.services.nodeagent.core.pods.observed import Observed, Sandbox
 from pybernetes.services.nodeagent.core.resources.groups import pod_path
 from pybernetes.services.nodeagent.pods.worker import PodWorker
 from pybernetes.services.nodeagent.runtime.choose import choose
@@ -43,6 +45,24 @@ async def test_a_pod_can_be_force_deleted_while_its_deletion_cancels_a_sync(tmp_
         worker.mark_removed()
     assert worker.terminated.is_set()
     assert (await runtime.inspect("u")).sandbox is None
+
+
+async def test_an_exceeded_deadline_outlasts_the_sandbox_that_it_was_counted_from(tmp_path):
+    clock, config = SystemClock(), one_node.config(tmp_path, "127.99", "fake")
+    runtime = await choose(config, clock)
+    async with FakeObjects(ids=SystemIds()) as api, dial(api.target, None) as channel:
+        node, client = PodBench(api, config), ObjectsClient(channel, field_manager="test")
+        node.run("late", activeDeadlineSeconds=600)
+        sandbox = Sandbox(ip="127.99.0.2", created_at=clock.now() - timedelta(hours=1))
+        worker = PodWorker(node.pod("late"), one_node.actions(config, runtime), client, clock)
+        await runtime.start(lambda _uid: worker.poke())
+        runtime.restore(node.pod("late").metadata.uid, Observed(sandbox, {}))
+        async with asyncio.TaskGroup() as tasks:
+            running = tasks.create_task(worker.run())
+            await eventually(lambda: not worker.left())
+            running.cancel()
+        status = node.pod("late").status
+    assert (status.phase, status.reason) == ("Failed", "DeadlineExceeded")
 
 
 async def test_a_deferred_resize_restarts_its_container_once(tmp_path):
