@@ -123,15 +123,15 @@ class Load:
         resource, name = Deployment.resource, workload.RELEASED
         obj = await self._client.get_raw(resource, name, NAMESPACE)
         if is_settled({**obj, "kind": resource.kind}):
-            self.applies = workload.applies(obj)
             await self._client.patch_raw(resource, name, workload.bad_release(obj), NAMESPACE)
+            self.applies = workload.applies(obj)
 
     async def _next_rollout(self, resource: Resource, name: str) -> None:
         obj = await self._client.get_raw(resource, name, NAMESPACE)
         if is_settled({**obj, "kind": resource.kind}):
             generation = obj["metadata"]["generation"]
-            self.rollouts[name] = generation - 1
             template: Json = {"metadata": {"annotations": {"rollout": str(generation)}}}
             await self._client.patch_raw(
                 resource, name, {"spec": {"template": template}}, NAMESPACE
             )
+            self.rollouts[name] = generation - 1  # last, so that the warm-up includes the patch
