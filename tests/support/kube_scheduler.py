@@ -23,6 +23,7 @@ DECISION_TIMEOUT_S = 30.0
 _FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S+)')
 _SCORED = '"Plugin scored node for pod"'
 _BOUND = '"Successfully bound pod to node"'
+_UPDATED = '"Update event for scheduled pod"'
 _UNSCHEDULABLE = '"Unable to schedule pod; no fit; waiting"'
 
 
@@ -57,12 +58,7 @@ class KubeScheduler:
         """Wait for the decision on a pod, given as namespace/name. Raises AssertionError."""
         result = Decision()
         while True:
-            try:
-                line = self._lines.get(timeout=DECISION_TIMEOUT_S)
-            except queue.Empty:
-                raise AssertionError(f"kube-scheduler says nothing about {pod}") from None
-            if f'pod="{pod}"' not in line:
-                continue
+            line = self._next_line(pod)
             fields = {key: value.strip('"') for key, value in _FIELD.findall(line)}
             if _SCORED in line:
                 by_plugin = result.scores.setdefault(fields["node"], {})
@@ -73,6 +69,18 @@ class KubeScheduler:
             elif _UNSCHEDULABLE in line:
                 result.message = fields["err"].replace('\\"', '"')
                 return result
+
+    def wait_for_update(self, pod: str) -> None:
+        """Wait for an update of a bound pod, which follows all earlier events of bound pods."""
+        while _UPDATED not in self._next_line(pod):
+            pass
+
+    def _next_line(self, pod: str) -> str:
+        with suppress(queue.Empty):
+            while f'pod="{pod}"' not in (line := self._lines.get(timeout=DECISION_TIMEOUT_S)):
+                pass
+            return line
+        raise AssertionError(f"kube-scheduler says nothing about {pod}")
 
     def close(self) -> None:
         """Stop the process."""
@@ -103,7 +111,8 @@ def running_kube_scheduler(
     }
     file: Path = api.directory / "kube-scheduler.yaml"
     file.write_text(yaml.safe_dump(settings))
-    command = [path, f"--config={file}", "--secure-port=0", "-v=2", "--vmodule=schedule_one=10"]
+    command = [path, f"--config={file}", "--secure-port=0", "-v=2"]
+    command.append("--vmodule=schedule_one=10,eventhandlers=4")
     # Otherwise it logs its decision before it has deleted the victims.
     command.append("--feature-gates=SchedulerAsyncPreemption=false")
     process = subprocess.Popen(

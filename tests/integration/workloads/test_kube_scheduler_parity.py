@@ -261,4 +261,10 @@ def test_preemption_victims_match_kube_scheduler(world: World) -> None:
             world.cluster.remove_pod(victim.metadata.uid)
         manifest["spec"]["nodeName"] = node
         world.sync_pod(world.add_pod(manifest))
+        # kube-scheduler handles bound and pending pods concurrently, so the next one must wait.
+        path = f"/api/v1/namespaces/default/pods/{pod.metadata.name}"
+        headers = {"Content-Type": "application/merge-patch+json"}
+        patch = {"metadata": {"annotations": {"bound": "true"}}}
+        assert world.api.request("PATCH", path, patch, headers=headers)[0] == 200
+        world.kube_scheduler.wait_for_update(f"default/{pod.metadata.name}")
     assert preemptions > 3
