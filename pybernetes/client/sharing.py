@@ -37,9 +37,7 @@ Make = Callable[[Any], Any]
 class CacheDecoder(Generic[T]):
     """Decodes the objects of one kind. They share parts, so they must not be modified."""
 
-    def __init__(
-        self, kind: type[T], *, managed_fields: bool, live: Callable[[], int] = int
-    ) -> None:
+    def __init__(self, kind: type[T], *, managed_fields: bool, live: Callable[[], int]) -> None:
         """`live` returns the number of objects that the cache has now."""
         self._kind = kind
         self._live = live
@@ -64,7 +62,7 @@ class CacheDecoder(Generic[T]):
 
 
 def sharing(
-    kind: type[T], *, managed_fields: bool, live: Callable[[], int] = int
+    kind: type[T], *, managed_fields: bool, live: Callable[[], int]
 ) -> Callable[[bytes], T]:
     """Return a decoder whose objects share equal parts."""
     members, make = _inline(kind, _Parts("" if managed_fields else _MANAGED, live), is_whole=True)

@@ -28,10 +28,9 @@ STATUS_CUTS: Final = ((2_000, 20), (800, 10), (800, 3), (300, 3), (100, 1))
 
 def failure(error: Exception, method: str) -> tuple[grpc.StatusCode, str, Metadata]:
     """Return the code, message and trailers for a handler's exception."""
-    code, message, trailers = rpc_server.failure(error, method)
     if not isinstance(error, ApiError):
-        return code, message, trailers
-    message = _truncate(message, MESSAGE_BYTES_MAX)
+        return rpc_server.failure(error, method)
+    code, message = grpc.StatusCode[error.grpc_code], _truncate(error.message, MESSAGE_BYTES_MAX)
     bytes_left = TRAILER_BYTES_MAX - _encoded_size(message)
     status = b"" if method.startswith("/kube.") else _status(error, bytes_left)
     details = _details(error, code, message, bytes_left - len(status))

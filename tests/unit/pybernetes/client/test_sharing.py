@@ -23,7 +23,7 @@ KINDS = (Pod, Node, Deployment, CronJob, PersistentVolume, ResourceSlice, Custom
 def test_sharing_decoder_matches_the_plain_decoder(kind: type, managed_fields: bool) -> None:
     resource = kind.resource
     type_ = scheme.load().kind(resource.group, resource.version, resource.kind)
-    decode = sharing(kind, managed_fields=managed_fields)
+    decode = sharing(kind, managed_fields=managed_fields, live=lambda: 0)
     for seed in range(3):
         tree = tree_of(type_, Random(seed), density=(0.9, 0.5, 0.2)[seed])
         tree["metadata"] = {"name": "a"} | tree.get("metadata", {})
@@ -35,7 +35,7 @@ def test_sharing_decoder_matches_the_plain_decoder(kind: type, managed_fields: b
 
 def test_pods_of_a_workload_share_equal_parts() -> None:
     spec = {"containers": [{"name": "main", "image": "web"}], "tolerations": [{"key": "a"}]}
-    decode = CacheDecoder(Pod, managed_fields=False).decode
+    decode = CacheDecoder(Pod, managed_fields=False, live=lambda: 0).decode
     pods = [
         decode(
             orjson.dumps(
