@@ -4,6 +4,7 @@ A certificate, key or CA bundle that is replaced on disk is used from the next c
 """
 
 import ssl
+from collections.abc import Callable, Hashable
 from functools import lru_cache
 from pathlib import Path
 from typing import Any
@@ -97,7 +98,7 @@ def rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     Servers with the same files share one context, so do not modify it.
     """
-    return _rpc_server_ssl_context(_ContextKey(files))
+    return _shared(_rpc_server_ssl_context, files)
 
 
 def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
@@ -105,7 +106,7 @@ def status_ssl_context(files: TlsFiles) -> ssl.SSLContext:
 
     The context is shared, so do not modify it.
     """
-    return _status_ssl_context(_ContextKey(files))
+    return _shared(server_ssl_context, files)
 
 
 def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
@@ -115,39 +116,33 @@ def rpc_client_ssl_context(files: TlsFiles | Path) -> ssl.SSLContext:
     """
     if isinstance(files, Path):
         return _anonymous_ssl_context(files.read_bytes())
-    return _rpc_client_ssl_context(_ContextKey(files))
+    return _shared(_rpc_client_ssl_context, files)
 
 
-class _ContextKey:
-    """A cache key for TLS files: equal if their paths and contents are equal.
+def _shared(create: Callable[[TlsFiles], ssl.SSLContext], files: TlsFiles) -> ssl.SSLContext:
+    """Return the same context for the same files, until their contents change.
 
-    An added CA does not change the key: contexts load it themselves, and connections can stay open.
+    An added CA is no change: contexts load it themselves, and connections can stay open.
     """
-
-    def __init__(self, files: TlsFiles) -> None:
-        paths = [each.parent.resolve() / each.name for each in (files.ca, files.cert, files.key)]
-        self.files = TlsFiles(*paths)
-        pair = key_pair(self.files.cert, self.files.key).newest()
-        self._content = (self.files, pair, ca_bundle(self.files.ca).removals())
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, _ContextKey) and self._content == other._content
-
-    def __hash__(self) -> int:
-        return hash(self._content)
+    paths = [each.parent.resolve() / each.name for each in (files.ca, files.cert, files.key)]
+    files = TlsFiles(*paths)
+    content = key_pair(files.cert, files.key).newest(), ca_bundle(files.ca).removals()
+    return _by_content(create, files)(content)
 
 
-@lru_cache(maxsize=100)
-def _rpc_server_ssl_context(loaded: _ContextKey) -> ssl.SSLContext:
-    context = server_ssl_context(loaded.files)
+@lru_cache(maxsize=300)
+def _by_content(
+    create: Callable[[TlsFiles], ssl.SSLContext], files: TlsFiles
+) -> Callable[[Hashable], ssl.SSLContext]:
+    """Return a cache that keeps only the newest context, so that rotation uses no memory."""
+    return lru_cache(maxsize=1)(lambda _content: create(files))
+
+
+def _rpc_server_ssl_context(files: TlsFiles) -> ssl.SSLContext:
+    context = server_ssl_context(files)
     context.verify_mode = ssl.CERT_REQUIRED
     context.set_alpn_protocols(["h2"])
     return context
-
-
-@lru_cache(maxsize=100)
-def _status_ssl_context(loaded: _ContextKey) -> ssl.SSLContext:
-    return server_ssl_context(loaded.files)
 
 
 @lru_cache(maxsize=100)
@@ -159,8 +154,7 @@ def _anonymous_ssl_context(ca_pem: bytes) -> ssl.SSLContext:
     return context
 
 
-@lru_cache(maxsize=100)
-def _rpc_client_ssl_context(loaded: _ContextKey) -> ssl.SSLContext:
-    context = client_ssl_context(loaded.files)
+def _rpc_client_ssl_context(files: TlsFiles) -> ssl.SSLContext:
+    context = client_ssl_context(files)
     context.set_alpn_protocols(["h2"])
     return context
