@@ -82,10 +82,7 @@ class Informer(Generic[T]):
         self._field_selector = field_selector
         self._rng = rng
         self._reflector: Reflector[T] = Reflector()
-        reflector = self._reflector
-        self._decoder = CacheDecoder(
-            kind, managed_fields=managed_fields, live=lambda: len(reflector.items)
-        )
+        self._decoder = CacheDecoder(kind, managed_fields=managed_fields)
         self._handlers: list[Handler[T]] = []
         self._index_functions: dict[str, Callable[[T], Iterable[str]]] = {}
         self._indexes: dict[str, dict[str, dict[Key, T]]] = {}
@@ -173,6 +170,7 @@ class Informer(Generic[T]):
                 received = True
                 for change in self._reflector.event(event):
                     self._apply(change)
+                self._decoder.live = len(self._reflector.items)
                 self._client.progress.moved()
         return received
 

@@ -18,11 +18,10 @@ from pybernetes.machinery.memo import intern
 from .kinds import T
 
 SHARED_AFTER: Final = 100
-"""Sharing starts after this many objects of a kind; for fewer it is not worth setting up."""
+"""Sharing starts when a cache has this many objects, and stops below half as many."""
 
 REMEMBERED_BYTES_PER_OBJECT: Final = 1 << 10
 """The cache size for one kind's parts; parts that do not recur within it are dropped."""
-REMEMBERED_BYTES_MIN: Final = 32 << 10
 REMEMBERED_BYTES_MAX: Final = 1 << 20
 PART_BYTES_MAX: Final = 16 << 10
 PART_OVERHEAD_BYTES: Final = 100
@@ -37,22 +36,25 @@ Make = Callable[[Any], Any]
 class CacheDecoder(Generic[T]):
     """Decodes the objects of one kind. They share parts, so they must not be modified."""
 
-    def __init__(self, kind: type[T], *, managed_fields: bool, live: Callable[[], int]) -> None:
-        """`live` returns the number of objects that the cache has now."""
+    def __init__(self, kind: type[T], *, managed_fields: bool) -> None:
+        self.live = 0
+        """The number of objects in the cache. Each decode adds one, until the cache corrects it."""
         self._kind = kind
-        self._live = live
         self._managed_fields = managed_fields
-        self._count = 0
         self._whole = msgspec.json.Decoder(kind)
         self._shared: Callable[[bytes], T] | None = None
 
     def decode(self, raw: bytes) -> T:
         """Return an object. Raises msgspec.DecodeError."""
-        if self._shared is not None:
+        self.live += 1
+        if self.live < SHARED_AFTER // 2:
+            self._shared = None
+        elif self._shared is not None:
             return self._shared(raw)
-        self._count += 1
-        if self._count >= SHARED_AFTER:
-            self._shared = sharing(self._kind, managed_fields=self._managed_fields, live=self._live)
+        elif self.live >= SHARED_AFTER:
+            self._shared = sharing(
+                self._kind, managed_fields=self._managed_fields, live=lambda: self.live
+            )
         obj = self._whole.decode(raw)
         metadata: Any = obj.metadata
         managed = getattr(metadata, _MANAGED, ())
@@ -87,8 +89,7 @@ class _Parts:
 
     def _count(self, size: int) -> None:
         self._bytes += size
-        needed = REMEMBERED_BYTES_MIN + REMEMBERED_BYTES_PER_OBJECT * self._live()
-        if self._bytes > min(needed, REMEMBERED_BYTES_MAX):
+        if self._bytes > min(REMEMBERED_BYTES_PER_OBJECT * self._live(), REMEMBERED_BYTES_MAX):
             self._bytes = 0
             for part in self._of.values():
                 part.age()

@@ -23,7 +23,7 @@ KINDS = (Pod, Node, Deployment, CronJob, PersistentVolume, ResourceSlice, Custom
 def test_sharing_decoder_matches_the_plain_decoder(kind: type, managed_fields: bool) -> None:
     resource = kind.resource
     type_ = scheme.load().kind(resource.group, resource.version, resource.kind)
-    decode = sharing(kind, managed_fields=managed_fields, live=lambda: 0)
+    decode = sharing(kind, managed_fields=managed_fields, live=lambda: 1_000)
     for seed in range(3):
         tree = tree_of(type_, Random(seed), density=(0.9, 0.5, 0.2)[seed])
         tree["metadata"] = {"name": "a"} | tree.get("metadata", {})
@@ -35,7 +35,7 @@ def test_sharing_decoder_matches_the_plain_decoder(kind: type, managed_fields: b
 
 def test_pods_of_a_workload_share_equal_parts() -> None:
     spec = {"containers": [{"name": "main", "image": "web"}], "tolerations": [{"key": "a"}]}
-    decode = CacheDecoder(Pod, managed_fields=False, live=lambda: 0).decode
+    decode = CacheDecoder(Pod, managed_fields=False).decode
     pods = [
         decode(
             orjson.dumps(
@@ -68,3 +68,16 @@ def test_a_small_cache_remembers_few_parts(live: int, is_remembered: bool) -> No
         for number in (*range(1_000), 0)
     ]
     assert (pods[0].metadata.labels is pods[-1].metadata.labels) == is_remembered
+
+
+def test_a_cache_shares_parts_only_while_it_has_many_objects() -> None:
+    decoder, raw = CacheDecoder(Pod, managed_fields=False), b'{"metadata":{"labels":{"a":"b"}}}'
+
+    def shares(live: int) -> bool:
+        pods = []
+        for _ in range(2 * SHARED_AFTER):
+            decoder.live = live
+            pods.append(decoder.decode(raw))
+        return pods[-1].metadata.labels is pods[-2].metadata.labels
+
+    assert [shares(live) for live in (3, 70, 100, 70, 3)] == [False, False, True, True, False]
