@@ -24,15 +24,17 @@ class OwnerSelectors:
 
         An empty selector means that the Service was deleted or selects nothing.
         """
-        services = self._services.setdefault(namespace, {})
+        services = self._services.get(namespace, {})
         parsed = labels.from_map(selector) if selector else None
         if parsed == services.get(name):
             return False
         self.revision += 1
         if parsed is not None:
-            services[name] = parsed
-        else:
+            self._services.setdefault(namespace, services)[name] = parsed
+        elif len(services) > 1:
             del services[name]
+        else:
+            del self._services[namespace]
         return True
 
     def set_controller(self, kind: str, namespace: str, name: str, selector: Selector) -> bool:

@@ -172,7 +172,11 @@ class PodCounts:
         return True
 
     def remove_namespace(self, name: str) -> None:
+        """Forget a namespace's labels and queries."""
         self._labels.pop(name, None)
+        for query in list(self._queries.get(name, ())):
+            self._evict_query(query)
+        self._queries.pop(name, None)
 
     def domains(self, topology_key: str) -> Collection[str]:
         """Return the values that nodes have for a label."""
@@ -246,7 +250,9 @@ class PodCounts:
         for tallies in group.counted.values():
             _shift(tallies, node, delta)
         if not group.nodes:
-            del self._pods[pod.alike[0]][pod.alike]
+            del (groups := self._pods[pod.alike[0]])[pod.alike]
+            if not groups:
+                del self._pods[pod.alike[0]]
         for term in pod.terms.anti_affinity:
             self._anti_affinity.count(term, node, delta)
         for preference in pod.terms.scoring_terms:

@@ -1,7 +1,10 @@
 """The scheduler cache: node and pod events, and assumed pods."""
 
+from pybernetes.machinery import labels
 from pybernetes.services.scheduler.core.cluster import Cluster
 from pybernetes.services.scheduler.core.framework import Change, PodInfo
+from pybernetes.services.scheduler.core.pod_counts import NODE, CountQuery
+from pybernetes.services.scheduler.core.pod_terms import Term
 from tests.support.builders import node, pod
 
 
@@ -69,3 +72,17 @@ def test_resize_yields_pod_removed_only_if_a_request_decreases() -> None:
     less = pod("web", requests={"cpu": "3", "memory": "1Gi"}, node="a")
     assert cluster.set_pod(less) == {Change.POD_REMOVED}
     assert load(cluster) == {"a": {"cpu": 3000, "memory": 1 << 30}}
+
+
+def test_a_deleted_namespace_leaves_nothing_in_the_cache() -> None:
+    cluster, name = Cluster(), "short-lived"
+    cluster.set_node(node("a"))
+    cluster.counts.set_namespace(name, {"team": "a"})
+    cluster.owners.set_service(name, "web", {"app": "web"})
+    cluster.set_pod(pod("web", namespace=name, node="a"))
+    query = CountQuery((Term(NODE, labels.EVERYTHING, frozenset({name})),))
+    assert cluster.counts.count_matching(query) == {NODE: {"a": 1}}
+    cluster.counts.remove_namespace(name)
+    cluster.remove_pod("web")
+    cluster.owners.set_service(name, "web", {})
+    assert name not in repr([vars(cluster.counts), vars(cluster.owners)])
