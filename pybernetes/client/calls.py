@@ -371,8 +371,10 @@ class Calls:
                 request, timeout=timeout_s, metadata=self._metadata, wait_for_ready=True
             )
         except grpc.aio.AioRpcError as error:
-            api_failure = self._failure(error)
-            self.requests.failed(request, api_failure.http_code, perf_counter() - started_s)
-            raise api_failure from None
+            try:  # in a variable, the error would form a cycle with this frame and the request
+                raise self._failure(error) from None
+            except errors.ApiError as failure:
+                self.requests.failed(request, failure.http_code, perf_counter() - started_s)
+                raise
         self.requests.answered(request, perf_counter() - started_s)
         return response

@@ -146,3 +146,15 @@ async def test_client_does_not_keep_a_type_alive(client: ObjectsClient) -> None:
     del Temporary
     gc.collect()
     assert kind() is None
+
+
+async def test_a_failed_call_is_freed_without_a_garbage_collection(
+    client: ObjectsClient, request: pytest.FixtureRequest
+) -> None:
+    request.addfinalizer(gc.enable)
+    gc.disable()
+    try:
+        await client.get(Pod, "none", "default")
+    except errors.NotFound as error:
+        failure = weakref.ref(error)
+    assert failure() is None
