@@ -258,9 +258,11 @@ class _Services:
     def start(self, plan: Process, sockets: dict[str, socket.socket]) -> None:
         config: Any
         if plan.name == AUTOSCALER:
-            from .autoscaler import app
+            from pybernetes.services.scheduler.autoscaler import app
 
-            config, start = app.Config, partial(app.start, self._spec, self)
+            from .autoscaler import providers
+
+            config, start = app.Config, partial(app.start, partial(providers, self._spec, self))
         else:
             package = MODULES[plan.program].removesuffix(".__main__")
             config = importlib.import_module(f"{package}.config").Config

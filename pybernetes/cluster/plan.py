@@ -191,7 +191,8 @@ def processes(spec: ClusterSpec) -> list[Process]:
 
 def _autoscaler(spec: ClusterSpec) -> Iterator[Process]:
     if spec.has_autoscaler:
-        yield _component(spec, AUTOSCALER, f"--min-nodes={spec.nodes}")
+        policy = f"--delay-s={spec.scale_down_delay_s}", f"--threshold={spec.scale_down_threshold}"
+        yield _component(spec, AUTOSCALER, f"--min-nodes={spec.nodes}", *policy, *_scheduler(spec))
 
 
 def _control_plane(spec: ClusterSpec) -> list[Process]:

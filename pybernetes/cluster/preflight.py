@@ -64,11 +64,10 @@ def check_flags(spec: ClusterSpec, explicit_fields: Collection[str]) -> None:
         except ConfigError as error:
             raise ClusterError(str(error)) from error
     if "scheduler_config" in explicit_fields and spec.scheduler_config:
-        from pybernetes.component import yaml_text
-        from pybernetes.services.scheduler.core.settings import settings_of
+        from pybernetes.services.scheduler.settings import parse_file
 
         try:
-            settings_of(yaml_text.read(Path(spec.scheduler_config)))
+            parse_file(Path(spec.scheduler_config))
         except ValueError as error:
             raise ClusterError(f"--scheduler-config: {spec.scheduler_config}: {error}") from error
     if "docker_login" in explicit_fields and spec.docker_login:

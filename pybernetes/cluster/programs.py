@@ -21,7 +21,7 @@ MODULES = {
 } | {"pybernetes-simulated-nodes": "pybernetes.services.nodeagent.simulated.__main__"}
 """Program entry points; these match the console scripts in pyproject.toml."""
 ON_DEMAND = {
-    "pybernetes-autoscaler": "pybernetes.cluster.autoscaler.app",
+    "pybernetes-autoscaler": "pybernetes.cluster.autoscaler",
     "pybernetes-kind-node": "pybernetes.operations.kind.node",
     "pybernetes-machine": "pybernetes.operations.machines.agent",
 }

@@ -1,5 +1,6 @@
 """Reads the KubeSchedulerConfiguration of a scheduler."""
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from pybernetes.component import yaml_text
@@ -11,12 +12,17 @@ from .core.settings import Settings, settings_of
 log = get_logger("settings")
 
 
+def parse_file(file: Path) -> tuple[Settings, Sequence[str]]:
+    """Return the settings, and the fields that are not supported. Raises ValueError."""
+    return settings_of(yaml_text.read(file))
+
+
 def read(file: Path | None) -> Settings:
     """Read the configuration file, with Kubernetes' defaults. Raises ConfigError."""
     if file is None:
         return Settings()
     try:
-        settings, ignored = settings_of(yaml_text.read(file))
+        settings, ignored = parse_file(file)
     except ValueError as error:
         raise ConfigError(f"--config {file}: {error}") from error
     if ignored:

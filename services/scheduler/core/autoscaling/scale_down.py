@@ -11,11 +11,11 @@ from pybernetes.api.core_v1 import Node, PersistentVolume, Pod, Taint
 from pybernetes.machinery import durations, local_volumes
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_DISABLED, TO_BE_DELETED
+from pybernetes.machinery.node_groups import NodeGroup
 from pybernetes.machinery.taints import tolerates
 
 from ..disruption_budgets import PdbIndex
 from ..framework import NodeInfo, PodInfo
-from .groups import NodeGroup
 from .simulation import Simulation, by_kind, controller_of, is_daemon
 
 EVICTION_MAX_S: Final = 120

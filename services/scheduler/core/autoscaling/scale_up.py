@@ -5,10 +5,10 @@ from dataclasses import field
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.node_groups import NodeGroup
 
 from ..framework import PodInfo
-from .groups import NodeGroup
-from .simulation import DaemonPods, Simulation, by_kind
+from .simulation import DaemonPods, Simulation, by_kind, new_node
 
 GROUP_IS_FULL = "max node group size reached"
 
@@ -80,7 +80,7 @@ def _add_node(
         problems: set[str] = set()
         for number in group.next_numbers(result.added.get(group.name, set())):
             mark = simulation.mark()
-            node = simulation.add_node(group.template(number), daemon_pods)
+            node = simulation.add_node(new_node(group, number), daemon_pods)
             rejected = simulation.rejection(pod, node)
             if rejected is None:
                 simulation.put(pod, node)

@@ -4,8 +4,11 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
+import msgspec
+
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.meta_v1 import OwnerReference
+from pybernetes.machinery.node_groups import NodeGroup
 
 from ..cluster import Cluster
 from ..framework import DEFAULT_NAME, NodeInfo, PodInfo, Profile, Rejection, scheduler_of
@@ -26,6 +29,10 @@ def is_daemon(pod: Pod) -> bool:
     """Whether a pod belongs to its node: a DaemonSet's pod or a static pod."""
     owner = controller_of(pod)
     return owner is not None and owner.kind in ("DaemonSet", "Node")
+
+
+def new_node(group: NodeGroup, number: int) -> Node:
+    return msgspec.convert(group.template(number), Node)
 
 
 def kind_of(pod: PodInfo) -> Hashable:

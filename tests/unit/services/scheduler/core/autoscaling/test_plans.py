@@ -12,8 +12,8 @@ from pybernetes.api.core_v1 import Node, PersistentVolume, Pod
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.machinery import local_volumes
 from pybernetes.machinery.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_DISABLED, TO_BE_DELETED
+from pybernetes.machinery.node_groups import NodeGroup
 from pybernetes.services.scheduler.core.autoscaling import scale_down, scale_up
-from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
 from pybernetes.services.scheduler.core.autoscaling.scale_down import Policy, ScaleDown
 from pybernetes.services.scheduler.core.autoscaling.scale_up import ScaleUp
 from pybernetes.services.scheduler.core.autoscaling.simulation import Simulation
@@ -71,7 +71,14 @@ class World:
             self.cluster.set_node(each)
         for one in pods:
             self.cluster.set_pod(one)
-        self.group = NodeGroup("n", 1, maximum, set(range(1, len(nodes) + 1)), node, zones=2)
+        self.group = NodeGroup(
+            "n",
+            1,
+            maximum,
+            set(range(1, len(nodes) + 1)),
+            lambda n: msgspec.to_builtins(node(n)),
+            zones=2,
+        )
         self.simulation = Simulation(
             self.cluster, {"": profile_of(self.cluster, ProfileSettings())}
         )

@@ -1,34 +1,37 @@
-"""Provides simulated nodes: it creates and deletes Nodes, and their agent does the rest."""
+"""The autoscaler's provider of simulated nodes: it writes Nodes, and their agent does the rest."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import aclosing
 from functools import partial
 from pathlib import Path
 
-import msgspec
-
 from pybernetes.api.core_v1 import Node
+from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
-from pybernetes.services.nodeagent.core.simulated import nodes
-from pybernetes.services.nodeagent.core.simulated.settings import Group
-from pybernetes.services.nodeagent.simulated.settings import changes, read
-from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
+from pybernetes.machinery.node_groups import NodeGroup
 
-from ..spec import ClusterSpec
-from .observed import Observed
+from ..core.simulated import nodes
+from .settings import changes, read
 
 
 class SimulatedNodes:
     """The groups of the configuration file that have a `max`."""
 
-    def __init__(self, spec: ClusterSpec, client: ObjectsClient, observed: Observed) -> None:
+    def __init__(
+        self,
+        file: Path,
+        count: int | None,
+        client: ObjectsClient,
+        cache: Informer[Node],
+        wake: Callable[[], None],
+    ) -> None:
         """Raises ConfigError."""
-        self._source = Path(spec.simulated_config), spec.simulated_nodes
+        self._source = file, count
         self._settings = read(*self._source)
         self._client = client
-        self._observed = observed
+        self._wake = wake
         self._members: dict[str, set[int]] = {}
-        observed.nodes.add_handler(self._on_node)
+        cache.add_handler(self._on_node)
 
     def groups(self) -> Sequence[NodeGroup]:
         """Return the groups in the file's order."""
@@ -38,7 +41,7 @@ class SimulatedNodes:
                 group.min,
                 group.max,
                 frozenset(self._members.get(group.name, ())).union(range(1, group.min + 1)),
-                partial(_template, group),
+                partial(nodes.requested, group),
                 zones=len(group.zones) or 1,
             )
             for group in self._settings.nodes
@@ -59,7 +62,7 @@ class SimulatedNodes:
         """Follow the configuration file until cancelled."""
         async with aclosing(changes(*self._source, self._settings)) as updates:
             async for self._settings in updates:
-                self._observed.changed.set()
+                self._wake()
 
     def _on_node(self, old: Node | None, new: Node | None) -> None:
         group, _, number = (new or old or Node()).metadata.name.rpartition("-")
@@ -69,7 +72,3 @@ class SimulatedNodes:
             self._members.setdefault(group, set()).add(int(number))
         elif group in self._members:
             self._members[group].discard(int(number))
-
-
-def _template(group: Group, number: int) -> Node:
-    return msgspec.convert(nodes.requested(group, number), Node)

@@ -11,30 +11,31 @@ from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.api.meta_v1 import ObjectMeta, OwnerReference
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.client.informer import Informers
-from pybernetes.services.controller.core.workloads import daemonset_nodes
-from pybernetes.services.scheduler import settings
-from pybernetes.services.scheduler.config import Config
-from pybernetes.services.scheduler.core.autoscaling.simulation import is_daemon
-from pybernetes.services.scheduler.core.cluster import Cluster
-from pybernetes.services.scheduler.core.disruption_budgets import PdbIndex
-from pybernetes.services.scheduler.core.framework import Change, PodInfo, scheduler_of
-from pybernetes.services.scheduler.follow.attachments import follow_attachments
-from pybernetes.services.scheduler.follow.devices import follow_devices
-from pybernetes.services.scheduler.follow.nodes import follow_nodes
-from pybernetes.services.scheduler.follow.owners import follow_owners
-from pybernetes.services.scheduler.follow.volumes import follow_volumes
-from pybernetes.services.scheduler.loop import FINISHED
-from pybernetes.services.scheduler.profiles import profiles_of
+
+from .. import settings
+from ..config import Config
+from ..core.autoscaling.simulation import is_daemon
+from ..core.cluster import Cluster
+from ..core.disruption_budgets import PdbIndex
+from ..core.framework import Change, PodInfo, scheduler_of
+from ..follow.attachments import follow_attachments
+from ..follow.devices import follow_devices
+from ..follow.nodes import follow_nodes
+from ..follow.owners import follow_owners
+from ..follow.volumes import follow_volumes
+from ..loop import FINISHED
+from ..profiles import profiles_of
 
 
 class Observed:
     """Follows the cluster as the scheduler does, with the same profiles."""
 
-    def __init__(self, informers: Informers, scheduler_config: str) -> None:
+    def __init__(self, informers: Informers, scheduler_config: Path | None) -> None:
         """Raises ConfigError."""
         self.cluster = cluster = Cluster()
-        file = Path(scheduler_config) if scheduler_config else None
-        profiles = profiles_of(Config(config=file), settings.read(file), cluster)
+        profiles = profiles_of(
+            Config(config=scheduler_config), settings.read(scheduler_config), cluster
+        )
         self.profiles = {each.name: each for each in profiles}
         self.pending: dict[str, PodInfo] = {}
         self.pdbs = PdbIndex()
@@ -57,24 +58,21 @@ class Observed:
         await self._informers.wait_synced(None)
 
     def daemon_pods(self, node: Node) -> Iterator[Pod]:
-        """Yield the DaemonSet pods that a new node would get."""
+        """Yield a pod of each DaemonSet; the filters decide which of them a new node gets."""
         for each in self._daemon_sets.list():
-            if daemonset_nodes.NodeRequirements(each).of(node) is daemonset_nodes.Fit.ELIGIBLE:
-                uid, template = each.metadata.uid, each.spec.template
-                metadata = ObjectMeta(
-                    namespace=each.metadata.namespace,
-                    uid=f"{uid}/{node.metadata.name}",
-                    labels=template.metadata.labels,
-                    owner_references=(OwnerReference(kind="DaemonSet", uid=uid, controller=True),),
-                )
-                containers = tuple(  # the API server defaults this in pods, not in templates
-                    replace(one, resources=replace(r, requests={**r.limits, **r.requests}))
-                    for one in template.spec.containers
-                    for r in (one.resources,)
-                )
-                tolerations = daemonset_nodes.tolerations(template.spec)
-                spec = replace(template.spec, containers=containers, tolerations=tolerations)
-                yield Pod(metadata=metadata, spec=spec)
+            uid, template = each.metadata.uid, each.spec.template
+            metadata = ObjectMeta(
+                namespace=each.metadata.namespace,
+                uid=f"{uid}/{node.metadata.name}",
+                labels=template.metadata.labels,
+                owner_references=(OwnerReference(kind="DaemonSet", uid=uid, controller=True),),
+            )
+            containers = tuple(  # the API server defaults this in pods, not in templates
+                replace(one, resources=replace(r, requests={**r.limits, **r.requests}))
+                for one in template.spec.containers
+                for r in (one.resources,)
+            )
+            yield Pod(metadata=metadata, spec=replace(template.spec, containers=containers))
 
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
         uid = (new or old or Pod()).metadata.uid

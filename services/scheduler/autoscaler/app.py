@@ -1,12 +1,13 @@
 """The composition root of the node autoscaler."""
 
 import asyncio
+from collections.abc import Callable, Iterable
 from contextlib import AsyncExitStack
-from functools import partial
 from pathlib import Path
 
+from pybernetes.api.core_v1 import Node
 from pybernetes.client.events import EventRecorder
-from pybernetes.client.informer import Informers
+from pybernetes.client.informer import Informer, Informers
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.clock import cluster_clock
 from pybernetes.component.config import option
@@ -14,16 +15,13 @@ from pybernetes.component.ids import SystemIds
 from pybernetes.component.progress import Progress, serve_progress
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_server import RpcServer
-from pybernetes.component.run import DRAIN_GRACE_S, Service, run
+from pybernetes.component.run import DRAIN_GRACE_S, Service
 from pybernetes.component.tls import tls_files
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.services.scheduler.core.autoscaling.scale_down import Policy
 
-from ..spec import ClusterError, ClusterSpec, load
+from ..core.autoscaling.scale_down import Policy
 from .loop import Autoscaler, Provider
 from .observed import Observed
-from .real import Agents, RealNodes, Supervised
-from .simulated import SimulatedNodes
 from .writer import Writer
 
 COMPONENT = "cluster-autoscaler"
@@ -32,9 +30,12 @@ COMPONENT = "cluster-autoscaler"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Config:
-    """The node autoscaler. Its other settings are the cluster's spec."""
+    """The node autoscaler (Cluster Autoscaler): adds and removes nodes."""
 
     min_nodes: int = option(1, "number of real nodes that are never removed")
+    delay_s: float = option(600.0, "how long a node is unneeded before it is drained")
+    threshold: float = option(0.5, "share of a node's resources from which it is needed")
+    config: Path | None = option(None, "the scheduler's KubeSchedulerConfiguration file")
     listen: str = option("", "gRPC address for health checks")
     apiserver: str = option("", "API server gRPC address")
     tls_ca: Path | None = option(None, "CA certificate that verifies the API server (PEM)")
@@ -42,17 +43,14 @@ class Config:
     tls_key: Path | None = option(None, "private key for --tls-cert (PEM)")
 
 
-def main() -> int:
-    """Run until SIGTERM, in the cluster's data directory; return the exit code."""
-    spec = load(Path.cwd())
-    if spec is None:
-        raise ClusterError(f"there is no cluster in {Path.cwd()}")
-    return run("pybernetes-autoscaler", Config, partial(start, spec, Supervised(spec)))
+Providers = Callable[
+    [Config, ObjectsClient, Informer[Node], Callable[[], None]], Iterable[Provider]
+]
+"""Creates the providers. They call the last argument when their groups have changed."""
 
 
 async def start(
-    spec: ClusterSpec,
-    agents: Agents,
+    providers_of: Providers,
     config: Config,
     tasks: asyncio.TaskGroup,
     resources: AsyncExitStack,
@@ -63,13 +61,9 @@ async def start(
     progress = Progress()
     client = ObjectsClient(channel, field_manager=COMPONENT, progress=progress)
     recorder = EventRecorder(client, component=COMPONENT, clock=clock, ids=SystemIds())
-    observed = Observed(Informers(client, tasks, managed_fields=False), spec.scheduler_config)
-    providers: list[Provider] = []
-    if spec.max_nodes:
-        providers.append(RealNodes(spec, config.min_nodes, agents, client, observed, clock))
-    if spec.scales_simulated:
-        providers.append(SimulatedNodes(spec, client, observed))
-    policy = Policy(spec.scale_down_delay_s, spec.scale_down_threshold)
+    observed = Observed(Informers(client, tasks, managed_fields=False), config.config)
+    providers = list(providers_of(config, client, observed.nodes, observed.changed.set))
+    policy = Policy(config.delay_s, config.threshold)
     autoscaler = Autoscaler(observed, providers, Writer(client, recorder), policy, clock, progress)
     rpc = RpcServer(config.listen, tls)
     serve_progress(progress, rpc)

@@ -12,13 +12,13 @@ from pybernetes.component import timers
 from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.progress import Progress
-from pybernetes.services.scheduler.core.autoscaling import scale_down, scale_up
-from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
-from pybernetes.services.scheduler.core.autoscaling.scale_down import Policy, ScaleDown
-from pybernetes.services.scheduler.core.autoscaling.scale_up import ScaleUp
-from pybernetes.services.scheduler.core.autoscaling.simulation import Simulation
-from pybernetes.services.scheduler.core.framework import PluginError
+from pybernetes.machinery.node_groups import NodeGroup
 
+from ..core.autoscaling import scale_down, scale_up
+from ..core.autoscaling.scale_down import Policy, ScaleDown
+from ..core.autoscaling.scale_up import ScaleUp
+from ..core.autoscaling.simulation import Simulation, new_node
+from ..core.framework import PluginError
 from .observed import Observed
 from .writer import Writer, write_all
 
@@ -167,7 +167,7 @@ class Autoscaler:
                     if node is None or now < since + START_MAX:
                         self._starting_since[name] = since
                     if now < since + START_MAX:
-                        simulation.add_node(group.template(number), self._observed.daemon_pods)
+                        simulation.add_node(new_node(group, number), self._observed.daemon_pods)
                         starting.add(name)
         return starting
 

@@ -16,11 +16,12 @@ from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Conflict, NotFound, TooManyRequests
 from pybernetes.machinery.node_autoscaling import NOT_TRIGGERED, SCALE_DOWN_STATUS, TO_BE_DELETED
+from pybernetes.machinery.node_groups import NodeGroup
 from pybernetes.machinery.resource import Json
-from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
-from pybernetes.services.scheduler.core.autoscaling.scale_down import ScaleDown
-from pybernetes.services.scheduler.core.autoscaling.scale_up import ScaleUp
 from pybernetes.transport.tasks import TaskGroup
+
+from ..core.autoscaling.scale_down import ScaleDown
+from ..core.autoscaling.scale_up import ScaleUp
 
 WORKERS: Final = 16
 """The number of concurrent writes."""

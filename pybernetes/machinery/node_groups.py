@@ -3,8 +3,8 @@
 from collections.abc import Callable, Iterator, Set
 from itertools import count
 
-from pybernetes.api.core_v1 import Node
-from pybernetes.machinery.dataclass import dataclass
+from .dataclass import dataclass
+from .resource import Json
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,7 +16,7 @@ class NodeGroup:
     maximum: int
     members: Set[int]
     """The numbers of its nodes, including those that are starting."""
-    template: Callable[[int], Node]
+    template: Callable[[int], Json]
     """Returns the Node of a number, as it is once it has started."""
     zones: int = 1
     """The number of zones, which consecutive numbers take in turn."""

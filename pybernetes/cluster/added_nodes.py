@@ -1,4 +1,4 @@
-"""Provides real nodes, through marker files that say which node agents should run.
+"""The autoscaler's provider of real nodes: marker files say which node agents should run.
 
 `node-N` asks for an agent. Renaming it to `node-N.removed` stops the agent, and stays until nothing
 of the node is left, so that a removal can resume after a crash.
@@ -6,35 +6,32 @@ of the node is left, so that a removal can resume after a crash.
 
 import asyncio
 import os
-import platform
 import signal
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final, Protocol
 
-import msgspec
-
 from pybernetes.api.coordination_v1 import Lease
 from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component import config as configuration
-from pybernetes.component.clock import Clock
+from pybernetes.component.clock import cluster_clock
 from pybernetes.component.logs import get_logger
 from pybernetes.component.rootless_network import RootlessNetwork
 from pybernetes.machinery.errors import ApiError, NotFound
+from pybernetes.machinery.node_groups import NodeGroup
 from pybernetes.services.nodeagent.config import Config
-from pybernetes.services.nodeagent.core.node import registration
+from pybernetes.services.nodeagent.node.template import template
 from pybernetes.services.nodeagent.runtime.choose import cleanup
 from pybernetes.services.nodeagent.uninterrupted import in_thread
 from pybernetes.services.nodeagent.volumes import directories
-from pybernetes.services.scheduler.core.autoscaling.groups import NodeGroup
 
-from .. import control, run_dir
-from ..plan import NETWORK, node_process
-from ..spec import ClusterError, ClusterSpec, marked_nodes
-from .observed import Observed
+from . import control, run_dir
+from .plan import NETWORK, node_process
+from .spec import ClusterError, ClusterSpec, marked_nodes
 
 REMOVED: Final = ".removed"
 RETRY_S: Final = 1.0
@@ -90,14 +87,14 @@ class RealNodes:
         minimum: int,
         agents: Agents,
         client: ObjectsClient,
-        observed: Observed,
-        clock: Clock,
+        nodes: Informer[Node],
+        wake: Callable[[], None],
     ) -> None:
         self._spec = replace(spec, nodes=minimum)
         self._agents = agents
         self._client = client
-        self._observed = observed
-        self._clock = clock
+        self._nodes = nodes
+        self._wake = wake
         self._directory = spec.added_nodes_dir
         self._directory.mkdir(exist_ok=True)
         self._first = self._config(1)
@@ -105,12 +102,20 @@ class RealNodes:
 
     def groups(self) -> Sequence[NodeGroup]:
         """Return the group; none until node-1, whose size new nodes share, has registered."""
-        spec, first = self._spec, self._observed.nodes.get("", self._spec.node_name(1))
+        spec, first = self._spec, self._nodes.get("", self._spec.node_name(1))
         if first is None or not first.status.allocatable:
             return ()
         members = {*range(1, spec.nodes + 1), *marked_nodes(self._directory)}
-        template, leaving = partial(self._template, first), set(self._removed())
-        return [NodeGroup("node", spec.nodes, spec.max_nodes, members, template, leaving=leaving)]
+        return [
+            NodeGroup(
+                "node",
+                spec.nodes,
+                spec.max_nodes,
+                members,
+                lambda number: template(self._first, first, spec.node_name(number)),
+                leaving=set(self._removed()),
+            )
+        ]
 
     async def add(self, group: str, number: int) -> None:
         """Have a node's agent started. Raises OSError."""
@@ -148,7 +153,7 @@ class RealNodes:
         spec, removed = self._spec, self._removed()
         for number in range(1, spec.max_nodes + 1):
             marker = self._directory / f"node-{number}"
-            node = self._observed.nodes.get("", marker.name)
+            node = self._nodes.get("", marker.name)
             if number <= spec.nodes:
                 marker.unlink(missing_ok=True)
                 marker.with_suffix(REMOVED).unlink(missing_ok=True)
@@ -160,7 +165,7 @@ class RealNodes:
         spec, config, client = self._spec, self._config(number), self._client
         name = config.node_name
         if config.data_dir.exists():
-            await cleanup(config, self._clock)
+            await cleanup(config, cluster_clock())
             await in_thread(directories.remove, config.data_dir)
         run_dir.forget(spec.run, name)  # left if a supervisor was killed
         if run_dir.pid_of(spec.run, NETWORK):
@@ -176,21 +181,8 @@ class RealNodes:
                 meta = pod.metadata
                 await client.delete(Pod, meta.name, meta.namespace, uid=meta.uid, grace_period_s=0)
         (self._directory / f"{name}{REMOVED}").unlink()
-        self._observed.changed.set()  # the group may have been full
+        self._wake()  # the group may have been full
 
     def _config(self, number: int) -> Config:
         plan = node_process(self._spec, number)
         return configuration.parse(Config, plan.program, plan.flags, self._agents.environ)
-
-    def _template(self, first: Node, number: int) -> Node:
-        """Return a new node. It lacks the labels, taints and devices that users gave to others."""
-        tree = registration.Registration(
-            name=self._spec.node_name(number),
-            architecture=platform.machine(),
-            pod_cidr=self._spec.node_cidr(number),
-            labels=registration.labels(self._first.node_labels),
-            taints=registration.taints(self._first.register_with_taints),
-            annotations={},
-        ).tree()
-        size = {key: value for key, value in first.status.allocatable.items() if "/" not in key}
-        return msgspec.convert({**tree, "status": {"allocatable": size}}, Node)

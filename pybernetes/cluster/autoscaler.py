@@ -1,0 +1,41 @@
+"""Starts the node autoscaler with the providers of this cluster's node groups."""
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from pathlib import Path
+
+from pybernetes.api.core_v1 import Node
+from pybernetes.client.informer import Informer
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.component.run import run
+from pybernetes.services.nodeagent.simulated.provider import SimulatedNodes
+from pybernetes.services.scheduler.autoscaler.app import Config, start
+from pybernetes.services.scheduler.autoscaler.loop import Provider
+
+from .added_nodes import Agents, RealNodes, Supervised
+from .spec import ClusterError, ClusterSpec, load
+
+
+def main() -> int:
+    """Run until SIGTERM, in the cluster's data directory; return the exit code."""
+    spec = load(Path.cwd())
+    if spec is None:
+        raise ClusterError(f"there is no cluster in {Path.cwd()}")
+    return run(
+        "pybernetes-autoscaler", Config, partial(start, partial(providers, spec, Supervised(spec)))
+    )
+
+
+def providers(
+    spec: ClusterSpec,
+    agents: Agents,
+    config: Config,
+    client: ObjectsClient,
+    nodes: Informer[Node],
+    wake: Callable[[], None],
+) -> Iterator[Provider]:
+    """Yield the providers, real nodes first. Raises ConfigError."""
+    if spec.max_nodes:
+        yield RealNodes(spec, config.min_nodes, agents, client, nodes, wake)
+    if spec.scales_simulated:
+        yield SimulatedNodes(Path(spec.simulated_config), spec.simulated_nodes, client, nodes, wake)

@@ -1,0 +1,23 @@
+"""Predicts the Node that an agent will register, for the node autoscaler."""
+
+import platform
+
+from pybernetes.api.core_v1 import Node
+from pybernetes.machinery.resource import Json
+
+from ..config import Config
+from ..core.node.registration import Registration, labels, taints
+
+
+def template(config: Config, like: Node, name: str) -> Json:
+    """Return a new node of the size of `like`, without what users have added to that one."""
+    tree = Registration(
+        name=name,
+        architecture=platform.machine(),
+        pod_cidr="",
+        labels=labels(config.node_labels),
+        taints=taints(config.register_with_taints),
+        annotations={},
+    ).tree()
+    size = {key: value for key, value in like.status.allocatable.items() if "/" not in key}
+    return {**tree, "status": {"allocatable": size}}
