@@ -6,6 +6,7 @@ selectors and the history that watches read. No validation, no defaults, no admi
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
+from datetime import timedelta
 from typing import Any
 
 import orjson
@@ -201,7 +202,9 @@ class ObjectStore:
             return self._remove(ref)
         if "deletionTimestamp" in meta and meta.get("deletionGracePeriodSeconds", 0) <= grace_s:
             return old
-        meta["deletionTimestamp"] = timestamps.format(self._clock.now())
+        meta["deletionTimestamp"] = timestamps.format(
+            self._clock.now() + timedelta(seconds=grace_s)
+        )
         meta["deletionGracePeriodSeconds"] = grace_s
         if finalizers:
             meta["finalizers"] = finalizers

@@ -76,7 +76,7 @@ class FakeObjects:
     async def start(self) -> None:
         """Start serving, on a free port at first and on the same port after a `stop`."""
         rpc = RpcServer(f"127.0.0.1:{self._port}", None)
-        pb_grpc.add_ObjectsServicer_to_server(_Servicer(self), rpc.server)
+        pb_grpc.add_ObjectsServicer_to_server(Servicer(self), rpc.server)
         rpc.add("pybernetes.objects.v1.Objects")
         self._port = await rpc.start()
         self._rpc = rpc
@@ -136,7 +136,7 @@ class FakeObjects:
             watcher.set()
 
 
-class _Servicer(pb_grpc.ObjectsServicer):
+class Servicer(pb_grpc.ObjectsServicer):
     """The gRPC servicer on top of the store."""
 
     def __init__(self, fake: FakeObjects) -> None:

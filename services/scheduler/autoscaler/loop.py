@@ -1,6 +1,5 @@
 """The autoscaler's loop: simulate, then add, drain and remove nodes."""
 
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -105,13 +104,13 @@ class Autoscaler:
         """Decide and act once; return how long to rest."""
         providers = {group.name: each for each in self._providers for group in each.groups()}
         groups = [group for each in self._providers for group in each.groups()]
-        now, started_s = self._clock.now(), time.thread_time()
+        now, started_s = self._clock.now(), self._clock.monotonic_s()
         try:
             up, down = self._decide(groups, now)
         except PluginError as error:
             log.error("cannot simulate scheduling", why=str(error))
             return SCAN_S
-        spent_s = time.thread_time() - started_s
+        spent_s = self._clock.monotonic_s() - started_s
         if up.added:
             self._observed.changed.set()  # to follow the new nodes, or to retry
         has_added = await write_all(

@@ -35,7 +35,8 @@ log = get_logger("autoscaler")
 
 async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> bool:
     """Perform writes concurrently; return whether all succeeded. The next step decides anew."""
-    left, failures = iter(writes), list[str]()
+    todo, failures = list(writes), list[str]()
+    left = iter(todo)
 
     async def work() -> None:
         for write in left:
@@ -46,7 +47,7 @@ async def write_all(writes: Iterable[Callable[[], Awaitable[None]]]) -> bool:
                 failures.append(str(error))
 
     async with TaskGroup() as tasks:
-        for _ in range(WORKERS):
+        for _ in range(min(WORKERS, len(todo))):
             tasks.create_task(work(), name="write")
     if failures:
         log.warning("writes failed, will retry", count=len(failures), why=failures[0])
