@@ -1,6 +1,6 @@
 """Node groups: numbered nodes that are created from one template."""
 
-from collections.abc import Callable, Iterator, Set
+from collections.abc import Callable, Set
 from itertools import count
 
 from .dataclass import dataclass
@@ -26,9 +26,18 @@ class NodeGroup:
     def node_name(self, number: int) -> str:
         return f"{self.name}-{number}"
 
-    def next_numbers(self, added: Set[int]) -> Iterator[int]:
-        """Yield the lowest free number of each zone, in order; none if the group is full."""
-        taken = {*range(1, self.minimum + 1), *self.members, *self.leaving, *added}
-        if len(taken) < self.maximum:
-            zones = (count(zone + 1, self.zones) for zone in range(self.zones))
-            yield from sorted(next(n for n in zone if n not in taken) for zone in zones)
+    def has(self, node: str) -> bool:
+        group, _, number = node.rpartition("-")
+        return group == self.name and number.isdecimal() and int(number) in self.members
+
+    def next_numbers(self, added: Set[int]) -> list[int]:
+        """Return the lowest free number of each zone, in order, regardless of `maximum`."""
+        taken = self._taken(added)
+        zones = (count(zone + 1, self.zones) for zone in range(self.zones))
+        return sorted(next(n for n in zone if n not in taken) for zone in zones)
+
+    def is_full(self, added: Set[int]) -> bool:
+        return len(self._taken(added)) >= self.maximum
+
+    def _taken(self, added: Set[int]) -> set[int]:
+        return {*range(1, self.minimum + 1), *self.members, *self.leaving, *added}

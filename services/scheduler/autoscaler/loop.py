@@ -72,7 +72,7 @@ class Autoscaler:
         self._policy = policy
         self._clock = clock
         self._progress = progress
-        self._unneeded_since: dict[str, datetime] = {}
+        self._since: dict[str, datetime] = {}
         self._starting_since: dict[str, datetime] = {}
         self._scan_due_s = 0.0
         self._is_busy = True
@@ -120,7 +120,8 @@ class Autoscaler:
         )
         self._writer.report(up, groups, now)
         if down is not None:
-            await self._writer.drain(down, self._observed.nodes, now)
+            evicted = await self._writer.drain(down, self._observed.nodes, now)
+            self._since |= {pod.spec.node_name: now for pod in evicted}
             await write_all(partial(self._remove, providers, node) for node in down.remove)
         return max(PAUSE_MIN_S, spent_s * PAUSE_FACTOR, 0 if has_added else RETRY_S)
 
@@ -131,21 +132,30 @@ class Autoscaler:
         simulation = Simulation(observed.cluster, observed.profiles)
         try:
             starting = self._add_starting(simulation, groups, now)
-            up = scale_up.plan(simulation, observed.pending.values(), groups, observed.daemon_pods)
+            up = scale_up.plan(
+                simulation,
+                observed.pending.values(),
+                groups,
+                observed.daemon_pods,
+                terminating=observed.terminating,
+                now=now,
+            )
             if now_s < self._scan_due_s:
                 return up, None
+            up.awaited |= starting
             down = scale_down.plan(
                 simulation,
+                up,
                 groups,
+                observed.daemon_pods,
                 observed.pdbs,
                 self._policy,
-                awaited=up.awaited | starting,
-                unneeded_since=self._unneeded_since,
+                since=self._since,
                 now=now,
             )
         finally:
             simulation.undo()
-        self._unneeded_since = down.unneeded_since
+        self._since = down.since
         is_draining = scale_down.DRAINING in down.statuses.values()
         interval_s = 0 if is_draining else min(SCAN_S, self._policy.delay_s / 4)
         self._scan_due_s = now_s + max(DRAIN_SCAN_S, interval_s)

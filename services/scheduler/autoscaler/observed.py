@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
+from datetime import datetime
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -38,6 +39,8 @@ class Observed:
         )
         self.profiles = {each.name: each for each in profiles}
         self.pending: dict[str, PodInfo] = {}
+        self.terminating: dict[str, datetime] = {}
+        """The end of each terminating pod's grace period, by uid."""
         self.pdbs = PdbIndex()
         self.changed = asyncio.Event()
         """Set by every change that may call for a new node."""
@@ -77,9 +80,12 @@ class Observed:
     def _on_pod(self, old: Pod | None, new: Pod | None) -> None:
         uid = (new or old or Pod()).metadata.uid
         self.pending.pop(uid, None)
+        self.terminating.pop(uid, None)
         if new is None or new.status.phase in FINISHED:
             self._wake(self.cluster.remove_pod(uid))
         elif new.spec.node_name:
+            if end := new.metadata.deletion_timestamp:
+                self.terminating[uid] = end
             self._wake(self.cluster.set_pod(new))
         elif new.metadata.deletion_timestamp is None and not is_daemon(new):
             profile = self.profiles.get(scheduler_of(new))

@@ -15,11 +15,15 @@ from pybernetes.client.informer import Informer
 from pybernetes.client.objects import ObjectsClient
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery.errors import ApiError, Conflict, NotFound, TooManyRequests
-from pybernetes.machinery.node_autoscaling import NOT_TRIGGERED, SCALE_DOWN_STATUS, TO_BE_DELETED
+from pybernetes.machinery.node_autoscaling import (
+    NOT_TRIGGERED,
+    SCALE_DOWN_FAILED,
+    SCALE_DOWN_STATUS,
+)
 from pybernetes.machinery.node_groups import NodeGroup
-from pybernetes.machinery.resource import Json
 from pybernetes.transport.tasks import TaskGroup
 
+from ..core.autoscaling.drain import TAINT, with_taints
 from ..core.autoscaling.scale_down import ScaleDown
 from ..core.autoscaling.scale_up import ScaleUp
 
@@ -84,13 +88,12 @@ class Writer:
             message = f"pod didn't trigger scale-up: {key[1]}"
             self._recorder.event(refused[key], "Warning", NOT_TRIGGERED, message)
 
-    async def drain(self, down: ScaleDown, nodes: Informer[Node], now: datetime) -> None:
-        """Taint and untaint nodes, evict pods, and publish each node's status."""
+    async def drain(self, down: ScaleDown, nodes: Informer[Node], now: datetime) -> list[Pod]:
+        """Taint and untaint nodes, evict pods, and publish statuses; return the evicted pods."""
+        evicted: list[Pod] = []
         writes = [partial(self._taint, node, now) for node in down.taint]
-        writes += (
-            partial(self._untaint, node, down.statuses[node.metadata.name]) for node in down.untaint
-        )
-        writes += (partial(self._evict, pod) for pod in down.evict)
+        writes += (partial(self._untaint, node, down) for node in down.untaint)
+        writes += (partial(self._evict, pod, evicted) for pod in down.evict)
         await write_all(writes)
         await write_all(
             partial(self._publish, name, status)
@@ -98,23 +101,25 @@ class Writer:
             if (node := nodes.get("", name))
             and node.metadata.annotations.get(SCALE_DOWN_STATUS) != status
         )
+        return evicted
 
     async def _taint(self, node: Node, now: datetime) -> None:
-        taint = {"key": TO_BE_DELETED, "value": str(int(now.timestamp())), "effect": "NoSchedule"}
-        await self._set_taint(node, [taint])
+        taint = msgspec.structs.replace(TAINT, value=str(int(now.timestamp())))
+        await self._set_taints(with_taints(node, taint), None)
         self._recorder.event(node, "Normal", "ScaleDown", "marked the node as toBeDeleted")
 
-    async def _untaint(self, node: Node, reason: str) -> None:
-        await self._set_taint(node, [])
-        self._recorder.event(node, "Warning", "ScaleDownFailed", f"the node stays: {reason}")
+    async def _untaint(self, node: Node, down: ScaleDown) -> None:
+        await self._set_taints(with_taints(node), down.workloads)
+        message = f"the node stays: {down.statuses[node.metadata.name]}"
+        self._recorder.event(node, "Warning", "ScaleDownFailed", message)
 
-    async def _set_taint(self, node: Node, own: list[Json]) -> None:
-        others = [msgspec.to_builtins(x) for x in node.spec.taints if x.key != TO_BE_DELETED]
-        metadata = {"resourceVersion": node.metadata.resource_version}
-        patch = {"metadata": metadata, "spec": {"taints": [*others, *own]}}
+    async def _set_taints(self, node: Node, failed: str | None) -> None:
+        version, annotations = node.metadata.resource_version, {SCALE_DOWN_FAILED: failed}
+        metadata = {"resourceVersion": version, "annotations": annotations}
+        patch = {"metadata": metadata, "spec": {"taints": msgspec.to_builtins(node.spec.taints)}}
         await self._client.patch(Node, node.metadata.name, patch)
 
-    async def _evict(self, pod: Pod) -> None:
+    async def _evict(self, pod: Pod, evicted: list[Pod]) -> None:
         meta = pod.metadata
         eviction = {
             "apiVersion": "policy/v1",
@@ -126,6 +131,7 @@ class Writer:
             await self._client.create(
                 Pod, eviction, meta.namespace, subresource="eviction", name=meta.name
             )
+            evicted.append(pod)
             self._recorder.event(pod, "Normal", "ScaleDown", "deleting pod for node scale down")
 
     async def _publish(self, name: str, status: str) -> None:

@@ -83,7 +83,7 @@ def _workload(
         "image": "any",
         "resources": {"requests": {"cpu": f"{millicores}m"}},
     }
-    timing = {"ready": rng.choice(["0s", "0s", "4s"]), "stops": rng.choice(["0s", "3s", "20s"])}
+    timing = {"ready": rng.choice(["0s", "0s", "4s"]), "stops": rng.choice(["0s", "3s", "12s"])}
     metadata = {
         "labels": {"app": name},
         "annotations": {f"simulated.pybernetes.io/{key}": value for key, value in timing.items()},

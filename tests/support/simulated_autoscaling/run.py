@@ -32,9 +32,9 @@ from .components import CLOCK
 from .history import History, generate
 
 KINDS = {each.__name__: each for each in (ReplicaSet, StatefulSet, DaemonSet, PodDisruptionBudget)}
-QUIET_S = 45
+QUIET_S = 30
 """Longer than the scale-down delay, and than any pod takes to stop and to start."""
-SETTLE_MAX_S = 900
+SETTLE_MAX_S = 600
 
 
 class Failed(AssertionError):

@@ -1,25 +1,45 @@
-"""Decides which nodes are unneeded, and the next step in removing each."""
+"""Decides which nodes are unneeded, and the next step in removing each.
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import field, replace
+    needed ──▶ unneeded ──after the delay──▶ draining ──empty──▶ removed
+       ▲──────────┘                             │
+       └────────────────given up────────────────┘
+
+A node is unneeded while nothing keeps it and `drain.predict` finds room for its pods. It is
+draining while it has the taint. The drain is given up as soon as the node is needed again or the
+evictions stall, and the node then keeps its pods until the workloads change. So with unchanged
+workloads each node is drained at most once, and the cluster reaches a fixed point.
+
+The taint and that failure are stored on the Node. A restart loses only the times, and so delays.
+"""
+
+import zlib
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import field
 from datetime import datetime, timedelta
+from functools import cache, partial
 from typing import Final
-
-from msgspec import structs
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, Pod, Taint
 from pybernetes.machinery import durations, local_volumes
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_DISABLED, TO_BE_DELETED
+from pybernetes.machinery.node_autoscaling import (
+    SAFE_TO_EVICT,
+    SCALE_DOWN_DISABLED,
+    SCALE_DOWN_FAILED,
+)
 from pybernetes.machinery.node_groups import NodeGroup
 from pybernetes.machinery.taints import tolerates
 
+from ..cluster import Cluster
 from ..disruption_budgets import PdbIndex
 from ..framework import NodeInfo, PodInfo
-from .simulation import Simulation, by_kind, controller_of, is_daemon
+from .drain import TAINT, Drain, drain_taint, predict
+from .scale_up import ScaleUp, would_trigger
+from .simulation import DaemonPods, Simulation, controller_of, is_daemon, workload
 
-EVICTION_MAX_S: Final = 120
-"""A drain whose evictions are still refused after this time is given up."""
+STALL_MAX: Final = timedelta(seconds=120)
+"""A drain that evicts no pod for this time is given up."""
 TAINT_MIN_S: Final = 2
 """A node stays tainted at least this long, so that bindings under way reach it or are dropped."""
 TERMINATION_MAX: Final = timedelta(seconds=30)
@@ -37,40 +57,41 @@ class Policy:
 
 @dataclass(slots=True)
 class ScaleDown:
-    """The next steps. The state of a drain is the node's taint, so it survives a restart."""
+    """The next steps."""
 
     statuses: dict[str, str] = field(default_factory=dict)
     """By node: why it stays, or that it is going."""
-    unneeded_since: dict[str, datetime] = field(default_factory=dict)
+    since: dict[str, datetime] = field(default_factory=dict)
+    """By node: when it became unneeded, or when its drain last made progress."""
     taint: list[Node] = field(default_factory=list)
     untaint: list[Node] = field(default_factory=list)
+    workloads: str = ""
+    """The annotation SCALE_DOWN_FAILED for the nodes of `untaint`."""
     evict: list[Pod] = field(default_factory=list)
     remove: list[Node] = field(default_factory=list)
 
 
-def drain_taint(node: Node) -> Taint | None:
-    return next((each for each in node.spec.taints if each.key == TO_BE_DELETED), None)
-
-
 def plan(
     simulation: Simulation,
+    up: ScaleUp,
     groups: Sequence[NodeGroup],
+    daemon_pods: DaemonPods,
     pdbs: PdbIndex,
     policy: Policy,
     *,
-    awaited: Set[str],
-    unneeded_since: Mapping[str, datetime],
+    since: Mapping[str, datetime],
     now: datetime,
 ) -> ScaleDown:
     """Return the next steps. Empty nodes go together; others are drained one at a time.
 
-    `awaited` are the nodes that are starting or that pending pods need. `unneeded_since` comes from
-    the previous result. Raises PluginError.
+    `up` was planned in the same simulation. `since` comes from the previous result, and the caller
+    renews a node's entry when it has evicted a pod. Raises PluginError.
     """
     cluster, result = simulation.cluster, ScaleDown()
     volumes = dict(_local_volumes(cluster.volumes.volumes.values()))
+    workloads = cache(partial(_checksum, cluster, up, pdbs))
     nodes: dict[str, Node] = {}
-    candidates: list[tuple[bool, datetime, float, str]] = []
+    candidates: list[tuple[int, datetime, float, str]] = []
     for group in groups:
         for number in group.members:
             info = cluster.node(group.node_name(number))
@@ -79,30 +100,41 @@ def plan(
             name, nodes[info.name] = info.name, info.node
             if number <= group.minimum:
                 result.statuses[name] = f"it is part of its group's minimum of {group.minimum}"
-            elif name in awaited:
+            elif name in up.awaited:
                 result.statuses[name] = "it is starting, or pending pods need it"
-            elif reason := _blocker(info, info.node, volumes, pdbs, policy, now):
+            elif reason := _blocker(info, info.node, volumes, pdbs, policy, workloads):
                 result.statuses[name] = reason
-            else:
-                is_waiting, since = drain_taint(info.node) is None, unneeded_since.get(name, now)
-                candidates.append((is_waiting, since, _utilization(info), name))
+            else:  # in the order in which they go
+                turn = bool(workload(info)) if drain_taint(info.node) else 2
+                candidates.append((turn, since.get(name, now), _utilization(info), name))
     order = [name for *_, name in sorted(candidates)]
-    is_draining = False
-    for name, pods in _unneeded(simulation, order, result.statuses):
-        node, since = nodes[name], unneeded_since.get(name, now)
-        result.unneeded_since[name] = since
-        has_workload = not all(is_daemon(each) for each in pods)
+    trigger, is_draining = partial(would_trigger, simulation, up, groups, daemon_pods), False
+    for name, pods, drain in _unneeded(simulation, order, pdbs, trigger, result.statuses):
+        node, start = nodes[name], since.get(name, now)
         if taint := drain_taint(node):
-            _drain(node, taint, pods, now, result)
-        elif (now - since).total_seconds() >= policy.delay_s and not (is_draining and has_workload):
+            if _is_held(pods, now):
+                start = now
+            elif now - start > STALL_MAX and (left := _evictable(pods)):
+                limit = f"{STALL_MAX.total_seconds():.0f} s"
+                result.statuses[name] = f"pod {_title(left[0])} could not be evicted within {limit}"
+                continue
+            elif drain.moving or drain.last:
+                result.evict += _next_evictions(drain, taint, up, pdbs)
+            else:
+                _finish(node, taint, pods, now, result)
+            result.statuses[name], is_draining = DRAINING, True
+        elif (now - start).total_seconds() >= policy.delay_s and not (
+            is_draining and drain.receivers
+        ):
             result.taint.append(node)
+            result.statuses[name], is_draining, start = DRAINING, True, now
         else:
             delay = durations.format(round(policy.delay_s * 1e9))
             result.statuses[name] = f"it is unneeded, and is removed once that has lasted {delay}"
-            continue
-        result.statuses[name], is_draining = DRAINING, is_draining or has_workload
-    kept = (node for name, node in nodes.items() if name not in result.unneeded_since)
+        result.since[name] = start
+    kept = (node for name, node in nodes.items() if name not in result.since)
     result.untaint = [node for node in kept if drain_taint(node)]
+    result.workloads = workloads() if result.untaint else ""
     return result
 
 
@@ -112,35 +144,43 @@ def _blocker(
     volumes: Mapping[str, str],
     pdbs: PdbIndex,
     policy: Policy,
-    now: datetime,
+    workloads: Callable[[], str],
 ) -> str:
     """Return why a node must stay, whether or not its pods fit elsewhere; "" if it need not."""
     if node.metadata.annotations.get(SCALE_DOWN_DISABLED) == "true":
         return f"it has the annotation {SCALE_DOWN_DISABLED}"
     if info.name in volumes:
         return f"it holds the local PersistentVolume {volumes[info.name]}"
-    pods, taint = _workload(info.pods.values()), drain_taint(node)
+    pods, taint = workload(info), drain_taint(node)
     if pods and _utilization(info) >= policy.threshold:
         return f"its pods request {policy.threshold:.0%} or more of its CPU, memory or devices"
-    is_late = taint is not None and _age_s(taint, now) > EVICTION_MAX_S
-    if taint and is_late and (left := _evictable([x.pod for x in info.pods.values()], taint)):
-        return f"pod {_title(left[0])} could not be evicted within {EVICTION_MAX_S} s"
     for pod in sorted(pods, key=lambda each: _title(each.pod)):
         title, is_safe = _title(pod.pod), pod.pod.metadata.annotations.get(SAFE_TO_EVICT)
         if is_safe == "false":
             return f"pod {title} has the annotation {SAFE_TO_EVICT}=false"
         if is_safe != "true" and controller_of(pod.pod) is None:
             return f"pod {title} has no controller that would replace it"
+        if tolerates(pod.pod.spec.tolerations, TAINT):
+            return f"pod {title} tolerates the taint {TAINT.key}, so it could return"
+        if taint and _age_s(taint, pod.pod.metadata.creation_timestamp) >= TAINT_MIN_S:
+            return f"pod {title} was put on it during the drain"
         for key in () if taint else pdbs.of(pod):  # a drain itself uses up the budget
             if pdbs[key].status.disruptions_allowed < 1:
                 return f"PodDisruptionBudget {key} allows no eviction of pod {title}"
+    failed = node.metadata.annotations.get(SCALE_DOWN_FAILED)
+    if pods and failed and failed == workloads():
+        return "its last drain was given up, and the workloads have not changed since"
     return ""
 
 
 def _unneeded(
-    simulation: Simulation, order: Sequence[str], statuses: dict[str, str]
-) -> Iterator[tuple[str, list[Pod]]]:
-    """Yield the nodes that can all go together, with their pods; set the others' `statuses`."""
+    simulation: Simulation,
+    order: Sequence[str],
+    pdbs: PdbIndex,
+    trigger: Callable[[], Pod | None],
+    statuses: dict[str, str],
+) -> Iterator[tuple[str, list[Pod], Drain]]:
+    """Yield the nodes that can go in this order, with their pods; set the others' `statuses`."""
     cluster, candidates = simulation.cluster, set(order)
     # `place` starts from the end: with the nodes that stay, then those that would go last.
     targets = [*order, *(each.name for each in cluster.snapshot() if each.name not in candidates)]
@@ -148,76 +188,82 @@ def _unneeded(
     for name in order:
         info = cluster.node(name)
         assert info is not None
+        assert info.node is not None
         if name in receivers:
             statuses[name] = "it is needed for the pods of other underused nodes"
             continue
-        mark, pods, used = simulation.mark(), list(info.pods.values()), set[str]()
-        simulation.remove_node(info)
-        if stuck := _move(simulation, _workload(pods), targets, used):
-            simulation.undo(mark)
-            statuses[name] = f"pod {_title(stuck.pod)} fits on no other node"
+        mark, pods = simulation.mark(), [each.pod for each in info.pods.values()]
+        is_started = drain_taint(info.node) is not None
+        drain = predict(simulation, info, targets)
+        if isinstance(drain, PodInfo):
+            statuses[name] = f"pod {_title(drain.pod)} fits on no other node"
+        elif not is_started and pdbs.violating(drain.last, Counter()):
+            statuses[name] = (
+                "its pods would have to move together, which a PodDisruptionBudget forbids"
+            )
+        elif drain.receivers and (pod := trigger()):
+            statuses[name] = f"moving its pods would trigger a scale-up for pod {_title(pod)}"
         else:
-            receivers |= used
-            yield name, [each.pod for each in pods]
+            receivers |= drain.receivers
+            yield name, pods, drain
+            continue
+        simulation.undo(mark)
 
 
-def _move(
-    simulation: Simulation, pods: Sequence[PodInfo], targets: Sequence[str], used: set[str]
-) -> PodInfo | None:
-    """Place pods on `targets`, and add those to `used`; return the first pod that fits nowhere."""
-    for kind in by_kind(pods):
-        names = list(targets)
-        for pod in map(_unbound, kind):
-            if not (name := simulation.place(pod, names)):
-                return pod
-            used.add(name)
-    return None
+def _is_held(pods: Iterable[Pod], now: datetime) -> bool:
+    """Whether a pod is ending whose replacement is yet to come; only a ReplicaSet does not wait."""
+    owners = (controller_of(each) for each in pods if _is_ending(each, now) and not is_daemon(each))
+    return any(each is not None and each.kind != "ReplicaSet" for each in owners)
 
 
-def _unbound(info: PodInfo) -> PodInfo:
-    """Return a pod as its replacement would be: without a node."""
-    return replace(
-        info, pod=structs.replace(info.pod, spec=structs.replace(info.pod.spec, node_name=""))
-    )
+def _next_evictions(drain: Drain, taint: Taint, up: ScaleUp, pdbs: PdbIndex) -> list[Pod]:
+    """Return the next pod, once the previous one's replacement has a node; or the last pods."""
+    if not drain.moving:
+        return [] if pdbs.violating(drain.last, Counter()) else [each.pod for each in drain.last]
+    if any(_age_s(taint, each.metadata.creation_timestamp) >= 0 for each in up.placed):
+        return []
+    return [drain.moving[0].pod]
 
 
-def _drain(node: Node, taint: Taint, pods: Sequence[Pod], now: datetime, result: ScaleDown) -> None:
-    """Evict the workload, then the DaemonSet pods that it may rely on; then remove the node."""
-    left = _evictable(pods, taint)
-    left += (
-        each
-        for each in pods
-        if (end := each.metadata.deletion_timestamp) and now < end + TERMINATION_MAX
-    )
-    first = [each for each in left if not is_daemon(each)] or left
-    result.evict += (each for each in first if each.metadata.deletion_timestamp is None)
-    if not left and _age_s(taint, now) >= TAINT_MIN_S:
+def _finish(
+    node: Node, taint: Taint, pods: Sequence[Pod], now: datetime, result: ScaleDown
+) -> None:
+    """Once the workload has ended, evict the DaemonSet pods that it may rely on; then remove."""
+    ending, daemons = [each for each in pods if _is_ending(each, now)], _evictable(pods)
+    if all(map(is_daemon, ending)):
+        result.evict += daemons
+    if not ending and not daemons and _age_s(taint, now) >= TAINT_MIN_S:
         result.remove.append(node)
 
 
-def _evictable(pods: Iterable[Pod], taint: Taint) -> list[Pod]:
+def _is_ending(pod: Pod, now: datetime) -> bool:
+    end = pod.metadata.deletion_timestamp
+    return end is not None and now < end + TERMINATION_MAX
+
+
+def _evictable(pods: Iterable[Pod]) -> list[Pod]:
     """Return the pods still to evict. A daemon that tolerates the taint would only return."""
     return [
         each
         for each in pods
         if each.metadata.deletion_timestamp is None
         and "kubernetes.io/config.mirror" not in each.metadata.annotations
-        and not (is_daemon(each) and tolerates(each.spec.tolerations, taint))
+        and not tolerates(each.spec.tolerations, TAINT)
     ]
 
 
-def _workload(pods: Iterable[PodInfo]) -> list[PodInfo]:
-    """Return the pods that would need another node."""
-    return [
-        each
-        for each in pods
-        if each.pod.metadata.deletion_timestamp is None and not is_daemon(each.pod)
-    ]
+def _checksum(cluster: Cluster, up: ScaleUp, pdbs: PdbIndex) -> str:
+    """Return a checksum of the PDBs, and of the number of pods of each controller."""
+    pods = [each.pod for node in cluster.snapshot() for each in workload(node)]
+    pods += (pod for pod, _ in up.refused)
+    counts = Counter((controller_of(each) or each.metadata).uid for each in pods)
+    counts.update({key: pdb.metadata.generation for key, pdb in pdbs.items()})
+    return f"{zlib.crc32(repr(sorted(counts.items())).encode()):08x}"
 
 
 def _utilization(node: NodeInfo) -> float:
     """Return the largest share of CPU, memory or a device that the node's workload requests."""
-    pods = _workload(node.pods.values())
+    pods = workload(node)
     shares = (
         sum(each.requests.get(name, 0) for each in pods) / amount
         for name, amount in node.allocatable.items()
@@ -241,8 +287,9 @@ def _local_volumes(volumes: Iterable[PersistentVolume]) -> Iterator[tuple[str, s
                     yield from ((value, name) for value in each.values)
 
 
-def _age_s(taint: Taint, now: datetime) -> float:
-    return now.timestamp() - (int(taint.value) if taint.value.isdecimal() else 0)
+def _age_s(taint: Taint, at: datetime | None) -> float:
+    """Return the taint's age at a time; negative before it was set."""
+    return (at.timestamp() if at else 0) - (int(taint.value) if taint.value.isdecimal() else 0)
 
 
 def _title(pod: Pod) -> str:

@@ -1,16 +1,29 @@
-"""Decides which nodes to add: first-fit packing of the pending pods, largest first."""
+"""Decides which nodes to add: first-fit packing of the pending pods, largest first.
 
-from collections.abc import Iterable, Sequence
+Pods are packed into the cluster as it will soon be, without the nodes and the pods that are about
+to go. A pod that only waits for those gets no node, and a node that is being drained is taken back
+before another is added.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import field
+from datetime import datetime, timedelta
+from typing import Final
 
-from pybernetes.api.core_v1 import Pod
+from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.node_groups import NodeGroup
 
 from ..framework import PodInfo
-from .simulation import DaemonPods, Simulation, by_kind, new_node
+from .drain import drain_taint, with_taints
+from .simulation import DaemonPods, Simulation, by_kind, new_node, workload
 
-GROUP_IS_FULL = "max node group size reached"
+GROUP_IS_FULL: Final = "max node group size reached"
+ENDS_SOON: Final = timedelta(seconds=30)
+"""A terminating pod leaves room while the end of its grace period is at most this far from now."""
+
+_Draining = dict[str, tuple[Node, list[PodInfo]]]
+"""The nodes that are being drained, with their pods, by name."""
 
 
 @dataclass(slots=True)
@@ -23,8 +36,12 @@ class ScaleUp:
     """For each new node, the pod that needed it, and its group."""
     refused: list[tuple[Pod, str]] = field(default_factory=list)
     """The unschedulable pods that no new node helps, and why."""
+    stuck: list[PodInfo] = field(default_factory=list)
+    """The first of these pods of each kind."""
     awaited: set[str] = field(default_factory=set)
-    """The names of the nodes on which pending pods fit."""
+    """The names of the nodes that pending pods need."""
+    placed: list[Pod] = field(default_factory=list)
+    """The pending pods that fit on existing nodes."""
 
 
 def is_unschedulable(pod: Pod) -> bool:
@@ -40,56 +57,138 @@ def plan(
     pending: Iterable[PodInfo],
     groups: Sequence[NodeGroup],
     daemon_pods: DaemonPods,
+    *,
+    terminating: Mapping[str, datetime],
+    now: datetime,
 ) -> ScaleUp:
     """Place the pending pods in the simulation, on new nodes where necessary.
 
-    One unschedulable pod speaks for its kind, so a large workload need not wait until the scheduler
-    has tried every replica. The first group that fits a pod gets the node. Raises PluginError.
+    `terminating` has the end of each terminating pod's grace period, by uid. Raises PluginError.
     """
-    result = ScaleUp()
-    for pods in by_kind(pending):
-        may_add = any(is_unschedulable(each.pod) for each in pods)
+    cluster, kinds = simulation.cluster, by_kind(pending)
+    if not kinds:
+        return ScaleUp()
+    ending = [
+        pod
+        for uid, end in terminating.items()
+        if abs(end - now) <= ENDS_SOON and (pod := cluster.pod(uid))
+    ]
+    for pod in ending:
+        simulation.remove_pod(pod)
+    draining: _Draining = {}
+    for each in cluster.snapshot():
+        if each.node and drain_taint(each.node):
+            draining[each.name] = each.node, list(each.pods.values())
+            if not workload(each):  # until then, its pods still repel or attract others
+                simulation.remove_node(each)
+    packing = _Packing(simulation, groups, daemon_pods, draining)
+    for kind in kinds:
+        packing.place(kind)
+    for node, pods in draining.values():
+        simulation.set_node(node)
+        ending += pods
+    for pod in ending:
+        simulation.put(pod, pod.pod.spec.node_name)
+    return packing.result
+
+
+def would_trigger(
+    simulation: Simulation, up: ScaleUp, groups: Sequence[NodeGroup], daemon_pods: DaemonPods
+) -> Pod | None:
+    """Return a refused pod that would get a node in the simulation as it is now."""
+    added = {group: set(numbers) for group, numbers in up.added.items()}
+    mark, packing = simulation.mark(), _Packing(simulation, groups, daemon_pods, {}, ScaleUp(added))
+    for each in up.stuck:
+        packing.place([each])
+    simulation.undo(mark)
+    return next((pod for pod, _ in packing.result.triggers), None)
+
+
+@dataclass(slots=True)
+class _Packing:
+    simulation: Simulation
+    groups: Sequence[NodeGroup]
+    daemon_pods: DaemonPods
+    draining: _Draining
+    result: ScaleUp = field(default_factory=ScaleUp)
+
+    def place(self, kind: Sequence[PodInfo]) -> None:
+        """Place pods of one kind.
+
+        One unschedulable pod speaks for its kind, so a large workload need not wait until the
+        scheduler has tried every replica.
+        """
+        simulation, result = self.simulation, self.result
+        may_add = any(is_unschedulable(each.pod) for each in kind)
         names, reason = [each.name for each in simulation.cluster.snapshot()], ""
-        for pod in pods:
+        for pod in kind:
             if nominated := pod.pod.status.nominated_node_name:
+                simulation.put(pod, nominated)
                 result.awaited.add(nominated)
                 continue
             if not reason:
-                if name := simulation.place(pod, names):
+                if name := simulation.place(pod, names) or self._take_back(pod, names):
                     result.awaited.add(name)
+                    result.placed.append(pod.pod)
                 elif may_add:
-                    reason = _add_node(simulation, pod, groups, daemon_pods, result, names)
+                    if reason := self._add_node(pod, names):
+                        result.stuck.append(pod)
                 else:
                     break
             if reason and is_unschedulable(pod.pod):
                 result.refused.append((pod.pod, reason))
-    return result
 
-
-def _add_node(
-    simulation: Simulation,
-    pod: PodInfo,
-    groups: Sequence[NodeGroup],
-    daemon_pods: DaemonPods,
-    result: ScaleUp,
-    names: list[str],
-) -> str:
-    """Put a pod on a new node, which joins `result` and `names`; or return why none fits."""
-    reasons = []
-    for group in groups:
-        problems: set[str] = set()
-        for number in group.next_numbers(result.added.get(group.name, set())):
+    def _take_back(self, pod: PodInfo, names: list[str]) -> str:
+        """Put a pod on a draining node, which joins `names`; return its name, or ""."""
+        simulation = self.simulation
+        for name, (node, pods) in self.draining.items():
+            if name in self.result.awaited or not any(each.has(name) for each in self.groups):
+                continue
             mark = simulation.mark()
-            node = simulation.add_node(new_node(group, number), daemon_pods)
-            rejected = simulation.rejection(pod, node)
-            if rejected is None:
-                simulation.put(pod, node)
-                result.added.setdefault(group.name, set()).add(number)
-                result.triggers.append((pod.pod, group.name))
-                names.append(node.name)
-                return ""
+            for each in pods:
+                simulation.put(each, name)
+            simulation.add_node(with_taints(node), self.daemon_pods)
+            if simulation.place(pod, [name]):
+                names.append(name)
+                return name
             simulation.undo(mark)
-            problems.update(rejected.reasons)
-        text = ", ".join(sorted(problems)) or f"{GROUP_IS_FULL} ({group.maximum})"
-        reasons.append(f'group "{group.name}": {text}')
-    return "; ".join(reasons) or "there is no node group"
+        return ""
+
+    def _add_node(self, pod: PodInfo, names: list[str]) -> str:
+        """Put a pod on a new node of the first group that fits it; or return why there is none."""
+        simulation, result, reasons = self.simulation, self.result, []
+        for group in self.groups:
+            added, problems = result.added.get(group.name, set()), set[str]()
+            for number in group.next_numbers(added):
+                mark = simulation.mark()
+                node = simulation.add_node(new_node(group, number), self.daemon_pods)
+                rejected = simulation.rejection(pod, node)
+                if rejected is None and not group.is_full(added):
+                    simulation.put(pod, node.name)
+                    result.added.setdefault(group.name, added).add(number)
+                    result.triggers.append((pod.pod, group.name))
+                    names.append(node.name)
+                    return ""
+                simulation.undo(mark)
+                if rejected is None:
+                    problems.add(f"{GROUP_IS_FULL} ({group.maximum})")
+                    result.awaited.update(self._empty_like(group, number))
+                else:
+                    problems.update(rejected.reasons)
+            reasons.append(f'group "{group.name}": {", ".join(sorted(problems))}')
+        return "; ".join(reasons) or "there is no node group"
+
+    def _empty_like(self, group: NodeGroup, number: int) -> Iterator[str]:
+        """Yield the empty nodes of a number's zone, which would be added again if they went.
+
+        They differ from their template, such as by a taint. One that is cordoned or not Ready is
+        worth replacing.
+        """
+        for member in (each for each in group.members if (each - number) % group.zones == 0):
+            info = self.simulation.cluster.node(group.node_name(member))
+            if info is None or info.node is None or workload(info):
+                continue
+            if not any(
+                each.key.startswith("node.kubernetes.io/") for each in info.node.spec.taints
+            ):
+                yield info.name

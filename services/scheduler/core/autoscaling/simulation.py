@@ -31,6 +31,15 @@ def is_daemon(pod: Pod) -> bool:
     return owner is not None and owner.kind in ("DaemonSet", "Node")
 
 
+def workload(node: NodeInfo) -> list[PodInfo]:
+    """Return the pods that would need another node."""
+    return [
+        each
+        for each in node.pods.values()
+        if each.pod.metadata.deletion_timestamp is None and not is_daemon(each.pod)
+    ]
+
+
 def new_node(group: NodeGroup, number: int) -> Node:
     return msgspec.convert(group.template(number), Node)
 
@@ -58,8 +67,8 @@ class Simulation:
         while len(self._undo) > mark:
             self._undo.pop()()
 
-    def add_node(self, node: Node, daemon_pods: DaemonPods) -> NodeInfo:
-        """Add or replace a node, with the DaemonSet pods that fit on it."""
+    def set_node(self, node: Node) -> NodeInfo:
+        """Add or replace a node."""
         name, cluster = node.metadata.name, self.cluster
         old = cluster.node(name)
         if old is not None and old.node is not None:
@@ -69,24 +78,35 @@ class Simulation:
         cluster.set_node(node)
         info = cluster.node(name)
         assert info is not None
+        return info
+
+    def add_node(self, node: Node, daemon_pods: DaemonPods) -> NodeInfo:
+        """Add or replace a node, with the DaemonSet pods that fit on it."""
+        info = self.set_node(node)
         if not any(is_daemon(each.pod) for each in info.pods.values()):
             for pod in map(PodInfo.of, daemon_pods(node)):
                 if self.rejection(pod, info) is None:
-                    self.put(pod, info)
+                    self.put(pod, info.name)
         return info
 
     def remove_node(self, node: NodeInfo) -> None:
         """Remove a node and its pods."""
         assert node.node is not None
         for pod in list(node.pods.values()):
-            self.cluster.unassign(pod.uid)
-            self._undo.append(partial(self.cluster.put, pod, node.name))
+            self.remove_pod(pod)
         self._undo.append(partial(self.cluster.set_node, node.node))
         self.cluster.remove_node(node.name)
 
-    def put(self, pod: PodInfo, node: NodeInfo) -> None:
-        self.cluster.put(pod, node.name)
-        self._undo.append(partial(self.cluster.unassign, pod.uid))
+    def remove_pod(self, pod: PodInfo) -> None:
+        if name := self.cluster.node_of(pod.uid):
+            self.cluster.unassign(pod.uid)
+            self._undo.append(partial(self.cluster.put, pod, name))
+
+    def put(self, pod: PodInfo, name: str) -> None:
+        """Put a pod on a node, unless it is there."""
+        if self.cluster.node_of(pod.uid) != name:
+            self.cluster.put(pod, name)
+            self._undo.append(partial(self.cluster.unassign, pod.uid))
 
     def rejection(self, pod: PodInfo, node: NodeInfo) -> Rejection | None:
         """Return why the scheduler would not put a pod on a node. Raises PluginError."""
@@ -96,19 +116,23 @@ class Simulation:
                 return rejected
         return first_rejection(pod, node, profile)
 
-    def place(self, pod: PodInfo, names: list[str]) -> str:
+    def place(self, pod: PodInfo, names: list[str], beside: Sequence[PodInfo] = ()) -> str:
         """Put a pod on the last of the nodes that fits; return its name, or "".
 
-        The nodes that no further pod of this kind can fit are removed from `names`.
+        It must fit even if the pods `beside` it get there first. The nodes that no further pod of
+        this kind can fit are removed from `names`.
         """
         for index in reversed(range(len(names))):
             node = self.cluster.node(names[index])
             if node is None or node.node is None:
                 del names[index]
-            elif (rejected := self.rejection(pod, node)) is None:
-                self.put(pod, node)
+                continue
+            with self.cluster.with_pods(beside, node.name):
+                rejected = self.rejection(pod, node)
+            if rejected is None:
+                self.put(pod, node.name)
                 return node.name
-            elif rejected.plugin != _SPREAD:
+            if rejected.plugin != _SPREAD:
                 del names[index]
         return ""
 

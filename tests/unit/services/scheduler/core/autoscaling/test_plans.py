@@ -1,7 +1,6 @@
 """The node autoscaler's decisions."""
 
 from collections.abc import Mapping, Sequence
-from collections.abc import Set as AbstractSet
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -11,7 +10,12 @@ import pytest
 from pybernetes.api.core_v1 import Node, PersistentVolume, Pod
 from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.machinery import local_volumes
-from pybernetes.machinery.node_autoscaling import SAFE_TO_EVICT, SCALE_DOWN_DISABLED, TO_BE_DELETED
+from pybernetes.machinery.node_autoscaling import (
+    SAFE_TO_EVICT,
+    SCALE_DOWN_DISABLED,
+    SCALE_DOWN_FAILED,
+    TO_BE_DELETED,
+)
 from pybernetes.machinery.node_groups import NodeGroup
 from pybernetes.services.scheduler.core.autoscaling import scale_down, scale_up
 from pybernetes.services.scheduler.core.autoscaling.scale_down import Policy, ScaleDown
@@ -27,6 +31,12 @@ from tests.support.builders import node_tree, pod_tree
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 POLICY = Policy(delay_s=60, threshold=0.5)
 HOSTNAME = "kubernetes.io/hostname"
+WEB = {"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": HOSTNAME}
+SPREAD: Any = {
+    "topologySpreadConstraints": [{**WEB, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}]
+}
+CREATED = {"creationTimestamp": NOW.isoformat()}
+ENDING = {"deletionTimestamp": NOW.isoformat()}
 
 
 def node(number: int, drained_s: int | None = None, **annotations: str) -> Node:
@@ -71,6 +81,9 @@ class World:
             self.cluster.set_node(each)
         for one in pods:
             self.cluster.set_pod(one)
+        self.terminating = {
+            x.metadata.uid: end for x in pods if (end := x.metadata.deletion_timestamp)
+        }
         self.group = NodeGroup(
             "n",
             1,
@@ -88,20 +101,28 @@ class World:
             return [pod(new.metadata.name, daemon_cpu, owner="DaemonSet")] if daemon_cpu else []
 
         before = self._placement()
-        result = scale_up.plan(self.simulation, map(PodInfo.of, pending), [self.group], daemons)
+        result = scale_up.plan(
+            self.simulation,
+            map(PodInfo.of, pending),
+            [self.group],
+            daemons,
+            terminating=self.terminating,
+            now=NOW,
+        )
         self.simulation.undo()
         assert self._placement() == before
         return result
 
-    def down(self, unneeded_s: int = 60, awaited: AbstractSet[str] = frozenset()) -> ScaleDown:
+    def down(self, unneeded_s: int = 60, up: ScaleUp | None = None) -> ScaleDown:
         before = self._placement()
         result = scale_down.plan(
             self.simulation,
+            up or ScaleUp(),
             [self.group],
+            lambda _node: (),
             self.pdbs,
             POLICY,
-            awaited=awaited,
-            unneeded_since=dict.fromkeys(before, NOW - timedelta(seconds=unneeded_s)),
+            since=dict.fromkeys(before, NOW - timedelta(seconds=unneeded_s)),
             now=NOW,
         )
         self.simulation.undo()
@@ -128,8 +149,7 @@ def test_daemon_set_pods_take_room_on_new_nodes() -> None:
 
 
 def test_anti_affinity_gives_each_pod_a_node() -> None:
-    term = {"labelSelector": {"matchLabels": {"app": "web"}}, "topologyKey": HOSTNAME}
-    affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}
+    affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [WEB]}}
     pods = [pod(name, "1m", affinity=affinity) for name in "abc"]
     assert World([node(1)]).up(*pods).added == {"n": {2, 3}}
 
@@ -155,17 +175,17 @@ def test_refusals_name_the_filter_or_the_maximum() -> None:
 def test_empty_nodes_above_the_minimum_go_together_after_the_delay() -> None:
     world = World([node(1), node(2), node(3), node(4)], pod("agent", "900m", 2, owner="DaemonSet"))
     assert world.down(59).taint == []
-    assert names(world.down(awaited={"n-4"}).taint) == ["n-2", "n-3"]
+    assert names(world.down(up=ScaleUp(awaited={"n-4"})).taint) == ["n-2", "n-3"]
 
 
 def test_nodes_with_pods_are_drained_one_at_a_time() -> None:
     result = World([node(1), node(2), node(3)], pod("a", "100m", 2), pod("b", "100m", 3)).down()
-    assert (names(result.taint), set(result.unneeded_since)) == (["n-2"], {"n-2", "n-3"})
+    assert (names(result.taint), set(result.since)) == (["n-2"], {"n-2", "n-3"})
 
 
 def test_a_node_that_takes_the_pods_of_another_stays() -> None:
     pods = pod("full", "1", 1), pod("a", "100m", 2), pod("b", "200m", 3)
-    assert set(World([node(1), node(2), node(3)], *pods).down().unneeded_since) == {"n-2"}
+    assert set(World([node(1), node(2), node(3)], *pods).down().since) == {"n-2"}
 
 
 @pytest.mark.parametrize(
@@ -175,6 +195,7 @@ def test_a_node_that_takes_the_pods_of_another_stays() -> None:
         (pod("a", "1m", 2, owner=""), "pod default/a has no controller"),
         (pod("a", "1m", 2, meta={"annotations": {SAFE_TO_EVICT: "false"}}), "safe-to-evict=false"),
         (pod("a", "1m", 2, nodeSelector={"zone": "b"}), "pod default/a fits on no other node"),
+        (pod("a", "1m", 2, tolerations=[{"operator": "Exists"}]), "so it could return"),
         (pod("a", "1m", 2, owner="", meta={"annotations": {SAFE_TO_EVICT: "true"}}), "drained"),
     ],
 )
@@ -200,14 +221,14 @@ def test_an_exhausted_pdb_prevents_a_drain_and_ends_one_only_in_time(
     world = World([node(1), node(2, drained_s)], pod("a", "1m", 2))
     tree = {"metadata": {"namespace": "default"}, "spec": {"selector": {}}}
     world.pdbs["default/web"] = msgspec.convert(tree, PodDisruptionBudget)
-    result = world.down()
+    result = world.down(drained_s or 60)
     assert (result.taint, names(result.evict)) == ([], evicted)
     assert bool(result.untaint) == (drained_s == 121)
 
 
 def test_a_drain_evicts_the_workload_then_the_daemons_then_removes_the_node() -> None:
     nodes, daemon = [node(1), node(2, 5)], pod("agent", "1m", 2, owner="DaemonSet")
-    ending = pod("a", "1m", 2, meta={"deletionTimestamp": NOW.isoformat()})
+    ending = pod("a", "1m", 2, meta=ENDING)
     steps = [[pod("a", "1m", 2), daemon], [ending, daemon], [daemon], []]
     results = [World(nodes, *pods).down(0) for pods in steps]
     assert [(names(each.evict), names(each.remove)) for each in results] == [
@@ -216,3 +237,61 @@ def test_a_drain_evicts_the_workload_then_the_daemons_then_removes_the_node() ->
         (["agent"], []),
         ([], ["n-2"]),
     ]
+
+
+def test_a_replacement_that_waits_for_the_drained_node_to_go_gets_no_node() -> None:
+    nodes, stays = [node(1), node(2, 5)], pod("a", "1m", 1, **SPREAD)
+    assert names(World(nodes, stays, pod("b", "1m", 2, **SPREAD)).down().evict) == ["b"]
+    result = World(nodes, stays).up(pod("c", "1m", **SPREAD))
+    assert (result.added, result.awaited) == ({}, {"n-1"})
+
+
+def test_pods_that_must_move_together_keep_their_node_if_a_pdb_allows_only_one() -> None:
+    pods = [pod(f"p{each}", "1m", 1 + each % 2, **SPREAD) for each in range(4)]
+    world = World([node(1), node(2)], *pods)
+    assert names(world.down().taint) == ["n-2"]
+    tree = {
+        "metadata": {"namespace": "default"},
+        "spec": {"selector": {}},
+        "status": {"disruptionsAllowed": 1},
+    }
+    world.pdbs["default/web"] = msgspec.convert(tree, PodDisruptionBudget)
+    assert "would have to move together" in world.down().statuses["n-2"]
+
+
+def test_a_draining_node_is_taken_back_before_another_is_added() -> None:
+    world = World([node(1), node(2, 5)], pod("full", "1", 1))
+    up = world.up(pod("a", "1"))
+    assert (up.added, names(world.down(up=up).untaint)) == ({}, ["n-2"])
+
+
+@pytest.mark.parametrize(("left_s", "added"), [(30, {}), (600, {"n": {2}}), (-60, {"n": {2}})])
+def test_a_pod_waits_only_for_one_that_is_about_to_end(left_s: int, added: object) -> None:
+    meta = {"deletionTimestamp": (NOW + timedelta(seconds=left_s)).isoformat()}
+    assert World([node(1)], pod("old", "1", 1, meta=meta)).up(pod("a", "1")).added == added
+
+
+def test_an_empty_node_stays_if_a_pending_pod_would_get_it_again() -> None:
+    tainted = msgspec.convert(node_tree("n-2", taints=["startup=yes:NoSchedule"], cpu="1"), Node)
+    world = World([node(1), tainted], pod("full", "1", 1), maximum=2)
+    assert names(world.down().taint) == ["n-2"]
+    assert world.down(up=world.up(pod("a", "1"))).taint == []
+
+
+def test_a_pod_is_evicted_once_the_previous_one_has_been_replaced() -> None:
+    nodes, pods = [node(1), node(2, 5)], [pod("a", "2m", 2), pod("b", "1m", 2)]
+    world = World(nodes, *pods)
+    assert names(world.down().evict) == ["a"]
+    assert world.down(up=world.up(pod("new", "1m", meta=CREATED))).evict == []
+    assert (
+        World(nodes, *pods, pod("c", "1m", 2, owner="StatefulSet", meta=ENDING)).down().evict == []
+    )
+
+
+def test_a_drain_that_is_given_up_is_not_repeated_until_the_workloads_change() -> None:
+    returned = pod("a", "1m", 2, meta=CREATED)
+    result = World([node(1), node(2, 5)], returned).down()
+    assert result.statuses["n-2"] == "pod default/a was put on it during the drain"
+    nodes = [node(1), node(2, None, **{SCALE_DOWN_FAILED: result.workloads})]
+    assert World(nodes, returned).down().taint == []
+    assert names(World(nodes, returned, pod("b", "1m", 1)).down().taint) == ["n-2"]

@@ -1,0 +1,96 @@
+"""Predicts a node's drain as the scheduler will see it.
+
+The scheduler picks among the nodes that fit, so a prediction holds for one pod only. Pods therefore
+move one at a time, and the rest is predicted anew after each. Meanwhile the tainted node is still a
+topology domain: a strict spread may reject a replacement until the node has been removed. Such pods
+are evicted last and together, and must then fit in whichever order the scheduler takes them.
+"""
+
+from collections.abc import Sequence
+from dataclasses import field, replace
+from typing import Final
+
+from msgspec import structs
+
+from pybernetes.api.core_v1 import Node, Taint
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.node_autoscaling import TO_BE_DELETED
+
+from ..framework import NodeInfo, PodInfo
+from .simulation import Simulation, by_kind, workload
+
+TAINT: Final = Taint(key=TO_BE_DELETED, effect="NoSchedule")
+
+
+@dataclass(slots=True)
+class Drain:
+    """Where a node's workload would go."""
+
+    moving: list[PodInfo] = field(default_factory=list)
+    """The pods that can be replaced while the node exists, in the order of eviction."""
+    last: list[PodInfo] = field(default_factory=list)
+    """The pods whose replacements wait until the node has been removed."""
+    receivers: set[str] = field(default_factory=set)
+    """The names of the nodes that get these pods."""
+
+
+def drain_taint(node: Node) -> Taint | None:
+    return next((each for each in node.spec.taints if each.key == TO_BE_DELETED), None)
+
+
+def with_taints(node: Node, *own: Taint) -> Node:
+    """Return the node with these taints of the autoscaler, and those of others."""
+    taints = (*(each for each in node.spec.taints if each.key != TO_BE_DELETED), *own)
+    return structs.replace(node, spec=structs.replace(node.spec, taints=taints))
+
+
+def predict(simulation: Simulation, node: NodeInfo, targets: Sequence[str]) -> Drain | PodInfo:
+    """Drain and remove a node in the simulation; or return a pod that would stay Pending.
+
+    The last of `targets` is tried first. Raises PluginError.
+    """
+    assert node.node is not None
+    drain = Drain(last=workload(node))
+    if drain.last:
+        simulation.set_node(with_taints(node.node, TAINT))
+    while _move(simulation, drain, targets):  # a moved pod may attract another, or lift a skew
+        pass
+    simulation.remove_node(node)
+    kinds = by_kind(map(_unbound, drain.last))
+    for kind in kinds:
+        mark, names = simulation.mark(), list(targets)
+        rivals = [pod for other in kinds if other is not kind for pod in other]
+        for pod in kind:
+            # With pod affinity, the room depends on where the scheduler puts the first of them.
+            if pod.terms.affinity or not simulation.place(pod, names, beside=rivals):
+                return pod
+        simulation.undo(mark)
+    for kind in kinds:
+        names = list(targets)
+        drain.receivers.update(simulation.place(pod, names) for pod in kind)
+    return drain
+
+
+def _move(simulation: Simulation, drain: Drain, targets: Sequence[str]) -> bool:
+    """Move the pods of `drain.last` that fit elsewhere now; return whether there were any."""
+    kinds, count = by_kind(drain.last), len(drain.last)
+    drain.last = []
+    for kind in kinds:
+        names = list(targets)
+        for pod in kind:
+            mark = simulation.mark()
+            simulation.remove_pod(pod)
+            if name := simulation.place(_unbound(pod), names):
+                drain.moving.append(pod)
+                drain.receivers.add(name)
+            else:
+                simulation.undo(mark)
+                drain.last.append(pod)
+    return len(drain.last) < count
+
+
+def _unbound(info: PodInfo) -> PodInfo:
+    """Return a pod as its replacement would be: without a node."""
+    return replace(
+        info, pod=structs.replace(info.pod, spec=structs.replace(info.pod.spec, node_name=""))
+    )
