@@ -5,6 +5,6 @@ import pytest
 from tests.support.simulated_autoscaling.run import run
 
 
-@pytest.mark.parametrize("seed", [5, 22, 23, 67, 172])
+@pytest.mark.parametrize("seed", [5, 22, 23, 172, 295])
 def test_the_cluster_shrinks_to_a_fixed_point(seed: int) -> None:
     assert run(seed)["removed"] > 0

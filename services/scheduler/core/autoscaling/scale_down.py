@@ -112,7 +112,7 @@ def plan(
     for name, pods, drain in _unneeded(simulation, order, pdbs, trigger, result.statuses):
         node, start = nodes[name], since.get(name, now)
         if taint := drain_taint(node):
-            if _is_held(pods, now):
+            if any(_is_ending(each, now) and _is_replaced_later(each) for each in pods):
                 start = now
             elif now - start > STALL_MAX and (left := _evictable(pods)):
                 limit = f"{STALL_MAX.total_seconds():.0f} s"
@@ -210,10 +210,10 @@ def _unneeded(
         simulation.undo(mark)
 
 
-def _is_held(pods: Iterable[Pod], now: datetime) -> bool:
-    """Whether a pod is ending whose replacement is yet to come; only a ReplicaSet does not wait."""
-    owners = (controller_of(each) for each in pods if _is_ending(each, now) and not is_daemon(each))
-    return any(each is not None and each.kind != "ReplicaSet" for each in owners)
+def _is_replaced_later(pod: Pod) -> bool:
+    """Whether a pod's replacement is created only once it has ended; a ReplicaSet does not wait."""
+    owner = controller_of(pod)
+    return owner is not None and owner.kind != "ReplicaSet" and not is_daemon(pod)
 
 
 def _next_evictions(drain: Drain, taint: Taint, up: ScaleUp, pdbs: PdbIndex) -> list[Pod]:
@@ -254,7 +254,12 @@ def _evictable(pods: Iterable[Pod]) -> list[Pod]:
 
 def _checksum(cluster: Cluster, up: ScaleUp, pdbs: PdbIndex) -> str:
     """Return a checksum of the PDBs, and of the number of pods of each controller."""
-    pods = [each.pod for node in cluster.snapshot() for each in workload(node)]
+    pods = [
+        pod
+        for node in cluster.snapshot()
+        for pod in (each.pod for each in node.pods.values())
+        if _is_replaced_later(pod) or not (is_daemon(pod) or pod.metadata.deletion_timestamp)
+    ]
     pods += (pod for pod, _ in up.refused)
     counts = Counter((controller_of(each) or each.metadata).uid for each in pods)
     counts.update({key: pdb.metadata.generation for key, pdb in pdbs.items()})
