@@ -35,7 +35,7 @@ from ..cluster import Cluster
 from ..disruption_budgets import PdbIndex
 from ..framework import NodeInfo, PodInfo
 from .drain import TAINT, Drain, drain_taint, predict
-from .scale_up import ScaleUp, would_trigger
+from .scale_up import ScaleUp, rival
 from .simulation import DaemonPods, Simulation, controller_of, is_daemon, workload
 
 STALL_MAX: Final = timedelta(seconds=120)
@@ -108,8 +108,8 @@ def plan(
                 turn = bool(workload(info)) if drain_taint(info.node) else 2
                 candidates.append((turn, since.get(name, now), _utilization(info), name))
     order = [name for *_, name in sorted(candidates)]
-    trigger, is_draining = partial(would_trigger, simulation, up, groups, daemon_pods), False
-    for name, pods, drain in _unneeded(simulation, order, pdbs, trigger, result.statuses):
+    rival_of, is_draining = partial(rival, simulation, up, groups, daemon_pods), False
+    for name, pods, drain in _unneeded(simulation, order, pdbs, rival_of, result.statuses):
         node, start = nodes[name], since.get(name, now)
         if taint := drain_taint(node):
             if any(_is_ending(each, now) and _is_replaced_later(each) for each in pods):
@@ -177,7 +177,7 @@ def _unneeded(
     simulation: Simulation,
     order: Sequence[str],
     pdbs: PdbIndex,
-    trigger: Callable[[], Pod | None],
+    rival_of: Callable[[str], Pod | None],
     statuses: dict[str, str],
 ) -> Iterator[tuple[str, list[Pod], Drain]]:
     """Yield the nodes that can go in this order, with their pods; set the others' `statuses`."""
@@ -201,8 +201,8 @@ def _unneeded(
             statuses[name] = (
                 "its pods would have to move together, which a PodDisruptionBudget forbids"
             )
-        elif drain.receivers and (pod := trigger()):
-            statuses[name] = f"moving its pods would trigger a scale-up for pod {_title(pod)}"
+        elif drain.receivers and (pod := rival_of(name)):
+            statuses[name] = f"the Pending pod {_title(pod)} would compete with its pods for a node"
         else:
             receivers |= drain.receivers
             yield name, pods, drain

@@ -6,7 +6,7 @@ before another is added.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import field
+from dataclasses import field, replace
 from datetime import datetime, timedelta
 from typing import Final
 
@@ -92,16 +92,26 @@ def plan(
     return packing.result
 
 
-def would_trigger(
-    simulation: Simulation, up: ScaleUp, groups: Sequence[NodeGroup], daemon_pods: DaemonPods
+def rival(
+    simulation: Simulation,
+    up: ScaleUp,
+    groups: Sequence[NodeGroup],
+    daemon_pods: DaemonPods,
+    removed: str,
 ) -> Pod | None:
-    """Return a refused pod that would get a node in the simulation as it is now."""
-    added = {group: set(numbers) for group, numbers in up.added.items()}
-    mark, packing = simulation.mark(), _Packing(simulation, groups, daemon_pods, {}, ScaleUp(added))
+    """Return a refused pod that gets room or a node, now that the simulation has removed a node.
+
+    It would compete with the replacements of that node's pods, or bring the node back.
+    """
+    if not up.stuck:
+        return None
+    groups = [replace(each, maximum=each.maximum + each.has(removed)) for each in groups]
+    result = ScaleUp({group: set(numbers) for group, numbers in up.added.items()})
+    mark, packing = simulation.mark(), _Packing(simulation, groups, daemon_pods, {}, result)
     for each in up.stuck:
         packing.place([each])
     simulation.undo(mark)
-    return next((pod for pod, _ in packing.result.triggers), None)
+    return next(iter(result.placed or [pod for pod, _ in result.triggers]), None)
 
 
 @dataclass(slots=True)
