@@ -14,6 +14,7 @@ from pybernetes.component.progress import Progress
 from pybernetes.machinery.node_groups import NodeGroup
 
 from ..core.autoscaling import scale_down, scale_up
+from ..core.autoscaling.drain import drain_taint
 from ..core.autoscaling.scale_down import Policy, ScaleDown
 from ..core.autoscaling.scale_up import ScaleUp
 from ..core.autoscaling.simulation import Simulation, new_node
@@ -170,14 +171,16 @@ class Autoscaler:
             for number in group.members:
                 name = group.node_name(number)
                 node = self._observed.nodes.get("", name)
-                if node is None or any(each.key == NOT_READY for each in node.spec.taints):
-                    created = node.metadata.creation_timestamp if node else None
-                    since = created or before.get(name, now)
-                    if node is None or now < since + START_MAX:
+                since = (node.metadata.creation_timestamp if node else before.get(name)) or now
+                if now >= since + START_MAX:
+                    if node is None:
                         self._starting_since[name] = since
-                    if now < since + START_MAX:
-                        simulation.add_node(new_node(group, number), self._observed.daemon_pods)
-                        starting.add(name)
+                elif node is None or any(each.key == NOT_READY for each in node.spec.taints):
+                    self._starting_since[name] = since
+                    simulation.add_node(new_node(group, number), self._observed.daemon_pods)
+                    starting.add(name)
+                elif not drain_taint(node):  # its DaemonSet pods follow only once it is Ready
+                    simulation.add_node(node, self._observed.daemon_pods)
         return starting
 
     async def _remove(self, providers: dict[str, Provider], node: Node) -> None:

@@ -36,14 +36,14 @@ def generate(rng: random.Random) -> History:
             rng.choice([5, 10, 20, 30, 45]),
         )
         spec = _placement(rng, name, names)
-        applications.append(_workload(rng, kind, name, rng.randint(1, 4), 10 * cpu, spec))
+        applications.append(workload(rng, kind, name, rng.randint(1, 4), 10 * cpu, spec))
         if rng.random() < 0.4:
             budget = rng.choice([{"maxUnavailable": 1}, {"minAvailable": 1}, {"minAvailable": 2}])
             applications.append(_object("PodDisruptionBudget", name, budget))
     if rng.random() < 0.25:
         spec = {"tolerations": rng.choice([[], [{"operator": "Exists"}]])}
-        applications.append(_workload(rng, "DaemonSet", "agent", 0, 50, spec))
-    peak = _workload(rng, "ReplicaSet", "peak", rng.randint(2, 4), rng.choice([550, 700]), {})
+        applications.append(workload(rng, "DaemonSet", "agent", 0, 50, spec))
+    peak = workload(rng, "ReplicaSet", "peak", rng.randint(2, 4), rng.choice([550, 700]), {})
     restarts_s = [rng.uniform(5, 25) for _ in range(rng.choice([0, 0, 1, 3]))]
     return History(groups, peak, applications, restarts_s)
 
@@ -75,7 +75,7 @@ def _placement(rng: random.Random, name: str, names: list[str]) -> Json:
     return {"topologySpreadConstraints": spreads, "affinity": affinity, "tolerations": tolerations}
 
 
-def _workload(
+def workload(
     rng: random.Random, kind: str, name: str, replicas: int, millicores: int, spec: Json
 ) -> Json:
     container = {

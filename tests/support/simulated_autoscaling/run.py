@@ -118,9 +118,9 @@ class Trace:
             await asyncio.sleep(max(left_s, 1))
 
 
-def run(seed: int) -> Counter[str]:
-    """Return how often each thing happened. Raises Failed."""
-    history = generate(random.Random(seed))
+def run(seed: int, history: History | None = None) -> Counter[str]:
+    """Play a history, by default the seed's; count what happened. Raises Failed."""
+    history = history or generate(random.Random(seed))
     with tempfile.NamedTemporaryFile() as file:
         file.write(orjson.dumps({"nodes": history.groups}))
         file.flush()
@@ -171,9 +171,12 @@ def _could_run(api: Api, history: History) -> list[str]:
     profile = profile_of(cluster, ProfileSettings())
     for node in api.objects.list(Node):
         cluster.set_node(node)
-    pending = [PodInfo.of(each) for each in api.objects.list(Pod) if not each.spec.node_name]
-    for pod in filter(lambda each: each.spec.node_name, api.objects.list(Pod)):
-        cluster.set_pod(pod)
+    pending = []
+    for pod in api.objects.list(Pod):
+        if pod.spec.node_name:
+            cluster.set_pod(pod)
+        else:
+            pending.append(PodInfo.of(pod))
 
     def check() -> None:
         found.extend(

@@ -21,6 +21,7 @@ from functools import cache, partial
 from typing import Final
 
 from pybernetes.api.core_v1 import Node, PersistentVolume, Pod, Taint
+from pybernetes.api.policy_v1 import PodDisruptionBudget
 from pybernetes.machinery import durations, local_volumes
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.node_autoscaling import (
@@ -36,7 +37,7 @@ from ..disruption_budgets import PdbIndex
 from ..framework import NodeInfo, PodInfo
 from .drain import TAINT, Drain, drain_taint, predict
 from .scale_up import ScaleUp, rival
-from .simulation import DaemonPods, Simulation, controller_of, is_daemon, workload
+from .simulation import DaemonPods, Simulation, controller_of, is_daemon, owner_uid, workload
 
 STALL_MAX: Final = timedelta(seconds=120)
 """A drain that evicts no pod for this time is given up."""
@@ -165,12 +166,18 @@ def _blocker(
         if taint and _age_s(taint, pod.pod.metadata.creation_timestamp) >= TAINT_MIN_S:
             return f"pod {title} was put on it during the drain"
         for key in () if taint else pdbs.of(pod):  # a drain itself uses up the budget
-            if pdbs[key].status.disruptions_allowed < 1:
+            if not _allows_eviction(pdbs[key], pod.pod):
                 return f"PodDisruptionBudget {key} allows no eviction of pod {title}"
     failed = node.metadata.annotations.get(SCALE_DOWN_FAILED)
     if pods and failed and failed == workloads():
         return "its last drain was given up, and the workloads have not changed since"
     return ""
+
+
+def _allows_eviction(pdb: PodDisruptionBudget, pod: Pod) -> bool:
+    is_ready = any((each.type, each.status) == ("Ready", "True") for each in pod.status.conditions)
+    is_exempt = not is_ready and pdb.spec.unhealthy_pod_eviction_policy == "AlwaysAllow"
+    return is_exempt or pdb.status.disruptions_allowed > 0
 
 
 def _unneeded(
@@ -261,7 +268,7 @@ def _checksum(cluster: Cluster, up: ScaleUp, pdbs: PdbIndex) -> str:
         if _is_replaced_later(pod) or not (is_daemon(pod) or pod.metadata.deletion_timestamp)
     ]
     pods += (pod for pod, _ in up.refused)
-    counts = Counter((controller_of(each) or each.metadata).uid for each in pods)
+    counts = Counter(map(owner_uid, pods))
     counts.update({key: pdb.metadata.generation for key, pdb in pdbs.items()})
     return f"{zlib.crc32(repr(sorted(counts.items())).encode()):08x}"
 

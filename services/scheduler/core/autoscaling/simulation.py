@@ -25,6 +25,11 @@ def controller_of(pod: Pod) -> OwnerReference | None:
     return next((each for each in pod.metadata.owner_references if each.controller), None)
 
 
+def owner_uid(pod: Pod) -> str:
+    """Return the uid of a pod's controller; without one, its own."""
+    return (controller_of(pod) or pod.metadata).uid
+
+
 def is_daemon(pod: Pod) -> bool:
     """Whether a pod belongs to its node: a DaemonSet's pod or a static pod."""
     owner = controller_of(pod)
@@ -46,8 +51,7 @@ def new_node(group: NodeGroup, number: int) -> Node:
 
 def kind_of(pod: PodInfo) -> Hashable:
     """Return a key that is equal for pods that the filters treat alike."""
-    owner = controller_of(pod.pod)
-    return owner.uid if owner else pod.uid, pod.alike, pod.size, pod.claims, pod.device_claims
+    return owner_uid(pod.pod), pod.alike, pod.size, pod.claims, pod.device_claims
 
 
 class Simulation:
@@ -81,12 +85,12 @@ class Simulation:
         return info
 
     def add_node(self, node: Node, daemon_pods: DaemonPods) -> NodeInfo:
-        """Add or replace a node, with the DaemonSet pods that fit on it."""
+        """Add or replace a node, with the missing DaemonSet pods that fit on it."""
         info = self.set_node(node)
-        if not any(is_daemon(each.pod) for each in info.pods.values()):
-            for pod in map(PodInfo.of, daemon_pods(node)):
-                if self.rejection(pod, info) is None:
-                    self.put(pod, info.name)
+        owners = {owner_uid(each.pod) for each in info.pods.values()}
+        for pod in map(PodInfo.of, daemon_pods(node)):
+            if owner_uid(pod.pod) not in owners and self.rejection(pod, info) is None:
+                self.put(pod, info.name)
         return info
 
     def remove_node(self, node: NodeInfo) -> None:

@@ -226,6 +226,14 @@ def test_an_exhausted_pdb_prevents_a_drain_and_ends_one_only_in_time(
     assert bool(result.untaint) == (drained_s == 121)
 
 
+def test_an_unready_pod_keeps_no_node_if_its_pdb_always_allows_its_eviction() -> None:
+    world = World([node(1), node(2)], pod("a", "1m", 2))
+    spec = {"selector": {}, "unhealthyPodEvictionPolicy": "AlwaysAllow"}
+    tree = {"metadata": {"namespace": "default"}, "spec": spec}
+    world.pdbs["default/web"] = msgspec.convert(tree, PodDisruptionBudget)
+    assert names(world.down().taint) == ["n-2"]
+
+
 def test_a_drain_evicts_the_workload_then_the_daemons_then_removes_the_node() -> None:
     nodes, daemon = [node(1), node(2, 5)], pod("agent", "1m", 2, owner="DaemonSet")
     ending = pod("a", "1m", 2, meta=ENDING)
