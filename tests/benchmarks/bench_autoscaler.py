@@ -1,22 +1,26 @@
 """The node autoscaler: the time to a new real node, and to hundreds of simulated ones.
 
-Usage: bench_autoscaler.py [PODS]
+Usage: bench_autoscaler.py [PODS] [--baseline CHECKOUT] [--rounds N]
+
+With a baseline, which needs its own .venv (`make setup`), the two take turns with simulated nodes.
 """
 
+import argparse
 import asyncio
 import statistics
-import sys
 import tempfile
 import time
+from functools import partial
 from pathlib import Path
 
+import ratios
 from scale_load import NAMESPACE, POLL_S, CpuUsage, deployment, rolled_out
 
 from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Node, Pod
 from pybernetes.client.connect import connect
 from pybernetes.client.objects import ObjectsClient
-from tests.support.local_cluster import LocalCluster, run
+from tests.support.local_cluster import PYBERNETES, LocalCluster, run
 
 ROUNDS = 5
 PODS = 10_000
@@ -44,17 +48,18 @@ async def real(cluster: LocalCluster) -> None:
 
 
 async def _node_count(client: ObjectsClient) -> int:
-    return sum(bool(node.status.conditions) for node in (await client.list(Node)).items)
+    conditions = (each for x in (await client.list(Node)).items for each in x.status.conditions)
+    return sum((each.type, each.status) == ("Ready", "True") for each in conditions)
 
 
 def configure(file: Path, maximum: int) -> None:
     file.write_text(f"nodes: [{{max: {maximum}, capacity: {{cpu: {10 * PODS_PER_NODE}m}}}}]")
 
 
-async def simulated(cluster: LocalCluster, file: Path, pods: int) -> None:
-    """Create pods while the group's maximum is zero, then raise it."""
+async def simulated(cluster: LocalCluster, file: Path, pods: int, *, is_compared: bool) -> float:
+    """Create pods while the group's maximum is zero, then raise it; return the time to Ready."""
     needed = pods // PODS_PER_NODE
-    async with connect(cluster.kubeconfig) as client:
+    async with connect(cluster.kubeconfig, timeout_s=60) as client:
         await client.create(Deployment, deployment("web", pods), NAMESPACE)
         while (await client.get(Deployment, "web", NAMESPACE)).status.replicas < pods:  # noqa: ASYNC110
             await asyncio.sleep(5 * POLL_S)
@@ -67,13 +72,44 @@ async def simulated(cluster: LocalCluster, file: Path, pods: int) -> None:
         configure(file, 2 * needed)
         while await _node_count(client) < needed:  # noqa: ASYNC110
             await asyncio.sleep(5 * POLL_S)
+        ready_s = time.monotonic() - started_s
         report(f"{pods} pending pods have their {needed} Ready nodes")
-        await rolled_out(client, "web")
-        report(f"They run on {await _node_count(client)} nodes")
+        if not is_compared:
+            await rolled_out(client, "web")
+            report(f"They run on {await _node_count(client)} nodes")
+        return ready_s
+
+
+def simulated_s(program: Path, pods: int, *, is_compared: bool) -> float:
+    with tempfile.TemporaryDirectory() as directory:
+        cluster = LocalCluster(Path(directory, "simulated"), nodes=0, program=program)
+        configure(file := Path(directory, "groups.yaml"), 0)
+        try:
+            run(*cluster.up_command, f"--simulated-config={file}")
+            return asyncio.run(simulated(cluster, file, pods, is_compared=is_compared))
+        finally:
+            cluster.down()
+
+
+def compare(baseline: Path, pods: int, rounds: int) -> None:
+    commit = run("git", "-C", baseline, "rev-parse", "--short=7", "HEAD").strip()
+    measure = partial(simulated_s, pods=pods, is_compared=True)
+    values = [
+        measure(PYBERNETES) / measure(baseline / ".venv/bin/pybernetes") for _ in range(rounds)
+    ]
+    title = f"time to add nodes for {pods:,} pending pods"
+    ratios.record(title, f"Pybernetes {commit}", values, higher_is_better=False, target=0.6)
 
 
 def main() -> None:
-    pods = int(sys.argv[1]) if sys.argv[1:] else PODS
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("pods", nargs="?", type=int, default=PODS)
+    parser.add_argument("--baseline", type=Path, metavar="CHECKOUT")
+    parser.add_argument("--rounds", type=int, default=3)
+    arguments = parser.parse_args()
+    if arguments.baseline:
+        compare(arguments.baseline.resolve(), arguments.pods, arguments.rounds)
+        return
     with tempfile.TemporaryDirectory() as directory:
         cluster = LocalCluster(Path(directory, "real"))
         try:
@@ -81,16 +117,7 @@ def main() -> None:
             asyncio.run(real(cluster))
         finally:
             cluster.down()
-        cluster, file = (
-            LocalCluster(Path(directory, "simulated"), nodes=0),
-            Path(directory, "groups.yaml"),
-        )
-        configure(file, 0)
-        try:
-            run(*cluster.up_command, f"--simulated-config={file}")
-            asyncio.run(simulated(cluster, file, pods))
-        finally:
-            cluster.down()
+    simulated_s(PYBERNETES, arguments.pods, is_compared=False)
 
 
 if __name__ == "__main__":

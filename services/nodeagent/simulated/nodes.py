@@ -23,8 +23,8 @@ from ..core.simulated.nodes import NodeAddresses
 from ..core.simulated.settings import Group, Settings
 from .workers import work
 
-WORKERS: Final = 32
-"""The number of concurrent writes."""
+WORKERS: Final = 64
+"""Concurrent writes: as many as the scheduler's, so that new nodes keep up with pending pods."""
 HEARTBEATS: Final = 3
 """Heartbeats per `silence` period."""
 SILENCED_S: Final = 1
@@ -59,6 +59,8 @@ class Nodes:
         self._blocks = Blocks()
         self._due_s: dict[str, float] = {}
         """The time of each node's next heartbeat."""
+        self._written: dict[str, int] = {}
+        """The resourceVersion of each node's last patch. An older copy would be patched again."""
         self._unreachable: set[str] = set()
         self._queue: WorkQueue[str] = WorkQueue(rng=rng, moved=client.progress.moved)
         self._cache = informers.of(Node, label_selector=nodes.LABEL)
@@ -123,6 +125,7 @@ class Nodes:
         if new is None:
             self._blocks.release(name)
             self._due_s.pop(name, None)
+            self._written.pop(name, None)
             self._unreachable.discard(name)
             return
         if name not in self._blocks:
@@ -154,20 +157,23 @@ class Nodes:
             self._due_s.pop(name, None)
             self.on_reachable(name)
         await self._beat(node)
+        if int(node.metadata.resource_version) < self._written.get(name, 0):
+            return
         addresses = self._addresses(block)
         for subresource, patch in nodes.repair_patches(
             node, self._settings, addresses, self._clock.now()
         ):
-            await self._client.patch(
+            written = await self._client.patch(
                 Node, name, patch, patch_type=PatchType.STRATEGIC, subresource=subresource
             )
+            self._written[name] = int(written.metadata.resource_version)
 
     async def _beat(self, node: Node) -> None:
         """Renew a node's Lease if it is due, and schedule the next renewal."""
         name, now_s = node.metadata.name, self._clock.monotonic_s()
         if self._due_s.get(name, now_s) <= now_s:
             is_first = name not in self._due_s
-            await self._renew(node, self._settings.silence_s)
+            await self._renew(node, self._settings.silence_s, is_new=not node.status.conditions)
             next_s = now_s + self._settings.silence_s / HEARTBEATS
             self._due_s[name] = self._first_beat_s() if is_first else next_s
         self._queue.recheck_after(name, self._due_s[name] - now_s)
@@ -192,4 +198,7 @@ class Nodes:
                 await self._client.patch_raw(Lease.resource, name, tree, LEASE_NAMESPACE)
                 return
         tree["metadata"] |= {"name": name, "namespace": LEASE_NAMESPACE}
-        await self._client.create(Lease, tree, LEASE_NAMESPACE)
+        try:
+            await self._client.create(Lease, tree, LEASE_NAMESPACE)
+        except AlreadyExists:  # of an earlier node with this name, or from before a restart
+            await self._client.patch_raw(Lease.resource, name, tree, LEASE_NAMESPACE)

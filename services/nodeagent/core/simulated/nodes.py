@@ -105,10 +105,9 @@ def repair_patches(
 ) -> Iterator[tuple[str, Json]]:
     """Yield (subresource, patch) pairs that bring a Node to its desired state."""
     annotations = _annotations(addresses)
-    if not annotations.items() <= node.metadata.annotations.items():
-        yield "", {"metadata": {"annotations": annotations}}
-    if not node.spec.pod_cidr:
-        yield "", {"spec": {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}}
+    spec = {} if node.spec.pod_cidr else {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}
+    if spec or not annotations.items() <= node.metadata.annotations.items():
+        yield "", {"metadata": {"annotations": annotations}, "spec": spec}
     group = settings.group(node.metadata.labels.get(LABEL, ""))
     capacity = group.full_capacity if group else node.status.capacity or DEFAULT_CAPACITY
     node_status, node_conditions = _status(node, node.metadata.name, capacity, addresses, now)
