@@ -27,7 +27,7 @@ from ..core.autoscaling.drain import TAINT, with_taints
 from ..core.autoscaling.scale_down import ScaleDown
 from ..core.autoscaling.scale_up import ScaleUp
 
-WORKERS: Final = 16
+WORKERS: Final = 32
 """The number of concurrent writes."""
 EVENTS_MAX: Final = 100
 """The most events of one reason in one step."""
