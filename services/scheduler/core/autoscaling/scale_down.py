@@ -35,7 +35,7 @@ from pybernetes.machinery.taints import tolerates
 from ..cluster import Cluster
 from ..disruption_budgets import PdbIndex
 from ..framework import NodeInfo, PodInfo
-from .drain import TAINT, Drain, drain_taint, predict
+from .drain import TAINT, Drain, drain_taint, predict, with_taints
 from .scale_up import ScaleUp, rival
 from .simulation import DaemonPods, Simulation, controller_of, is_daemon, owner_uid, workload
 
@@ -201,6 +201,11 @@ def _unneeded(
             continue
         mark, pods = simulation.mark(), [each.pod for each in info.pods.values()]
         is_started = drain_taint(info.node) is not None
+        simulation.set_node(with_taints(info.node, TAINT))
+        for each in workload(info):
+            simulation.remove_pod(each)
+        first = rival_of(name)  # between the evictions and their replacements
+        simulation.undo(mark)
         drain = predict(simulation, info, targets)
         if isinstance(drain, PodInfo):
             statuses[name] = f"pod {_title(drain.pod)} fits on no other node"
@@ -208,7 +213,7 @@ def _unneeded(
             statuses[name] = (
                 "its pods would have to move together, which a PodDisruptionBudget forbids"
             )
-        elif drain.receivers and (pod := rival_of(name)):
+        elif drain.receivers and (pod := first or rival_of(name)):
             statuses[name] = f"the Pending pod {_title(pod)} would compete with its pods for a node"
         else:
             receivers |= drain.receivers

@@ -99,7 +99,7 @@ def rival(
     daemon_pods: DaemonPods,
     removed: str,
 ) -> Pod | None:
-    """Return a refused pod that gets room or a node, now that the simulation has removed a node.
+    """Return a refused pod that gets room or a node, now that the simulation has drained a node.
 
     It would compete with the replacements of that node's pods, or bring the node back.
     """
