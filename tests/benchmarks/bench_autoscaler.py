@@ -65,15 +65,16 @@ async def simulated(cluster: LocalCluster, file: Path, pods: int, *, is_compared
             await asyncio.sleep(5 * POLL_S)
         before, started_s = CpuUsage.now(cluster), time.monotonic()
 
-        def report(what: str) -> None:
+        def report(what: str) -> float:
+            elapsed_s = time.monotonic() - started_s
             cpu = CpuUsage.now(cluster).since(before, each=1)
-            print(f"{what} after {time.monotonic() - started_s:.1f} s; CPU: {cpu}", flush=True)
+            print(f"{what} after {elapsed_s:.1f} s; CPU: {cpu}", flush=True)
+            return elapsed_s
 
         configure(file, 2 * needed)
         while await _node_count(client) < needed:  # noqa: ASYNC110
             await asyncio.sleep(5 * POLL_S)
-        ready_s = time.monotonic() - started_s
-        report(f"{pods} pending pods have their {needed} Ready nodes")
+        ready_s = report(f"{pods} pending pods have their {needed} Ready nodes")
         if not is_compared:
             await rolled_out(client, "web")
             report(f"They run on {await _node_count(client)} nodes")

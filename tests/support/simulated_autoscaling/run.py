@@ -167,7 +167,7 @@ async def _play(history: History, file: Path, rng: random.Random) -> Trace:
 
 def _could_run(api: Api, history: History) -> list[str]:
     """Name the Pending pods that fit on a node, or on one that could be added."""
-    cluster, found = Cluster(), []
+    cluster, found = Cluster(), list[str]()
     profile = profile_of(cluster, ProfileSettings())
     for node in api.objects.list(Node):
         cluster.set_node(node)
