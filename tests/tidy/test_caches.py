@@ -29,6 +29,7 @@ FIXED_KEYS = {
     "services/nodeagent/runtime/process/host_view.py": "the host's paths",
     "services/proxy/client_addresses.py": "a limited number of IP addresses",
     "services/proxy/gateway/pools.py": "our own ALPN names",
+    "services/scheduler/core/autoscaling/scale_down.py": "no arguments",
     "services/store/core/key_value.py": "a limited number of integers",
     "services/store/raft/library.py": "a limited number of member IDs",
 }
