@@ -233,8 +233,7 @@ async def release_broken_version(api: Api, url: str, deployment: dict[str, Any])
     """Release a version that crashes, and send requests until it has been rolled back."""
     broken = copy.deepcopy(deployment)
     broken["metadata"]["annotations"] = {"pybernetes.io/auto-rollback": "true"}
-    # a template that was rolled back is not rolled out again, so each run has its own
-    program = f"raise SystemExit('release {os.urandom(4).hex()} is broken')"
+    program = "raise SystemExit('this release is broken')"
     broken["spec"]["template"]["spec"]["containers"][0]["command"] = ["python3", "-c", program]
     print("releasing a version that crashes, with automatic rollback, while requests run ...")
     await api.apply(broken)

@@ -27,7 +27,15 @@ STALLED: Final = "Stalled"
 """The condition by which kstatus, and so Helm and Flux, recognises a failure of any kind."""
 REJECTED: Final = "TemplateRejected"
 """The reason of `Stalled` while the spec has a template that was rolled back."""
+BLOCKED: Final = "RollbackBlocked"
+UNDONE: Final = "RollbackUndone"
+"""The reasons of `RolledBack` being false although a release has failed."""
+OVER_QUOTA: Final = "QuotaExceeded"
+"""The cause in the Status of a write that a ResourceQuota has no room for."""
+CHANGE_CAUSE: Final = "kubernetes.io/change-cause"
 FINGERPRINT_CHARACTERS: Final = 12
+BACKOFF_INITIAL: Final = timedelta(minutes=1)
+BACKOFF_MAX: Final = timedelta(hours=1)
 
 
 class Failure(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -44,13 +52,34 @@ class Rollback(msgspec.Struct, frozen=True, omit_defaults=True):
     """A workload's latest rollback."""
 
     revision: str
+    """The user's release."""
     failure: Failure
     generation: int
-    """The generation that failed; the template is restored only in this one."""
+    """The controller may rewrite the spec only in this generation."""
     acknowledged: bool = False
     """Whether a client has written the workload since. The API server sets it."""
     log: str = ""
     """The end of the failed container's log, which the API server adds and encrypts."""
+    restored: str = ""
+    """The revision that it returned to."""
+    at: datetime | None = None
+    """None in a record of data format 4, whose rollback is not watched."""
+    since: datetime | None = None
+    """When the first release that failed after the good revision began."""
+    recovered: bool = False
+    """Whether the good revision has been fully available since this release first failed."""
+    digests: dict[str, str] = {}
+    """The release's ConfigMaps and Secrets when it failed."""
+    changed: tuple[str, ...] = ()
+    """The good revision's ConfigMaps and Secrets that have changed since it was rolled out."""
+
+
+class Notice(msgspec.Struct, frozen=True):
+    """Why a revision runs although it has failed."""
+
+    revision: str
+    reason: str
+    message: str
 
 
 class State(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -58,18 +87,31 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
 
     good: str = ""
     """The revision to return to."""
+    good_digests: dict[str, str] = {}
+    """Its ConfigMaps and Secrets when its rollout completed."""
     candidate: str = ""
     """The revision that is rolling out, or is within its window."""
+    candidate_digests: dict[str, str] = {}
     started: datetime | None = None
     """When the candidate's rollout started or was resumed; None while it is paused."""
     completed: datetime | None = None
     rejected: tuple[str, ...] = ()
-    """The fingerprints of the templates that have failed since `good` was recorded."""
+    """The fingerprint of the user's release, once for each time that it has failed."""
     last: Rollback | None = None
+    notice: Notice | None = None
     rollbacks: int = 0
 
     def encode(self) -> str:
         return msgspec.json.encode(self).decode()
+
+    def rejects(self, template: msgspec.Struct) -> bool:
+        return bool(self.rejected) and self.rejected[-1] == fingerprint(template)
+
+    @property
+    def backoff(self) -> timedelta:
+        """How long after the last rollback the release may be tried again: at first at once."""
+        doublings = len(self.rejected) - 2
+        return timedelta() if doublings < 0 else min(BACKOFF_INITIAL * 2.0**doublings, BACKOFF_MAX)
 
 
 def state_of(annotations: Mapping[str, str]) -> State:
@@ -80,9 +122,9 @@ def state_of(annotations: Mapping[str, str]) -> State:
         return State()
 
 
-def fingerprint(template: msgspec.Struct) -> str:
-    """Identify a pod template, also when it has no revision."""
-    digest = hashlib.sha256(msgspec.json.encode(template, order="sorted"))
+def fingerprint(value: object) -> str:
+    """Return a short digest of a pod template, or of any other value."""
+    digest = hashlib.sha256(msgspec.json.encode(value, order="sorted"))
     return digest.hexdigest()[:FINGERPRINT_CHARACTERS]
 
 

@@ -54,6 +54,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     await status.start()
     context = ControllerContext(
         client,
+        client,
         caches,
         cluster_clock(),
         SystemIds(),

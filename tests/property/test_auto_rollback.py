@@ -1,6 +1,8 @@
-"""A bad release of each kind is rolled back exactly once, despite crashes and stale caches."""
+"""A bad release of each kind is rolled back once per attempt, despite crashes and stale caches."""
 
+import json
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any
 
@@ -25,9 +27,12 @@ from pybernetes.services.controller.core.workloads import (
     deployment,
     history,
     replicaset,
+    rollback,
+    rollback_actions,
     rollback_kinds,
     statefulset,
 )
+from pybernetes.services.controller.core.workloads.rollback_inputs import LookupNeeded
 from tests.support.controller_world import Faults, Loop, View, World
 
 KINDS = pytest.mark.parametrize("kind", [Deployment, StatefulSet, DaemonSet])
@@ -56,7 +61,17 @@ def reconcile(view: View, owner: Any) -> Iterator[Action]:
             observed = daemonset.Observed(owner, nodes, members, revisions, colliding, {}, now)
             roll = daemonset.reconcile
     by_name = {node.metadata.name: node for node in nodes}
-    return rollback_kinds.reconcile(observed, roll, owner.metadata.annotations, by_name, "")
+    annotations = owner.metadata.annotations
+    translated = rollback_kinds.translate(observed, annotations, by_name, is_refused=False)
+    while True:
+        try:
+            step = rollback.advance(translated, auto_rollback.state_of(annotations))
+        except LookupNeeded as dry_run:
+            translated.inputs.dry_runs.append((dry_run.request, None))
+        else:
+            return rollback_actions.reconcile(
+                translated, step, lambda each: roll(replace(observed, owner=each))
+            )
 
 
 def reconcile_set(view: View, owner: ReplicaSet) -> Iterator[Action]:
@@ -126,18 +141,21 @@ def outcome(world: World, kind: type[Any]) -> tuple[str, list[str], int]:
 @KINDS
 @settings(max_examples=12, deadline=None, derandomize=True)
 @given(st.lists(st.integers(0, 2), max_size=20), st.lists(st.integers(0, 4), max_size=30))
-def test_a_bad_release_is_rolled_back_once_even_if_it_is_applied_again(kind, crashes, lags):
+def test_a_bad_release_is_tried_twice_and_then_waits(kind, crashes, lags):
     world = running(kind)
     release(world, kind, "bad", Faults(crashes, lags))
     assert outcome(world, kind) == ("v1", ["v1", "v1"], 1)
     assert len(world.all(Pod)) == 2
 
     release(world, kind, "bad", Faults(crashes, lags))
-    assert outcome(world, kind) == ("bad", ["v1", "v1"], 1)
+    assert outcome(world, kind) == ("v1", ["v1", "v1"], 2)
+
+    release(world, kind, "bad", Faults(crashes, lags))
+    assert outcome(world, kind) == ("bad", ["v1", "v1"], 2)
     assert auto_rollback.is_rejected(world.one(kind, "web").status.conditions)
 
     release(world, kind, "v2", Faults(crashes, lags))
-    assert outcome(world, kind) == ("v2", ["v2", "v2"], 1)
+    assert outcome(world, kind) == ("v2", ["v2", "v2"], 2)
 
 
 @KINDS
@@ -161,6 +179,21 @@ def test_it_returns_to_the_last_revision_that_was_fully_available(kind):
     release(world, kind, "v2")
     release(world, kind, "bad")
     assert outcome(world, kind) == ("v2", ["v2", "v2"], 1)
+
+
+@KINDS
+def test_a_record_of_data_format_4_keeps_its_good_revision_and_count(kind):
+    world = running(kind)
+    for _ in range(3):
+        release(world, kind, "bad")
+    state = auto_rollback.state_of(world.one(kind, "web").metadata.annotations)
+    failure = {"reason": "CrashLoopBackOff", "message": "it exits", "pod": "a", "container": "c"}
+    last = {"revision": state.last.revision, "failure": failure, "generation": 2}
+    record = {"good": state.good, "rejected": state.rejected[:1], "last": last, "rollbacks": 7}
+    annotations = {auto_rollback.STATE: json.dumps(record)}
+    world.edit(kind, "web", {"metadata": {"annotations": annotations}})
+    world.settle()
+    assert outcome(world, kind) == ("v1", ["v1", "v1"], 8)
 
 
 @KINDS

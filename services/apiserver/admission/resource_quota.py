@@ -18,6 +18,7 @@ import orjson
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import device_claims, device_quota, errors, quota
+from pybernetes.machinery.auto_rollback import OVER_QUOTA
 from pybernetes.machinery.resource import Json, Resource
 
 from ..core import trees
@@ -66,7 +67,10 @@ class ResourceQuota:
                 self._charge(namespace, attributes)
             except charging.RefusedError as error:
                 name = trees.name_of(attributes.new) or attributes.shown_name
-                raise errors.forbidden(attributes.resource, name, str(error)) from None
+                refusal = errors.forbidden(attributes.resource, name, str(error))
+                if isinstance(error, charging.ExceededError):  # Differs: Kubernetes has no cause
+                    refusal.details["causes"] = [{"reason": OVER_QUOTA, "message": str(error)}]
+                raise refusal from None
 
     def _charge(self, namespace: str, attributes: Attributes) -> None:
         """Add the updated quotas to the write's transaction. Raises RefusedError."""

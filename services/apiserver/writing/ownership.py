@@ -12,7 +12,7 @@ from typing import Any, Final
 import orjson
 
 from pybernetes.component.clock import Clock
-from pybernetes.machinery import auto_rollback, errors, timestamps
+from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.errors import Conflict, Unexplained
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json, Resource
@@ -24,7 +24,6 @@ from pybernetes.schema.scheme import ResourceType
 
 from ..core import strategies, trees
 from ..core.resource import Strategy
-from ..core.resources import rollbacks
 from ..core.rules import checks
 from ..core.writing import client_side, versions
 
@@ -92,8 +91,6 @@ class Ownership:
                 self._now(),
                 convert=partial(versions.to_version, served),
             )
-        if manager == auto_rollback.MANAGER and not subresource:
-            managers = rollbacks.hand_over(managers, key)
         return entries.write(managers)
 
     def applied(

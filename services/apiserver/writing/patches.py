@@ -21,6 +21,7 @@ from pybernetes.schema.types import Type
 from ..core import trees
 from ..core.writing.patch_errors import converted
 from ..core.writing.patch_errors import refusal as refused
+from ..core.writing.rollback_ownership import without_unnamed
 from ..wire import json_bodies
 from ..wire.decode import Decoded, FieldValidation, normalised, tree_of
 from ..wire.json_bodies import JsonError
@@ -64,8 +65,9 @@ class PatchRequest:
 class Patch:
     """A patch that can be applied to an object of a type."""
 
-    def __init__(self, request: PatchRequest, type_: Type) -> None:
+    def __init__(self, request: PatchRequest, type_: Type, manager: str = "") -> None:
         """Raises BadRequest if the body is malformed."""
+        self._manager = manager
         self._type = request.type
         self._schema = type_
         self._changes, self._strict_errors = _read(request)
@@ -80,6 +82,8 @@ class Patch:
             return refused(orjson.dumps(self.applied_to(old)).decode(), why)
 
         shared, entries = self._merged(old), trees.at(old, _ENTRIES)
+        if is_strategic:
+            shared = without_unnamed(self._schema, shared, old, self._changes, self._manager)
         # managedFields are half of an object, and are never modified in place
         keeps_entries = entries and trees.at(shared, _ENTRIES) is entries
         patched = tree_of(

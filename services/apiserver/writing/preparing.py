@@ -14,6 +14,7 @@ from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.memo import memoized
 from pybernetes.machinery.resource import Json
+from pybernetes.schema.entries import APPLY, UPDATE, Manager
 from pybernetes.schema.equality import aligned
 from pybernetes.schema.normalise import normalise
 from pybernetes.schema.scheme import ResourceType
@@ -21,6 +22,7 @@ from pybernetes.schema.validate import validate, validate_update
 
 from ..core import strategies, trees
 from ..core.resource import Context, Requester, Strategy
+from ..core.resources.rollbacks import Workloads
 from ..core.writing import deletion, meta
 from ..core.writing.validated_specs import ValidatedSpecs
 from ..core.writing.validation import check_create, check_update
@@ -153,11 +155,15 @@ class Preparer:
         )
         if subresource != "status":
             self._validated.add(spec_key)
+        operation = UPDATE if entries is None else APPLY
         if entries is None:
             entries = self.ownership.updated(
                 served, old, new, sent_entries, options.manager, part or subresource
             )
         set_managed_fields(new, entries, comparable_old)
+        if isinstance(strategy, Workloads):
+            writer = Manager(options.manager, operation, resource.api_version, part or subresource)
+            strategy.after_update(served.type, new, old, writer)
         if deletion.is_removable(new, strategy):
             return Remove(new)
         return Leave() if _is_same(new, old) else Store(new)

@@ -193,7 +193,7 @@ class Registry:
     ) -> Written:
         """Patch an object, retrying on concurrent writes."""
         warnings: list[str] = []
-        patch = Patch(request, served.type)
+        patch = Patch(request, served.type, options.manager)
 
         def want(old: Json | None) -> Json:
             if old is None:

@@ -37,6 +37,8 @@ class ControllerContext:
     """The clients, caches and other dependencies that all controllers share."""
 
     client: ObjectsClient
+    own_client: ObjectsClient
+    """Has this component's identity, also in a controller whose `client` impersonates another."""
     caches: Caches
     clock: Clock
     ids: Ids

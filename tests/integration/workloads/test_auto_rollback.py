@@ -4,10 +4,12 @@ import json
 import os
 import subprocess
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
 
+from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import PersistentVolumeClaim, Pod
 from pybernetes.machinery import auto_rollback, conditions
 from pybernetes.operations.faults import PYBERNETES
@@ -81,8 +83,7 @@ def environments(pyb: Pyb) -> list[dict[str, str]]:
     return [{x.name: x.value for x in pod.spec.containers[0].env} for pod in pyb.list(Pod)]
 
 
-def why(kubeconfig: Path, pyb: Pyb, kind: str) -> str:
-    target = f"{kind.lower()}/{kind.lower()}"
+def why(kubeconfig: Path, pyb: Pyb, target: str) -> str:
     command = [*PYBERNETES, "why", target, f"--kubeconfig={kubeconfig}", "-n", pyb.namespace]
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout
 
@@ -97,7 +98,7 @@ def rollbacks(pyb: Pyb) -> list[int]:
     return [auto_rollback.state_of(each["annotations"]).rollbacks for each in metadata]
 
 
-def test_a_crashing_helm_release_is_rolled_back_once(pyb: Pyb, tmp_path: Path, helm: None) -> None:
+def test_a_crashing_helm_release_is_rolled_back(pyb: Pyb, tmp_path: Path, helm: None) -> None:
     good = [{"VERSION": "1", "OLD": ""}] * len(KINDS)
     pyb.kubectl("annotate", "namespace", pyb.namespace, "pybernetes.io/auto-rollback=true")
     pyb.settle()
@@ -115,13 +116,14 @@ def test_a_crashing_helm_release_is_rolled_back_once(pyb: Pyb, tmp_path: Path, h
     until(lambda: pyb.kubectl("get", "events").count("keeps exiting with code 3"), len(KINDS))
 
     log_line = "    | no such database\n"
-    assert log_line in why(pyb.kubeconfig, pyb, "StatefulSet")
+    assert log_line in why(pyb.kubeconfig, pyb, "statefulset/statefulset")
     assert "no such" not in pyb.kubectl("get", "events", "-o=yaml")
     pyb.kubectl("create", "role", "viewer", "--verb=get,list", "--resource=deployments,pods")
     account = f"--serviceaccount={pyb.namespace}:viewer"
     pyb.kubectl("create", "rolebinding", "viewer", "--role=viewer", account)
     viewer = pyb.kubeconfig_of("viewer")
-    report = until(lambda: "WARNING RolledBack" in (text := why(viewer, pyb, KINDS[0])) and text)
+    ask = partial(why, viewer, pyb, "deployment/deployment")
+    report = until(lambda: "WARNING RolledBack" in (text := ask()) and text)
     assert "pods/log" in report
     assert log_line not in report
 
@@ -129,17 +131,57 @@ def test_a_crashing_helm_release_is_rolled_back_once(pyb: Pyb, tmp_path: Path, h
     assert reverted.returncode == 0, reverted.stderr
     assert stalled(pyb) == [None] * len(KINDS)
 
-    again = release(pyb, tmp_path, "bad")
-    assert again.returncode == 1
-    assert "this template was rolled back" in again.stderr
-    until(lambda: stalled(pyb), ["TemplateRejected"] * len(KINDS))
-    pyb.settle()
-    assert environments(pyb) == good
+    assert release(pyb, tmp_path, "bad").returncode == 1
+    until(lambda: rollbacks(pyb), [2] * len(KINDS))
+    until(lambda: environments(pyb), good)
 
     fixed = release(pyb, tmp_path, "2")
     assert fixed.returncode == 0, fixed.stderr
     until(lambda: environments(pyb), [{"VERSION": "2"}] * len(KINDS))
-    assert rollbacks(pyb) == [1] * len(KINDS)
+    assert rollbacks(pyb) == [2] * len(KINDS)
+
+
+def apply(pyb: Pyb, file: Path, version: str, *env: str) -> None:
+    """Release three Deployments, with a renamed container. `pruned` has its own ConfigMap."""
+    for name, flags in (("client", ()), ("server", ("--server-side",)), ("pruned", ())):
+        settings = f"{name}-{version}" if name == "pruned" else name
+        obj = workload("Deployment", version, *env)
+        annotations = {auto_rollback.ENABLED: "true", auto_rollback.CHANGE_CAUSE: version}
+        obj["metadata"] = {"name": name, "annotations": annotations}
+        spec = obj["spec"]
+        spec["selector"]["matchLabels"] = spec["template"]["metadata"]["labels"] = {"app": name}
+        spec["template"]["spec"]["nodeSelector"] = {"kubernetes.io/os": "linux"} if env else None
+        container = spec["template"]["spec"]["containers"][0]
+        container.update(name=f"v-{version}", envFrom=[{"configMapRef": {"name": settings}}])
+        config_map = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": settings}}
+        file.write_text(json.dumps(config_map | {"data": {"A": version}}) + json.dumps(obj))
+        pyb.kubectl("apply", *flags, "-f", str(file))
+
+
+def test_what_kubectl_and_why_show_after_a_rollback(pyb: Pyb, tmp_path: Path) -> None:
+    file, names = tmp_path / "release.json", ("client", "server", "pruned")
+
+    def pod_specs() -> list[object]:
+        specs = (pyb.get(Deployment, name).spec.template.spec for name in names)
+        return [([x.name for x in each.containers], bool(each.node_selector)) for each in specs]
+
+    apply(pyb, file, "1", "OLD")
+    for name in names:
+        pyb.kubectl("rollout", "status", f"deployment/{name}")
+    pyb.kubectl("delete", "configmap", "pruned-1")
+    apply(pyb, file, "bad")
+    until(pod_specs, [(["v-1"], True), (["v-1"], True), (["v-bad"], False)])
+    for name in ("client", "server"):
+        history = partial(pyb.kubectl, "rollout", "history", f"deployment/{name}")
+        until(lambda history=history: history().split()[-4:], ["2", "bad", "3", "1"])
+        report = why(pyb.kubeconfig, pyb, f"deployment/{name}")
+        assert f'Changed and not restored: ConfigMap "{name}"' in report
+    blocked = 'which cannot run: ConfigMap "pruned-1" is missing'
+    until(lambda: blocked in why(pyb.kubeconfig, pyb, "deployment/pruned"))
+
+    apply(pyb, file, "2")
+    assert pod_specs() == [(["v-2"], False)] * len(names)
+    until(lambda: environments(pyb), [{"VERSION": "2"}] * len(names))
 
 
 def test_an_invalid_setting_is_refused(pyb: Pyb) -> None:

@@ -138,35 +138,24 @@ def down_leaves_nothing(history: History) -> Iterator[str]:
 
 
 def bad_releases_are_rolled_back_once(history: History) -> Iterator[str]:
-    """Check I14: a bad release is rolled back exactly once; I8 reports one that is not at all."""
-    states = [
-        each
-        for log in history.deployments
-        for each in (*log.listed, *log.events)
-        if each["metadata"]["name"] == RELEASED
-    ]
-    changes = pairwise(map(release_of, states))
-    for release, count in Counter(old for old, new in changes if old and not new).items():
-        if count > 1:
-            yield f"the template of release {release} was replaced {count} times"
-    for each in states:
-        if (surplus := _surplus_rollbacks(each)) > 0:
-            yield f"{surplus} more rollbacks than bad releases after {applies(each)} applies"
-            return
+    """Check I14: each apply of a bad release is rolled back once; I8 reports one that is not."""
+    for log in history.deployments:
+        for each in (*log.listed, *log.events):
+            if each["metadata"]["name"] == RELEASED and (surplus := _surplus_rollbacks(each)) > 0:
+                yield f"{surplus} rollbacks too many after {applies(each)} applies"
+                return
 
 
 def _surplus_rollbacks(released: Json) -> int:
     state = auto_rollback.state_of(released["metadata"]["annotations"])
-    return state.rollbacks - (applies(released) + 1) // 2
+    return state.rollbacks - applies(released)
 
 
 def _is_rolled_back(released: Json) -> bool:
-    """Return whether the last apply is rejected and, if it was its release's first, replaced."""
-    if not applies(released):
-        return True
+    """Return whether the last apply has been rolled back, and the status says so."""
     is_reported = conditions.is_true(released["status"].get("conditions"), "RolledBack")
-    is_pending = applies(released) % 2 == 1 and release_of(released)
-    return is_reported and not is_pending and _surplus_rollbacks(released) >= 0
+    is_replaced = not release_of(released) and _surplus_rollbacks(released) >= 0
+    return not applies(released) or (is_reported and is_replaced)
 
 
 CHECKERS: dict[str, Callable[[History], Iterator[str]]] = {

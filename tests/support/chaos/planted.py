@@ -131,12 +131,14 @@ def leave_pods_running(_clean: Function, *_arguments: Any) -> None:
     """Make `down` stop only the services and leave the pods running."""
 
 
-@bug("I14", "services.controller.core.workloads.rollback:_advance")
-def forget_rejected_templates(advance: Function, observed: Any, state: Any) -> Any:
-    """A template that was rolled back is rolled out again when it is applied again."""
-    if state.last is not None and state.last.generation != observed.owner.metadata.generation:
-        state = replace(state, rejected=())
-    return advance(observed, state)
+@bug("I14", "services.controller.core.workloads.rollback:_watch_rollback")
+def retry_unasked(watch: Function, observed: Any, state: Any) -> Any:
+    """After every other rollback, the release is tried again although nobody has applied it."""
+    step, last = watch(observed, state), state.last
+    if state.rollbacks % 2 == 0:
+        return step
+    last = replace(last, generation=observed.owner.metadata.generation)
+    return step._replace(state=replace(state, rejected=(), last=last))
 
 
 def plant(invariant: str) -> None:

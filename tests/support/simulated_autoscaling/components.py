@@ -42,14 +42,16 @@ CONTROLLERS = (
 )
 
 
-async def controllers(api: Api) -> None:
+async def controllers(api: Api, names: tuple[str, ...] = CONTROLLERS) -> None:
     async with asyncio.TaskGroup() as tasks:
         client = api.client()
         informers = Informers(client, tasks)
         caches = Caches(informers)
         discovery = DiscoveredResources(client, caches.of_resource)
-        context = ControllerContext(client, caches, CLOCK, SequentialIds(), tasks, discovery)
-        for name in CONTROLLERS:
+        context = ControllerContext(
+            client, client, caches, CLOCK, SequentialIds(), tasks, discovery
+        )
+        for name in names:
             tasks.create_task(LOOPS[name](context, Config()).run(1))
         informers.start()
 

@@ -1,19 +1,24 @@
-"""The API server's part in automatic rollback: it validates the settings and guards the state."""
+"""The API server's part in automatic rollback: it validates the settings and guards the state.
+
+It also tells the controller what clients mean by their writes, which may change nothing.
+"""
 
 from collections.abc import Iterator
 
 import msgspec
+from msgspec.structs import replace
 
-from pybernetes.machinery import auto_rollback
-from pybernetes.machinery.auto_rollback import STATE
+from pybernetes.machinery import auto_rollback, timestamps
+from pybernetes.machinery.auto_rollback import STATE, State
 from pybernetes.machinery.resource import Json
-from pybernetes.schema import fieldsets
-from pybernetes.schema.entries import APPLY, Manager, Managers, Owned
+from pybernetes.schema.entries import Manager
+from pybernetes.schema.types import Type
 
 from .. import trees
 from ..resource import Context, Strategy
 from ..rules import checks
 from ..rules.checks import Causes
+from ..writing import rollback_ownership
 
 
 class Workloads(Strategy):
@@ -32,9 +37,20 @@ class Workloads(Strategy):
             return
         if (state := trees.annotations_of(old).get(STATE)) is not None:
             trees.ensure(new["metadata"], "annotations")[STATE] = state
-            _acknowledge(new, old)
         elif STATE in trees.annotations_of(new):
             del new["metadata"]["annotations"][STATE]
+
+    def after_update(self, type_: Type, new: Json, old: Json, writer: Manager) -> None:
+        """Hand a rollback's fields over to the user; note a client's write in the state."""
+        if writer.subresource == "status" or STATE not in trees.annotations_of(old):
+            return
+        if writer.name == auto_rollback.MANAGER:
+            rollback_ownership.hand_over(type_, new, old, writer)
+            return
+        before = auto_rollback.state_of(trees.annotations_of(old))
+        if (state := _after_client_write(before, new, old, writer)) != before:
+            new["metadata"]["annotations"][STATE] = state.encode()
+            new["metadata"]["generation"] = trees.count(old, "metadata.generation") + 1
 
     def validate_metadata(self, obj: Json) -> Causes:
         return validate_settings(obj)
@@ -57,52 +73,37 @@ def warnings(obj: Json) -> Iterator[str]:
         )
     if STATE not in annotations or annotations.get(auto_rollback.ENABLED) == "false":
         return
-    if rejected := auto_rollback.state_of(annotations).rejected:
-        from pybernetes.api.core_v1 import PodTemplateSpec  # nothing else here needs the types
-
-        template = msgspec.convert(trees.members(obj, "spec.template"), PodTemplateSpec)
-        if auto_rollback.fingerprint(template) in rejected:
-            yield (
-                "spec.template: this template was rolled back, and will not be rolled out again; "
-                "change it, or retry it with `kubectl rollout restart`"
-            )
+    state = auto_rollback.state_of(annotations)
+    last = state.last
+    if last and last.at and state.backoff and not state.candidate and _is_rejected(state, obj):
+        yield (
+            "spec.template: this template was rolled back more than once, and is not tried before "
+            f"{timestamps.format(last.at + state.backoff)}; `kubectl rollout restart` does not wait"
+        )
 
 
-def hand_over(managers: Managers, rollback: Manager) -> Managers:
-    """Give the fields that a rollback restored to the manager that last applied the containers.
+def _after_client_write(state: State, new: Json, old: Json, writer: Manager) -> State:
+    """Return the state after a client's write. A change of it starts a new generation.
 
-    Its next apply then has no conflicts, and removes the restored fields that it does not list.
+    `helm rollback` and a reverted commit apply the template that is already restored. That ends the
+    rejection, and they must not be told that they have failed. An HPA may scale at any time.
     """
-    rest = {key: owned for key, owned in managers.items() if key != rollback}
-    appliers = [
-        key
-        for key, owned in rest.items()
-        if key.operation == APPLY
-        and trees.at(owned.fields, "f:spec.f:template.f:spec.f:containers")
-    ]
-    if appliers and rollback in managers:
-        key = max(appliers, key=lambda each: rest[each].time or "")
-        fields = fieldsets.union(rest[key].fields, managers[rollback].fields)
-        rest[key] = Owned(fields, rest[key].time)
-    return rest
-
-
-def _acknowledge(new: Json, old: Json) -> None:
-    """Start a new generation at the first write after a rollback, even if it changes nothing.
-
-    `helm rollback` and a reverted commit apply the template that is already restored, and must not
-    be told that they have failed. Scaling does not count: an HPA may do that at any time.
-    """
-    state = auto_rollback.state_of(trees.annotations_of(old))
-    generation = trees.count(old, "metadata.generation")
-    if state.last is None or state.last.acknowledged:
-        return
+    if (last := state.last) is None:
+        return state
     before, after = trees.members(old, "spec"), trees.members(new, "spec")
-    is_same = before.get("template") == after.get("template")
-    if is_same and before.get("replicas") != after.get("replicas"):
-        return
-    if state.last.generation == generation:  # the controller has yet to restore the template
-        return
-    last = msgspec.structs.replace(state.last, acknowledged=True)
-    new["metadata"]["annotations"][STATE] = msgspec.structs.replace(state, last=last).encode()
-    new["metadata"]["generation"] = generation + 1
+    is_changed = before.get("template") != after.get("template")
+    is_named = is_changed or rollback_ownership.names_containers(new, writer)
+    if is_named and not _is_rejected(state, new):
+        return replace(state, rejected=(), last=replace(last, acknowledged=True, generation=0))
+    if last.generation == trees.count(old, "metadata.generation") and not is_changed:
+        generation = trees.count(new, "metadata.generation")  # the rewrite of the spec is still due
+        return replace(state, last=replace(last, generation=generation))
+    if not is_changed and before.get("replicas") != after.get("replicas"):
+        return state
+    return replace(state, last=replace(last, acknowledged=True))
+
+
+def _is_rejected(state: State, obj: Json) -> bool:
+    from pybernetes.api.core_v1 import PodTemplateSpec  # nothing else here needs the types
+
+    return state.rejects(msgspec.convert(trees.members(obj, "spec.template"), PodTemplateSpec))

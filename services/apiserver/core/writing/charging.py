@@ -21,6 +21,10 @@ class RefusedError(Exception):
     """A ResourceQuota rejects the object; the message is returned to the client."""
 
 
+class ExceededError(RefusedError):
+    """A ResourceQuota has no room for the object."""
+
+
 def affects_quota(verb: str, group_resource: quota.GroupResource, subresource: str) -> bool:
     """Return whether this kind of write can increase quota usage."""
     if not quota.is_counted(group_resource):
@@ -149,7 +153,7 @@ def _charged(resource_quota: Json, delta: Mapping[str, str], *, is_forced: bool)
             f"{title}: {_format_amounts(amounts, exceeded)}"
             for title, amounts in (("requested", delta), ("used", used), ("limited", hard))
         )
-        raise RefusedError(f"exceeded quota: {trees.name_of(resource_quota)}, {details}")
+        raise ExceededError(f"exceeded quota: {trees.name_of(resource_quota)}, {details}")
     status = {**trees.members(resource_quota, "status"), "used": {**used, **new}}
     return {**resource_quota, "status": status}
 

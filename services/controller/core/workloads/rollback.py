@@ -1,36 +1,56 @@
-"""Automatic rollback: a step in front of the Deployment, StatefulSet and DaemonSet reconcilers.
+"""Automatic rollback: the state machine of one Deployment, StatefulSet or DaemonSet.
 
-It runs first, so a revision is recorded as good before the status reports it as complete, and
-before the next rollout touches its pods.
+Its goal is that a workload is never less available than it would be without it. So a rollback is
+only an attempt: the user's release is kept, and returns when the old revision is no better.
 
-A rollback is one conditional write of the status subresource, which rejects the template. From then
-on the reconciler is given the good template in place of the rejected one. The spec is then
-restored, but only in the generation that failed: a client that applies the rejected template again
-causes neither a rollout nor another write of the spec.
+    STABLE       The spec has the `good` revision, or no revision is known to be good.
+    TRIAL        The user's release, the `candidate`, is rolling out or is within its window.
+    ROLLED BACK  The release is `rejected`. The good revision runs in its place, and is watched.
+
+    from         when                                                     to
+    STABLE       a client changes the template                            TRIAL
+    TRIAL        the window passes; the candidate is now good             STABLE
+    TRIAL        the candidate fails, and the good revision can run       ROLLED BACK
+    ROLLED BACK  a client writes the good template (its own rollback)     STABLE
+    ROLLED BACK  a client writes a new template                           TRIAL
+    ROLLED BACK  a client applies the release again                    *  TRIAL
+    ROLLED BACK  the good revision fails after it had `recovered`      *  TRIAL of the release
+    ROLLED BACK  the good revision fails before that                      STABLE with the release
+
+The last three need the release to be able to run. Those marked * wait for a backoff, so that
+neither a GitOps tool nor a long outage causes a tight loop. The last one forgets the good revision,
+and therefore happens only once.
+
+Each transition is one conditional write of the state. If it changes the revision that should run,
+it records the spec's generation, and nothing else happens until the spec has been rewritten.
+The API server notices clients' writes: see its `rollbacks.py`.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from datetime import datetime, timedelta
-from typing import Any, Final, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from msgspec.structs import replace
 
 from pybernetes.api.apps_v1 import DaemonSet, Deployment, StatefulSet
-from pybernetes.api.core_v1 import Node, PodTemplateSpec
-from pybernetes.machinery import auto_rollback, conditions
-from pybernetes.machinery.auto_rollback import ROLLED_BACK, STALLED, STATE, Rollback, State
+from pybernetes.api.core_v1 import Node
+from pybernetes.machinery import auto_rollback, patch
+from pybernetes.machinery.auto_rollback import CHANGE_CAUSE, Failure, Notice, Rollback, State
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.resource import Json
 
 from .. import pods
-from ..actions import Action, Batch, Delete, Patch, RecheckAt, RecordEvent, tree_of
-from .daemonset_nodes import GENERATION
-from .rollback_evidence import Revision, Rollout, first_failure, statuses
+from ..actions import Patch, tree_of
+from .rollback_evidence import Due, Revision, Rollout, first_failure
+from .rollback_inputs import Inputs
 
-REJECTED_MAX: Final = 10
-"""How many rejected templates a workload remembers."""
+FAILURES_MAX: Final = 10
+"""How many failures of one release are counted; the backoff has reached its maximum by then."""
 RECHECK: Final = timedelta(seconds=10)
-"""Changes of nodes and refused pods do not requeue a rollout, so it is checked this often."""
+"""Changes of nodes, ConfigMaps and admission do not requeue a workload, so it polls this often."""
+STEADY_S: Final = 15
+"""A pod without a readiness probe is ready between two crashes, so it must stay ready this long."""
+URGENT_BACKOFF_MAX: Final = timedelta(minutes=5)
+"""The longest backoff if the good revision is down, or the release's configuration has changed."""
 
 Workload: TypeAlias = Deployment | StatefulSet | DaemonSet
 
@@ -45,195 +65,246 @@ class Observed:
     revisions: Mapping[str, Revision]
     desired: int
     nodes: Mapping[str, Node]
-    refusal: str
-    """Why the API server refused a write of the last reconcile, or the new ReplicaSet's pods."""
+    is_refused: bool
+    """Whether the API server refused a write of the last reconcile, or a ReplicaSet's pods."""
+    inputs: Inputs
     now: datetime
 
-
-def reconcile(observed: Observed, roll: Callable[[Any], Iterator[Action]]) -> Iterator[Action]:
-    """Update the state, or else call `roll`, the kind's reconciler, with the owner to act on."""
-    owner = observed.owner
-    before = auto_rollback.state_of(owner.metadata.annotations)
-    if observed.settings.get(auto_rollback.ENABLED) != "true":
-        yield _write(observed, None, _conditions(observed, None))
-        return
-    state, recheck = _advance(observed, before)
-    wanted = _conditions(observed, state)
-    if state != before or wanted != _stored_conditions(owner):
-        is_rollback = state.rollbacks > before.rollbacks
-        yield _write(observed, state, wanted, auto_rollback.MANAGER if is_rollback else "")
-        if is_rollback:
-            yield RecordEvent(owner, "Warning", ROLLED_BACK, _message(state))
-        return  # the write triggers another reconcile
-    restore = None
-    if _is_rejected(observed, state):
-        template = observed.revisions[state.good].template
-        if state.last is not None and state.last.generation == owner.metadata.generation:
-            change = _difference(tree_of(owner.spec.template), tree_of(template))
-            restore = Patch(owner, {"spec": {"template": change}}, manager=auto_rollback.MANAGER)
-        owner = _with_template(owner, template)
-    if recheck is not None:
-        yield RecheckAt(recheck)
-    if restore is None or observed.refusal:  # a policy that protects the spec must not block pods
-        yield from _keeping(state, roll(owner))
-    if restore is not None:
-        yield restore
+    @property
+    def current(self) -> str:
+        """The revision of the spec's template; empty until it is created."""
+        template = self.owner.spec.template
+        return next((name for name, x in self.revisions.items() if x.template == template), "")
 
 
-def _advance(observed: Observed, state: State) -> tuple[State, datetime | None]:
-    """Return the next state, and when it changes by the passage of time alone."""
-    owner, now = observed.owner, observed.now.replace(microsecond=0)
-    if _is_rejected(observed, state):
-        return state, None
-    revisions, available = observed.revisions, _fully_available(observed)
-    current = next((x for x in revisions if revisions[x].template == owner.spec.template), "")
-    if state.good not in revisions:
-        state = _with_good(state, available) if available else replace(state, good="")
+class Step(NamedTuple):
+    """The next state, and when it may change without an event."""
+
+    state: State
+    recheck: datetime | None = None
+
+
+def advance(observed: Observed, state: State) -> Step:
+    """Take one step of the state machine. Raises LookupNeeded."""
+    if is_rewriting(observed, state):
+        return Step(state)
+    if state.notice is not None and state.notice.revision != observed.current:
+        state = replace(state, notice=None)
+    if is_rolled_back(observed, state):
+        return _watch_rollback(observed, state)
+    return _watch_release(observed, state)
+
+
+def is_rolled_back(observed: Observed, state: State) -> bool:
+    """Whether the good revision runs in place of the user's release."""
+    if not state.rejected or state.candidate or state.good not in observed.revisions:
+        return False
+    return observed.current == state.good or state.rejects(observed.owner.spec.template)
+
+
+def wanted(observed: Observed, state: State) -> str:
+    """Return the revision that should run."""
+    if is_rolled_back(observed, state):
+        return state.good
+    last = state.last
+    if last and last.generation == observed.owner.metadata.generation:
+        return last.revision if last.revision in observed.revisions else observed.current
+    return observed.current
+
+
+def is_rewriting(observed: Observed, state: State) -> bool:
+    """Whether the spec has yet to follow the last transition."""
+    is_unchanged = state.last and state.last.generation == observed.owner.metadata.generation
+    return bool(is_unchanged) and wanted(observed, state) != observed.current
+
+
+def rewrite(observed: Observed, name: str) -> Patch:
+    """Return the patch that gives the workload a revision's template and change cause."""
+    owner, revision = observed.owner, observed.revisions[name]
+    change = patch.diff(tree_of(owner.spec.template), tree_of(revision.template))
+    metadata = {"annotations": {CHANGE_CAUSE: revision.change_cause}}
+    tree = {"metadata": metadata, "spec": {"template": change}}
+    return Patch(owner, tree, manager=auto_rollback.MANAGER)
+
+
+def _watch_release(observed: Observed, state: State) -> Step:
+    """STABLE and TRIAL: record the good revision, and follow the spec with the candidate."""
+    now, current = observed.now.replace(microsecond=0), observed.current
+    available = _fully_available(observed)
+    if state.good not in observed.revisions:
+        state = _accept(observed, state, available) if available else replace(state, good="")
     if state.candidate and state.candidate != current:
         was_available = state.completed is not None or available == state.candidate
-        if was_available and current != state.good and _is_sound(revisions.get(state.candidate)):
-            state = _with_good(state, state.candidate)
+        if was_available and current != state.good and _is_sound(observed, state.candidate):
+            state = _accept(observed, state, state.candidate)
         state = _without_candidate(state)
+    if available and current == state.good == available:
+        state = replace(state, last=None)
     if not state.good or current in ("", state.good):
-        return state, None
-    is_paused = isinstance(owner, Deployment) and owner.spec.paused
-    state = replace(
-        state,
-        candidate=current,
-        started=None if is_paused else state.started or now,
-        completed=state.completed or (now if available == current else None),
-    )
+        return Step(state)
+    started = None if _is_paused(observed) else state.started or now
+    state = replace(state, candidate=current, started=started)
+    if state.completed is None and available == current:
+        state = replace(state, completed=now, candidate_digests=_digests(observed, current))
     return _judge(observed, state)
 
 
-def _judge(observed: Observed, state: State) -> tuple[State, datetime | None]:
-    """Reject the candidate if it has failed; accept it once its window has passed."""
-    owner, now, times = observed.owner, observed.now, []
+def _judge(observed: Observed, state: State) -> Step:
+    """TRIAL: roll the candidate back if it has failed; accept it once its window has passed."""
+    now, times = observed.now, []
     if state.started is not None:
-        good, new = observed.revisions[state.good], observed.revisions[state.candidate]
-        deadline = _deadline(observed)
-        due = first_failure(
-            Rollout(good, new, observed.nodes, observed.refusal, state.started, deadline, now)
-        )
+        due = _failure(observed, state.candidate, state.good, state.started, is_rollback=False)
         if due is not None and due.at <= now:
-            rejected = (*state.rejected, auto_rollback.fingerprint(owner.spec.template))
-            return replace(
-                _without_candidate(state),
-                rejected=rejected[-REJECTED_MAX:],
-                last=Rollback(state.candidate, due.failure, owner.metadata.generation),
-                rollbacks=state.rollbacks + 1,
-            ), None
-        times.append(min(due.at, now + RECHECK) if due else now + RECHECK)
+            obstacle = next(_obstacles(observed, state.good), "")
+            if not obstacle:
+                return Step(_roll_back(observed, state, due.failure))
+            if state.notice is None or state.notice.reason != auto_rollback.BLOCKED:
+                text = f"Not rolled back to {state.good}, which cannot run: {obstacle}."
+                text += f" The failure: {due.failure.message}"
+                state = replace(state, notice=Notice(state.candidate, auto_rollback.BLOCKED, text))
+        times.append(min(due.at, now + RECHECK) if due and due.at > now else now + RECHECK)
     if state.completed is not None:
         end = state.completed + auto_rollback.duration(observed.settings, auto_rollback.WINDOW)
         if end <= now:
-            return _with_good(state, state.candidate), None
+            return Step(_accept(observed, state, state.candidate))
         times.append(end)
-    return state, min(times, default=None)
+    return Step(state, min(times, default=None))
 
 
-def _deadline(observed: Observed) -> timedelta:
-    owner = observed.owner
+def _roll_back(observed: Observed, state: State, failure: Failure) -> State:
+    before, template = state.last, observed.owner.spec.template
+    earlier = state.rejected if state.rejects(template) else ()
+    digests = _digests(observed, state.good)
+    last = Rollback(
+        state.candidate,
+        failure,
+        observed.owner.metadata.generation,
+        restored=state.good,
+        at=observed.now.replace(microsecond=0),
+        since=(before and before.since) or state.started,
+        recovered=bool(earlier and before and before.recovered),
+        digests=_digests(observed, state.candidate),
+        changed=tuple(x for x, digest in state.good_digests.items() if digests.get(x) != digest),
+    )
+    rejected = (*earlier, auto_rollback.fingerprint(template))[-FAILURES_MAX:]
+    state = replace(_without_candidate(state), notice=None, rollbacks=state.rollbacks + 1)
+    return replace(state, rejected=rejected, last=last)
+
+
+def _watch_rollback(observed: Observed, state: State) -> Step:
+    """ROLLED BACK: return to the user's release if it is asked for, or the good one fails."""
+    last, now = state.last, observed.now
+    is_applied = observed.current != state.good
+    if last is None or last.at is None or last.revision not in observed.revisions:
+        return Step(replace(state, rejected=()) if is_applied else state)  # nothing to return to
+    if _is_paused(observed):
+        return Step(state)
+    if not last.recovered and _fully_available(observed, STEADY_S) == state.good:
+        return Step(replace(state, last=replace(last, recovered=True)))
+    due = _failure(observed, state.good, last.revision, last.at, is_rollback=True)
+    failure = due.failure if due is not None and due.at <= now else None
+    if (is_applied or failure) and _may_return(observed, state, is_down=failure is not None):
+        return Step(_return_to_release(observed, state, failure))
+    is_quiet = last.recovered and not is_applied and _fully_available(observed) == state.good
+    return Step(state, None if is_quiet else now + RECHECK)
+
+
+def _may_return(observed: Observed, state: State, *, is_down: bool) -> bool:
+    """Whether the backoff of the rejected release has passed, and it can run."""
+    last = state.last
+    assert last is not None
+    assert last.at is not None
+    digests, backoff = _digests(observed, last.revision), state.backoff
+    if (is_down and not last.recovered) or digests.keys() - last.digests.keys():
+        backoff = timedelta()  # each of these happens only once
+    elif is_down or digests != last.digests:
+        backoff = min(backoff, URGENT_BACKOFF_MAX)
+    return last.at + backoff <= observed.now and not any(_obstacles(observed, last.revision))
+
+
+def _return_to_release(observed: Observed, state: State, failure: Failure | None) -> State:
+    """Try the rejected release again; `failure` is that of the good revision, if any."""
+    last = state.last
+    assert last is not None
+    state = replace(state, last=replace(last, generation=observed.owner.metadata.generation))
+    if failure is not None:
+        text = f"Restored {last.revision}, because {state.good} failed after the rollback: "
+        notice = Notice(last.revision, auto_rollback.UNDONE, text + failure.message)
+        state = replace(state, notice=notice)
+        if not last.recovered:
+            return replace(state, good="", rejected=())
+    return replace(state, candidate=last.revision)
+
+
+def _failure(
+    observed: Observed, name: str, other: str, started: datetime, *, is_rollback: bool
+) -> Due | None:
+    """Return the first failure of a revision that the `other` one would not share."""
+    owner, revisions = observed.owner, observed.revisions
+    deadline = auto_rollback.duration(observed.settings, auto_rollback.DEADLINE)
     if isinstance(owner, Deployment) and owner.spec.progress_deadline_seconds is not None:
-        return timedelta(seconds=owner.spec.progress_deadline_seconds)
-    return auto_rollback.duration(observed.settings, auto_rollback.DEADLINE)
+        deadline = timedelta(seconds=owner.spec.progress_deadline_seconds)
+    old = [pod for each, revision in revisions.items() if each != name for pod in revision.pods]
+    return first_failure(
+        Rollout(
+            new=revisions[name],
+            old=revisions[other],
+            old_pods=() if is_rollback else old,
+            is_rollback=is_rollback,
+            is_refused=observed.is_refused,
+            nodes=observed.nodes,
+            inputs=observed.inputs,
+            started=started,
+            deadline=deadline,
+            now=observed.now,
+        )
+    )
 
 
-def _fully_available(observed: Observed) -> str:
-    """Return the revision that has all desired pods available, if there is one."""
-    min_ready_s = observed.owner.spec.min_ready_seconds
+def _obstacles(observed: Observed, name: str) -> Iterator[str]:
+    """Yield why a revision cannot run, lazily: missing objects, then refusals by admission."""
+    revision, inputs = observed.revisions[name], observed.inputs
+    yield from (each.absence for each in inputs.missing(revision.template.spec))
+    if refusal := inputs.refusal(revision.new_pod()):
+        yield refusal
+    if name != observed.current and (refusal := inputs.refusal(rewrite(observed, name))):
+        yield refusal
+
+
+def _fully_available(observed: Observed, ready_s: int = 0) -> str:
+    """Return the revision that has all desired pods available and ready for so long, if any."""
+    ready_s = max(ready_s, observed.owner.spec.min_ready_seconds)
     running = [(name, each.pods) for name, each in observed.revisions.items() if each.pods]
     if len(running) != 1:
         return ""
     name, members = running[0]
-    times = (pods.available_at(pod, min_ready_s) for pod in members)
+    times = (pods.available_at(pod, ready_s) for pod in members)
     count = sum(when is not None and when <= observed.now for when in times)
     return name if count >= max(1, observed.desired) else ""
 
 
-def _is_sound(revision: Revision | None) -> bool:
-    """Whether a revision that is replaced within its window has run without restarts."""
-    return revision is not None and not any(
-        status.restart_count for pod in revision.pods for status in statuses(pod)
+def _is_sound(observed: Observed, name: str) -> bool:
+    """Whether a revision that is replaced within its window has run without recent restarts."""
+    revision = observed.revisions.get(name)
+    return revision is not None and (
+        not any(map(pods.restarts, revision.pods)) or _fully_available(observed, STEADY_S) == name
     )
 
 
-def _is_rejected(observed: Observed, state: State) -> bool:
-    """Whether the spec has a template that was rolled back, and the good one still exists."""
-    if not state.rejected or state.good not in observed.revisions:
-        return False
-    return auto_rollback.fingerprint(observed.owner.spec.template) in state.rejected
-
-
-def _with_good(state: State, revision: str) -> State:
-    return State(good=revision, rollbacks=state.rollbacks)
+def _accept(observed: Observed, state: State, name: str) -> State:
+    """Record a revision as good. The next release may already have changed its ConfigMaps."""
+    is_recorded = name == state.candidate and state.completed is not None
+    digests = state.candidate_digests if is_recorded else _digests(observed, name)
+    return State(good=name, good_digests=digests, rollbacks=state.rollbacks, notice=state.notice)
 
 
 def _without_candidate(state: State) -> State:
-    return replace(state, candidate="", started=None, completed=None)
+    return replace(state, candidate="", candidate_digests={}, started=None, completed=None)
 
 
-def _message(state: State) -> str:
-    assert state.last is not None
-    return f"Rolled back from {state.last.revision} to {state.good}: {state.last.failure.message}"
+def _digests(observed: Observed, name: str) -> dict[str, str]:
+    return observed.inputs.digests(observed.revisions[name].template.spec)
 
 
-def _conditions(observed: Observed, state: State | None) -> list[Json]:
-    """Return the owner's conditions, with RolledBack and Stalled as the state requires."""
-    stored, now = _stored_conditions(observed.owner), observed.now
-    last, is_rejected = state and state.last, state is not None and _is_rejected(observed, state)
-    good = observed.revisions.get(state.good) if state else None
-    is_restored = good is not None and good.template == observed.owner.spec.template
-    if state and last and (is_rejected or (is_restored and not last.acknowledged)):
-        text, reason = _message(state), last.failure.reason
-        stored = conditions.put(stored, ROLLED_BACK, "True", now=now, reason=reason, message=text)
-        reason = auto_rollback.REJECTED if is_rejected else ROLLED_BACK
-        return conditions.put(stored, STALLED, "True", now=now, reason=reason, message=text)
-    if conditions.is_true(stored, ROLLED_BACK):  # a Deployment's progress deadline starts afresh
-        stored = [each for each in stored if each.get("type") not in (STALLED, "Progressing")]
-    if state is None:
-        return [each for each in stored if each.get("type") != ROLLED_BACK]
-    return conditions.put(stored, ROLLED_BACK, "False", now=now, reason="AutoRollbackEnabled")
-
-
-def _stored_conditions(owner: Workload) -> list[Json]:
-    return [tree_of(each) for each in owner.status.conditions]
-
-
-def _write(observed: Observed, state: State | None, wanted: list[Json], manager: str = "") -> Patch:
-    annotations = {STATE: None if state is None else state.encode()}
-    tree = {"metadata": {"annotations": annotations}, "status": {"conditions": wanted or None}}
-    return Patch(observed.owner, tree, "status", manager=manager)
-
-
-def _with_template(owner: Any, template: PodTemplateSpec) -> Any:
-    """Return the owner with another template, and without the generation of its own one."""
-    annotations = {k: v for k, v in owner.metadata.annotations.items() if k != GENERATION}
-    metadata = replace(owner.metadata, annotations=annotations)
-    return replace(owner, metadata=metadata, spec=replace(owner.spec, template=template))
-
-
-def _difference(old: Json, new: Json) -> Json:
-    """Return the merge patch from one tree to another."""
-    patch: Json = {key: None for key in old if key not in new}
-    for key, value in new.items():
-        if isinstance(value, dict) and isinstance(old.get(key), dict):
-            patch[key] = _difference(old[key], value)
-        elif value != old.get(key):
-            patch[key] = value
-    return patch
-
-
-def _keeping(state: State, actions: Iterator[Action]) -> Iterator[Action]:
-    """Drop the deletion of the good revision, which revisionHistoryLimit may ask for."""
-
-    def is_allowed(action: Action) -> bool:
-        if not isinstance(action, Delete) or action.obj.resource.kind == "Pod":
-            return True
-        return action.obj.metadata.name != state.good
-
-    for action in filter(is_allowed, actions):
-        if isinstance(action, Batch):
-            yield Batch(tuple(filter(is_allowed, action.actions)))
-        else:
-            yield action
+def _is_paused(observed: Observed) -> bool:
+    return isinstance(observed.owner, Deployment) and observed.owner.spec.paused

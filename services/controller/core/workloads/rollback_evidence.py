@@ -1,7 +1,7 @@
-"""Whether a new revision has failed, for a reason that the previous one would not share."""
+"""Whether a revision has failed, for a reason that the one it replaces would not share."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Final, NamedTuple
 
@@ -11,6 +11,8 @@ from pybernetes.machinery.auto_rollback import Failure
 from pybernetes.machinery.dataclass import dataclass
 
 from .. import pods
+from ..actions import Create
+from .rollback_inputs import QUOTE_CHARACTERS_MAX, Inputs
 
 CRASH_RESTARTS: Final = 2
 """A container that backs off after this many restarts has exited three times."""
@@ -18,18 +20,18 @@ OOM_RESTARTS: Final = 1
 MISSING_GRACE: Final = timedelta(seconds=20)
 """How long an image, ConfigMap or Secret that is released with the workload may take to appear."""
 RECENT_CRASH: Final = timedelta(minutes=1)
-QUOTE_CHARACTERS_MAX: Final = 300
+ROLLBACK_DEADLINE_MIN: Final = timedelta(minutes=1)
+"""A short progress deadline is meant to find bad releases early, not to give up on rollbacks."""
 TIMED_OUT: Final = "ProgressDeadlineExceeded"
 
-_PULL_REASONS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
-_NO_IMAGE: Final = re.compile(
-    r"not found|manifest unknown|does not exist|denies access|ErrImageNeverPull|InvalidImageName"
-)
-"""Some registries deny access to a repository that does not exist."""
-_NO_OBJECT: Final = re.compile(r'\b(configmap|secret)s? "([^"]+)" not found')
-_NO_KEY: Final = re.compile(r"couldn't find key (\S+) in (?:ConfigMap|Secret) [^/]+/(\S+)")
-_FULL: Final = re.compile(r"Insufficient |Too many pods|free ports")
-_REFUSED: Final = re.compile(r"is forbidden|is invalid|denied")
+_CONFIGURATION_REASONS: Final = ("CreateContainerConfigError", "ContainerCreating")
+_PULL_REASONS: Final = ("ErrImagePull", "ImagePullBackOff")
+_NO_IMAGE_REASONS: Final = ("ErrImageNeverPull", "InvalidImageName")
+_NO_IMAGE: Final = re.compile(r"not found|manifest unknown|does not exist|denies access")
+"""A registry's verdict exists only as text. Each phrase has a space, which no image name has.
+
+Some registries deny access to a repository that does not exist.
+"""
 
 
 class Revision(NamedTuple):
@@ -37,6 +39,9 @@ class Revision(NamedTuple):
 
     template: PodTemplateSpec
     pods: Sequence[Pod]
+    change_cause: str | None
+    new_pod: Callable[[], Create]
+    """Returns the write that would create one of its pods."""
 
 
 class Due(NamedTuple):
@@ -48,40 +53,54 @@ class Due(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Rollout:
-    """A rollout from the last good revision to a new one."""
+    """A rollout of a release, or the rollback from one."""
 
-    good: Revision
     new: Revision
+    old: Revision
+    """The revision that would run instead."""
+    old_pods: Sequence[Pod]
+    """The pods of all other revisions."""
+    is_rollback: bool
+    is_refused: bool
+    """Whether the API server has refused some write, perhaps that of a new pod."""
     nodes: Mapping[str, Node]
-    refusal: str
-    """Why the API server refuses the new pods, if it does."""
+    inputs: Inputs
     started: datetime
     deadline: timedelta
     now: datetime
 
+    @property
+    def needs_more_room(self) -> bool:
+        """Whether a full cluster or quota counts, since the user's release needs less."""
+        new, old = (pod_resources.requested(x.template.spec) for x in (self.new, self.old))
+        return self.is_rollback and any(amount > old.get(name, 0) for name, amount in new.items())
+
 
 def first_failure(rollout: Rollout) -> Due | None:
-    """Return the failure that counts first, which may be in the future."""
-    old = [pod for pod in rollout.good.pods if _node_ready_since(rollout, pod)]
-    if old and all(_is_unhealthy(pod, rollout.now) for pod in old):
-        return None
+    """Return the failure that counts first, which may be in the future. Raises LookupNeeded."""
+    old = [pod for pod in rollout.old_pods if _node_ready_since(rollout, pod)]
+    if old and not rollout.is_rollback and all(_is_unhealthy(pod, rollout.now) for pod in old):
+        return None  # an outage of something that they all need
     return min(_failures(rollout), key=lambda due: (due.at, due.failure.pod), default=None)
 
 
-def statuses(pod: Pod) -> tuple[ContainerStatus, ...]:
+def _statuses(pod: Pod) -> tuple[ContainerStatus, ...]:
     return (*pod.status.init_container_statuses, *pod.status.container_statuses)
 
 
 def _failures(rollout: Rollout) -> Iterator[Due]:
     progressed = max([rollout.started, *filter(None, map(pods.ready_since, rollout.new.pods))])
-    limit = durations.format(rollout.deadline // timedelta(microseconds=1) * 1_000)
+    deadline = _deadline(rollout)
+    limit = durations.format(deadline // timedelta(microseconds=1) * 1_000)
 
     def timed_out(since: datetime, text: str, pod: str = "", container: str = "") -> Due:
         failure = Failure(TIMED_OUT, f"no progress for {limit}: {text}", pod, container)
-        return Due(max(progressed, since) + rollout.deadline, failure)
+        return Due(max(progressed, since) + deadline, failure)
 
-    if _REFUSED.search(rollout.refusal) and "quota" not in rollout.refusal:
-        yield timed_out(progressed, rollout.refusal[:QUOTE_CHARACTERS_MAX])
+    if rollout.is_refused and progressed + deadline <= rollout.now:
+        new_pod = rollout.new.new_pod()
+        if text := rollout.inputs.refusal(new_pod, with_quota=rollout.needs_more_room):
+            yield timed_out(progressed, text)
     for pod in rollout.new.pods:
         name, created = pod.metadata.name, pod.metadata.creation_timestamp or rollout.started
         if pods.is_ready(pod):
@@ -91,23 +110,40 @@ def _failures(rollout: Rollout) -> Iterator[Due]:
                 yield timed_out(created, f"pod {name} cannot be scheduled: {text}", name)
             continue
         node_since = _node_ready_since(rollout, pod)
-        if node_since is None or any(_is_shared(each, rollout.good) for each in statuses(pod)):
+        if node_since is None or any(_is_shared(rollout, each) for each in _statuses(pod)):
             continue
-        since = max(created, node_since, pod.status.start_time or created)
-        for status in statuses(pod):
-            if failure := _crash(name, status):
+        since = max(created, node_since, pod.status.start_time or created, rollout.started)
+        for status in _statuses(pod):
+            if failure := _crash(name, status, rollout.started):
                 yield Due(rollout.started, failure)
-            elif failure := _cannot_start(name, status):
+            elif failure := _cannot_start(rollout, name, status):
                 yield Due(since + MISSING_GRACE, failure)
-        unready = next((each.name for each in statuses(pod) if not each.ready), "")
+        unready = next((each.name for each in _statuses(pod) if not each.ready), "")
         since = max(since, pods.ready_transition_time(pod) or since)
         yield timed_out(since, f"pod {name} is not ready", name, unready)
 
 
-def _crash(pod: str, status: ContainerStatus) -> Failure | None:
+def _deadline(rollout: Rollout) -> timedelta:
+    """Return how long pods may stay unready. Those that are down need no time to start."""
+    if not rollout.is_rollback:
+        return rollout.deadline
+    is_down = rollout.new.pods and all(map(_has_lost_readiness, rollout.new.pods))
+    return ROLLBACK_DEADLINE_MIN if is_down else max(rollout.deadline, ROLLBACK_DEADLINE_MIN)
+
+
+def _has_lost_readiness(pod: Pod) -> bool:
+    """Whether a pod became unready after its containers had started."""
+    since = None if pods.is_ready(pod) else pods.ready_transition_time(pod)
+    starts = [x.state.running and x.state.running.started_at for x in pod.status.container_statuses]
+    return bool(since and starts and all(start and start < since for start in starts))
+
+
+def _crash(pod: str, status: ContainerStatus, started: datetime) -> Failure | None:
     waiting, end = status.state.waiting, status.last_state.terminated
     if waiting is None or waiting.reason != "CrashLoopBackOff" or end is None:
         return None
+    if end.finished_at is not None and end.finished_at < started:
+        return None  # its cause may have gone since
     subject = f"container {status.name} of pod {pod}"
     if end.reason == "OOMKilled" and status.restart_count >= OOM_RESTARTS:
         return Failure(end.reason, f"{subject} keeps running out of memory", pod, status.name)
@@ -117,69 +153,51 @@ def _crash(pod: str, status: ContainerStatus) -> Failure | None:
     return None
 
 
-def _cannot_start(pod: str, status: ContainerStatus) -> Failure | None:
+def _cannot_start(rollout: Rollout, pod: str, status: ContainerStatus) -> Failure | None:
     if (waiting := status.state.waiting) is None:
         return None
-    if waiting.reason in _PULL_REASONS:
-        if _NO_IMAGE.search(f"{waiting.reason} {waiting.message}"):
-            text = f"image {status.image} of pod {pod} does not exist, or access is denied"
-            return Failure("ImageNotFound", text, pod)
-    elif match := _NO_OBJECT.search(waiting.message) or _NO_KEY.search(waiting.message):
-        return Failure("ConfigurationNotFound", f"pod {pod} cannot start: {match[0]}", pod)
-    elif waiting.reason == "RunContainerError":
+    reason = waiting.reason
+    if reason in _NO_IMAGE_REASONS or (
+        reason in _PULL_REASONS and _NO_IMAGE.search(waiting.message)
+    ):
+        text = f"image {status.image} of pod {pod} does not exist, or access is denied"
+        return Failure("ImageNotFound", text, pod)
+    if reason == "RunContainerError":
         text = f"the command of container {status.name} of pod {pod} cannot be started"
-        return Failure(waiting.reason, text, pod)
+        return Failure(reason, text, pod)
+    if missing := _missing(rollout, rollout.new, status):
+        return Failure("ConfigurationNotFound", f"pod {pod} cannot start: {min(missing)}", pod)
     return None
 
 
-def _is_shared(status: ContainerStatus, good: Revision) -> bool:
-    """Whether a container waits for an image or configuration that the good revision needs too."""
-    if (waiting := status.state.waiting) is None:
-        return False
-    spec = good.template.spec
-    if waiting.reason in _PULL_REASONS:
+def _is_shared(rollout: Rollout, status: ContainerStatus) -> bool:
+    """Whether a container waits for an image or configuration that the old revision needs too."""
+    spec, waiting = rollout.old.template.spec, status.state.waiting
+    if waiting is not None and waiting.reason in (*_PULL_REASONS, *_NO_IMAGE_REASONS):
         return any(each.image == status.image for each in (*spec.init_containers, *spec.containers))
-    if match := _NO_KEY.search(waiting.message):
-        return any((name, key) == (match[2], match[1]) for _, name, key in _configuration(spec))
-    match = _NO_OBJECT.search(waiting.message)
-    return match is not None and any(each[:2] == match.groups() for each in _configuration(spec))
+    missing = _missing(rollout, rollout.new, status)
+    return bool(missing) and missing <= _missing(rollout, rollout.old, status)
 
 
-def _configuration(spec: PodSpec) -> Iterator[tuple[str, str, str]]:
-    """Yield the kind, name and key, if any, of the ConfigMaps and Secrets that a pod requires."""
-    containers = (*spec.init_containers, *spec.containers)
-    for source in (x.value_from for each in containers for x in each.env if x.value_from):
-        for kind, key in (
-            ("configmap", source.config_map_key_ref),
-            ("secret", source.secret_key_ref),
-        ):
-            if key is not None and not key.optional:
-                yield kind, key.name, key.key
-    projected = [x for each in spec.volumes if each.projected for x in each.projected.sources]
-    for kind, ref in (
-        *(("configmap", x.config_map_ref) for each in containers for x in each.env_from),
-        *(("secret", x.secret_ref) for each in containers for x in each.env_from),
-        *(("configmap", each.config_map) for each in spec.volumes),
-        *(("configmap", each.config_map) for each in projected),
-        *(("secret", each.secret) for each in projected),
-    ):
-        if ref is not None and not ref.optional:
-            yield kind, ref.name, ""
-    for volume in spec.volumes:
-        if volume.secret is not None and not volume.secret.optional:
-            yield "secret", volume.secret.secret_name, ""
+def _missing(rollout: Rollout, revision: Revision, status: ContainerStatus) -> set[str]:
+    """Return what a revision lacks, if a container's state suggests that anything is missing."""
+    waiting = status.state.waiting
+    if waiting is None or waiting.reason not in _CONFIGURATION_REASONS or not waiting.message:
+        return set()
+    return {each.absence for each in rollout.inputs.missing(revision.template.spec)}
 
 
 def _unschedulable(rollout: Rollout, pod: Pod) -> str:
-    """Return the scheduler's message if the new template is why no node fits."""
+    """Return the scheduler's message if the new template may be why no node fits."""
     scheduled = pods.condition(pod, "PodScheduled")
     if scheduled is None or scheduled.reason != "Unschedulable":
         return ""
-    old, new = rollout.good.template.spec, rollout.new.template.spec
-    if _FULL.search(scheduled.message):
-        is_own = _fits_an_empty_node(old, rollout) and not _fits_an_empty_node(new, rollout)
-    else:
-        is_own = _placement(old) != _placement(new)
+    old, new = rollout.old.template.spec, rollout.new.template.spec
+    is_own = (
+        rollout.needs_more_room
+        or _placement(old) != _placement(new)
+        or (not _fits_an_empty_node(new, rollout) and _fits_an_empty_node(old, rollout))
+    )
     return scheduled.message[:QUOTE_CHARACTERS_MAX] if is_own else ""
 
 
@@ -205,7 +223,7 @@ def _node_ready_since(rollout: Rollout, pod: Pod) -> datetime | None:
 
 def _is_unhealthy(pod: Pod, now: datetime) -> bool:
     """Whether a pod is not ready, or is ready only between two crashes."""
-    ends = (x.last_state.terminated for x in statuses(pod) if x.restart_count >= CRASH_RESTARTS)
+    ends = (x.last_state.terminated for x in _statuses(pod) if x.restart_count >= CRASH_RESTARTS)
     return not pods.is_ready(pod) or any(
         end and end.finished_at and now < end.finished_at + RECENT_CRASH for end in ends
     )

@@ -1,39 +1,48 @@
 """Translates what the Deployment, StatefulSet and DaemonSet reconcilers observe for `rollback`."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import replace
-from typing import Any, TypeAlias
+from collections.abc import Iterable, Mapping
+from functools import partial
+from typing import TypeAlias
 
-from pybernetes.api.core_v1 import Node, Pod
+from pybernetes.api.apps_v1 import DaemonSet, ReplicaSet, StatefulSet
+from pybernetes.api.core_v1 import Node, Pod, PodTemplateSpec
+from pybernetes.machinery.auto_rollback import CHANGE_CAUSE
 
 from .. import pods
-from ..actions import Action, Object
-from ..ownership import controller_of
-from . import daemonset, deployment, history, rollback, statefulset
+from ..actions import Create, Object, tree_of
+from ..ownership import controller_of, controller_reference
+from . import (
+    daemonset,
+    deployment,
+    history,
+    replicaset,
+    rollback,
+    statefulset,
+    statefulset_identity,
+)
 from .daemonset_nodes import Fit, NodeRequirements
-from .replicaset import FAILURE
 from .rollback_evidence import Revision
+from .rollback_inputs import Inputs
 from .rollout import by_creation
 from .templates import without_hash
 
 KindObserved: TypeAlias = deployment.Observed | statefulset.Observed | daemonset.Observed
 
 
-def reconcile(
+def translate(
     observed: KindObserved,
-    roll: Callable[[Any], Iterator[Action]],
     settings: Mapping[str, str],
     nodes: Mapping[str, Node],
-    refusal: str,
-) -> Iterator[Action]:
-    """Run `roll`, the kind's reconciler, behind the rollback step."""
+    *,
+    is_refused: bool,
+) -> rollback.Observed:
+    """Return the inputs of the state machine; `is_refused` is about the controller's own writes."""
     owner = observed.owner
     active = [pod for pod in observed.pods if pods.is_active(pod)]
     if isinstance(observed, deployment.Observed):
         revisions = _replica_sets(observed, active)
-        new = deployment.split_sets(observed.owner, observed.sets).new
-        failures = [x.message for x in new.status.conditions if x.type == FAILURE] if new else []
-        refusal = failures[0] if failures else refusal
+        types = {each.type for rs in observed.sets for each in rs.status.conditions}
+        is_refused = is_refused or replicaset.FAILURE in types
     else:
         revisions = _controller_revisions(observed, active)
     if isinstance(observed, daemonset.Observed):
@@ -41,9 +50,8 @@ def reconcile(
         desired = sum(requirements.of(node) is Fit.ELIGIBLE for node in observed.nodes)
     else:
         desired = 1 if observed.owner.spec.replicas is None else observed.owner.spec.replicas
-    return rollback.reconcile(
-        rollback.Observed(owner, settings, revisions, desired, nodes, refusal, observed.now),
-        lambda effective: roll(replace(observed, owner=effective)),
+    return rollback.Observed(
+        owner, settings, revisions, desired, nodes, is_refused, Inputs(), observed.now
     )
 
 
@@ -52,7 +60,12 @@ def _replica_sets(observed: deployment.Observed, active: Iterable[Pod]) -> dict[
     for pod in active:
         by_set.setdefault(_controller_uid(pod), []).append(pod)
     return {
-        rs.metadata.name: Revision(without_hash(rs.spec.template), by_set.get(rs.metadata.uid, ()))
+        rs.metadata.name: Revision(
+            without_hash(rs.spec.template),
+            by_set.get(rs.metadata.uid, ()),
+            rs.metadata.annotations.get(CHANGE_CAUSE),
+            partial(_replica, rs),
+        )
         for rs in sorted(observed.sets, key=by_creation)
         if _controller_uid(rs) == observed.owner.metadata.uid
     }
@@ -66,14 +79,33 @@ def _controller_revisions(
     for pod in active:
         if _controller_uid(pod) == uid:
             by_label.setdefault(pod.metadata.labels.get(history.POD_HASH, ""), []).append(pod)
-    return {
-        each.metadata.name: Revision(
-            history.template_of(each),
-            by_label.get(each.metadata.labels.get(history.POD_HASH, each.metadata.name), ()),
-        )
-        for each in reversed(history.in_order(observed.revisions))
-        if _controller_uid(each) == uid
+    revisions = {}
+    for each in reversed(history.in_order(observed.revisions)):
+        if _controller_uid(each) == uid:
+            meta, template = each.metadata, history.template_of(each)
+            revisions[meta.name] = Revision(
+                template,
+                by_label.get(meta.labels.get(history.POD_HASH, meta.name), ()),
+                meta.annotations.get(CHANGE_CAUSE),
+                partial(_member, observed.owner, meta.name, template),
+            )
+    return revisions
+
+
+def _replica(rs: ReplicaSet) -> Create:
+    return Create(Pod, replicaset.new_pod(rs))
+
+
+def _member(owner: StatefulSet | DaemonSet, revision: str, template: PodTemplateSpec) -> Create:
+    if isinstance(owner, StatefulSet):
+        version = statefulset_identity.Version(revision, template)
+        return Create(Pod, statefulset_identity.new_pod(owner, 0, version))
+    metadata = tree_of(template.metadata) | {
+        "generateName": f"{owner.metadata.name}-",
+        "namespace": owner.metadata.namespace,
+        "ownerReferences": [controller_reference(owner)],
     }
+    return Create(Pod, {"metadata": metadata, "spec": tree_of(template.spec)})
 
 
 def _controller_uid(obj: Object) -> str:

@@ -53,15 +53,16 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     update_version = yield from _update_revision(observed, revisions)
     if update_version is None:
         return  # the write triggers another reconcile
-    rejected = _rejected(owner, revisions) - {update_version.name}
-    usable = [each for each in revisions if each.metadata.name not in rejected]
+    state = auto_rollback.state_of(owner.metadata.annotations)
+    rejected = state.last.revision if state.last and state.rejected else ""
+    usable = [each for each in revisions if each.metadata.name != rejected]
     current_version = _current_version(owner, usable) or update_version
     replicas = _replicas(observed, owned, current_version, update_version)
     in_use = {replicas.current.name, update_version.name, *map(version_of, owned.values())}
     surplus = history.surplus(revisions, in_use, owner.spec.revision_history_limit)
     yield from _with_first_step(
         [*statefulset_status.write_status(replicas), *map(Delete, surplus)],
-        statefulset_order.next_steps(replicas, rejected),
+        statefulset_order.next_steps(replicas, state),
     )
 
 
@@ -125,18 +126,6 @@ def _update_revision(
         return None
     yield history.create_revision(owner, history.next_number(revisions))
     return Version(history.name_of(owner), template)
-
-
-def _rejected(owner: StatefulSet, revisions: Sequence[ControllerRevision]) -> set[str]:
-    """Return the names of the revisions that were rolled back automatically."""
-    if auto_rollback.STATE not in owner.metadata.annotations:
-        return set()
-    rejected = auto_rollback.state_of(owner.metadata.annotations).rejected
-    return {
-        each.metadata.name
-        for each in revisions
-        if rejected and auto_rollback.fingerprint(history.template_of(each)) in rejected
-    }
 
 
 def _current_version(owner: StatefulSet, revisions: Sequence[ControllerRevision]) -> Version | None:

@@ -13,6 +13,7 @@ from datetime import datetime, timedelta
 from pybernetes.api.apps_v1 import StatefulSet
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery import intstr
+from pybernetes.machinery.auto_rollback import State
 from pybernetes.machinery.dataclass import dataclass
 
 from .. import pods
@@ -66,26 +67,39 @@ class Replicas:
         return sorted(self.pods.keys() - set(desired_ordinals(self.owner)), reverse=True)
 
 
-def next_steps(replicas: Replicas, rejected: Container[str] = ()) -> Iterator[Action]:
-    """Yield the actions that podManagementPolicy allows now; later reconciles do the rest.
-
-    Broken pods of `rejected` revisions go first, since waiting for them would never end.
-    """
-    if broken := [
-        ordinal
-        for ordinal, pod in replicas.pods.items()
-        if rejected
-        and version_of(pod) in rejected
-        and pods.is_active(pod)
-        and not pods.is_ready(pod)
-    ]:
+def next_steps(replicas: Replicas, rollback: State) -> Iterator[Action]:
+    """Yield the actions that podManagementPolicy allows now; later reconciles do the rest."""
+    broken = [*_broken(replicas, rollback)]
+    if replicas.owner.spec.pod_management_policy != "Parallel":
+        yield from _ordered_steps(replicas, broken)
+    elif broken:
         yield from _delete_pods(replicas, broken)
+    else:
+        yield from _parallel_steps(replicas)
+
+
+def _broken(replicas: Replicas, state: State) -> Iterator[int]:
+    """Yield the outdated, unready pods that an automatic rollback must replace, or has created.
+
+    Waiting for them might never end.
+    """
+    if (last := state.last) is None:
         return
-    is_parallel = replicas.owner.spec.pod_management_policy == "Parallel"
-    yield from (_parallel_steps if is_parallel else _ordered_steps)(replicas)
+    is_rolled_back = state.rejected and replicas.update.name == state.good
+    for ordinal, pod in replicas.pods.items():
+        created, version = pod.metadata.creation_timestamp, version_of(pod)
+        is_recent = created and last.since and created >= last.since
+        is_failed = state.good and version == last.revision
+        if (
+            (is_failed or (is_recent and (is_rolled_back or version == last.restored)))
+            and version != version_for(replicas, ordinal).name
+            and pods.is_active(pod)
+            and not pods.is_ready(pod)
+        ):
+            yield ordinal
 
 
-def _ordered_steps(replicas: Replicas) -> Iterator[Action]:
+def _ordered_steps(replicas: Replicas, broken: Container[int]) -> Iterator[Action]:
     for ordinal in desired_ordinals(replicas.owner):
         pod = replicas.pods.get(ordinal)
         if pod is None:
@@ -93,6 +107,9 @@ def _ordered_steps(replicas: Replicas) -> Iterator[Action]:
             return
         if pods.is_terminal(pod):
             yield from _delete_terminal(replicas, [ordinal])
+            return
+        if ordinal in broken:  # only in its turn: until it can be replaced, it may recover
+            yield from _delete_pods(replicas, [ordinal])
             return
         yield from _sync_identity(replicas, ordinal)
         if not replicas.is_available(ordinal):

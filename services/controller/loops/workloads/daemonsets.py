@@ -53,15 +53,12 @@ def daemonsets(context: ControllerContext, _: Config) -> Loop:
             now=now,
         )
 
-    controller = context.controller(
+    controller = rollbacks.controller(
         "daemonset",
         observe=observe,
-        reconcile=rollbacks.reconcile,
-        keys=lambda: map(key_of, owners.list()),
-        needs=(owners, revisions, caches.pods, caches.nodes, caches.namespaces),
+        needs=(revisions,),
         size=lambda observed: len(observed.pods) + len(observed.nodes),
     )
-    rollbacks.attach(controller)
     _add_handlers(caches, owners, revisions, controller.queue)
     return controller
 

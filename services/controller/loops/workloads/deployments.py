@@ -35,20 +35,7 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
         colliding_set = caches.replicasets.get(namespace, deployment.new_name(owner))
         return deployment.Observed(owner, sets, colliding_set, running, context.clock.now())
 
-    controller = context.controller(
-        "deployment",
-        observe=observe,
-        reconcile=rollbacks.reconcile,
-        keys=lambda: map(key_of, caches.deployments.list()),
-        needs=(
-            caches.deployments,
-            caches.replicasets,
-            caches.pods,
-            caches.nodes,
-            caches.namespaces,
-        ),
-        size=lambda observed: len(observed.pods),
-    )
+    controller = rollbacks.controller("deployment", observe=observe, needs=(caches.replicasets,))
 
     def deployment_changed(old: Deployment | None, new: Deployment | None) -> None:
         if new is not None:
@@ -70,7 +57,6 @@ def deployments(context: ControllerContext, _: Config) -> Loop:
                 if key_of(owner) in watched or (has_ended and not rollout.is_rolling(owner)):
                     controller.queue.add(key_of(owner))
 
-    rollbacks.attach(controller)
     caches.deployments.add_handler(deployment_changed)
     caches.replicasets.add_handler(replicaset_changed)
     caches.pods.add_handler(pod_changed)

@@ -1,22 +1,29 @@
 """Adds automatic rollback to a workload controller. Its core is imported on first use."""
 
-from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
 
+from pybernetes.api.apps_v1 import Deployment
 from pybernetes.api.core_v1 import Namespace, Node
 from pybernetes.client.informer import Informer
 from pybernetes.client.kinds import Key, key_of
+from pybernetes.machinery import auto_rollback, errors, fields
 from pybernetes.machinery.auto_rollback import DEADLINE, ENABLED, STATE, WINDOW
 
-from ...core.actions import Action, Object
+from ...core.accounts import user_of
+from ...core.actions import Action, Create, Object, Patch
 from ...shell import Controller
 from ..parts import ControllerContext
+
+if TYPE_CHECKING:
+    from ...core.workloads.rollback_inputs import Reference
 
 _SETTINGS: Final = (ENABLED, WINDOW, DEADLINE)
 
 
 class Rollbacks:
-    """Wraps a kind's reconciler; a workload that has not opted in goes straight to it."""
+    """Builds a kind's controller; a workload that has not opted in goes straight to `reconcile`."""
 
     def __init__(
         self,
@@ -24,31 +31,95 @@ class Rollbacks:
         owners: Informer[Any],
         reconcile: Callable[[Any], Iterator[Action]],
     ) -> None:
+        self._context = context
         self._caches = context.caches
         self._owners = owners
         self._reconcile = reconcile
 
-    def attach(self, controller: Controller[Key, Any]) -> None:
-        """Requeue a namespace's workloads in `controller` when its settings change."""
-        self._controller = controller
-        self._caches.namespaces.add_handler(self._namespace_changed)
+    def controller(
+        self,
+        name: str,
+        *,
+        observe: Callable[[Key], Awaitable[Any]],
+        needs: Iterable[Informer[Any]],
+        size: Callable[[Any], int] = lambda observed: len(observed.pods),
+    ) -> Controller[Key, Any]:
+        """Return the controller. Its observation includes the step, which may need API calls."""
+
+        async def with_actions(key: Key) -> tuple[Any, Iterator[Action]] | None:
+            observed = await observe(key)
+            return None if observed is None else (observed, await self._actions(observed))
+
+        caches = self._caches
+        self._controller = self._context.controller(
+            name,
+            observe=with_actions,
+            reconcile=lambda both: both[1],
+            keys=lambda: map(key_of, self._owners.list()),
+            needs=(self._owners, *needs, caches.pods, caches.nodes, caches.namespaces),
+            size=lambda both: size(both[0]),
+        )
+        caches.namespaces.add_handler(self._namespace_changed)
+        return self._controller
 
     def is_enabled(self, owner: Object) -> bool:
         meta = owner.metadata
         value = meta.annotations.get(ENABLED) or self._inherited(meta.namespace).get(ENABLED)
         return value == "true"
 
-    def reconcile(self, observed: Any) -> Iterator[Action]:
-        owner = observed.owner
+    async def _actions(self, of_kind: Any) -> Iterator[Action]:
+        owner = of_kind.owner
         meta = owner.metadata
         if meta.deletion_timestamp or not (STATE in meta.annotations or self.is_enabled(owner)):
-            return self._reconcile(observed)
-        from ...core.workloads import rollback_kinds
+            return self._reconcile(of_kind)
+        from ...core.workloads import rollback, rollback_actions, rollback_kinds
+        from ...core.workloads.rollback_inputs import LookupNeeded
 
-        settings = {**self._inherited(meta.namespace), **meta.annotations}
-        refusal = self._controller.rejection_message(key_of(owner))
-        nodes = _ByName(self._caches.nodes)
-        return rollback_kinds.reconcile(observed, self._reconcile, settings, nodes, refusal)
+        if not self.is_enabled(owner):
+            return iter([rollback_actions.turn_off(owner)])
+        observed = rollback_kinds.translate(
+            of_kind,
+            {**self._inherited(meta.namespace), **meta.annotations},
+            _ByName(self._caches.nodes),
+            is_refused=bool(self._controller.rejection_message(key_of(owner))),
+        )
+        while True:
+            try:
+                step = rollback.advance(observed, auto_rollback.state_of(meta.annotations))
+            except LookupNeeded as needed:
+                request = needed.request
+            else:
+                return rollback_actions.reconcile(
+                    observed, step, lambda each: self._reconcile(replace(of_kind, owner=each))
+                )
+            if isinstance(request, set):
+                for each in request:
+                    observed.inputs.objects[each] = await self._get(meta.namespace, each)
+            else:
+                observed.inputs.dry_runs.append((request, await self._dry_run(owner, request)))
+
+    async def _get(self, namespace: str, reference: "Reference") -> Any:
+        """Read an object as the controller manager, which may list but not get everything."""
+        selector = str(fields.Term("metadata.name", reference.name))
+        listed = await self._context.own_client.list(
+            reference.kind, namespace, field_selector=selector
+        )
+        return next(iter(listed.items), None)
+
+    async def _dry_run(self, owner: Object, write: Create | Patch) -> errors.ApiError | None:
+        """Return the error of a write, made by the controller that would make the real one."""
+        meta, client = owner.metadata, self._context.client.with_options(dry_run=True)
+        try:
+            if isinstance(write, Patch):
+                await client.patch(type(owner), meta.name, write.tree, meta.namespace)
+            else:
+                user = user_of("replicaset") if isinstance(owner, Deployment) else None
+                await client.with_options(user=user).create(write.kind, write.tree, meta.namespace)
+        except (errors.Unavailable, errors.Timeout, errors.TooManyRequests, errors.Conflict):
+            raise  # not a verdict
+        except errors.ApiError as error:
+            return error
+        return None
 
     def _inherited(self, name: str) -> Mapping[str, str]:
         namespace = self._caches.namespaces.get("", name)

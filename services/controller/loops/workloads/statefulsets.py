@@ -50,17 +50,8 @@ def statefulsets(context: ControllerContext, _: Config) -> Loop:
             now=context.clock.now(),
         )
 
-    controller = context.controller(
-        "statefulset",
-        observe=observe,
-        reconcile=rollbacks.reconcile,
-        keys=lambda: map(key_of, sets.list()),
-        needs=(sets, revisions, pvcs, caches.pods, caches.nodes, caches.namespaces),
-        size=lambda observed: len(observed.pods),
-    )
-
+    controller = rollbacks.controller("statefulset", observe=observe, needs=(revisions, pvcs))
     _add_handlers(caches, controller.queue)
-    rollbacks.attach(controller)
     return controller
 
 

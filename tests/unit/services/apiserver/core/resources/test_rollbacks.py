@@ -15,9 +15,12 @@ from pybernetes.machinery.auto_rollback import (
     State,
     state_of,
 )
+from pybernetes.schema import scheme
+from pybernetes.schema.entries import UPDATE, Manager
 from pybernetes.services.apiserver.core.resource import Context
 from pybernetes.services.apiserver.core.resources.rollbacks import validate_settings
 from pybernetes.services.apiserver.core.resources.statefulsets import StatefulSets
+from pybernetes.services.apiserver.served_resources import ServedResources
 
 RESTORED = State(good="a", last=Rollback("b", Failure("OOMKilled", ""), generation=2), rollbacks=1)
 
@@ -27,7 +30,12 @@ def updated(annotations: dict[str, str], replicas: int = 1, generation: int = 3)
     old = {"metadata": metadata, "spec": {"replicas": 1}}
     new = copy.deepcopy(old) | {"spec": {"replicas": replicas}}
     new["metadata"]["annotations"] = annotations
-    StatefulSets().prepare_for_update(new, old, Context(now=datetime(2026, 1, 1, tzinfo=UTC)))
+    strategy, type_ = (
+        StatefulSets(),
+        ServedResources(scheme.load()).find("apps", "v1", "statefulsets").type,
+    )
+    strategy.prepare_for_update(new, old, Context(now=datetime(2026, 1, 1, tzinfo=UTC)))
+    strategy.after_update(type_, new, old, Manager("kubectl", UPDATE, "apps/v1"))
     state = state_of(new["metadata"]["annotations"])
     return state.good, state.last and state.last.acknowledged, new["metadata"]["generation"]
 
@@ -37,7 +45,7 @@ def test_a_write_keeps_the_state_and_acknowledges_the_rollback(annotations):
     assert updated(annotations) == ("a", True, 4)
 
 
-def test_scaling_and_the_restore_itself_acknowledge_nothing():
+def test_scaling_and_a_write_before_the_restore_acknowledge_nothing():
     assert updated({}, replicas=2) == ("a", False, 4)
     assert updated({}, generation=2) == ("a", False, 2)
 

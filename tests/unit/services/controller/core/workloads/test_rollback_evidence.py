@@ -6,16 +6,21 @@ from typing import Any
 import msgspec
 import pytest
 
-from pybernetes.api.core_v1 import Node, Pod, PodTemplateSpec
+from pybernetes.api.core_v1 import ConfigMap, Node, Pod, PodTemplateSpec, Secret
+from pybernetes.machinery import errors
+from pybernetes.machinery.auto_rollback import OVER_QUOTA
+from pybernetes.services.controller.core.actions import Create
 from pybernetes.services.controller.core.workloads.rollback_evidence import (
     Revision,
     Rollout,
     first_failure,
 )
+from pybernetes.services.controller.core.workloads.rollback_inputs import Inputs, Reference
 
 START = datetime(2026, 1, 1, tzinfo=UTC)
 DEADLINE = ("ProgressDeadlineExceeded", 600)
 FULL = "0/2 nodes are available: 2 Insufficient cpu."
+OVER = errors.Forbidden("any", details={"causes": [{"reason": OVER_QUOTA}]})
 NO_MATCH = "0/2 nodes are available: 2 node(s) didn't match Pod's node affinity/selector."
 
 
@@ -50,11 +55,28 @@ def pending(message: str) -> Pod:
 
 
 def verdict(
-    *members: Pod, new: PodTemplateSpec | None = None, old: tuple[Pod, ...] = (), refusal: str = ""
+    *members: Pod,
+    new: PodTemplateSpec | None = None,
+    old: tuple[Pod, ...] = (),
+    refusal: errors.ApiError | None = None,
+    is_rollback: bool = False,
 ) -> tuple[str, float] | None:
-    revisions = Revision(template(), old), Revision(new or template(), members)
-    nodes = {"up": node("True"), "lost": node("Unknown")}
-    due = first_failure(Rollout(*revisions, nodes, refusal, START, timedelta(minutes=10), START))
+    """Nothing that a template refers to exists."""
+    create = Create(Pod, {})
+    absent = {Reference(kind, "shared"): None for kind in (ConfigMap, Secret)}
+    rollout = Rollout(
+        new=Revision(new or template(), members, None, lambda: create),
+        old=Revision(template(), old, None, lambda: create),
+        old_pods=old,
+        is_rollback=is_rollback,
+        is_refused=refusal is not None,
+        nodes={"up": node("True"), "lost": node("Unknown")},
+        inputs=Inputs(absent, [(create, refusal)]),
+        started=START,
+        deadline=timedelta(minutes=10),
+        now=START + timedelta(minutes=10),
+    )
+    due = first_failure(rollout)
     if due is None:
         return None
     assert "the log" not in due.failure.message
@@ -72,7 +94,6 @@ def verdict(
         (waiting("ErrImageNeverPull"), ("ImageNotFound", 20)),
         (waiting("ErrImagePull", "connection refused"), DEADLINE),
         (waiting("ErrImagePull", "not found", image="old"), None),
-        (waiting("ContainerCreating", 'secret "shared" not found'), ("ConfigurationNotFound", 20)),
         (waiting("CreateContainerConfigError", 'configmap "shared" not found'), None),
         (waiting("RunContainerError"), ("RunContainerError", 20)),
         (pending(FULL), None),
@@ -83,6 +104,11 @@ def test_a_pod_counts_only_for_causes_of_its_own_revision(pod, expected):
     assert verdict(pod) == expected
 
 
+def test_a_secret_that_only_the_new_revision_needs_counts():
+    new = template(volumes=[{"name": "v", "secret": {"secretName": "shared"}}])
+    assert verdict(waiting("ContainerCreating", "any"), new=new) == ("ConfigurationNotFound", 20)
+
+
 def test_an_unschedulable_pod_counts_if_the_new_template_is_the_cause():
     assert verdict(pending(FULL), new=template("2")) is None
     assert verdict(pending(FULL), new=template("3")) == DEADLINE
@@ -90,8 +116,26 @@ def test_an_unschedulable_pod_counts_if_the_new_template_is_the_cause():
 
 
 def test_refused_pods_count_unless_a_quota_refuses_them():
-    assert verdict(refusal='pods "a" is forbidden: violates PodSecurity') == DEADLINE
-    assert verdict(refusal='pods "a" is forbidden: exceeded quota: q') is None
+    named_like_a_quota = errors.Forbidden('pods "exceeded-quota-a" violates PodSecurity')
+    assert verdict(refusal=named_like_a_quota) == DEADLINE
+    assert verdict(refusal=OVER) is None
+
+
+@pytest.mark.parametrize(("cpu", "expected"), [("500m", None), ("1", None), ("2", DEADLINE)])
+def test_a_rollback_fails_for_lack_of_room_only_if_the_release_needs_less(cpu, expected):
+    assert verdict(pending(FULL), new=template(cpu), is_rollback=True) == expected
+    assert verdict(refusal=OVER, new=template(cpu), is_rollback=True) == expected
+
+
+@pytest.mark.parametrize(("unready_s", "due_s"), [(0, 600), (30, 90)])
+def test_a_rollback_gets_only_a_minute_if_its_pods_have_been_ready_before(unready_s, due_s):
+    since = START + timedelta(seconds=unready_s)
+    status = {
+        "conditions": [{"type": "Ready", "status": "False", "lastTransitionTime": since}],
+        "containerStatuses": [{"state": {"running": {"startedAt": START}}}],
+    }
+    pod = msgspec.convert({"spec": {"nodeName": "up"}, "status": status}, Pod)
+    assert verdict(pod, is_rollback=True) == ("ProgressDeadlineExceeded", due_s)
 
 
 def test_nothing_counts_while_the_old_pods_fail_too():
