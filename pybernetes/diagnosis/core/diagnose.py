@@ -82,7 +82,12 @@ def everything(snapshot: Snapshot, now: datetime, namespace: str = "") -> list[F
     causes += (
         item for item in other.sync_errors(inquiry) if namespace in ("", item.chain[0].namespace)
     )
-    located = [_LocatedCause(each, *paths.above(inquiry, each.chain[0])) for each in causes]
+    located = [
+        _LocatedCause(each, (), frozenset())
+        if each.is_contained
+        else _LocatedCause(each, *paths.above(inquiry, each.chain[0]))
+        for each in causes
+    ]
     return _fold(inquiry, [each for each in _without_symptoms(located) if each.cause.due <= now])
 
 

@@ -54,6 +54,8 @@ class Cause(NamedTuple):
     """Whether the root is shared by all objects; it is then named in the summary and not in the
     chain.
     """
+    is_contained: bool = False
+    """Whether the Services and Ingresses in front of the object are unaffected."""
 
     def through(self, ref: Ref) -> "Cause":
         """Return the cause as it affects an object that depends on the examined one."""

@@ -1,11 +1,11 @@
-"""Deployments, StatefulSets and DaemonSets whose latest release was rolled back automatically."""
+"""Deployments, StatefulSets and DaemonSets whose latest release failed, with automatic rollback."""
 
 from collections.abc import Iterator
 from typing import Any
 
 from pybernetes.machinery import auto_rollback
 
-from .findings import ERROR, WARNING, LogRequest, Ref, kubectl
+from .findings import ERROR, WARNING, LogRequest, Ref, Severity, kubectl
 from .inquiry import Cause, condition
 
 
@@ -14,21 +14,27 @@ def is_rolled_back(workload: Any) -> bool:
     return found is not None and found.status == "True"
 
 
-def check(workload: Any) -> Iterator[Cause]:
-    """Yield what was rolled back and why."""
-    if not is_rolled_back(workload):
-        return
+def check(workload: Any, *, is_available: bool) -> Iterator[Cause]:
+    """Yield what was rolled back and why, or why a release that has failed still runs."""
     ref, state = Ref.of(workload), auto_rollback.state_of(workload.metadata.annotations)
+    if not is_rolled_back(workload):
+        if state.notice is not None and not is_available:
+            summary = f"The latest release of {ref.title} failed, but the previous one cannot run."
+            step = "Fix the release, or what it depends on."
+            yield Cause(state.notice.reason, summary, (ref,), [state.notice.message], step, WARNING)
+        return
     evidence = [condition(workload, auto_rollback.ROLLED_BACK).message]
-    log = None
-    if state.last is not None and state.last.log:
-        failure = state.last.failure
-        log = LogRequest(ref.namespace, failure.pod, failure.container, True, state.last.log)
+    last, log = state.last, None
+    if last is not None and last.log:
+        log = LogRequest(ref.namespace, last.failure.pod, last.failure.container, True, last.log)
+    reason = auto_rollback.ROLLED_BACK
+    severity: Severity = WARNING
+    summary = f"The latest release of {ref.title} failed, and was rolled back."
+    step = "Apply a fixed release, or the previous one."
     if auto_rollback.is_rejected(workload.status.conditions):
-        summary = f"{ref.title} has a template that was rolled back, and is not rolled out."
-        step = f"Fix the template, or retry it: {kubectl('rollout restart', ref)}"
-        yield Cause(auto_rollback.REJECTED, summary, (ref,), evidence, step, ERROR, log=log)
-    else:
-        summary = f"The latest release of {ref.title} failed, and was rolled back."
-        step = "Apply a fixed release, or the previous one."
-        yield Cause(auto_rollback.ROLLED_BACK, summary, (ref,), evidence, step, WARNING, log=log)
+        reason, severity = auto_rollback.REJECTED, ERROR
+        summary = f"{ref.title} has a template that was rolled back, and waits to be tried again."
+        step = f"Fix the template, or try it now: {kubectl('rollout restart', ref)}"
+    elif last is not None and last.changed:
+        step += f" Until then, new pods start with the changed {', '.join(last.changed)}."
+    yield Cause(reason, summary, (ref,), evidence, step, severity, log=log, is_contained=True)

@@ -28,9 +28,9 @@ FAILED_POD_LIFETIME: Final = timedelta(minutes=1)
 
 def check_deployment(inquiry: Inquiry, deployment: Deployment) -> Iterator[Cause]:
     """Yield the faults of a Deployment itself."""
-    yield from rollbacks.check(deployment)
     desired, status = _desired_replicas(deployment), deployment.status
     is_done = status.replicas == status.updated_replicas == status.available_replicas == desired
+    yield from rollbacks.check(deployment, is_available=is_done)
     if is_done and _is_observed(deployment):
         return
     ref = Ref.of(deployment)
@@ -78,8 +78,9 @@ def check_replica_set(inquiry: Inquiry, replica_set: Any) -> Iterator[Cause]:
 
 def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[Cause]:
     """Yield the faults of a StatefulSet itself."""
-    yield from rollbacks.check(stateful_set)
     desired, spec, status = _desired_replicas(stateful_set), stateful_set.spec, stateful_set.status
+    is_complete = status.replicas == status.available_replicas == desired
+    yield from rollbacks.check(stateful_set, is_available=is_complete)
     can_create_next = (
         spec.pod_management_policy == "Parallel" or status.ready_replicas >= status.replicas
     )
@@ -91,7 +92,6 @@ def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[
             desired if spec.update_strategy.type == "OnDelete" else rolling and rolling.partition
         )
         is_updated = status.updated_replicas >= desired - (partition or 0)
-        is_complete = status.replicas == status.available_replicas == desired
         if not (is_updated and is_complete and _is_observed(stateful_set)):
             counts = _counts(desired, status.updated_replicas, status.available_replicas)
             yield _rolling(stateful_set, counts)
@@ -99,9 +99,9 @@ def check_stateful_set(inquiry: Inquiry, stateful_set: StatefulSet) -> Iterator[
 
 def check_daemon_set(inquiry: Inquiry, daemon_set: DaemonSet) -> Iterator[Cause]:
     """Yield the faults of a DaemonSet itself."""
-    yield from rollbacks.check(daemon_set)
     status = daemon_set.status
     desired, updated = status.desired_number_scheduled, status.updated_number_scheduled
+    yield from rollbacks.check(daemon_set, is_available=not status.number_unavailable)
     if status.current_number_scheduled < desired:
         yield from refused(inquiry, daemon_set)
     is_updated = updated >= desired or daemon_set.spec.update_strategy.type == "OnDelete"

@@ -107,6 +107,15 @@ def test_failed_create_event_is_superseded_by_a_newer_pod():
     assert scene.everything() == []
 
 
+def test_a_rollback_does_not_affect_the_service_in_front():
+    scene = Scene()
+    _, owner = scene.deployment("web", 1, 1, condition("RolledBack", "True", "OOMKilled"))
+    scene.pod("web-1-a", owner=owner)
+    scene.service("web")
+    [finding] = scene.everything()
+    assert (brief([finding]), finding.also_affects) == (["warning RolledBack Deployment/web"], ())
+
+
 def test_a_stuck_rollout_is_reported_only_without_a_deeper_cause():
     scene = Scene()
     _, owner = scene.deployment("web", 1, 0, STUCK)
