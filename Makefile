@@ -21,6 +21,7 @@ TRANSPORT ?=
 # Empty: host for a new cluster, otherwise what the cluster had.
 ROOTLESS_NETWORK ?=
 SEEDS ?= 1-10
+OF ?= store
 PODS ?= 3000
 # Empty: `make chaos` runs on one machine.
 MACHINES ?=
@@ -156,8 +157,8 @@ churn: setup  ## create and delete pods while killing the node agent; needs root
 fuzz: setup  ## fuzz a test API server with requests generated from its OpenAPI schema (SECONDS=60 SEED=1)
 	$(BIN)/python -m tests.support.api_fuzz --seconds $(SECONDS) --seed $(SEED)
 
-simulation: setup  ## run deterministic simulations of the store, one per seed (SEEDS=1-10)
-	$(BIN)/python -m tests.support.simulated_store $(SEEDS)
+simulation: setup  ## run deterministic simulations, one per seed (SEEDS=1-10 OF=store|rollbacks|autoscaling)
+	$(BIN)/python -m tests.support.simulated_$(OF) $(SEEDS)
 
 imports: setup  ## check the import layering rules
 	$(BIN)/lint-imports
