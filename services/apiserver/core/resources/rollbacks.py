@@ -64,7 +64,7 @@ def validate_settings(obj: Json) -> Causes:
 
 
 def warnings(obj: Json) -> Iterator[str]:
-    """Warn about a template that will not be rolled out, and about an ignored setting."""
+    """Warn about a template that has to wait for its backoff, and about an ignored setting."""
     annotations = trees.annotations_of(obj)
     if auto_rollback.DEADLINE in annotations and trees.at(obj, "spec.progressDeadlineSeconds"):
         yield (
