@@ -5,8 +5,8 @@ from contextlib import suppress
 
 from pybernetes.cluster import ports
 
-NETWORKS = range(128, 192)
-"""The second octets of the /16 networks in 10/8."""
+NETWORKS = range(12, 76)
+"""The second octets of the /16 networks in 10/8. Clusters choose theirs from 96 upwards."""
 
 
 def free_network() -> str:

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.needs("root", "ip", "iptables", "kubectl"), pytest.mar
 
 POOL, BALANCER = "192.0.2.64/32", "192.0.2.64"
 """A load balancer pool and address on the LAN, so the machine must answer ARP for it."""
-EXTRA_CIDR, EXTRA_IP = "10.196.0.0/24", "10.196.0.9"
+EXTRA_CIDR, EXTRA_IP = "10.82.0.0/24", "10.82.0.9"
 
 
 def service(name, **spec):

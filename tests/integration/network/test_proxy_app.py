@@ -299,12 +299,12 @@ async def test_host_port_follows_its_pod_and_a_conflict_emits_a_pod_event(
 
 @pytest.mark.needs("root")
 def test_service_cidr_is_routed_locally_until_cleanup() -> None:
-    cidr = "10.199.77.0/24"
+    cidr = "10.83.77.0/24"
 
     def is_local() -> bool:
         with socket.socket() as probe:
             try:
-                probe.bind(("10.199.77.20", 0))
+                probe.bind(("10.83.77.20", 0))
             except OSError:
                 return False
             return True

@@ -32,7 +32,7 @@ from tests.support.waiting import eventually
 pytestmark = pytest.mark.needs("root")
 
 PROGRAM = Path(sys.executable).with_name("pybernetes-nodeagent")
-NODE_IP = "10.195.1.1"
+NODE_IP = "10.81.1.1"
 ADDRESSES = 61
 """The number of pod IPs in the node's pod CIDR."""
 CALL_S = 10.0
@@ -55,10 +55,10 @@ class Agent:
             "--runtime=process",
             "--images=never",
             f"--node-ip={NODE_IP}",
-            "--pod-cidr=10.195.1.0/26",
-            "--cluster-cidr=10.195.0.0/16",
-            "--service-cidr=10.194.0.0/16",
-            "--dns-address=10.194.0.10",
+            "--pod-cidr=10.81.1.0/26",
+            "--cluster-cidr=10.81.0.0/16",
+            "--service-cidr=10.80.0.0/16",
+            "--dns-address=10.80.0.10",
             f"--apiserver={api.target}",
             f"--listen={self.target}",
             "--heartbeat-s=0.5",
@@ -161,7 +161,7 @@ async def test_node_registers_and_renews_its_lease(agent: Agent) -> None:
 async def test_pod_runs_logs_and_is_deleted(agent: Agent) -> None:
     agent.run("web", SLEEP)
     await eventually(agent.ready)
-    assert agent.pod().status.pod_ip.startswith("10.195.1.")
+    assert agent.pod().status.pod_ip.startswith("10.81.1.")
     assert await agent.log(follow=False) == b"hello\n"
     agent.api.store.delete(ObjectRef("", "pods", "default", "web"), {})
     await eventually(agent.is_gone)
