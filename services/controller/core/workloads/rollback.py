@@ -63,18 +63,14 @@ class Observed:
     settings: Mapping[str, str]
     """The namespace's annotations, overridden by the owner's."""
     revisions: Mapping[str, Revision]
+    current: str
+    """The revision of the spec's template; empty until it is created."""
     desired: int
     nodes: Mapping[str, Node]
     is_refused: bool
     """Whether the API server refused a write of the last reconcile, or a ReplicaSet's pods."""
     inputs: Inputs
     now: datetime
-
-    @property
-    def current(self) -> str:
-        """The revision of the spec's template; empty until it is created."""
-        template = self.owner.spec.template
-        return next((name for name, x in self.revisions.items() if x.template == template), "")
 
 
 class Step(NamedTuple):

@@ -50,8 +50,9 @@ def translate(
         desired = sum(requirements.of(node) is Fit.ELIGIBLE for node in observed.nodes)
     else:
         desired = 1 if observed.owner.spec.replicas is None else observed.owner.spec.replicas
+    current = next((name for name, x in revisions.items() if x.template == owner.spec.template), "")
     return rollback.Observed(
-        owner, settings, revisions, desired, nodes, is_refused, Inputs(), observed.now
+        owner, settings, revisions, current, desired, nodes, is_refused, Inputs(), observed.now
     )
 
 
