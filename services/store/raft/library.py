@@ -8,6 +8,7 @@ messages and clock. `engine` filters its input. docs/store.md lists every guard.
 import math
 import random
 import sys
+import threading
 from collections.abc import Callable
 from functools import lru_cache
 from typing import Any
@@ -28,6 +29,20 @@ HEARTBEAT_S = 0.1
 ELECTION_S = (ELECTION_MIN_S, ELECTION_MAX_S) = (0.5, 1.0)
 
 _STATE = syncobj._RAFT_STATE
+
+
+class _Caller(threading.local):
+    """The clock and random generator of the member that calls pysyncobj in this thread.
+
+    pysyncobj reads both from globals, and members may run in several threads of one process.
+    """
+
+    now_s: Callable[[], float] = staticmethod(syncobj.monotonicTime)
+    random: Callable[[], float] = staticmethod(syncobj.random.random)
+
+
+caller = _Caller()
+syncobj.monotonicTime, syncobj.random = lambda: caller.now_s(), caller
 
 
 class _Node(int, Node):  # type: ignore[misc]
@@ -209,7 +224,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
     def _show(self, first: int, last: int) -> None:
         """Prepare a call: set the entries that pysyncobj sees, its clock and its generator."""
         self._log[:] = self._journal.span(first, last)
-        syncobj.monotonicTime, syncobj.random = self._now_s, self._rng
+        caller.now_s, caller.random = self._now_s, self._rng.random
 
     def _show_durable(self) -> None:
         """Expose only entries that the leader has synced or that a quorum of followers has.
@@ -233,7 +248,7 @@ class _SyncObj(SyncObj):  # type: ignore[misc]
         """Queue a command as the leader, and run the step of the tick that appends it."""
         self._show(self._journal.last_index, self._journal.last_index)
         # The step has a time limit, so a stall would leave the command queued: stop its clock.
-        syncobj.monotonicTime = lambda: 0.0
+        caller.now_s = lambda: 0.0
         self._applyCommand(command, None)
         self._checkCommandsToApply()
 

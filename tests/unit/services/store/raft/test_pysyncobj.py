@@ -12,6 +12,7 @@ import random
 import sys
 from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,7 @@ from pysyncobj.transport import Transport
 
 from pybernetes.services.store.limits import LOG_LIMITS
 from pybernetes.services.store.raft.journal import Entry
-from pybernetes.services.store.raft.library import ELECTION_MAX_S
+from pybernetes.services.store.raft.library import ELECTION_MAX_S, caller
 from pybernetes.services.store.raft.messages import Ack, Append, HeartbeatAck, RequestVote, Vote
 from tests.support.paths import ROOT
 from tests.support.simulated_store.engines import World
@@ -53,7 +54,7 @@ class Stock:
         self.fill_log(*log)
 
     def _enter(self) -> None:
-        syncobj.monotonicTime, syncobj.random = lambda: self.now_s, random.Random(1)
+        caller.now_s, caller.random = lambda: self.now_s, random.Random(1).random
         self.sent.clear()
 
     def fill_log(self, *terms: int, command: bytes = NOOP) -> None:
@@ -92,12 +93,6 @@ class Stock:
         self.receive(
             peer, "next_node_idx", next_node_idx=index + 1, success=True, reset=False, **more
         )
-
-
-@pytest.fixture(autouse=True)
-def restored_clock(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("monotonicTime", "random"):
-        monkeypatch.setattr(syncobj, name, getattr(syncobj, name))
 
 
 def indexes(entries: list[Entry]) -> list[int]:
@@ -365,13 +360,27 @@ def test_a_command_is_appended_at_once_even_if_the_process_stalls() -> None:
     stock = Stock()
     stock.become_leader()
     stock.raft._applyCommand(NOOP, None)
-    syncobj.monotonicTime = stalling_clock
+    caller.now_s = stalling_clock
     stock.raft.doTick()
     assert stock.log[-1][1] == 2  # the command is still in the queue
     one = EngineHarness()
     one.become_leader()
     one.engine._now_s = stalling_clock
     assert one.engine.append(NOOP) == one.journal.last_index == 3
+
+
+def test_a_member_keeps_its_clock_while_another_thread_calls_the_library() -> None:
+    one, other = EngineHarness("b", "c"), EngineHarness("b", "c")
+    other.now_s += 60
+
+    def interrupted_clock() -> float:
+        thread.submit(other.engine.tick).result()
+        return one.now_s
+
+    one.engine._now_s = interrupted_clock
+    with ThreadPoolExecutor(1) as thread:
+        one.engine.tick()
+    assert (one.sent, len(other.sent)) == ([], 2)  # only the other's election timeout has passed
 
 
 def test_a_large_entry_is_not_pickled() -> None:
