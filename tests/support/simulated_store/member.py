@@ -10,7 +10,7 @@ from typing import Protocol
 from pybernetes.services.store.config import Config
 from pybernetes.services.store.core.state import State
 from pybernetes.services.store.limits import LogLimits
-from pybernetes.services.store.raft.journal import Entry
+from pybernetes.services.store.raft.journal import Entry, Journal
 from pybernetes.services.store.raft.messages import Message
 from pybernetes.services.store.raft.peers import Peers
 from pybernetes.services.store.replica import Replica, open_replica
@@ -36,7 +36,7 @@ PROGRESS_S = 0.5
 class Observer(Protocol):
     """Receives the events of members, which are identified by their Raft IDs."""
 
-    def on_leader(self, id: str, term: int) -> None:
+    def on_leader(self, id: str, term: int, journal: Journal) -> None:
         """A member became leader of a term."""
 
     def on_send(self, id: str, peer: str, message: Message) -> None:
@@ -67,7 +67,7 @@ class Incarnation:
 
         def observed_leader() -> None:
             if node.engine.is_leader:
-                observer.on_leader(node.name, node.engine.term)
+                observer.on_leader(node.name, node.engine.term, self.replica.journal)
             on_leader()
 
         def observed_apply() -> None:

@@ -101,12 +101,18 @@ class Truth:
 
     # Observer callbacks.
 
-    def on_leader(self, id: str, term: int) -> None:
-        """Check I3: each Raft term has at most one leader."""
+    def on_leader(self, id: str, term: int, journal: Journal) -> None:
+        """Check I3, one leader per Raft term, and that the newest has every committed entry."""
         leader = self._leaders.setdefault(term, id)
         self.trace(f"{self.name_of(id)} leads term {term}")
         if leader != id:
             self.fail(f"I3: {self.name_of(leader)} and {self.name_of(id)} lead term {term}")
+        if (
+            term == max(self._leaders)
+            and self.index > journal.first_index
+            and journal.term_at(self.index) != self.entries[-1][0]
+        ):
+            self.fail(f"{self.name_of(id)} leads term {term} without committed entry {self.index}")
 
     def on_send(self, id: str, peer: str, message: Message) -> None:
         """Check monotonic terms, one vote per term and durable acks, also across crashes."""
