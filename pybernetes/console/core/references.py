@@ -5,16 +5,16 @@ from typing import Any, Final
 
 from pybernetes.api.autoscaling_v2 import HorizontalPodAutoscaler
 from pybernetes.api.core_v1 import (
-    Container,
+    ConfigMapProjection,
     Event,
     PersistentVolume,
     PersistentVolumeClaim,
     Pod,
     PodSpec,
-    Volume,
 )
 from pybernetes.api.networking_v1 import Ingress
 from pybernetes.diagnosis.core.snapshot import WORKLOADS, claims_of, template_of
+from pybernetes.machinery import pod_configuration
 
 from .workloads import Key
 
@@ -54,39 +54,13 @@ def of(obj: Any) -> Iterator[Key]:
 
 
 def _of_pod_spec(namespace: str, spec: PodSpec) -> Iterator[Key]:
-    references = [pair for each in spec.volumes for pair in _of_volume(each)]
+    claims = filter(None, (each.persistent_volume_claim for each in spec.volumes))
+    references = [("PersistentVolumeClaim", each.claim_name) for each in claims]
     references += [
-        pair
-        for container in spec.init_containers + spec.containers
-        for pair in _of_container(container)
+        (kind, name)
+        for kind, name, source in pod_configuration.references(spec)
+        if not (name == ROOT_CA and isinstance(source, ConfigMapProjection))
     ]
     references += [("Secret", each.name) for each in spec.image_pull_secrets]
     references.append(("ServiceAccount", spec.service_account_name or "default"))
     return (Key(name, namespace, kind, "") for kind, name in references)
-
-
-def _of_volume(volume: Volume) -> Iterator[tuple[str, str]]:
-    if volume.persistent_volume_claim is not None:
-        yield "PersistentVolumeClaim", volume.persistent_volume_claim.claim_name
-    if volume.config_map is not None:
-        yield "ConfigMap", volume.config_map.name
-    if volume.secret is not None:
-        yield "Secret", volume.secret.secret_name
-    for source in volume.projected.sources if volume.projected else ():
-        if source.config_map is not None and source.config_map.name != ROOT_CA:
-            yield "ConfigMap", source.config_map.name
-        if source.secret is not None:
-            yield "Secret", source.secret.name
-
-
-def _of_container(container: Container) -> Iterator[tuple[str, str]]:
-    values = [each.value_from for each in container.env if each.value_from is not None]
-    config_maps = [each.config_map_ref for each in container.env_from]
-    secrets = [each.secret_ref for each in container.env_from]
-    references: dict[str, list[Any]] = {
-        "ConfigMap": [*config_maps, *(each.config_map_key_ref for each in values)],
-        "Secret": [*secrets, *(each.secret_key_ref for each in values)],
-    }
-    return (
-        (kind, each.name) for kind, refs in references.items() for each in refs if each is not None
-    )

@@ -9,7 +9,7 @@ from dataclasses import field
 from typing import Any, Final, NamedTuple
 
 from pybernetes.api.core_v1 import ConfigMap, PersistentVolumeClaim, PodSpec, Secret, ServiceAccount
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, pod_configuration
 from pybernetes.machinery.auto_rollback import OVER_QUOTA, fingerprint
 from pybernetes.machinery.dataclass import dataclass
 
@@ -106,22 +106,8 @@ def _references(spec: PodSpec, *, with_optional: bool) -> Iterator[Reference]:
     for volume in spec.volumes:
         if volume.persistent_volume_claim is not None:
             yield Reference(PersistentVolumeClaim, volume.persistent_volume_claim.claim_name)
-    for kind, source in _configuration(spec):
-        if source is not None and (with_optional or not source.optional):
-            name = source.secret_name if hasattr(source, "secret_name") else source.name
+    for kind, name, source in pod_configuration.references(spec):
+        if with_optional or not source.optional:
             keys = [each.key for each in getattr(source, "items", ())]
             for key in keys or [getattr(source, "key", "")]:
-                yield Reference(kind, name, key)
-
-
-def _configuration(spec: PodSpec) -> Iterator[tuple[type[Any], Any]]:
-    """Yield each field of a pod that can name a ConfigMap or a Secret."""
-    for container in (*spec.init_containers, *spec.containers):
-        for value in filter(None, (each.value_from for each in container.env)):
-            yield from ((ConfigMap, value.config_map_key_ref), (Secret, value.secret_key_ref))
-        for each in container.env_from:
-            yield from ((ConfigMap, each.config_map_ref), (Secret, each.secret_ref))
-    projected = [x for volume in spec.volumes if volume.projected for x in volume.projected.sources]
-    sources: list[Any] = [*spec.volumes, *projected]
-    for source in sources:
-        yield from ((ConfigMap, source.config_map), (Secret, source.secret))
+                yield Reference(Secret if kind == "Secret" else ConfigMap, name, key)

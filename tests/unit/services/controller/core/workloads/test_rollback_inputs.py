@@ -41,9 +41,9 @@ def test_required_objects_and_keys_are_missing_and_optional_ones_are_not():
     assert [each.absence for each in inputs_of(spec, existing).missing(spec)] == [
         'ServiceAccount "robot" is missing',
         'PersistentVolumeClaim "data" is missing',
-        'ConfigMap "settings" has no key b',
         'Secret "key" is missing',
         'Secret "tls" is missing',
+        'ConfigMap "settings" has no key b',
     ]
 
 
