@@ -4,13 +4,15 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import TypeAlias
 
+from msgspec.structs import replace
+
 from pybernetes.api.apps_v1 import DaemonSet, ReplicaSet, StatefulSet
 from pybernetes.api.core_v1 import Node, Pod, PodTemplateSpec
 from pybernetes.machinery.auto_rollback import CHANGE_CAUSE
 
 from .. import pods
-from ..actions import Create, Object, tree_of
-from ..ownership import controller_of, controller_reference
+from ..actions import Create, Object
+from ..ownership import controller_of
 from . import (
     daemonset,
     deployment,
@@ -20,7 +22,7 @@ from . import (
     statefulset,
     statefulset_identity,
 )
-from .daemonset_nodes import Fit, NodeRequirements
+from .daemonset_nodes import Fit, NodeRequirements, PodFactory
 from .rollback_evidence import Revision
 from .rollback_inputs import Inputs
 from .rollout import by_creation
@@ -84,11 +86,12 @@ def _controller_revisions(
     for each in reversed(history.in_order(observed.revisions)):
         if _controller_uid(each) == uid:
             meta, template = each.metadata, history.template_of(each)
+            label = meta.labels.get(history.POD_HASH, meta.name)
             revisions[meta.name] = Revision(
                 template,
-                by_label.get(meta.labels.get(history.POD_HASH, meta.name), ()),
+                by_label.get(label, ()),
                 meta.annotations.get(CHANGE_CAUSE),
-                partial(_member, observed.owner, meta.name, template),
+                partial(_member, observed.owner, label, template),
             )
     return revisions
 
@@ -101,12 +104,8 @@ def _member(owner: StatefulSet | DaemonSet, revision: str, template: PodTemplate
     if isinstance(owner, StatefulSet):
         version = statefulset_identity.Version(revision, template)
         return Create(Pod, statefulset_identity.new_pod(owner, 0, version))
-    metadata = tree_of(template.metadata) | {
-        "generateName": f"{owner.metadata.name}-",
-        "namespace": owner.metadata.namespace,
-        "ownerReferences": [controller_reference(owner)],
-    }
-    return Create(Pod, {"metadata": metadata, "spec": tree_of(template.spec)})
+    restored = replace(owner, spec=replace(owner.spec, template=template))
+    return Create(Pod, PodFactory(restored, revision).pod("any-node"))
 
 
 def _controller_uid(obj: Object) -> str:
