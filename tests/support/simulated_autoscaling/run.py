@@ -25,10 +25,10 @@ from pybernetes.services.scheduler.core.schedule import first_rejection
 from pybernetes.services.scheduler.core.settings import ProfileSettings
 from pybernetes.transport.log import write_to
 from tests.support.loop import simulate
+from tests.support.simulated_cluster import components
+from tests.support.simulated_cluster.api import Api
+from tests.support.simulated_cluster.components import CLOCK
 
-from . import components
-from .api import Api
-from .components import CLOCK
 from .history import History, generate
 
 KINDS = {each.__name__: each for each in (ReplicaSet, StatefulSet, DaemonSet, PodDisruptionBudget)}

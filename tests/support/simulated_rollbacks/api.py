@@ -18,7 +18,7 @@ from pybernetes.services.apiserver.writing.patches import Patch, PatchRequest, P
 from pybernetes.services.apiserver.writing.preparing import Options, Preparer
 from pybernetes.services.apiserver.writing.transact import Store
 from tests.support.object_store import ObjectRef
-from tests.support.simulated_autoscaling.api import Api, LoopClock
+from tests.support.simulated_cluster.api import Api, LoopClock
 
 NAME = "quota-api"
 _MERGE_KEYS = ("containers", "env")

@@ -8,7 +8,7 @@ from pybernetes.machinery import errors, timestamps
 from pybernetes.machinery.resource import Json
 from pybernetes.services.nodeagent.core.pods.restarts import BACKOFF_INITIAL_S, BACKOFF_MAX_S
 from tests.support.object_store import ObjectRef, ObjectStore
-from tests.support.simulated_autoscaling.api import LoopClock
+from tests.support.simulated_cluster.api import LoopClock
 
 from .history import History, Release
 

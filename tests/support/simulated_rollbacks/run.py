@@ -12,8 +12,8 @@ from pybernetes.machinery.resource import Json
 from pybernetes.transport.log import write_to
 from tests.support.loop import simulate
 from tests.support.object_store import ObjectRef, Selection
-from tests.support.simulated_autoscaling import components
-from tests.support.simulated_autoscaling.components import CLOCK
+from tests.support.simulated_cluster import components
+from tests.support.simulated_cluster.components import CLOCK
 
 from .api import WorkloadApi, image_of
 from .history import History, Release, generate
