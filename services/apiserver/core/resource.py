@@ -10,7 +10,8 @@ Every write, except a create from a cached template, goes through these steps in
 5. validate: `meta.validate_metadata`, `Strategy.validate_metadata`, the schema's structure,
    `Strategy.validate`, then `Strategy.validate_create`, or for updates
    `meta.validate_metadata_update` and `Strategy.validate_update`;
-6. store; after an update, `deletion.is_removable` decides whether to delete the object now.
+6. store; for an update, `Strategy.after_update` comes first, and `deletion.is_removable` decides
+   whether to delete the object now.
 
 A strategy mutates only the object that it is given. Every hook has a default implementation here;
 subclasses override what differs.
@@ -19,12 +20,14 @@ subclasses override what differs.
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from types import MappingProxyType
-from typing import ClassVar, Final, Protocol
+from typing import Any, ClassVar, Final, Protocol
 
 from pybernetes.machinery import names
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.json_values import equal
 from pybernetes.machinery.resource import Json
+from pybernetes.schema.entries import Manager
+from pybernetes.schema.types import Type
 
 from . import trees
 from .rules.checks import Causes
@@ -170,6 +173,15 @@ class Strategy:
         `new` may itself be invalid, since all errors are reported together.
         """
         return iter(())
+
+    def after_strategic_merge(
+        self, type_: Type, merged: Any, old: Json, patch: Json, manager: str
+    ) -> Any:
+        """Return the result of a strategic merge patch. `merged` shares parts with `old`."""
+        return merged
+
+    def after_update(self, type_: Type, new: Json, old: Json, writer: Manager) -> None:
+        """Change, in place, a valid update whose managedFields are set."""
 
     def row_conditions(self, obj: Json) -> list[Json]:
         """Return the conditions of the object's table row."""

@@ -19,9 +19,9 @@ from pybernetes.schema.merge_lists import ListsOfListsError
 from pybernetes.schema.types import Type
 
 from ..core import trees
+from ..core.resource import Strategy
 from ..core.writing.patch_errors import converted
 from ..core.writing.patch_errors import refusal as refused
-from ..core.writing.rollback_ownership import without_unnamed
 from ..wire import json_bodies
 from ..wire.decode import Decoded, FieldValidation, normalised, tree_of
 from ..wire.json_bodies import JsonError
@@ -65,14 +65,15 @@ class PatchRequest:
 class Patch:
     """A patch that can be applied to an object of a type."""
 
-    def __init__(self, request: PatchRequest, type_: Type, manager: str = "") -> None:
+    def __init__(self, request: PatchRequest, type_: Type) -> None:
         """Raises BadRequest if the body is malformed."""
-        self._manager = manager
         self._type = request.type
         self._schema = type_
         self._changes, self._strict_errors = _read(request)
 
-    def decoded(self, old: Json, validation: FieldValidation) -> Decoded:
+    def decoded(
+        self, old: Json, validation: FieldValidation, strategy: Strategy, manager: str
+    ) -> Decoded:
         """Return the patched object, ready for its strategy. Raises BadRequest or Invalid."""
         is_strategic = self._type is PatchType.STRATEGIC
 
@@ -83,7 +84,9 @@ class Patch:
 
         shared, entries = self._merged(old), trees.at(old, _ENTRIES)
         if is_strategic:
-            shared = without_unnamed(self._schema, shared, old, self._changes, self._manager)
+            shared = strategy.after_strategic_merge(
+                self._schema, shared, old, self._changes, manager
+            )
         # managedFields are half of an object, and are never modified in place
         keeps_entries = entries and trees.at(shared, _ENTRIES) is entries
         patched = tree_of(

@@ -22,7 +22,6 @@ from pybernetes.schema.validate import validate, validate_update
 
 from ..core import strategies, trees
 from ..core.resource import Context, Requester, Strategy
-from ..core.resources.rollbacks import Workloads
 from ..core.writing import deletion, meta
 from ..core.writing.validated_specs import ValidatedSpecs
 from ..core.writing.validation import check_create, check_update
@@ -161,9 +160,8 @@ class Preparer:
                 served, old, new, sent_entries, options.manager, part or subresource
             )
         set_managed_fields(new, entries, comparable_old)
-        if isinstance(strategy, Workloads):
-            writer = Manager(options.manager, operation, resource.api_version, part or subresource)
-            strategy.after_update(served.type, new, old, writer)
+        writer = Manager(options.manager, operation, resource.api_version, part or subresource)
+        strategy.after_update(served.type, new, old, writer)
         if deletion.is_removable(new, strategy):
             return Remove(new)
         return Leave() if _is_same(new, old) else Store(new)

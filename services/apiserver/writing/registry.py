@@ -20,7 +20,7 @@ from pybernetes.machinery.resource import Json, Resource
 from pybernetes.schema.scheme import ResourceType
 
 from ..admission.chain import Attributes, Chain, Stages
-from ..core import trees
+from ..core import strategies, trees
 from ..core.custom import finalizers
 from ..core.custom.kind import CustomResource
 from ..core.resource import Requester
@@ -193,12 +193,12 @@ class Registry:
     ) -> Written:
         """Patch an object, retrying on concurrent writes."""
         warnings: list[str] = []
-        patch = Patch(request, served.type, options.manager)
+        patch, strategy = Patch(request, served.type), strategies.of(served)
 
         def want(old: Json | None) -> Json:
             if old is None:
                 raise errors.not_found(served.resource, name)
-            decoded = patch.decoded(old, options.validation)
+            decoded = patch.decoded(old, options.validation, strategy, options.manager)
             meta.check_same_uid(decoded.tree, old, served.resource)
             warnings[:] = decoded.warnings
             return decoded.tree

@@ -11,6 +11,7 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json
 from pybernetes.rpc.objects import v1_pb2 as pb
 from pybernetes.schema import scheme
+from pybernetes.services.apiserver.core import strategies
 from pybernetes.services.apiserver.core.writing.client_side import LAST_APPLIED
 from pybernetes.services.apiserver.served_resources import ServedResources
 from pybernetes.services.apiserver.wire.decode import FieldValidation, normalised
@@ -73,7 +74,8 @@ class WorkloadApi(Api):
         self, change: Json, manager: str, type_: PatchType = PatchType.MERGE, **more: Any
     ) -> None:
         request, options = PatchRequest(type_, orjson.dumps(change)), Options(manager=manager)
-        new = Patch(request, self._served.type, manager).decoded(self.workload, options.validation)
+        patch, strategy = Patch(request, self._served.type), strategies.of(self._served)
+        new = patch.decoded(self.workload, options.validation, strategy, manager)
         if new.tree["metadata"]["resourceVersion"] != self.workload["metadata"]["resourceVersion"]:
             raise errors.Conflict("the object has been modified")
         self._replace(new.tree, options, **more)

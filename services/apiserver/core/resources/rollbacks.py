@@ -4,6 +4,7 @@ It also tells the controller what clients mean by their writes, which may change
 """
 
 from collections.abc import Iterator
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -39,6 +40,15 @@ class Workloads(Strategy):
             trees.ensure(new["metadata"], "annotations")[STATE] = state
         elif STATE in trees.annotations_of(new):
             del new["metadata"]["annotations"][STATE]
+
+    def after_strategic_merge(
+        self, type_: Type, merged: Any, old: Json, patch: Json, manager: str
+    ) -> Any:
+        """Drop the list items that a rollback restored and that its user's patch does not name."""
+        annotations = trees.annotations_of(old)
+        if STATE not in annotations or not auto_rollback.state_of(annotations).rejected:
+            return merged
+        return rollback_ownership.without_unnamed(type_, merged, old, patch, manager)
 
     def after_update(self, type_: Type, new: Json, old: Json, writer: Manager) -> None:
         """Hand a rollback's fields over to the user; note a client's write in the state."""

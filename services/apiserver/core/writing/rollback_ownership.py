@@ -7,7 +7,6 @@ import json
 from contextlib import suppress
 from typing import Any, Final
 
-from pybernetes.machinery.auto_rollback import STATE, state_of
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import apply, entries, fieldsets
 from pybernetes.schema.entries import APPLY, UPDATE, Manager, Managers, Owned
@@ -47,14 +46,11 @@ def hand_over(type_: Type, new: Json, old: Json, rollback: Manager) -> None:
 
 
 def without_unnamed(type_: Type, patched: Any, old: Json, patch: Json, manager: str) -> Any:
-    """Remove the list items of a rolled back template that its user's next patch does not name.
+    """Remove the list items that a field manager owns, but that its patch does not name.
 
     Helm 3 deletes only what its last release had, and so knows nothing of restored items. But a
     strategic merge patch lists all wanted items of each list that it changes.
     """
-    annotations = trees.annotations_of(old)
-    if STATE not in annotations or not state_of(annotations).rejected:
-        return patched
     owned = _managers(old).get(Manager(manager, UPDATE, "apps/v1"))
     shape, fields = of_type(type_), owned.fields if owned else {}
     with suppress(ValueError):  # items without keys, which validation reports

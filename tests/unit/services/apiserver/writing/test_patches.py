@@ -8,6 +8,7 @@ import pytest
 from pybernetes.machinery.errors import ApiError, BadRequest
 from pybernetes.machinery.resource import Json
 from pybernetes.schema import scheme
+from pybernetes.services.apiserver.core.resource import Strategy
 from pybernetes.services.apiserver.wire.decode import FieldValidation, tree_of
 from pybernetes.services.apiserver.writing.patches import Patch, PatchRequest, PatchType
 
@@ -24,7 +25,7 @@ def test_patched_value_is_checked_although_python_finds_it_equal_to_the_stored_o
     assert schema is not None
     patch = Patch(PatchRequest(PatchType.MERGE, b'{"spec":{"replicas":true}}'), schema)
     with pytest.raises(ApiError, match="cannot unmarshal bool"):
-        patch.decoded({"spec": {"replicas": 1}}, FieldValidation.WARN)
+        patch.decoded({"spec": {"replicas": 1}}, FieldValidation.WARN, Strategy(), "kubectl")
 
 
 def test_patch_result_is_subject_to_the_nesting_depth_limit() -> None:

@@ -5,6 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
+from pybernetes.api.core_v1 import PodSpec, PodTemplateSpec
 from pybernetes.machinery.auto_rollback import (
     DEADLINE,
     ENABLED,
@@ -13,12 +14,13 @@ from pybernetes.machinery.auto_rollback import (
     Failure,
     Rollback,
     State,
+    fingerprint,
     state_of,
 )
 from pybernetes.schema import scheme
 from pybernetes.schema.entries import UPDATE, Manager
 from pybernetes.services.apiserver.core.resource import Context
-from pybernetes.services.apiserver.core.resources.rollbacks import validate_settings
+from pybernetes.services.apiserver.core.resources.rollbacks import validate_settings, warnings
 from pybernetes.services.apiserver.core.resources.statefulsets import StatefulSets
 from pybernetes.services.apiserver.served_resources import ServedResources
 
@@ -48,6 +50,19 @@ def test_a_write_keeps_the_state_and_acknowledges_the_rollback(annotations):
 def test_scaling_and_a_write_before_the_restore_acknowledge_nothing():
     assert updated({}, replicas=2) == ("a", False, 4)
     assert updated({}, generation=2) == ("a", False, 2)
+
+
+def test_a_template_that_waits_for_its_backoff_gets_a_warning():
+    def warned(failures: int, hostname: str = "rejected") -> list[str]:
+        rejected = (fingerprint(PodTemplateSpec(spec=PodSpec(hostname="rejected"))),) * failures
+        last = Rollback("b", Failure("OOMKilled", ""), 2, at=datetime(2026, 1, 1, tzinfo=UTC))
+        metadata = {"annotations": {STATE: State(rejected=rejected, last=last).encode()}}
+        spec = {"template": {"spec": {"hostname": hostname}}}
+        return [*warnings({"metadata": metadata, "spec": spec})]
+
+    assert warned(1) == warned(3, hostname="fixed") == []
+    [warning] = warned(3)
+    assert "is not tried before 2026-01-01T00:02:00Z" in warning
 
 
 @pytest.mark.parametrize(
