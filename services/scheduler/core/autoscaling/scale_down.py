@@ -109,7 +109,8 @@ def plan(
                 turn = bool(workload(info)) if drain_taint(info.node) else 2
                 candidates.append((turn, since.get(name, now), _utilization(info), name))
     order = [name for *_, name in sorted(candidates)]
-    rival_of, is_draining = partial(rival, simulation, up, groups, daemon_pods), False
+    rival_of = partial(rival, simulation, up, groups, daemon_pods) if up.stuck else None
+    is_draining = False
     for name, pods, drain in _unneeded(simulation, order, pdbs, rival_of, result.statuses):
         node, start = nodes[name], since.get(name, now)
         if taint := drain_taint(node):
@@ -184,7 +185,7 @@ def _unneeded(
     simulation: Simulation,
     order: Sequence[str],
     pdbs: PdbIndex,
-    rival_of: Callable[[str], Pod | None],
+    rival_of: Callable[[str], Pod | None] | None,
     statuses: dict[str, str],
 ) -> Iterator[tuple[str, list[Pod], Drain]]:
     """Yield the nodes that can go in this order, with their pods; set the others' `statuses`."""
@@ -201,11 +202,13 @@ def _unneeded(
             continue
         mark, pods = simulation.mark(), [each.pod for each in info.pods.values()]
         is_started = drain_taint(info.node) is not None
-        simulation.set_node(with_taints(info.node, TAINT))
-        for each in workload(info):
-            simulation.remove_pod(each)
-        first = rival_of(name)  # between the evictions and their replacements
-        simulation.undo(mark)
+        first = None
+        if rival_of:
+            simulation.set_node(with_taints(info.node, TAINT))
+            for each in workload(info):
+                simulation.remove_pod(each)
+            first = rival_of(name)  # between the evictions and their replacements
+            simulation.undo(mark)
         drain = predict(simulation, info, targets)
         if isinstance(drain, PodInfo):
             statuses[name] = f"pod {_title(drain.pod)} fits on no other node"
@@ -213,7 +216,7 @@ def _unneeded(
             statuses[name] = (
                 "its pods would have to move together, which a PodDisruptionBudget forbids"
             )
-        elif drain.receivers and (pod := first or rival_of(name)):
+        elif drain.receivers and rival_of and (pod := first or rival_of(name)):
             statuses[name] = f"the Pending pod {_title(pod)} would compete with its pods for a node"
         else:
             receivers |= drain.receivers

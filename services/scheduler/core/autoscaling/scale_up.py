@@ -103,8 +103,6 @@ def rival(
 
     It would compete with the replacements of that node's pods, or bring the node back.
     """
-    if not up.stuck:
-        return None
     groups = [replace(each, maximum=each.maximum + each.has(removed)) for each in groups]
     result = ScaleUp({group: set(numbers) for group, numbers in up.added.items()})
     mark, packing = simulation.mark(), _Packing(simulation, groups, daemon_pods, {}, result)
