@@ -92,6 +92,7 @@ class Elected:
         self._retry_s = retry_s
         self._rng = rng or random.Random()
         self._observed: _Observation | None = None
+        self._written: Lease | None = None
 
     def metrics(self) -> "Iterator[Metric]":
         """Yield the leader election metric: whether this replica is the leader."""
@@ -142,8 +143,9 @@ class Elected:
                 raise
 
     async def _renew(self, term: asyncio.Timeout) -> None:
+        started_s = _now_s()
         while True:
-            await asyncio.sleep(self._retry_s)
+            await asyncio.sleep(started_s + self._retry_s - _now_s())
             started_s = _now_s()
             outcome = await self._try_acquire_or_renew()
             if term.expired():
@@ -171,6 +173,11 @@ class Elected:
             return _Outcome.UNKNOWN
 
     async def _acquire_or_renew(self) -> _Outcome:
+        written, self._written = self._written, None
+        if self.is_leader and written is not None:  # one request, not two, for a busy API server
+            with suppress(errors.Conflict, errors.NotFound):
+                self._written = await self._write(written, self._spec(written))
+                return _Outcome.HELD
         try:
             lease = await self._client.get(Lease, self._lease, self._namespace)
         except errors.NotFound:
@@ -180,7 +187,7 @@ class Elected:
             return _Outcome.HELD
         if self._is_held_by_another(lease):
             return _Outcome.HELD_BY_OTHER
-        await self._write(lease, self._spec(lease))
+        self._written = await self._write(lease, self._spec(lease))
         return _Outcome.HELD
 
     def _is_held_by_another(self, lease: Lease) -> bool:
@@ -205,10 +212,10 @@ class Elected:
             spec |= {"acquireTime": now, "leaseTransitions": transitions}
         return spec
 
-    async def _write(self, lease: Lease, spec: Json) -> None:
+    async def _write(self, lease: Lease, spec: Json) -> Lease:
         precondition = {"resourceVersion": lease.metadata.resource_version}
         patch: Json = {"metadata": precondition, "spec": spec}
-        await self._client.patch(Lease, self._lease, patch, self._namespace)
+        return await self._client.patch(Lease, self._lease, patch, self._namespace)
 
     async def _release(self) -> None:
         """Release the Lease if this replica still holds it, so that another can lead at once."""

@@ -17,6 +17,7 @@ from pybernetes.component.ids import SequentialIds
 from pybernetes.component.rpc_channel import dial
 from pybernetes.machinery import errors
 from tests.support.objects import FakeObjects
+from tests.support.waiting import eventually
 
 
 class Replica:
@@ -112,6 +113,23 @@ async def test_a_leader_whose_lease_was_taken_stops_at_once(
         await one.leads.wait()
         await client.patch(Lease, "test", {"spec": {"holderIdentity": "thief"}}, "kube-system")
         await one.stopped.wait()
+
+
+async def test_a_leader_renews_without_reading_its_lease(
+    client: ObjectsClient, fake: FakeObjects
+) -> None:
+    one, renewals = Replica(client, "one"), set()
+
+    def count_renewals() -> int:
+        renewals.add(fake.get(Lease, "test", "kube-system").spec.renew_time)
+        return len(renewals)
+
+    async with running(one):
+        await one.leads.wait()
+        await eventually(lambda: count_renewals() >= 2)
+        fake.fail("Get", *[errors.Forbidden("no more reads")] * 1_000)
+        await eventually(lambda: count_renewals() >= 5)
+        assert one.terms == 1
 
 
 async def test_lost_race_for_the_lease_is_retried(client: ObjectsClient, fake: FakeObjects) -> None:
