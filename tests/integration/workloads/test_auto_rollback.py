@@ -184,6 +184,29 @@ def test_what_kubectl_and_why_show_after_a_rollback(pyb: Pyb, tmp_path: Path) ->
     until(lambda: environments(pyb), [{"VERSION": "2"}] * len(names))
 
 
+def test_a_grpc_release_is_rolled_back_across_a_restart(pyb: Pyb, cluster: Cluster) -> None:
+    def release(version: str, *env: str) -> None:
+        forged = auto_rollback.State(good="forged", rollbacks=9).encode()
+        for kind in KINDS:
+            obj = workload(kind, version, *env)
+            obj["metadata"]["annotations"] = {auto_rollback.ENABLED: "true"}
+            pyb.apply(obj)
+            pyb.patch(
+                kind, kind.lower(), {"metadata": {"annotations": {auto_rollback.STATE: forged}}}
+            )
+
+    release("1", "OLD")
+    for kind in KINDS:
+        pyb.kubectl("rollout", "status", f"{kind}/{kind.lower()}")
+    release("bad")
+    cluster.kill("controller")
+    until(lambda: rollbacks(pyb), [1] * len(KINDS))
+    until(lambda: environments(pyb), [{"VERSION": "1", "OLD": ""}] * len(KINDS))
+
+    release("2")
+    until(lambda: environments(pyb), [{"VERSION": "2"}] * len(KINDS))
+
+
 def test_an_invalid_setting_is_refused(pyb: Pyb) -> None:
     with pytest.raises(Exception, match='Invalid value: "yes": must be "true" or "false"'):
         pyb.kubectl("annotate", "namespace", pyb.namespace, "pybernetes.io/auto-rollback=yes")
