@@ -21,11 +21,13 @@ from pybernetes.cli import main
 from pybernetes.cli.why.report import addresses_of
 from pybernetes.client import connect
 from pybernetes.client.connection import open_connection
+from pybernetes.component import rpc_channel
 from pybernetes.diagnosis import evidence
 from pybernetes.diagnosis.core.snapshot import Snapshot
 from pybernetes.operations import faults
 from pybernetes.services.proxy.routes.certificates import self_signed
 from pybernetes.testbed import accounts
+from pybernetes.transport.limits import Limits
 from tests.support import custom_resources, shop
 from tests.support.local_cluster import PYBERNETES, LocalCluster, run, running
 from tests.support.own_network import own_network
@@ -105,6 +107,8 @@ def cluster(tmp_path_factory):
         run("ip", "link", "set", "lo", "up")
         patch.setenv("PYBERNETES_DATA_DIR", str(directory))
         patch.setattr(evidence, "TIMEOUT_S", WAIT_S)
+        limits = Limits(connect_timeout_s=WAIT_S, handshake_timeout_s=WAIT_S, keepalive_s=None)
+        patch.setattr(rpc_channel, "CLIENT_LIMITS", limits)
         with running(LocalCluster(directory, images="auto")) as local_cluster:
             yield local_cluster
 
