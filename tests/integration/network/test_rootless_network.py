@@ -84,6 +84,7 @@ class Rootless:
     def run(self, *arguments: str) -> str:
         """Run `pybernetes` as the unprivileged user."""
         environment = {**os.environ, "HOME": str(self.home), "XDG_STATE_HOME": str(self.home)}
+        environment.pop("PYBERNETES_DATA_DIR", None)  # make's, which this user may not read
         data_dir_flag = f"--data-dir={self.home / 'data'}"
         return run(
             *as_non_root(), *self.wrapper, PYBERNETES, *arguments, data_dir_flag, env=environment
