@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from pybernetes.component.config import check_address, checking, option
-from pybernetes.machinery import durations
+from pybernetes.machinery import durations, releases
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.metrics_targets import parse as parse_targets
 
@@ -131,6 +131,10 @@ class Config(FlowControlOptions):
     resource_metrics_discovery: bool = option(
         True, "list the built-in metrics.k8s.io API in discovery, which `kubectl top` needs"
     )
+    emulated_version: str = option(
+        "", f"Kubernetes release whose API to serve, {releases.SUPPORTED}; empty means the latest"
+    )
+    feature_gates: tuple[str, ...] = option((), "feature gates, as NAME=true or NAME=false")
     compaction_interval_s: float = option(
         300.0, "seconds between compactions of the store's history; 0 disables them", minimum=0
     )
@@ -166,6 +170,7 @@ class Config(FlowControlOptions):
             if self.workers > 1 and not (self.tls_cert and self.service_account_key):
                 raise ValueError("several workers require --tls-cert and --service-account-key")
         enabled_plugins(self.enable_admission_plugins, self.disable_admission_plugins)
+        releases.parse(self.emulated_version, self.feature_gates)
         endpoints_of(self.component_endpoints)
         parse_targets(self.metrics_targets)
         if not self.etcd_servers:
