@@ -20,6 +20,7 @@ from pybernetes.cluster.spec import (
     ISOLATED,
     LOOPBACK,
     NODE_SIZE,
+    RELEASE,
     ClusterError,
     ClusterSpec,
 )
@@ -44,7 +45,7 @@ SPEC_FIELDS = (
     *("stores", "nodes", "simulated_nodes", "api_port", "pod_cidr", "service_cidr", "ingress"),
     *("load_balancer", "load_balancer_cidr", "certificate_lifetime", "transport", "context"),
     *("tls_sans", "cloud_provider", "provider_id", "controllers", *NODE_SIZE, *FILES),
-    *("apiserver_workers", *AUTOSCALING),
+    *("apiserver_workers", *AUTOSCALING, *RELEASE),
 )
 """The fields of ClusterSpec that `up` passes to the container."""
 HANDLED = (

@@ -15,10 +15,12 @@ from pybernetes.cluster.spec import (
     ISOLATED,
     LOOPBACK,
     NODE_SIZE,
+    RELEASE,
     ClusterError,
     ClusterSpec,
     load,
 )
+from pybernetes.machinery import releases
 from pybernetes.operations import external_etcd
 from pybernetes.operations.doctor import startup
 from pybernetes.operations.machines import local
@@ -40,7 +42,7 @@ SPEC_FIELDS = (
     *("certificate_lifetime", "transport", "context", "no_masquerade", "rootless_network"),
     *("load_balancer", "load_balancer_cidr", "ingress", "vxlan", "tls_sans", "etcd_servers"),
     *("cloud_provider", "provider_id", "controllers", *NODE_SIZE, *BACKUP_SCHEDULE),
-    *("apiserver_workers", "docker_login", *AUTOSCALING),
+    *("apiserver_workers", "docker_login", *AUTOSCALING, *RELEASE),
 )
 
 IS_UP = "The cluster is up"
@@ -71,11 +73,22 @@ def add_command(commands: Commands) -> None:
         "with --in-docker: base image with Python and pip; '' unsets it (default python:3.11-slim)"
     )
     up.add_argument("--base-image", metavar="IMAGE", help=help)
+    _add_release_flags(up)
     add_docker_login(up)
     _add_spec_flags(up)
     _add_size_flags(up)
     add_schedule_flags(up)
     _add_machine_flags(up)
+
+
+def _add_release_flags(parser: argparse.ArgumentParser) -> None:
+    help = (
+        f"Kubernetes version whose API to emulate, {releases.SUPPORTED}; can be raised after"
+        f" `down`, but not lowered (default {releases.DEFAULT.name})"
+    )
+    parser.add_argument("--kubernetes-version", metavar="VERSION", help=help)
+    help = "feature gates of the API, as NAME=true or NAME=false; repeatable; '' unsets them"
+    parser.add_argument("--feature-gates", metavar="LIST", action=CommaSeparated, help=help)
 
 
 def _add_spec_flags(up: argparse.ArgumentParser) -> None:

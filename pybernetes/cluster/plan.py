@@ -429,32 +429,32 @@ def _apiserver(spec: ClusterSpec) -> Process:
         "--resource-metrics-discovery=false"
         if spec.kind_nodes
         else f"--service-account-issuer=https://kubernetes.default.svc.{spec.cluster_domain}",
+        *_release(spec),
         *_tls(spec.pki, "apiserver"),
         *_tls_flags("etcd", store_tls_files(spec, STORE_CLIENT)),
     )
-    health = _address(spec, "apiserver-grpc")
-    return Process("apiserver", "pybernetes-apiserver", flags, health)
+    return Process("apiserver", "pybernetes-apiserver", flags, _address(spec, "apiserver-grpc"))
 
 
 def _scheduler(spec: ClusterSpec) -> tuple[str, ...]:
     return (f"--config={spec.scheduler_config}",) if spec.scheduler_config else ()
 
 
+def _release(spec: ClusterSpec) -> Iterator[str]:
+    return (f"--{name}={value}" for name, value in spec.release_settings.items())
+
+
 def _component(spec: ClusterSpec, name: str, *more: str) -> Process:
+    # Machines may share a host name and a loopback port, so leader election needs another identity.
+    is_replica = spec.machine and name in ("scheduler", "controller")
     flags = (
         f"--listen={_address(spec, name)}",
         f"--apiserver={_api_servers(spec)}",
         *more,
-        *_identity(spec, name),
+        *((f"--identity={spec.machine}_{spec.api_address}",) if is_replica else ()),
         *_tls(spec.pki, name),
     )
     return Process(name, f"pybernetes-{name}", flags, _address(spec, name))
-
-
-def _identity(spec: ClusterSpec, name: str) -> tuple[str, ...]:
-    """Return a leader election identity: machines may share a host name and a loopback port."""
-    is_replica = spec.machine and name in ("scheduler", "controller")
-    return (f"--identity={spec.machine}_{spec.api_address}",) if is_replica else ()
 
 
 def node_process(spec: ClusterSpec, i: int) -> Process:

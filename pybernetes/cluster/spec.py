@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from pybernetes.component.files import replace_file
-from pybernetes.machinery import durations
+from pybernetes.machinery import durations, releases
 from pybernetes.machinery.dataclass import dataclass
 
 FORMAT = 1
@@ -45,6 +45,7 @@ BACKUP_SCHEDULE = ("backup_to", "backup_interval", "backup_keep")
 NODE_SIZE = ("node_cpu", "node_memory")
 SCALE_DOWN = ("scale_down_delay", "scale_down_threshold")
 AUTOSCALING = ("max_nodes", *SCALE_DOWN)
+RELEASE = ("kubernetes_version", "feature_gates")
 CHANGEABLE = (
     *AUTOSCALING,
     *BACKUP_SCHEDULE,
@@ -53,7 +54,7 @@ CHANGEABLE = (
     *("scheduler_config", "simulated_nodes", "simulated_config", "certificate_lifetime"),
     *("transport", "context", "no_masquerade", "load_balancer", "load_balancer_cidr"),
     *("ingress", "vxlan", "machine", "tls_sans", "etcd_servers", "cloud_provider", "provider_id"),
-    *("controllers", "apiserver_workers", "docker_login"),
+    *("controllers", "apiserver_workers", "docker_login", *RELEASE),
 )
 """The fields that `up` may change later; while it is up, only `nodes`, their size and backups."""
 
@@ -166,6 +167,26 @@ class ClusterSpec:
     """Directory or s3:// URL of scheduled backups; empty: there are none."""
     backup_interval: str = "12h"
     backup_keep: int = 14
+    kubernetes_version: str = releases.DEFAULT.name
+    """The release whose API the cluster emulates, such as 1.31."""
+    feature_gates: str = ""
+    """Comma-separated NAME=true or NAME=false, as given: a later release has other defaults."""
+
+    @property
+    def release(self) -> releases.Release:
+        """The emulated release with its feature gates. Raises ValueError."""
+        return releases.parse(
+            self.kubernetes_version, (*filter(None, self.feature_gates.split(",")),)
+        )
+
+    @property
+    def release_settings(self) -> dict[str, str]:
+        """The services' flags for `release`, without dashes; none for the default release."""
+        version = (
+            "" if self.kubernetes_version == releases.DEFAULT.name else self.kubernetes_version
+        )
+        settings = {"emulated-version": version, "feature-gates": self.feature_gates}
+        return {name: value for name, value in settings.items() if value}
 
     @property
     def load_balancer_range(self) -> str:
@@ -383,8 +404,10 @@ def reconcile(
 ) -> ClusterSpec:
     """Return the spec to start: the saved one, updated with the `explicit_fields`.
 
-    Raises ClusterError for a change to an immutable field.
+    Raises ClusterError for a change to an immutable field, or for a downgrade.
     """
+    if "kubernetes_version" in explicit_fields:
+        desired = replace(desired, kubernetes_version=_next_version(saved, desired))
     if saved is None:
         return desired
     for name in ("stores", "pod_cidr", "service_cidr", *(("nodes",) if saved.machine else ())):
@@ -406,3 +429,18 @@ def reconcile(
     return replace(
         saved, **{name: getattr(desired, name) for name in CHANGEABLE if name in explicit_fields}
     )
+
+
+def _next_version(saved: ClusterSpec | None, desired: ClusterSpec) -> str:
+    """Return the requested version as MAJOR.MINOR. An empty one upgrades no cluster."""
+    version = desired.kubernetes_version or (saved.kubernetes_version if saved else "")
+    try:
+        release = releases.parse(version)
+        if saved and release.minor < releases.minor_of(saved.kubernetes_version):
+            raise ValueError(
+                f"this cluster runs Kubernetes {saved.kubernetes_version} and cannot be downgraded;"
+                " create another with --name, or delete it with `pybernetes down --purge`"
+            )
+    except ValueError as error:
+        raise ClusterError(f"--kubernetes-version: Invalid value: {version!r}: {error}") from error
+    return release.name

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from pybernetes.component.rpc_pair import Pair
-from pybernetes.machinery import ingress_ports, names
+from pybernetes.machinery import ingress_ports, names, releases
 from pybernetes.services.apiserver.workers.count import WORKERS_MAX
 
 from .spec import IMAGES, ISOLATED, NODES_MAX, ROOTLESS_NETWORKS, ClusterError, ClusterSpec
@@ -37,6 +37,7 @@ def validate(spec: ClusterSpec) -> None:
     _validate_node_size(spec)
     validate_autoscaling(spec)
     _validate_choices(spec)
+    validate_release(spec)
     _validate_cidrs(spec)
     _validate_api_access(spec)
     _validate_traffic(spec)
@@ -120,6 +121,14 @@ def validate_autoscaling(spec: ClusterSpec) -> None:
         ):
             if is_wrong:
                 raise ValueError(f"{text}; 0 turns autoscaling off")
+
+
+def validate_release(spec: ClusterSpec) -> None:
+    """Raise ClusterError for an unsupported Kubernetes version or feature gate."""
+    with _checking("--kubernetes-version", spec.kubernetes_version):
+        releases.minor_of(spec.kubernetes_version)
+    with _checking("--feature-gates", spec.feature_gates):
+        _ = spec.release
 
 
 def _validate_choices(spec: ClusterSpec) -> None:

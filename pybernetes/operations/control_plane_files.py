@@ -12,7 +12,7 @@ from typing import Any
 from pybernetes.cluster import launch
 from pybernetes.cluster.pki import certificates
 from pybernetes.cluster.plan import CA_NAMES, CROSS_SIGNED, ROTATION, SIGNING_KEY
-from pybernetes.cluster.spec import EXTERNAL_ETCD, ClusterError, ClusterSpec
+from pybernetes.cluster.spec import EXTERNAL_ETCD, RELEASE, ClusterError, ClusterSpec
 from pybernetes.component.config import environment_prefix
 from pybernetes.component.files import replace_file
 from pybernetes.machinery.dataclass import dataclass
@@ -20,7 +20,7 @@ from pybernetes.machinery.dataclass import dataclass
 WORKER_SETTINGS = (
     *("pod_cidr", "service_cidr", "cluster_domain", "context", "certificate_lifetime", "images"),
     *("no_masquerade", "load_balancer", "load_balancer_cidr", "cloud_provider", "epoch", "vxlan"),
-    "cluster_id",
+    *("cluster_id", *RELEASE),
 )
 """The fields of ClusterSpec that every machine inherits from the cluster."""
 SETTINGS = (
