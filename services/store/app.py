@@ -47,8 +47,10 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     candidates = Candidates(store, hub, rng)
     register(rpc, store, hub, replica.peers, replica.transfers, tokens, candidates, rng)
     metrics = Metrics(StoreMetrics(store, hub, replica.journal, rpc).collect)
-    front = Front(StatusPages(store, metrics).serve, tasks, SystemClock())
-    if config.metrics_listen:
+    shares_port = config.metrics_listen == config.listen and tls is None
+    grpc = rpc.accept if shares_port else None
+    front = Front(StatusPages(store, metrics).serve, tasks, SystemClock(), grpc=grpc)
+    if config.metrics_listen and not shares_port:
         await front.start(config.metrics_listen)
 
     resources.callback(await replica.start(tasks))
@@ -56,7 +58,9 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     tasks.create_task(candidates.run())
     tasks.create_task(tokens.run())
     tasks.create_task(_notify_progress(hub, config.progress_s()))
-    await rpc.start(is_serving=False)
+    await rpc.start(is_serving=False, binds=not shares_port)
+    if shares_port:
+        await front.start(config.listen)
     tasks.create_task(_report_health(store.node, rpc))
 
     async def drain() -> None:

@@ -21,7 +21,9 @@ class Config:
     listen: str = option("127.0.0.1:2379", "address for clients of the etcd v3 API")
     peer_listen: str = option("127.0.0.1:2380", "address for Raft traffic from other members")
     metrics_listen: str = option(
-        "", "plain HTTP address for /metrics, /health, /livez and /readyz; empty disables it"
+        "",
+        "plain HTTP address for /metrics, /health, /livez and /readyz; empty disables it. Without"
+        " TLS it may equal --listen",
     )
     name: str = option("store-1", "name of this member in --initial-cluster")
     initial_cluster: tuple[str, ...] = option(
