@@ -104,7 +104,7 @@ async def start(
     """Wait for the store, then serve. Workers 2 to N pass `join`."""
     tls, etcd_tls = _credentials(config)
     clock, ids, rng = cluster_clock(), SystemIds(), random.Random()
-    served = ServedResources(schemes.load())
+    served = ServedResources(schemes.load(), addons=config.addons)
     etcd, caches = _storage(config, etcd_tls, served, clock, ids, tasks)
     resources.push_async_callback(etcd.close)
     worker = join(caches) if join else optional.first_worker(config, caches, tasks)
@@ -302,6 +302,8 @@ def _access_control(
     rbac = Rbac(caches)
     authorizers = authorizers_of(config, caches, rbac, webhooks.clock, closing)
     enabled = enabled_plugins(config.enable_admission_plugins, config.disable_admission_plugins)
+    if not config.addons:
+        enabled -= {"VerticalPodAutoscaler"}
     settings = Settings(
         enabled=enabled,
         toleration_s=config.default_toleration_s,
@@ -380,6 +382,7 @@ def _bootstrap(
         service_cidr=config.service_cidr,
         advertise_address=config.advertise_address if is_only_endpoint else "",
         advertise_port=config.advertise_port,
+        has_default_class=config.addons,
     )
 
 

@@ -93,6 +93,7 @@ class Bootstrap:
         service_cidr: str,
         advertise_address: str,
         advertise_port: int,
+        has_default_class: bool,
     ) -> None:
         self._resources = resources
         self._registry = registry
@@ -101,12 +102,13 @@ class Bootstrap:
         self.services = ipaddress.ip_network(service_cidr)
         self._address = advertise_address
         self._port = advertise_port
+        self._has_default_class = has_default_class
 
     async def run(self) -> None:
         """Create the missing objects and update this server's endpoint."""
         maps = self._resources.find("", "v1", "configmaps")
         # first start only; the class may be deleted
-        if not self._cached(maps, "kube-system", TRACKING):
+        if self._has_default_class and not self._cached(maps, "kube-system", TRACKING):
             await self._create_default_class()
         for name in NAMESPACES:
             await self.create("", "v1", "namespaces", "", {"metadata": {"name": name}})

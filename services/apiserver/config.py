@@ -128,6 +128,9 @@ class Config(FlowControlOptions):
     metrics_targets: tuple[str, ...] = option(
         (), "this machine's components, for /metrics/targets, as JOB/INSTANCE=URL"
     )
+    addons: bool = option(
+        True, "serve the VPA and metrics.k8s.io APIs, and create a default StorageClass"
+    )
     resource_metrics_discovery: bool = option(
         True, "list the built-in metrics.k8s.io API in discovery, which `kubectl top` needs"
     )

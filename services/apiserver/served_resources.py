@@ -37,6 +37,8 @@ _DEPRECATED = {
     ),
 }
 
+_ADDON_GROUPS = ("autoscaling.k8s.io", "metrics.k8s.io")
+
 STREAMED = frozenset({"attach", "exec", "log", "portforward", "proxy"})
 """Subresources that are HTTP streams. Their verbs never apply to the parent object."""
 
@@ -47,9 +49,13 @@ NOT_ALLOWED_TEXT = "the server does not allow this method on the requested resou
 class _Trimmed(Scheme):
     """The scheme without unimplemented subresources."""
 
-    def __init__(self, full_scheme: Scheme) -> None:
+    def __init__(self, full_scheme: Scheme, *, addons: bool) -> None:
         super().__init__(full_scheme.types)
-        resource_types = list(_implemented(full_scheme))
+        resource_types = [
+            each
+            for each in _implemented(full_scheme)
+            if addons or each.resource.group not in _ADDON_GROUPS
+        ]
         self._by_plural = {
             (*_group_version(each), each.resource.plural): each for each in resource_types
         }
@@ -65,8 +71,8 @@ def _group_version(served: ResourceType) -> tuple[str, str]:
 class ServedResources:
     """The served resources, by group, version and plural."""
 
-    def __init__(self, scheme: Scheme) -> None:
-        self.scheme: Scheme = _Trimmed(scheme)
+    def __init__(self, scheme: Scheme, *, addons: bool = True) -> None:
+        self.scheme: Scheme = _Trimmed(scheme, addons=addons)
         """The built-in resources."""
         self._built_in = {
             (each.resource.group, each.resource.plural) for each in self.scheme.resources()

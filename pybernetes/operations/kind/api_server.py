@@ -17,7 +17,7 @@ FIXED = (
     *("listen", "extra_listen", "grpc_listen", "bind_address", "secure_port", "service_cidr"),
     *("etcd_servers", "etcd_ca", "etcd_cert", "etcd_key", "tls_ca", "tls_cert", "tls_key"),
     *("advertise_address", "advertise_port", "service_account_key", "component_endpoints"),
-    *("metrics_targets", "controlled_pod_toleration_s", "resource_metrics_discovery"),
+    *("metrics_targets", "controlled_pod_toleration_s", "resource_metrics_discovery", "addons"),
 )
 """The settings that the cluster chooses."""
 AUDIT_LOG = "logs/audit.log"
