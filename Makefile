@@ -196,6 +196,7 @@ bench-ratios: setup  ## measure the ratios of docs/performance.md and redraw its
 	$(BIN)/python tests/benchmarks/bench_store.py --only put --members 1 --quick --rounds 3
 	$(BIN)/python tests/benchmarks/bench_proxy.py bulk connections dns --rounds 3
 	$(BIN)/python tests/benchmarks/bench_baseline.py --baseline '$(BASELINE)' --kube-apiserver '$(KUBE_APISERVER)'
+	$(BIN)/python tests/benchmarks/bench_envtest.py --kube-apiserver '$(KUBE_APISERVER)'
 	$(MAKE) bench-chart
 
 bench-chart: setup  ## draw the chart of docs/performance.md from docs/ratios.json

@@ -18,7 +18,7 @@ from .arguments import Commands, data_dir
 COMMANDS = (
     *("up", "down", "backup", "restore", "recover", "rotate", "load", "images", "status", "why"),
     *("doctor", "console", "chaos", "explore", "monitoring", "list", "kubeconfig", "token", "join"),
-    *("leave", "remove", "env", "protos", "install", "uninstall", "supervise"),
+    *("leave", "remove", "env", "envtest", "protos", "install", "uninstall", "supervise"),
 )
 """The commands in `--help` order.
 

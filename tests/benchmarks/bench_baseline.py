@@ -9,16 +9,14 @@ and `envtest` needs etcd and kube-apiserver, but no baseline.
 
 import argparse
 import os
-import re
 import shutil
 import statistics
-import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
-from http.client import HTTPConnection, HTTPSConnection
+from http.client import HTTPSConnection
 from pathlib import Path
 
 import orjson
@@ -27,9 +25,10 @@ import uvloop
 from bench_apiserver import process_tree
 from bench_cluster import duration_s
 from bench_controllers import NAMESPACES
+from bench_envtest import CONFIG_MAPS, first_object
 from bench_kube_apiserver import create_pods
 from bench_machines import MIB, PAGE_BYTES, resident_pages
-from control_plane import BIN, ControlPlane
+from control_plane import BIN
 from control_plane import running as running_plane
 from controller_load import SETTLE_S, create_namespaces, delete_namespaces
 
@@ -40,10 +39,8 @@ from pybernetes.component.tls import client_ssl_context
 from tests.support import interpreter
 from tests.support.local_cluster import LocalCluster, run, running
 from tests.support.paths import ROOT
-from tests.support.waiting import until
 
 IDLE_S = 2.0
-CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 CONFIG_MAP = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}}
 TEST = f"def test_apply(pyb):\n    pyb.apply({CONFIG_MAP})\n    assert pyb.get('configmap', 'a')\n"
 
@@ -116,36 +113,8 @@ def first_object_s() -> float:
             return time.perf_counter() - started_s
 
 
-def has_flag(program: str, flag: str) -> bool:
-    output = subprocess.check_output([program, "--help"], stderr=subprocess.STDOUT, text=True)
-    return bool(re.search(rf"(?m)^\s*{flag}\b", output))
-
-
-def health(port: int) -> int:
-    with closing(HTTPConnection("127.0.0.1", port)) as client:
-        client.request("GET", "/health")
-        return client.getresponse().status
-
-
 def envtest_first_object_s(kube_apiserver: str) -> float:
-    """Follow the steps of controller-runtime's pkg/internal/testing/controlplane."""
-    with tempfile.TemporaryDirectory() as directory:
-        started_s = time.perf_counter()
-        plane = ControlPlane(Path(directory), "etcd", flags=("--allow-privileged=true",))
-        plane.kube_apiserver = kube_apiserver
-        if has_flag("etcd", "--unsafe-no-fsync"):
-            plane.store_flags = ("--unsafe-no-fsync=true",)
-        try:
-            plane.start_store()
-            until(lambda: health(plane.store_port), 200, ignoring=(ConnectionError,))
-            assert not has_flag(kube_apiserver, "--insecure-port")
-            plane.start_apiserver()
-            plane.until("GET", "/healthz")
-            plane.until("GET", "/api/v1/namespaces/default")
-            plane.until("POST", CONFIG_MAPS, CONFIG_MAP)
-            return time.perf_counter() - started_s
-        finally:
-            plane.stop_all()
+    return first_object(Path("etcd"), Path(kube_apiserver))[0]
 
 
 PARTS = {

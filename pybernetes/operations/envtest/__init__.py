@@ -1,0 +1,1 @@
+"""`etcd` and `kube-apiserver` for controller-runtime's envtest."""

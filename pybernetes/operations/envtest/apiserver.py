@@ -1,0 +1,110 @@
+"""The API server, with the flags and defaults of kube-apiserver. Arguments: VERSION FLAGS."""
+
+import gc
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+
+from pybernetes.component import config as configuration
+from pybernetes.machinery import releases
+from pybernetes.services.apiserver.config import Config
+
+from . import flags, program
+
+PROGRAM = "kube-apiserver"
+CONTROLLERS = "PYBERNETES_ENVTEST_CONTROLLERS"
+DEFAULTS = {
+    "addons": "false",
+    "anonymous-auth": "true",
+    "enable-bootstrap-token-auth": "false",
+    "service-cluster-ip-range": "10.0.0.0/24",
+}
+"""Where kube-apiserver's defaults differ from ours."""
+
+
+def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Config:
+    """Return the settings for kube-apiserver's arguments. Raises ValueError."""
+    given = {flag: [value] for flag, value in DEFAULTS.items()} | flags.parse(arguments)
+    if "authorization-config" not in given:
+        given.setdefault("authorization-mode", ["AlwaysAllow"])
+    if directory := flags.take(given, "cert-dir"):
+        given.setdefault("tls-cert-file", [os.path.join(directory, "apiserver.crt")])
+        given.setdefault("tls-private-key-file", [os.path.join(directory, "apiserver.key")])
+    if "tls-cert-file" not in given:
+        raise ValueError("--cert-dir or --tls-cert-file is required")
+    if flags.take(given, "insecure-port", "0") != "0":
+        raise ValueError("--insecure-port was removed in Kubernetes 1.24")
+    if "NodeRestriction" not in ",".join(given.get("enable-admission-plugins", ())):
+        given.setdefault("disable-admission-plugins", []).append("NodeRestriction")
+    minor = releases.minor_of(flags.take(given, "emulated-version", version).removeprefix("kube="))
+    given["emulated-version"] = [f"1.{minor}"]
+    given["feature-gates"] = [*_gates(minor, flags.take_list(given, "feature-gates"), warnings)]
+    warnings += _api_warnings(releases.Release(minor), flags.take_list(given, "runtime-config"))
+    warnings += _fixed_settings(given)
+    own = [*flags.for_service(Config, given, warnings)]
+    config = configuration.parse(Config, PROGRAM, own, {})
+    return replace(config, grpc_listen=config.listen)
+
+
+def _gates(minor: int, entries: Sequence[str], warnings: list[str]) -> Iterator[str]:
+    """Yield the feature gates that we can set."""
+    for entry in entries:
+        gate, _, value = entry.removeprefix("kube:").partition("=")
+        if value.lower() not in ("true", "false"):
+            raise ValueError(f"--feature-gates: Invalid value: {entry!r}: must be NAME=true|false")
+        if problem := releases.gate_problem(minor, gate, value.lower() == "true"):
+            warnings.append(f"--feature-gates={entry} is ignored: {problem}")
+        else:
+            yield f"{gate}={value.lower()}"
+
+
+def _api_warnings(release: releases.Release, entries: Sequence[str]) -> Iterator[str]:
+    """Name the entries of --runtime-config that ask for other APIs than those that are served."""
+    if not entries:
+        return
+    from pybernetes.schema import scheme
+
+    served = {"api/ga", "api/v1"}
+    for each in scheme.load().resources():
+        resource = each.resource
+        if release.serves(resource.group, resource.plural):
+            served |= {resource.api_version, f"{resource.api_version}/{resource.plural}"}
+    for entry in entries:
+        api, _, value = entry.partition("=")
+        if (api in served or api == "api/all") and value == "false":
+            yield f"--runtime-config={entry} is ignored: APIs cannot be disabled"
+        elif api not in served and value != "false":
+            yield f"--runtime-config={entry} is ignored: alpha and beta APIs are not served"
+
+
+def _fixed_settings(given: flags.Flags) -> Iterator[str]:
+    """Remove the flags of which we support one value, and name those that have another."""
+    if flags.take(given, "allow-privileged", "true") != "true":
+        yield "--allow-privileged=false is ignored: privileged containers are always allowed"
+    signing_key = given.get("service-account-signing-key-file", [""])[-1]
+    for file in given.pop("service-account-key-file", ()):
+        if os.path.splitext(file)[0] != os.path.splitext(signing_key)[0]:
+            yield f"--service-account-key-file={file} is ignored: the signing key verifies tokens"
+    if len(issuers := given.get("service-account-issuer", [])) > 1:
+        yield f"--service-account-issuer takes one value: using {issuers[0]}"
+        del issuers[1:]
+
+
+def _serve(config: Config) -> int:
+    from pybernetes.component.run import run_with
+    from pybernetes.services.apiserver import app
+
+    start = app.start
+    if (names := os.environ.get(CONTROLLERS, "")) or config.tls_ca is None:
+        from . import controllers
+
+        start = partial(controllers.start, names)
+    gc.freeze()
+    gc.enable()
+    return run_with(PROGRAM, config, start)
+
+
+if __name__ == "__main__":
+    sys.exit(program.run(PROGRAM, partial(configure, sys.argv[1], sys.argv[2:]), _serve))

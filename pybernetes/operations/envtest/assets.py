@@ -1,0 +1,57 @@
+"""Writes the directory that KUBEBUILDER_ASSETS names."""
+
+import hashlib
+import os
+import shlex
+import shutil
+import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from pybernetes import own_process
+from pybernetes.machinery.releases import Release
+
+HASH_DIGITS = 12
+ETCD_HELP = """Pybernetes' store as etcd, for envtest. Also see `pybernetes-store --help`.
+  --data-dir DIR
+  --listen-client-urls URL
+  --listen-peer-urls URL
+  --unsafe-no-fsync"""
+APISERVER_HELP = """Pybernetes' API server for envtest. Also see `pybernetes-apiserver --help`.
+  --cert-dir DIR
+  --runtime-config LIST"""
+
+
+def write(release: Release, parent: Path) -> Path:
+    """Write the programs for this release and Python environment; return their directory.
+
+    Each file is replaced atomically, since a suite may be using it. Raises OSError.
+    """
+    environment = hashlib.sha256(os.fsencode(sys.executable)).hexdigest()[:HASH_DIGITS]
+    directory = parent / f"{release.name}-{environment}"
+    directory.mkdir(parents=True, exist_ok=True)
+    scripts = {
+        "etcd": _script(ETCD_HELP, "etcd"),
+        "kube-apiserver": _script(APISERVER_HELP, "apiserver", release.name),
+    }
+    with TemporaryDirectory(dir=directory) as staging:
+        for name, script in scripts.items():
+            Path(staging, name).touch(mode=0o755)
+            Path(staging, name).write_bytes(os.fsencode(script))
+        # not one of our own links, which would end up pointing to itself
+        path = [each for each in os.get_exec_path() if Path(each).resolve().parent != parent]
+        if kubectl := shutil.which("kubectl", path=os.pathsep.join(path)):
+            Path(staging, "kubectl").symlink_to(os.path.abspath(kubectl))
+        for file in list(Path(staging).iterdir()):
+            file.replace(directory / file.name)
+    return directory
+
+
+def _script(help: str, module: str, *arguments: str) -> str:
+    """The shell prints the help, because envtest reads it before each start to find flags."""
+    command = shlex.join((*own_process.command(f"{__package__}.{module}"), *arguments))
+    return (
+        "#!/bin/sh\n"
+        f'case "$1" in -h | --help) echo {shlex.quote(help)}; exit ;; esac\n'
+        f'exec {command} "$@"\n'
+    )

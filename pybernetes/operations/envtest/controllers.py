@@ -1,0 +1,39 @@
+"""Starts the API server with a client CA of its own, and controllers in the same process."""
+
+import asyncio
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from pybernetes.cluster.pki.issuer import issue, make_ca
+from pybernetes.component.run import Service
+from pybernetes.services.apiserver import app as apiserver
+from pybernetes.services.apiserver.config import Config
+from pybernetes.services.controller import app as controller
+from pybernetes.services.controller.config import Config as ControllerConfig
+
+
+async def start(
+    names: str, config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack
+) -> Service:
+    """Start both. envtest keeps the key of its client CA, so we need another to authenticate."""
+    directory = Path(resources.enter_context(TemporaryDirectory(prefix="pybernetes-envtest-")))
+    client = issue(
+        make_ca(directory), "system:kube-controller-manager", ("system:masters",), (), directory
+    )
+    bundle = directory / "client-cas.crt"
+    bundle.write_bytes(b"\n".join(each.read_bytes() for each in (config.tls_ca, client.ca) if each))
+    server = await apiserver.start(replace(config, tls_ca=bundle), tasks, resources)
+    if names:
+        settings = ControllerConfig(
+            listen="127.0.0.1:0",
+            apiserver=config.listen.replace("0.0.0.0", "127.0.0.1"),
+            leader_elect=False,
+            controllers=tuple(names.split(",")),
+            tls_ca=config.tls_cert,
+            tls_cert=client.cert,
+            tls_key=client.key,
+        )
+        await controller.start(settings, tasks, resources)
+    return server

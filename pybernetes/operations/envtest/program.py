@@ -1,0 +1,51 @@
+"""What both programs do around their service: report problems with flags, listen, and load."""
+
+import gc
+import os
+import socket
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Protocol, TypeVar
+
+from pybernetes.transport import activation
+
+BACKLOG = 1_024
+
+
+class Config(Protocol):
+    @property
+    def listen(self) -> str: ...
+
+
+C = TypeVar("C", bound=Config)
+
+
+def run(program: str, configure: Callable[[list[str]], C], serve: Callable[[C], int]) -> int:
+    """Return the exit code. `configure` adds warnings to its argument, and raises ValueError."""
+    gc.disable()  # imports create no garbage
+    warnings: list[str] = []
+    try:
+        config = configure(warnings)
+        # Listen before the slow imports: the health check then waits, instead of polling again.
+        activation.activate(activation.Activation({config.listen: _listen(config.listen)}))
+    except (ValueError, OSError) as error:
+        _report(f"pybernetes envtest: {program}: {error}")
+        return 2
+    for warning in warnings:
+        _report(f"pybernetes envtest: {program}: warning: {warning}")
+    return serve(config)
+
+
+def _listen(address: str) -> socket.socket:
+    host, _, port = address.rpartition(":")
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    return socket.create_server((host.strip("[]"), int(port)), family=family, backlog=BACKLOG)
+
+
+def _report(line: str) -> None:
+    """Also write to the standard error of the test if envtest discards ours, its default."""
+    print(line, file=sys.stderr)
+    if os.path.samestat(os.fstat(sys.stderr.fileno()), os.stat(os.devnull)):
+        with suppress(OSError), open(f"/proc/{os.getppid()}/fd/2", "a") as test_output:
+            print(line, file=test_output)
