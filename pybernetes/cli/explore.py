@@ -8,9 +8,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 
-from pybernetes.cluster.spec import ClusterError
+from pybernetes.cluster.spec import RELEASE, ClusterError
+from pybernetes.machinery import releases
 
-from .arguments import Commands, seconds
+from .arguments import Commands, CommaSeparated, seconds
 
 if TYPE_CHECKING:
     from pybernetes.testbed.core.report import Progress, Report
@@ -31,6 +32,10 @@ def add_command(commands: Commands) -> None:
     add("scenario", metavar="SCENARIO_DIR", help=help)
     add("operator", metavar="COMMAND", nargs="+", help="the operator, after --; it gets KUBECONFIG")
     add("--junit", metavar="FILE", type=Path, help="also write the report as JUnit XML")
+    help = f"Kubernetes version to emulate, {releases.SUPPORTED} (default {releases.DEFAULT.name})"
+    add("--kubernetes-version", metavar="VERSION", default="", help=help)
+    help = "feature gates of the API, as NAME=true or NAME=false; can be repeated"
+    add("--feature-gates", metavar="LIST", default="", action=CommaSeparated, help=help)
 
     def option(flag: str, metavar: str, help: str, dest: str = "", **settings: Any) -> None:
         """Add a flag for a field of `Options`, which has the default."""
@@ -94,16 +99,24 @@ def _report(arguments: argparse.Namespace) -> "Report":
         )
     import asyncio
     import signal
-    from dataclasses import fields
+    from dataclasses import fields, replace
 
     import uvloop
 
+    from pybernetes.cluster.validation import validate_release
     from pybernetes.testbed import directory
+    from pybernetes.testbed.clusters import EMPTY
     from pybernetes.testbed.explore.engine import explore
     from pybernetes.testbed.explore.scenario import Options
 
     command = _command(arguments.words, arguments.operator)
     scenario = directory.scenario_of(Path(arguments.scenario))
+    release = {name: value for name in RELEASE if (value := getattr(arguments, name))}
+    validate_release(origin := replace(EMPTY, **release))
+    if release:
+        values = ", ".join(f'{name}="{value}"' for name, value in release.items())
+        marker = f"# needs @pytest.mark.pybernetes({values})"
+        scenario = replace(scenario, code=(marker, *scenario.code))
     given = (each.name for each in fields(Options) if each.name in arguments)
     options = Options(**{name: getattr(arguments, name) for name in given})
 
@@ -113,7 +126,7 @@ def _report(arguments: argparse.Namespace) -> "Report":
         for number in (signal.SIGTERM, signal.SIGHUP):  # clean up as after Ctrl-C
             if signal.getsignal(number) != signal.SIG_IGN:
                 task.get_loop().add_signal_handler(number, task.cancel)
-        return await explore(scenario, command, options, on_progress=display.show)
+        return await explore(scenario, command, options, origin, on_progress=display.show)
 
     try:
         with Display(sys.stderr) as display:

@@ -45,12 +45,15 @@ def _status(arguments: argparse.Namespace) -> int:
     if arguments.json:
         more = {"certificates": expiry, "grpc": grpc, "transport": spec.transport, "urls": urls}
         more |= {"backup": asdict(backups), "rotation": phases.summary(rotation)}
+        more |= {"kubernetes_version": spec.kubernetes_version, "feature_gates": spec.feature_gates}
         print(orjson.dumps({**cluster_status, **more, **machines, **reports}).decode())
         return 0
     print(status.format_status(cluster_status), renewal.format_expiry(expiry), sep="\n")
     if progress := phases.describe(rotation):
         print(progress)
     backup_lines = () if spec.worker else history.format_history(spec, backups)
+    gates = f" ({spec.feature_gates})" if spec.feature_gates else ""
+    print(f"Kubernetes:   {spec.kubernetes_version}{gates}")
     for line in (*backup_lines, *status.format_grpc(grpc).splitlines(), *status.format_urls(urls)):
         print(line)
     if machines:

@@ -14,7 +14,7 @@ from contextlib import aclosing
 from typing import Any, Generic
 
 from pybernetes.component.logs import get_logger
-from pybernetes.machinery import errors
+from pybernetes.machinery import errors, releases
 from pybernetes.machinery.backoff import delay_s
 
 from .kinds import Key, Kind, T, key_of
@@ -226,15 +226,18 @@ class Informers:
         *,
         managed_fields: bool = True,
         rng: random.Random | None = None,
+        release: releases.Release = releases.DEFAULT,
     ) -> None:
         """Create a factory whose informers run in `tasks`.
 
-        With `managed_fields=False`, cached objects omit `managedFields`, which saves memory.
+        With `managed_fields=False`, cached objects omit `managedFields`, which saves memory. The
+        cache of a resource that `release` lacks is always empty, and makes no requests.
         """
         self._client = client
         self._tasks = tasks
         self._managed_fields = managed_fields
         self._rng = rng or random.Random()
+        self._release = release
         self._started = False
         self._running: dict[Informer[Any], asyncio.Task[None]] = {}
         self._all: dict[tuple[type[Kind], str, str, str], Informer[Any]] = {}
@@ -301,5 +304,10 @@ class Informers:
                 await informer.synced.wait()
 
     def _spawn(self, informer: Informer[Any]) -> None:
-        name = f"informer-{informer.kind.resource.plural}"
-        self._running[informer] = self._tasks.create_task(informer.run(), name=name)
+        resource = informer.kind.resource
+        if self._release.serves(resource.group, resource.plural):
+            name = f"informer-{resource.plural}"
+            self._running[informer] = self._tasks.create_task(informer.run(), name=name)
+        else:
+            self._client.progress.leave(informer)
+            informer.synced.set()

@@ -321,10 +321,7 @@ def store_environment(spec: ClusterSpec) -> dict[str, str]:
     """Return the variables with which etcdctl and `pybernetes-store snapshot` reach the store."""
     names = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
     files = map(str, store_tls_files(spec, STORE_PROBE))
-    variables = {
-        "ETCDCTL_ENDPOINTS": store_endpoints(spec),
-        **dict(zip(names, files, strict=False)),
-    }
+    variables = dict(zip(names, files, strict=False), ETCDCTL_ENDPOINTS=store_endpoints(spec))
     return variables if spec.etcd_servers else {**variables, "STORE_MEMBERS": _members(spec)}
 
 
@@ -451,6 +448,7 @@ def _component(spec: ClusterSpec, name: str, *more: str) -> Process:
         f"--listen={_address(spec, name)}",
         f"--apiserver={_api_servers(spec)}",
         *more,
+        *_release(spec),
         *((f"--identity={spec.machine}_{spec.api_address}",) if is_replica else ()),
         *_tls(spec.pki, name),
     )
@@ -478,6 +476,7 @@ def node_process(spec: ClusterSpec, i: int) -> Process:
         *((f"--external-ip={spec.api_address}",) if spec.api_address != LOOPBACK else ()),
         *((f"--vxlan={spec.vxlan}",) if spec.vxlan != "auto" else ()),
         *((_metrics_targets(spec),) if spec.machine and i == 1 else ()),
+        *_release(spec),
         *_tls(spec.pki, name),
     )
     program = "pybernetes-kind-node" if i <= len(spec.kind_nodes) else "pybernetes-nodeagent"
@@ -493,6 +492,7 @@ def _simulated(spec: ClusterSpec) -> Iterator[Process]:
             *((f"--config={file}",) if file else ()),
             f"--listen={_address(spec, SIMULATED)}",
             f"--apiserver={_address(spec, 'apiserver-grpc')}",
+            *_release(spec),
             *_tls(spec.pki, SIMULATED),
         )
         yield Process(SIMULATED, "pybernetes-simulated-nodes", flags, _address(spec, SIMULATED))

@@ -128,6 +128,7 @@ def node_settings(spec: ClusterSpec, pod_cidr: str) -> Mapping[str, str]:
         **({"no-masquerade": spec.no_masquerade} if spec.no_masquerade else {}),
         **({"vxlan": spec.vxlan} if spec.vxlan != "auto" else {}),
         "heartbeat-s": str(HEARTBEAT_S),
+        **spec.release_settings,
     }
 
 

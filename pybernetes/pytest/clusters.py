@@ -3,7 +3,7 @@
 import asyncio
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
 from importlib import import_module
@@ -25,7 +25,7 @@ from pybernetes.cluster.spec import (
 )
 from pybernetes.cluster.validation import validate_autoscaling
 from pybernetes.component.config import checking
-from pybernetes.machinery import node_size
+from pybernetes.machinery import node_size, releases
 from pybernetes.machinery.cached import cached_property
 from pybernetes.operations import faults
 
@@ -47,11 +47,12 @@ class Clusters:
     """A cluster factory: the value of the `pyb_factory` fixture.
 
     Call it for an in-process cluster, or use `in_processes` or `existing`. `close` stops the
-    clusters that are still running.
+    clusters that are still running. New clusters emulate `kubernetes_version` by default.
     """
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, kubernetes_version: str = "") -> None:
         self._directory = directory
+        self._version = kubernetes_version
         self._background = Background()
         self._clusters: list[Cluster] = []
         self._numbers = count(1)
@@ -71,6 +72,8 @@ class Clusters:
         max_nodes: int = 0,
         scale_down_delay: str = "10m",
         scale_down_threshold: float = 0.5,
+        kubernetes_version: str = "",
+        feature_gates: Mapping[str, bool] | str = "",
     ) -> "Cluster":
         """Return a new cluster, whose services are tasks of this process.
 
@@ -81,21 +84,18 @@ class Clusters:
         KubeSchedulerConfiguration file. `simulated_config` is a file that configures the
         `simulated_nodes` and their pods. `node_cpu` and `node_memory` are the capacity of each of
         the other `nodes`, such as `2` and `"4Gi"`. `max_nodes` and the `scale_down` settings are
-        those of the node autoscaler.
+        those of the node autoscaler. The API is that of `kubernetes_version`, such as `"1.31"`,
+        with `feature_gates` such as `{"ImageVolume": True}` or `"ImageVolume=true"`.
         """
         _require_linux()
         if not 0 <= nodes <= NODES_MAX:
             raise ValueError(f"nodes: Invalid value: {nodes}: must be 0 to {NODES_MAX}")
-        if runtime not in RUNTIMES:
-            supported = ", ".join(f'"{each}"' for each in RUNTIMES)
-            raise ValueError(
-                f'runtime: Unsupported value: "{runtime}": supported values: {supported}'
-            )
-        if images not in IMAGES:
-            supported = ", ".join(f'"{each}"' for each in IMAGES)
-            raise ValueError(
-                f'images: Unsupported value: "{images}": supported values: {supported}'
-            )
+        for name, value, choices in (("runtime", runtime, RUNTIMES), ("images", images, IMAGES)):
+            if value not in choices:
+                supported = ", ".join(f'"{each}"' for each in choices)
+                raise ValueError(
+                    f'{name}: Unsupported value: "{value}": supported values: {supported}'
+                )
         for name, size, parse in (
             ("node_cpu", node_cpu, node_size.cpu_milli),
             ("node_memory", node_memory, node_size.memory_kib),
@@ -104,6 +104,7 @@ class Clusters:
                 if parse(str(size)) and not nodes:
                     raise ValueError("does not apply to simulated nodes; see simulated_config")
         selection = controllers if isinstance(controllers, str) else ",".join(controllers)
+        version, gates = self._release(kubernetes_version, feature_gates)
         requested = ClusterSpec(
             self._directory,
             nodes=nodes,
@@ -118,9 +119,21 @@ class Clusters:
             max_nodes=max_nodes,
             scale_down_delay=scale_down_delay,
             scale_down_threshold=scale_down_threshold,
+            kubernetes_version=version,
+            feature_gates=gates,
         )
         validate_autoscaling(requested)
         return self._in_process(self._background.run(self._host.start(requested)))
+
+    def _release(self, version: str, gates: Mapping[str, bool] | str) -> tuple[str, str]:
+        """Return the version and the feature gates as a spec has them. Raises ValueError."""
+        with checking("kubernetes_version", version):
+            name = releases.parse(str(version or self._version)).name
+        with checking("feature_gates", gates):
+            if isinstance(gates, Mapping):
+                gates = ",".join(f"{gate}={str(value).lower()}" for gate, value in gates.items())
+            releases.parse(name, [*filter(None, str(gates).split(","))])
+        return name, gates
 
     def restore(self, snapshot: "Snapshot") -> "Cluster":
         """Return a settled in-process cluster with the settings and objects of a `Pyb.snapshot`.
@@ -169,6 +182,8 @@ class Clusters:
         max_nodes: int = 0,
         scale_down_delay: str = "10m",
         scale_down_threshold: float = 0.5,
+        kubernetes_version: str = "",
+        feature_gates: Mapping[str, bool] | str = "",
     ) -> "Cluster":
         """Return a new cluster of separate processes, which exit when this process does.
 
@@ -181,6 +196,8 @@ class Clusters:
         target = f"--name={keep}" if keep else f"--data-dir={data_dir}"
         flags = [] if keep else [f"--owner={os.getpid()}"]
         if not (data_dir / "cluster.json").exists():
+            version, gates = self._release(kubernetes_version, feature_gates)
+            flags += [f"--kubernetes-version={version}", f"--feature-gates={gates}"]
             flags.append(f"--api-port={free_port()}")  # other clusters may start concurrently
             flags += [f"--stores={stores}", f"--nodes={nodes}", f"--runtime={runtime}"]
             flags += [f"--images={images}", f"--context={CONTEXT}"]
@@ -212,6 +229,7 @@ class Clusters:
         """Stop the running clusters. Raises ClusterError if any of them had crashed."""
         with ExitStack() as stack:
             stack.callback(self._background.close)
+            stack.callback(vars(self).pop, "_host", None)  # a module may outlast this factory
             stack.callback(self.stop_idle)
             for cluster in self._clusters:
                 stack.callback(cluster.close)

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 MARKER = (
     'pybernetes(isolation="namespace", nodes=1, controllers="*", runtime="process",'
     ' images="never", simulated_nodes=None, simulated_config=None, node_cpu="", node_memory="",'
-    ' max_nodes=0, scale_down_delay="10m", scale_down_threshold=0.5, snapshot=None):'
+    ' max_nodes=0, scale_down_delay="10m", scale_down_threshold=0.5, kubernetes_version="",'
+    ' feature_gates="", snapshot=None):'
     " configure the `pyb` fixture;"
     ' isolation="cluster" or any other argument gives the test its own cluster;'
     " snapshot names a fixture that returns pyb.snapshot()"
@@ -43,6 +44,8 @@ CLUSTER_OPTIONS = (
     "max_nodes",
     "scale_down_delay",
     "scale_down_threshold",
+    "kubernetes_version",
+    "feature_gates",
     "snapshot",
 )
 NAME_MAX = 40
@@ -52,6 +55,8 @@ _namespaces: WeakKeyDictionary[pytest.Item, Pyb] = WeakKeyDictionary()
 _failed: WeakSet[pytest.Item] = WeakSet()
 _kept_kubeconfigs: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
 """The kubeconfigs of the clusters that stay up."""
+_versions: WeakKeyDictionary[pytest.Config, list[str]] = WeakKeyDictionary()
+"""The Kubernetes versions of --pyb-kubernetes-version."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -76,6 +81,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         " for each pod, with cluster DNS, as with root)",
     )
     group.addoption(
+        "--pyb-kubernetes-version",
+        metavar="LIST",
+        action="append",
+        help="run each test that uses a cluster on these Kubernetes versions, such as 1.31,1.34",
+    )
+    group.addoption(
         "--pyb-failures",
         metavar="DIR",
         help="where to save objects, events and logs of failed tests (default: pytest's tmp dir)",
@@ -83,13 +94,49 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Register the `pybernetes` marker."""
+    """Register the `pybernetes` marker, and check the options."""
     config.addinivalue_line("markers", MARKER)
     _kept_kubeconfigs[config] = []
+    _versions[config] = _versions_of(config)
+
+
+def _versions_of(config: pytest.Config) -> list[str]:
+    given = ",".join(config.getoption("--pyb-kubernetes-version") or ()).replace(",", " ").split()
+    if not given:
+        return []
+    if config.getoption("--pyb-kubeconfig"):
+        raise pytest.UsageError(
+            "--pyb-kubernetes-version cannot change the running cluster of --pyb-kubeconfig"
+        )
+    from pybernetes.machinery import releases
+
+    try:
+        return [*dict.fromkeys(releases.parse(each).name for each in given)]
+    except ValueError as error:
+        raise pytest.UsageError(f"--pyb-kubernetes-version: {error}") from None
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """Repeat tests for each version. pytest groups them, so each shared cluster starts once."""
+    versions = _versions[metafunc.config]
+    if len(versions) > 1 and "_pyb_version" in metafunc.fixturenames:
+        marker = metafunc.definition.get_closest_marker("pybernetes")
+        pinned = (
+            marker and "pyb" in metafunc.fixturenames and marker.kwargs.get("kubernetes_version")
+        )
+        # A test that has its own version runs once, and needs no other session fixtures.
+        values, ids = (versions[:1], [str(pinned)]) if pinned else (versions, versions)
+        metafunc.parametrize("_pyb_version", values, ids=ids, indirect=True, scope="session")
 
 
 @pytest.fixture(scope="session")
-def pyb_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
+def _pyb_version(request: pytest.FixtureRequest) -> str:
+    """The current value of --pyb-kubernetes-version, if any."""
+    return str(getattr(request, "param", next(iter(_versions[request.config]), "")))
+
+
+@pytest.fixture(scope="session")
+def pyb_factory(tmp_path_factory: pytest.TempPathFactory, _pyb_version: str) -> Iterator[Clusters]:
     """A factory for additional clusters; each stops with its `with` block or with the session."""
     require_unix()
     from pybernetes.services.nodeagent.node import private_dirs
@@ -98,13 +145,13 @@ def pyb_factory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
 
     directory = tmp_path_factory.mktemp("pybernetes")
     private_dirs.register(directory)  # also hides clusters created later from pods
-    clusters = Clusters(directory)
+    clusters = Clusters(directory, _pyb_version)
     yield clusters
     clusters.close()
 
 
 @pytest.fixture(scope="session")
-def pyb_cluster(pyb_factory: Clusters, pytestconfig: pytest.Config) -> Cluster:
+def pyb_cluster(pyb_factory: Clusters, pytestconfig: pytest.Config, _pyb_version: str) -> Cluster:
     """The cluster that tests share: one for the session, or one for each xdist worker."""
     kubeconfig = pytestconfig.getoption("--pyb-kubeconfig")
     if kubeconfig:
@@ -113,14 +160,14 @@ def pyb_cluster(pyb_factory: Clusters, pytestconfig: pytest.Config) -> Cluster:
     if not pytestconfig.getoption("--pyb-keep"):
         return pyb_factory.in_processes(rootless_network=network)
     worker = getattr(pytestconfig, "workerinput", {}).get("workerid", "")
-    name = "-".join(filter(None, ("pytest", worker)))
+    name = "-".join(filter(None, ("pytest", _pyb_version.replace(".", "-"), worker)))
     cluster = pyb_factory.in_processes(keep=name, rootless_network=network)
     _kept_kubeconfigs[pytestconfig].append(str(cluster.kubeconfig))
     return cluster
 
 
 @pytest.fixture
-def pyb(request: pytest.FixtureRequest) -> Iterator[Pyb]:
+def pyb(request: pytest.FixtureRequest, _pyb_version: str) -> Iterator[Pyb]:
     """A fresh namespace, with methods to apply, get and wait for objects."""
     options = _cluster_options(request.node.get_closest_marker("pybernetes"))
     if options and "snapshot" in options:

@@ -21,7 +21,7 @@ from .caches import Caches
 from .config import Config
 from .core.accounts import user_of
 from .discovery import DiscoveredResources
-from .loops.catalogue import LOOPS
+from .loops.catalogue import LOOPS, NEEDS
 from .loops.parts import ControllerContext
 from .metrics import ControllerMetrics
 from .servicer import serve_controllers
@@ -40,7 +40,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     serve_progress(progress, rpc)
     channel = await resources.enter_async_context(dial(config.apiserver, tls))
     client = ObjectsClient(channel, field_manager=LEASE, progress=progress)
-    informers = Informers(client, tasks, managed_fields=False)
+    informers = Informers(client, tasks, managed_fields=False, release=config.release)
     clock = SystemClock()
     caches = Caches(informers)
     identity = config.identity or f"{socket.gethostname()}_{config.listen}"
@@ -64,7 +64,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     controllers = [
         make(context.acting_as(user_of(name)), config)
         for name, make in LOOPS.items()
-        if config.is_enabled(name)
+        if config.is_enabled(name) and (name not in NEEDS or config.release.serves(*NEEDS[name]))
     ]
 
     async def lead(term: asyncio.TaskGroup) -> None:

@@ -4,6 +4,7 @@ from ipaddress import IPv4Network
 from pathlib import Path
 
 from pybernetes.component.config import checking, option
+from pybernetes.component.release_options import ReleaseOptions
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport import targets
 
@@ -33,7 +34,7 @@ ALIASES = {
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
+class Config(ReleaseOptions):
     """The built-in controllers (kube-controller-manager)."""
 
     listen: str = option("127.0.0.1:10257", "address for /metrics and /healthz (HTTPS) and gRPC")

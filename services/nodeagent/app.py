@@ -79,7 +79,7 @@ async def start(
     actions = PodActions(
         config=config,
         runtime=runtime,
-        prober=Prober(runtime),
+        prober=Prober(runtime, config.release),
         references=ReferenceReader(client, services, tokens, sources, allocatable),
         volumes=(volumes := PodVolumes(config, client, runtime, recorder)),
         devices=(devices := PodDevices(client, config)),
@@ -141,7 +141,7 @@ def _with_simulator(
 
     config, runtime = actions.config, actions.runtime
     simulator = Simulator(config, runtime, client, informers, pods, actions.addresses)
-    return replace(actions, prober=NoProber(runtime), simulator=simulator)
+    return replace(actions, prober=NoProber(runtime, config.release), simulator=simulator)
 
 
 def _connect(

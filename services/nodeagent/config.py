@@ -4,6 +4,7 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 
 from pybernetes.component.config import checking, option
+from pybernetes.component.release_options import ReleaseOptions
 from pybernetes.machinery import node_size
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.metrics_targets import parse as parse_targets
@@ -15,7 +16,7 @@ from .core.volumes.extra_mounts import parse as parse_mounts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
+class Config(ReleaseOptions):
     """The node agent (kubelet): runs the pods of one node."""
 
     node_name: str = option("node-1", "name of the Node")

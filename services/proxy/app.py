@@ -67,7 +67,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     syncs, load, outliers, bound = Syncs(clock), Load(), Outliers(), Bound()
     predecessor = Predecessor.find(bound)
     engine = _engine(config, load, outliers, bound, resources)
-    informers = Informers(client, tasks, managed_fields=False)
+    informers = Informers(client, tasks, managed_fields=False, release=config.release)
     events = EventRecorder(client, component=FIELD_MANAGER, clock=cluster_clock(), ids=SystemIds())
     warnings = ServiceWarnings(events, informers.of(KubeService))
     networks = cluster_networks(config)

@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pybernetes.component.config import ConfigError, checking, option, overlaid
+from pybernetes.component.release_options import ReleaseOptions
 from pybernetes.machinery import ingress_ports
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport import targets
@@ -17,7 +18,7 @@ INTERFACE_NAME_BYTES_MAX = 15
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
+class Config(ReleaseOptions):
     """The Service proxy (kube-proxy) and cluster DNS."""
 
     listen: str = option("127.0.0.1:10256", "address for /metrics and /healthz (HTTPS) and gRPC")

@@ -54,7 +54,7 @@ async def start(config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitSt
     recorder = EventRecorder(
         client, component=COMPONENT, clock=clock, ids=ids, rng=rng, pending_max=EVENTS_PENDING_MAX
     )
-    informers = Informers(client, tasks, managed_fields=False, rng=rng)
+    informers = Informers(client, tasks, managed_fields=False, release=config.release, rng=rng)
     reporter = Reporter(client, recorder, clock)
     binder = Binder(client, DeviceBinder(client, cluster, clock), extenders, rng)
     scheduler = Scheduler(

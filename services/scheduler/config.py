@@ -3,12 +3,13 @@
 from pathlib import Path
 
 from pybernetes.component.config import checking, option
+from pybernetes.component.release_options import ReleaseOptions
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport import targets
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
+class Config(ReleaseOptions):
     """The scheduler (kube-scheduler): assigns pods to nodes."""
 
     listen: str = option("127.0.0.1:10259", "address for /metrics and /healthz (HTTPS) and gRPC")

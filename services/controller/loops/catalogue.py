@@ -26,3 +26,11 @@ LOOPS: ControllerFactories = {
     **CERTIFICATES,
     "garbage-collector": lambda context, _: GarbageCollector(context),
 }
+
+NEEDS = {
+    "resourceclaim": ("resource.k8s.io", "resourceclaims"),
+    "device-taint-eviction": ("resource.k8s.io", "resourceclaims"),
+    "service-cidr": ("networking.k8s.io", "servicecidrs"),
+    "volumeattributesclass-protection": ("storage.k8s.io", "volumeattributesclasses"),
+}
+"""The controllers that stay off in a release without this resource."""

@@ -70,7 +70,9 @@ class PodDevices:
             if self._is_needed:
                 serving = restarted("device-plugins", self.plugins.run)
                 self._tasks.create_task(serving, name="device-plugins")
-            await PublishedSlices(self._client, self._config, self.drivers).run()
+            if self._config.release.serves("resource.k8s.io", "resourceslices"):
+                await PublishedSlices(self._client, self._config, self.drivers).run()
+            await asyncio.Event().wait()  # later tasks need the group
 
     def pods(self) -> set[str]:
         """Return the UIDs of all pods that have devices on this node."""

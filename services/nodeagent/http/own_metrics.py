@@ -15,7 +15,6 @@ from pybernetes.component.metrics import gauge, labelled, labelled_histogram
 from pybernetes.transport.subjects import end_of
 
 from ..core.node.certificates import CLIENT, SERVING
-from ..core.node.report import VERSION
 from ..node.credentials import Credentials
 from ..pods.actions import PodActions
 from .requests import Requests
@@ -64,7 +63,7 @@ class OwnMetrics:
             "kubernetes_build_info",
             "Version and build information.",
             ("git_version",),
-            [((VERSION,), 1)],
+            [((actions.config.release.git_version,), 1)],
         )
         yield labelled(
             "kubelet_evictions",

@@ -209,6 +209,7 @@ class Heartbeat:
             external_ip=config.external_ip,
             port=self._port,
             runtime_version=f"{runtime.name}://{runtime.version}",
+            version=config.release.git_version,
         )
         if config.cloud_provider:
             del status["addresses"]

@@ -14,7 +14,6 @@ from pybernetes.component.logs import get_logger
 from . import http_probe
 from .prober import Prober, port_number
 
-AGENT = "kube-lifecycle/1.36"
 FALLBACK = "LifecycleHTTPFallback"
 
 log = get_logger("hooks")
@@ -53,12 +52,13 @@ async def _http_get(
 ) -> str:
     """Send an httpGet hook; return an error message, or "" for a response of any status."""
     port = port_number(container, action.port)
+    agent = f"kube-lifecycle/{prober.release.name}"
     try:
-        await http_probe.get(prober.socket_for, action, ip, port, AGENT)
+        await http_probe.get(prober.socket_for, action, ip, port, agent)
     except http_probe.NotSecure as error:
         http_action = msgspec.structs.replace(action, scheme="HTTP")
         try:
-            await http_probe.get(prober.socket_for, http_action, ip, port, AGENT)
+            await http_probe.get(prober.socket_for, http_action, ip, port, agent)
         except http_probe.ProbeError:
             return str(error)
         prefix = f"request to HTTPS lifecycle hook {action.host or ip}:{port} got HTTP response"

@@ -40,7 +40,6 @@ CLOSE_TIMEOUT_S: Final = 0.1
 """Timeout for closing the connection; the response counts regardless."""
 BODY_BYTES_MAX: Final = 10 << 10
 """A short body is read so that the server can finish sending; a long one is abandoned."""
-PROBE_AGENT: Final = "kube-probe/1.36"
 DEFAULT_HEADERS: Final = {"Accept": "*/*"}
 URL_SAFE_CHARS: Final = "/%?&=:@!$'()*+,;~[]"
 """Characters that are not escaped in a URL's path and query."""
@@ -76,7 +75,7 @@ def url_of(action: HTTPGetAction, ip: str, port: int) -> str:
 
 
 async def get(
-    socket_for: SocketFor, action: HTTPGetAction, ip: str, port: int, agent: str = PROBE_AGENT
+    socket_for: SocketFor, action: HTTPGetAction, ip: str, port: int, agent: str
 ) -> Response:
     """Send the request, following redirects to the same host. Raises ProbeError."""
     first = url = url_of(action, ip, port)

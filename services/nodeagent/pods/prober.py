@@ -7,6 +7,7 @@ from time import perf_counter
 from pybernetes.api.core_v1 import Container, HTTPGetAction, Pod, Probe, TCPSocketAction
 from pybernetes.component import timers
 from pybernetes.component.logs import get_logger
+from pybernetes.machinery.releases import DEFAULT, Release
 
 from ..boundaries import contained, raise_if_exhausted
 from ..core.pods.environment import ConfigError, probe_command
@@ -27,7 +28,8 @@ Result = tuple[bool, str]
 class Prober:
     """Runs probe and hook actions against this node's containers."""
 
-    def __init__(self, runtime: ContainerRuntime) -> None:
+    def __init__(self, runtime: ContainerRuntime, release: Release = DEFAULT) -> None:
+        self.release = release
         self._runtime = runtime
         self.socket_for = runtime.socket_for
         self.counts = Counts()
@@ -73,7 +75,8 @@ class Prober:
     async def _http(self, container: Container, action: HTTPGetAction, ip: str) -> Result:
         port = port_number(container, action.port)
         try:
-            response = await http_probe.get(self.socket_for, action, ip, port)
+            agent = f"kube-probe/{self.release.name}"
+            response = await http_probe.get(self.socket_for, action, ip, port, agent)
         except http_probe.ProbeError as error:
             return False, str(error)
         if response.status in http_probe.WARNING:

@@ -3,12 +3,13 @@
 from pathlib import Path
 
 from pybernetes.component.config import checking, option
+from pybernetes.component.release_options import ReleaseOptions
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.transport import targets
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
+class Config(ReleaseOptions):
     """Simulated nodes, which report pods as running but start no containers."""
 
     nodes: int | None = option(None, "number of nodes in addition to those in --config")

@@ -17,6 +17,7 @@ from pybernetes.machinery.errors import AlreadyExists, NotFound
 from pybernetes.machinery.resource import Json
 from pybernetes.transport.tasks import TaskGroup
 
+from ..core.node.report import VERSION
 from ..core.simulated import nodes
 from ..core.simulated.addresses import Block, Blocks
 from ..core.simulated.nodes import NodeAddresses
@@ -47,6 +48,7 @@ class Nodes:
         agent: str,
         clock: Clock,
         rng: random.Random,
+        version: str = VERSION,
     ) -> None:
         """`agent` is the listen address that all nodes share."""
         self.on_reachable: Callable[[str], None] = lambda _name: None
@@ -54,6 +56,7 @@ class Nodes:
         self._client = client
         self._settings = settings
         self._agent = agent
+        self._version = version
         self._clock = clock
         self._rng = rng
         self._blocks = Blocks()
@@ -108,7 +111,7 @@ class Nodes:
     async def _make(self, missing: Iterator[tuple[Group, int]]) -> None:
         for group, index in missing:
             block = self._blocks.take(nodes.name_of(group, index))
-            tree = nodes.new(group, index, self._addresses(block), self._clock.now())
+            tree = nodes.new(group, index, self._addresses(block), self._clock.now(), self._version)
             try:
                 node = await self._client.create(Node, tree)
             except AlreadyExists:
@@ -161,7 +164,7 @@ class Nodes:
             return
         addresses = self._addresses(block)
         for subresource, patch in nodes.repair_patches(
-            node, self._settings, addresses, self._clock.now()
+            node, self._settings, addresses, self._clock.now(), self._version
         ):
             written = await self._client.patch(
                 Node, name, patch, patch_type=PatchType.STRATEGIC, subresource=subresource

@@ -13,6 +13,7 @@ from pybernetes.component.clock import cluster_clock
 from pybernetes.component.config import option
 from pybernetes.component.ids import SystemIds
 from pybernetes.component.progress import Progress, serve_progress
+from pybernetes.component.release_options import ReleaseOptions
 from pybernetes.component.rpc_channel import dial
 from pybernetes.component.rpc_server import RpcServer
 from pybernetes.component.run import DRAIN_GRACE_S, Service
@@ -29,7 +30,7 @@ COMPONENT = "cluster-autoscaler"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Config:
+class Config(ReleaseOptions):
     """The node autoscaler (Cluster Autoscaler): adds and removes nodes."""
 
     min_nodes: int = option(1, "number of real nodes that are never removed")
@@ -61,7 +62,8 @@ async def start(
     progress = Progress()
     client = ObjectsClient(channel, field_manager=COMPONENT, progress=progress)
     recorder = EventRecorder(client, component=COMPONENT, clock=clock, ids=SystemIds())
-    observed = Observed(Informers(client, tasks, managed_fields=False), config.config)
+    informers = Informers(client, tasks, managed_fields=False, release=config.release)
+    observed = Observed(informers, config.config)
     providers = list(providers_of(config, client, observed.nodes, observed.changed.set))
     policy = Policy(config.delay_s, config.threshold)
     autoscaler = Autoscaler(observed, providers, Writer(client, recorder), policy, clock, progress)

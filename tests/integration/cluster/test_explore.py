@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
@@ -16,12 +17,14 @@ from tests.support.waiting import until
 EXAMPLE = ROOT / "examples" / "operator"
 
 
-def explore(tmp_path: Path, scenario: Path, *command: str) -> "subprocess.Popen[str]":
+def explore(
+    tmp_path: Path, scenario: Path, *command: str, flags: Sequence[str] = ()
+) -> "subprocess.Popen[str]":
     (tmp_path / "pytest.py").write_text("raise ImportError('pytest is not installed')")
     (tmp_path / "tmp").mkdir()
     variables = {"PYTHONPATH": str(tmp_path), "TMPDIR": str(tmp_path / "tmp"), "no_proxy": "*"}
     return subprocess.Popen(
-        [PYBERNETES, "explore", "--jobs=1", scenario, "--", *command],
+        [PYBERNETES, "explore", "--jobs=1", *flags, scenario, "--", *command],
         env=os.environ | variables,
         stderr=subprocess.PIPE,
         text=True,
@@ -62,3 +65,10 @@ def test_a_refused_object_is_reported_with_its_file(tmp_path: Path, text: str, c
     assert process.returncode == 2
     assert message.startswith(f"pybernetes: {setup / 'a.yaml'}: ")
     assert cause in message
+
+
+def test_the_operator_gets_a_cluster_of_the_requested_version(tmp_path: Path) -> None:
+    script = "kubectl get nodes -o=jsonpath={..kubeletVersion} >&2; exit 1"
+    flags = ["--kubernetes-version=1.32"]
+    with explore(tmp_path, EXAMPLE / "scenario", "sh", "-c", script, flags=flags) as process:
+        assert "v1.32.0" in process.communicate()[1]

@@ -162,7 +162,7 @@ def test_a_worker_needs_a_valid_token_and_stops_once_it_is_removed(lab, transpor
 
 def test_a_reinstalled_worker_joins_once_its_node_is_deleted(lab):
     server, worker = lab.add("server"), lab.add("worker")
-    form_cluster([server], [worker])
+    form_cluster([server], [worker], "--kubernetes-version=1.32")
     until(
         lambda: [each.awaits_node for each in roster.saved_copy(server.spec).values()], [False] * 2
     )
@@ -176,6 +176,8 @@ def test_a_reinstalled_worker_joins_once_its_node_is_deleted(lab):
     server.kubectl("delete", "node/worker")
     worker.pybernetes(*command)
     wait_until_ready(server, worker)
+    node = server.kubectl_json("get", "node/worker")
+    assert node["status"]["nodeInfo"]["kubeletVersion"] == "v1.32.0"
     request = pb.ListMachinesRequest(secret=old_secret)
     assert call(worker, server, "List", request) == "Unauthorized"
 

@@ -54,6 +54,8 @@ class UpdateContext:
     """The VPA as JSON, with its latest recommendation."""
     ranges: Sequence[Json] = ()
     """The LimitRanges."""
+    can_resize: bool = True
+    """Whether the API has pods/resize."""
 
     def resources_of(self, pod: Pod) -> Iterator[tuple[Json, Json]]:
         """Yield each container that is scaled, and the resources that it should have."""
@@ -75,7 +77,7 @@ def update(
     priorities = [(update_priority(pod, context), pod) for pod in live]
     priorities.sort(key=lambda each: (each[0].grows, each[0].difference), reverse=True)
     for priority, pod in priorities:
-        if mode == "InPlaceOrRecreate":
+        if mode == "InPlaceOrRecreate" and context.can_resize:
             if is_stuck(pod, now):
                 yield from evictions.evict(pod)
             elif priority.difference >= DIFFERENCE_MIN and not _is_resizing(pod):

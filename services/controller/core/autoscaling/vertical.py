@@ -43,6 +43,8 @@ class Observed:
     """The LimitRanges of the namespace."""
     period_s: float
     now: datetime
+    can_resize: bool = True
+    """Whether the API has pods/resize."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -57,7 +59,8 @@ def reconcile(observed: Observed) -> Iterator[Action]:
     yield from save_checkpoints(vpa, observed.usage, observed.checkpoints, observed.now)
     if status.recommendation is not None and not observed.error:
         ranges = [tree_of(limit_range) for limit_range in observed.ranges]
-        context = updater.UpdateContext(vpa, {**tree, "status": tree_of(status)}, ranges)
+        tree = {**tree, "status": tree_of(status)}
+        context = updater.UpdateContext(vpa, tree, ranges, observed.can_resize)
         yield from updater.update(context, observed.pods, observed.replicas, observed.now)
     yield RecheckAt(observed.now + timedelta(seconds=observed.period_s))
 

@@ -51,6 +51,7 @@ class VpaObserver:
         self._scales = Scales(context.client, context.discovery)
         self._histories: dict[Key, UsageHistory] = {}
         self._period_s = config.vertical_pod_autoscaler_sync_period_s
+        self._can_resize = config.release.serves("", "pods/resize")
         self._clock = context.clock
 
     async def observe(self, key: Key) -> vertical.Observed | None:
@@ -88,6 +89,7 @@ class VpaObserver:
             ranges=self.ranges.list(key[0]),
             period_s=self._period_s,
             now=self._clock.now(),
+            can_resize=self._can_resize,
         )
 
     async def _pod_metrics(self, namespace: str, selector: str) -> Sequence[PodMetrics]:

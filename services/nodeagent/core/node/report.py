@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from pybernetes.api.core_v1 import Node, NodeStatus
-from pybernetes.machinery import quantity
+from pybernetes.machinery import quantity, releases
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.platforms import go_architecture
 from pybernetes.machinery.resource import Json
@@ -23,7 +23,7 @@ from ..resources.pressure import DISK, MEMORY, PIDS
 from .conditions import Health, find_condition
 from .settings import Settings
 
-VERSION = "v1.36.0"
+VERSION = releases.DEFAULT.git_version
 REPORT_INTERVAL_S = 60.0
 """An unchanged status is rewritten at this interval to refresh its heartbeat times."""
 IMAGE_NAMES_MAX: Final = 5
@@ -147,6 +147,7 @@ def status(
     external_ip: str = "",
     port: int,
     runtime_version: str,
+    version: str = VERSION,
 ) -> Json:
     """Return the Node's status without conditions, images and runtime features."""
     swap = {"swap": {"capacity": machine.swap_kib << 10}} if machine.swap_kib else {}
@@ -166,7 +167,7 @@ def status(
             "kernelVersion": machine.kernel,
             "osImage": machine.os_image,
             "containerRuntimeVersion": runtime_version,
-            "kubeletVersion": VERSION,
+            "kubeletVersion": version,
             "kubeProxyVersion": "",
             "operatingSystem": "linux",
             "architecture": go_architecture(machine.architecture),

@@ -63,12 +63,16 @@ def name_of(group: Group, index: int) -> str:
     return f"{group.name}-{index}"
 
 
-def new(group: Group, index: int, addresses: NodeAddresses, now: datetime) -> Json:
+def new(
+    group: Group, index: int, addresses: NodeAddresses, now: datetime, version: str = report.VERSION
+) -> Json:
     """Return the Node to create, including its status, so that one write suffices."""
     name, tree = name_of(group, index), requested(group, index)
     tree["metadata"]["annotations"] = _annotations(addresses)
     tree["spec"] |= {"podCIDR": addresses.cidr, "podCIDRs": [addresses.cidr]}
-    node_status, node_conditions = _status(Node(), name, group.full_capacity, addresses, now)
+    node_status, node_conditions = _status(
+        Node(), name, group.full_capacity, addresses, now, version
+    )
     return {**tree, "status": {**node_status, "conditions": node_conditions}}
 
 
@@ -101,7 +105,11 @@ def is_surplus(node: Node, settings: Settings) -> bool:
 
 
 def repair_patches(
-    node: Node, settings: Settings, addresses: NodeAddresses, now: datetime
+    node: Node,
+    settings: Settings,
+    addresses: NodeAddresses,
+    now: datetime,
+    version: str = report.VERSION,
 ) -> Iterator[tuple[str, Json]]:
     """Yield (subresource, patch) pairs that bring a Node to its desired state."""
     annotations = _annotations(addresses)
@@ -110,7 +118,9 @@ def repair_patches(
         yield "", {"metadata": {"annotations": annotations}, "spec": spec}
     group = settings.group(node.metadata.labels.get(LABEL, ""))
     capacity = group.full_capacity if group else node.status.capacity or DEFAULT_CAPACITY
-    node_status, node_conditions = _status(node, node.metadata.name, capacity, addresses, now)
+    node_status, node_conditions = _status(
+        node, node.metadata.name, capacity, addresses, now, version
+    )
     if report.needs_report(node, node_status, node_conditions, now, now):
         yield "status", report.patch(node, node_status, node_conditions)
 
@@ -120,7 +130,12 @@ def _annotations(addresses: NodeAddresses) -> dict[str, str]:
 
 
 def _status(
-    node: Node, name: str, capacity: Mapping[str, str], addresses: NodeAddresses, now: datetime
+    node: Node,
+    name: str,
+    capacity: Mapping[str, str],
+    addresses: NodeAddresses,
+    now: datetime,
+    version: str,
 ) -> tuple[Json, list[Json]]:
     id = str(uuid5(_UUID_NAMESPACE, name))
     node_status = report.status(
@@ -130,6 +145,7 @@ def _status(
         node_ip=addresses.ip,
         port=PORT,
         runtime_version="simulated://1",
+        version=version,
     )
     fault = node.metadata.annotations.get(FAILS)
     return node_status, conditions(Health(faults=(fault,) if fault else ()), node, now)

@@ -22,6 +22,18 @@ def test_a_spec_round_trips_through_save_and_load(tmp_path: Path) -> None:
     assert load(tmp_path) == saved
 
 
+def test_a_cluster_without_a_stored_version_is_kubernetes_1_36(tmp_path: Path) -> None:
+    (tmp_path / "cluster.json").write_text('{"format": 1}')
+    saved = load(tmp_path)
+    assert saved is not None
+    assert (saved.kubernetes_version, saved.release_settings) == ("1.36", {})
+
+
+def test_an_empty_version_does_not_upgrade_a_cluster(tmp_path: Path) -> None:
+    saved, desired = (ClusterSpec(tmp_path, kubernetes_version=each) for each in ("1.31", ""))
+    assert reconcile(saved, desired, frozenset({"kubernetes_version"})) == saved
+
+
 def test_a_new_directory_holds_no_cluster(tmp_path: Path) -> None:
     assert load(tmp_path) is None
     assert load(tmp_path / "absent") is None

@@ -74,11 +74,14 @@ def actions(
     resize_error: str = "",
     history: dict[str, Usage] | None = None,
     error: str = "",
+    can_resize: bool = True,
 ) -> list[Any]:
     current = usage() if history is None else history
     result = []
     for action in reconcile(
-        Observed(autoscaler, error, pods, len(pods), current, NO_CHECKPOINTS, (), 60, NOW)
+        Observed(
+            autoscaler, error, pods, len(pods), current, NO_CHECKPOINTS, (), 60, NOW, can_resize
+        )
     ):
         result.append(action)
         if isinstance(action, TryPatch | TryEvict):
@@ -144,6 +147,11 @@ def test_a_pod_that_cannot_be_resized_is_evicted() -> None:
     assert updates(actions(vpa("InPlaceOrRecreate"), stuck, pod("b", "25m"))) == ["evict a"]
     deferred = pending | {"reason": "Deferred", "lastTransitionTime": timestamps.format(NOW)}
     assert updates(actions(vpa("InPlaceOrRecreate"), pod("a", conditions=[deferred]))) == []
+
+
+def test_pods_are_evicted_in_a_release_without_the_resize_subresource() -> None:
+    result = actions(vpa("InPlaceOrRecreate"), pod("a"), pod("b"), can_resize=False)
+    assert updates(result) == ["evict a"]
 
 
 def test_a_resize_names_all_containers_and_changes_their_resources() -> None:
