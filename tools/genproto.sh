@@ -24,6 +24,18 @@ generate_rpc() {
     find protos/pybernetes/rpc -name '*.proto' -print0 | xargs -0 "$PYTHON" -m grpc_tools.protoc \
         -I protos --python_out="$1" --grpc_python_out="$1" \
         --mypy_out="quiet:$1" --mypy_grpc_out="quiet:$1"
+    remove_stamps "$1"
+}
+
+# Generated code rejects a runtime that is older than its generator, and protobuf 6.30 and 6.31 warn
+# about a lower stamp. Without stamps, the oldest supported generator writes the same files:
+# tests/integration/cluster/test_lowest_versions.py checks that.
+remove_stamps() {
+    find "$1/pybernetes/rpc" -name '*_pb2*.py' -print0 | xargs -0 sed -i -E \
+        -e '/^# Protobuf Python Version|import runtime_version as|^import warnings$/d' \
+        -e '/^_runtime_version\.Validate/,/^\)$/d' \
+        -e '/^GRPC_GENERATED_VERSION/,/^    \)$/d' \
+        -e 's/^(class \w+)\(object\):$/\1:/'
 }
 
 check_rpc() {

@@ -83,6 +83,9 @@ class Pairing:
         if callable(handlers):
             handlers(server)
         else:
+            # Both, as in generated code: grpc.aio 1.71 ignores registered methods.
+            generic = grpc.method_handlers_generic_handler(SERVICE, dict(handlers))
+            server.add_generic_rpc_handlers([generic])
             server.add_registered_method_handlers(SERVICE, dict(handlers))
         serving = RunningServer(server, await self._listen(server, f"127.0.0.1:{port}", tls))
         await server.start()

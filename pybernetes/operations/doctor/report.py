@@ -10,6 +10,7 @@ from pybernetes.diagnosis.core.findings import printable
 from pybernetes.services.nodeagent.runtime.choice import recorded_runtime
 from pybernetes.services.nodeagent.runtime.detect import detect_runtime
 
+from . import packages
 from .checks import ERROR, OK, Check
 
 
@@ -28,8 +29,12 @@ def run(spec: ClusterSpec | None, outside: tuple[str, int] | None, *, as_json: b
 
 
 def _checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> Iterator[Check]:
+    installed = packages.checks()
+    if installed[0].status == ERROR:  # the other checks import those packages
+        yield from installed
+        return
     if sys.platform != "linux":
-        yield _docker_only()
+        yield from (*installed, _docker_only())
         return
     from .. import status
     from . import host
@@ -37,7 +42,7 @@ def _checks(spec: ClusterSpec | None, outside: tuple[str, int] | None) -> Iterat
     cluster_status = status.observe(spec) if spec else None
     if outside and not cluster_status:
         raise ClusterError("--outside needs a running cluster; start one with `pybernetes up`")
-    on_host = [_runtime(spec), *host.checks(spec, is_up=cluster_status is not None)]
+    on_host = [*installed, _runtime(spec), *host.checks(spec, is_up=cluster_status is not None)]
     yield from on_host
     if spec and cluster_status:
         from . import cluster

@@ -180,8 +180,12 @@ def test_basic_auth_follows_its_secret(shop: Pyb) -> None:
 
     until(lambda: "users of auth-secret not found" in events(shop, "shop").get("InvalidSecret", ""))
     assert status() == 503
-    for password, expected in (("open", 200), ("changed", 401)):
-        secret = {"metadata": {"name": "users"}, "stringData": {"auth": "ann:{PLAIN}" + password}}
+    for hashed, expected in (
+        ("$apr1$salt$.GqjPUFN/bZBc8acjwZ.4/", 200),
+        ("{PLAIN}changed", 401),
+        ("$2b$04$dCoWUFZQE9zACB9gpiPPAO3dRqxd3LShK56xwN9KCx3TQfg5GpgSK", 200),
+    ):
+        secret = {"metadata": {"name": "users"}, "stringData": {"auth": f"ann:{hashed}"}}
         shop.apply({"apiVersion": "v1", "kind": "Secret", **secret})
         until(lambda expected=expected: status() == expected)
     shop.delete("secrets", "users")

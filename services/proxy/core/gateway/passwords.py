@@ -2,6 +2,7 @@
 
 import hmac
 import re
+import warnings
 from typing import Final
 
 PASSWORD_BYTES_MAX: Final = 256
@@ -35,10 +36,14 @@ def verify(password: bytes, hashed: bytes) -> bool:
         return False
     if not (scheme := _scheme(hashed)):
         return hmac.compare_digest(_PLAIN + password, hashed)
+    if scheme == "bcrypt":  # passlib 1.7 cannot use bcrypt 5
+        import bcrypt
+
+        return bcrypt.checkpw(password[:BCRYPT_BYTES_MAX], hashed)
+    # passlib 1.7 imports crypt, and the proxy may run in a test in which warnings are errors.
+    warnings.filterwarnings("ignore", "'crypt' is deprecated", DeprecationWarning, "passlib")
     from passlib.registry import get_crypt_handler
 
-    if scheme == "bcrypt":
-        password = password[:BCRYPT_BYTES_MAX]
     return bool(get_crypt_handler(scheme).verify(password, hashed))
 
 

@@ -1,0 +1,40 @@
+"""Compares the installed packages with the versions that Pybernetes and its dependencies need.
+
+pip lets a later installation break those of an earlier one. This module must work even then.
+"""
+
+from collections.abc import Iterator
+from importlib import metadata
+from shlex import quote
+
+from packaging.requirements import Requirement
+
+from .checks import ERROR, OK, WARNING, Check
+
+
+def checks() -> list[Check]:
+    """Return an error for each unmet requirement, or else one check."""
+    try:
+        package = metadata.distribution("pybernetes")
+    except metadata.PackageNotFoundError:
+        cause = "Pybernetes is not installed as a package, so its requirements are unknown"
+        return [Check("packages", WARNING, cause, "pip install .")]
+    return [*_unmet(package, set())] or [Check("packages", OK, "all have supported versions")]
+
+
+def _unmet(package: metadata.Distribution, seen: set[str]) -> Iterator[Check]:
+    for needed in map(Requirement, package.requires or ()):
+        if needed.marker and not needed.marker.evaluate({"extra": ""}):
+            continue
+        try:
+            found = metadata.distribution(needed.name)
+        except metadata.PackageNotFoundError:
+            found = None
+        if not (found and needed.specifier.contains(found.version, prereleases=True)):
+            wanted = f"{needed.name}{needed.specifier}"
+            state = f"{found.version} is installed" if found else "it is not installed"
+            cause = f"{package.name} {package.version} needs {wanted}, but {state}"
+            yield Check("packages", ERROR, cause, f"pip install {quote(wanted)}")
+        elif needed.name not in seen:
+            seen.add(needed.name)
+            yield from _unmet(found, seen)
