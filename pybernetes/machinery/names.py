@@ -26,6 +26,7 @@ _QUALIFIED = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
 _LABEL_VALUE = rf"({_QUALIFIED})?"
 _CONFIG_KEY = r"[-._a-zA-Z0-9]+"
 _C_IDENTIFIER = r"[A-Za-z_][A-Za-z0-9_]*"
+_LEGACY_ENV = r"[-._a-zA-Z][-._a-zA-Z0-9]*"
 _HTTP_HEADER = r"[-A-Za-z0-9]+"
 _REASON = r"[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?"
 _WILDCARD = rf"\*\.{_SUBDOMAIN}"
@@ -57,6 +58,10 @@ _WILDCARD_RULE = (
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which "
     "must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric "
     "character"
+)
+_LEGACY_ENV_RULE = (
+    "a valid environment variable name must consist of alphabetic characters, digits, '_', '-', "
+    "or '.', and must not start with a digit"
 )
 _ENV_RULE = (
     "a valid environment variable name must consist only of printable ASCII characters other than "
@@ -154,6 +159,14 @@ def config_key(value: str) -> Messages:
 
 
 @memoized
+def legacy_env_var_name(value: str) -> Messages:
+    """Check the name of an environment variable as Kubernetes did before 1.32."""
+    if value == "." or value.startswith(".."):
+        return ("must not be '.' or start with '..'",)
+    examples = ("my.env-name", "MY_ENV.NAME", "MyEnvName1")
+    return _check(value, len(value), _LEGACY_ENV, _LEGACY_ENV_RULE, *examples)
+
+
 def env_var_name(value: str) -> Messages:
     """Check the name of an environment variable."""
     if not value:

@@ -92,6 +92,12 @@ def load() -> Scheme:
     return Scheme(Types((PROTOS / "kube.fds").read_bytes()))
 
 
+@cache
+def without(fields: frozenset[str]) -> Scheme:
+    """The scheme of an older release, which lacks these fields."""
+    return Scheme(Types((PROTOS / "kube.fds").read_bytes(), fields)) if fields else load()
+
+
 def _resource_type(type_: Type) -> ResourceType:
     rules = type_.kind
     assert rules is not None

@@ -183,7 +183,10 @@ class Type:
     @cached_property
     def own_fields(self) -> tuple[Field, ...]:
         """The fields as declared; an inlined message counts as one field."""
-        return tuple(self._types.fields_of(self._file, self._proto))
+        fields, omitted = self._types.fields_of(self._file, self._proto), self._types.omitted
+        return tuple(
+            each for each in fields if not omitted or f"{self.name}.{each.json}" not in omitted
+        )
 
     @cached_property
     def fields(self) -> Mapping[str, Field]:
@@ -212,11 +215,12 @@ class Type:
             comments["apiVersion"] = _API_VERSION_COMMENT
             comments["kind"] = _KIND_COMMENT
         path = (_MESSAGES_OF_FILE, self._index, _FIELDS_OF_MESSAGE)
-        for index, field in enumerate(self.own_fields):
+        indexes = {source.name: index for index, source in enumerate(self._proto.field)}
+        for field in self.own_fields:
             if field.inline and field.type is not None:
                 comments.update(field.type.field_comments)
             else:
-                comments[field.json] = self._types.comment(self._file, (*path, index))
+                comments[field.json] = self._types.comment(self._file, (*path, indexes[field.name]))
         return comments
 
 
@@ -229,8 +233,12 @@ _KIND_COMMENT: Final = "Kind of the object, such as Pod. Immutable."
 class Types:
     """Every message of a descriptor set by name; iterating yields them in the files' order."""
 
-    def __init__(self, descriptor_set: bytes) -> None:
-        """Parse a serialized FileDescriptorSet that includes its imports."""
+    def __init__(self, descriptor_set: bytes, omitted: frozenset[str] = frozenset()) -> None:
+        """Parse a serialized FileDescriptorSet that includes its imports.
+
+        `omitted` are fields to leave out, such as `core.v1.PodSpec.resources`.
+        """
+        self.omitted = omitted
         file_set = descriptor_pb2.FileDescriptorSet.FromString(descriptor_set)
         pool = descriptor_pool.DescriptorPool()
         for file in file_set.file:

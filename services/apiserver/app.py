@@ -50,7 +50,7 @@ from .custom.conversions import Conversions
 from .custom.definitions import Definitions
 from .default_roles import DefaultRoles
 from .housekeeping import restarted_on_error
-from .http.documents import VERSION, Documents
+from .http.documents import Documents, version_of
 from .http.handler import Handler
 from .http.health import Health
 from .http.openid import OpenId
@@ -104,7 +104,7 @@ async def start(
     """Wait for the store, then serve. Workers 2 to N pass `join`."""
     tls, etcd_tls = _credentials(config)
     clock, ids, rng = cluster_clock(), SystemIds(), random.Random()
-    served = ServedResources(schemes.load(), addons=config.addons)
+    served = _served(config)
     etcd, caches = _storage(config, etcd_tls, served, clock, ids, tasks)
     resources.push_async_callback(etcd.close)
     worker = join(caches) if join else optional.first_worker(config, caches, tasks)
@@ -120,7 +120,7 @@ async def start(
     transactor = _transactor(config, etcd, caches, worker, clock, ids, rng)
     hooks = WebhookSettings(webhooks, served, caches, clock, ids, lambda: authorizers)
     authorizers, admission = _access_control(config, caches, hooks, lambda: registry, resources)
-    registry, bare = (Registry(transactor, clock, ids, admission), Registry(transactor, clock, ids))
+    registry, bare = _registries(served, transactor, admission, clock, ids)
     _supervise(tasks, "definitions", (crds := Definitions(served, registry, caches, clock)).run)
     templates = TemplateCache(transactor, admission, clock, ids)
     identity = identity_of(
@@ -142,7 +142,7 @@ async def start(
     gate = Gate(identity.callers, identity.authorizers, flow_control, auditor, ids, recorder)
     rpc = _rpc_server(config, tls, operations, gate, streams, nodes)
     metrics = ApiServerMetrics(
-        *(recorder, watches, caches, etcd.timings, VERSION, hooks.metrics),
+        *(recorder, watches, caches, etcd.timings, version_of(served.release), hooks.metrics),
         *(flow_control, identity.callers, crds),
     )
     worker.own_metrics = Metrics(metrics.collect).text
@@ -165,6 +165,23 @@ async def start(
     _expire(config, etcd, caches, reader, watches, recorder, tasks)
     withdraw = _advertise(config, etcd, caches, bootstrap, worker, tasks)
     return Service(partial(_drain, documents.health, withdraw, caches, http, rpc, worker))
+
+
+def _served(config: Config) -> ServedResources:
+    release = config.release
+    scheme = schemes.without(frozenset(release.without("fields")))
+    return ServedResources(scheme, release, addons=config.addons)
+
+
+def _registries(
+    served: ServedResources, transactor: Transactor, admission: Chain, clock: Clock, ids: Ids
+) -> tuple[Registry, Registry]:
+    """Return the registry, and one without admission for the API server's own objects."""
+    emulation = optional.emulation(served)
+    return (
+        Registry(transactor, clock, ids, admission, emulation),
+        Registry(transactor, clock, ids, None, emulation),
+    )
 
 
 def _advertise(
@@ -207,7 +224,7 @@ def _storage(
     ids: Ids,
     tasks: asyncio.TaskGroup,
 ) -> tuple[Etcd, Caches]:
-    layout = paths.Layout(served.scheme)
+    layout = paths.Layout(served.stored)
     vault = optional.vault(config, layout, clock, ids, tasks)
     etcd = Etcd(config.etcd_servers, tls, timings=Timings(layout.owner), vault=vault)
     return etcd, Caches(etcd, layout, partial(_fields_of, served))
@@ -302,10 +319,12 @@ def _access_control(
     rbac = Rbac(caches)
     authorizers = authorizers_of(config, caches, rbac, webhooks.clock, closing)
     enabled = enabled_plugins(config.enable_admission_plugins, config.disable_admission_plugins)
+    enabled -= {*config.release.without("plugins")}
     if not config.addons:
         enabled -= {"VerticalPodAutoscaler"}
     settings = Settings(
         enabled=enabled,
+        minor=config.release.minor,
         toleration_s=config.default_toleration_s,
         controlled_toleration_s=config.controlled_pod_toleration_s,
         is_rootless=ip_network(config.service_cidr).is_loopback,

@@ -191,6 +191,11 @@ class Config(FlowControlOptions):
                 raise ValueError("must be an ascending range of ports from 1 to 65535")
 
     @property
+    def release(self) -> releases.Release:
+        """The emulated release. Raises ValueError."""
+        return releases.parse(self.emulated_version, self.feature_gates)
+
+    @property
     def components(self) -> Mapping[str, Endpoint]:
         """The endpoints of the other components. Raises ValueError."""
         return endpoints_of(self.component_endpoints)

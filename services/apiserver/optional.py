@@ -24,6 +24,7 @@ from .writing.registry import Registry
 
 if TYPE_CHECKING:
     from .audit.auditor import Auditor
+    from .core.emulation.writes import Emulation
     from .storage.encryption.transformer import Transformer
 
 
@@ -34,6 +35,15 @@ def first_worker(config: Config, caches: Caches, tasks: asyncio.TaskGroup) -> Wo
     from .workers.pool import FirstWorker
 
     return FirstWorker(config, caches, tasks)
+
+
+def emulation(served: ServedResources) -> "Emulation | None":
+    """Return the emulation of another release, or None for the default one."""
+    if not served.release.missing:
+        return None
+    from .core.emulation.writes import Emulation
+
+    return Emulation(served.release, served.scheme.types)
 
 
 def vault(

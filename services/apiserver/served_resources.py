@@ -4,6 +4,7 @@ import dataclasses
 from collections.abc import Iterator, Sequence
 
 from pybernetes.machinery.errors import MethodNotAllowed, NotFound
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.schema.scheme import ResourceType, Scheme
 
 from .core.custom import deprecation
@@ -49,11 +50,11 @@ NOT_ALLOWED_TEXT = "the server does not allow this method on the requested resou
 class _Trimmed(Scheme):
     """The scheme without unimplemented subresources."""
 
-    def __init__(self, full_scheme: Scheme, *, addons: bool) -> None:
+    def __init__(self, full_scheme: Scheme, release: Release, *, addons: bool) -> None:
         super().__init__(full_scheme.types)
         resource_types = [
             each
-            for each in _implemented(full_scheme)
+            for each in _implemented(full_scheme, release)
             if addons or each.resource.group not in _ADDON_GROUPS
         ]
         self._by_plural = {
@@ -71,11 +72,14 @@ def _group_version(served: ResourceType) -> tuple[str, str]:
 class ServedResources:
     """The served resources, by group, version and plural."""
 
-    def __init__(self, scheme: Scheme, *, addons: bool = True) -> None:
-        self.scheme: Scheme = _Trimmed(scheme, addons=addons)
+    def __init__(self, scheme: Scheme, release: Release = DEFAULT, *, addons: bool = True) -> None:
+        self.release = release
+        self.scheme: Scheme = _Trimmed(scheme, release, addons=addons)
         """The built-in resources."""
+        self.stored = _Trimmed(scheme, DEFAULT, addons=addons) if release.missing else self.scheme
+        """Also those that the release lacks: ClusterIPs are always allocated as IPAddresses."""
         self._built_in = {
-            (each.resource.group, each.resource.plural) for each in self.scheme.resources()
+            (each.resource.group, each.resource.plural) for each in self.stored.resources()
         }
         self.custom = Catalogue()
         """The custom resources, which change with CRDs."""
@@ -129,21 +133,25 @@ def check_verb(served: ResourceType, subresource: str, verb: str) -> None:
         raise MethodNotAllowed(NOT_ALLOWED_TEXT)
 
 
-def deprecation_warning(served: ResourceType) -> str:
+def deprecation_warning(served: ResourceType, release: Release) -> str:
     """Return the warning for every request to a deprecated resource; empty for others."""
     if isinstance(served, CustomResource):
         return deprecation.warning(served.definition, served.resource)
     resource = served.resource
-    return _DEPRECATED.get((resource.group, resource.version, resource.plural), "")
+    text = _DEPRECATED.get((resource.group, resource.version, resource.plural), "")
+    return text and "".join(release.warnings([text]))
 
 
-def _implemented(scheme: Scheme) -> Iterator[ResourceType]:
+def _implemented(scheme: Scheme, release: Release) -> Iterator[ResourceType]:
     for resource_type in scheme.resources():
+        group, plural = resource_type.resource.group, resource_type.resource.plural
+        if not release.serves(group, plural):
+            continue
         yield dataclasses.replace(
             resource_type,
             subresources={
                 name: subresource
                 for name, subresource in sorted(resource_type.subresources.items())
-                if name in _SUBRESOURCES
+                if name in _SUBRESOURCES and release.serves(group, f"{plural}/{name}")
             },
         )

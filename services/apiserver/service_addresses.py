@@ -9,7 +9,8 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.logs import get_logger
 from pybernetes.machinery import conditions, timestamps
 from pybernetes.machinery.errors import AlreadyExists, Conflict, StorageReadError
-from pybernetes.machinery.resource import Json
+from pybernetes.machinery.resource import Json, Resource
+from pybernetes.schema.scheme import ResourceType
 
 from .core import trees
 from .core.resources import services
@@ -55,11 +56,17 @@ async def ensure_addresses(
         await _record_missing(resources, registry, caches)
 
 
+def _stored(resources: ServedResources, resource: Resource) -> ResourceType:
+    found = resources.stored.by_plural(resource.group, resource.version, resource.plural)
+    assert found is not None
+    return found
+
+
 async def _ensure_default_cidr(
     resources: ServedResources, registry: Registry, caches: Caches, clock: Clock, cidr: str
 ) -> None:
     """Create the default ServiceCIDR if it is missing, and wait until it is Ready."""
-    resource_type = resources.find(SERVICE_CIDRS.group, SERVICE_CIDRS.version, SERVICE_CIDRS.plural)
+    resource_type = _stored(resources, SERVICE_CIDRS)
     key = paths.key(SERVICE_CIDRS, "", DEFAULT_CIDR)
     if key not in caches.of(SERVICE_CIDRS):
         tree: Json = {
@@ -96,7 +103,7 @@ async def _ensure_default_cidr(
 
 async def _record_missing(resources: ServedResources, registry: Registry, caches: Caches) -> None:
     """Create the missing IPAddress of any Service's ClusterIP."""
-    resource_type = resources.find(IP_ADDRESSES.group, IP_ADDRESSES.version, IP_ADDRESSES.plural)
+    resource_type = _stored(resources, IP_ADDRESSES)
     resource = resources.find("", "v1", "services").resource
     recorded = caches.of(IP_ADDRESSES)
     for entry in list(caches.of(resource).select(paths.prefix(resource), Selection())):

@@ -5,6 +5,7 @@ from typing import Final
 
 from pybernetes.component.clock import Clock
 from pybernetes.machinery import errors
+from pybernetes.machinery.releases import LATEST
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import request_notes
@@ -31,12 +32,14 @@ CHECK_BATCH_SIZE: Final = 50
 class PodSecurity:
     name = "PodSecurity"
 
-    def __init__(self, objects: Objects, clock: Clock, configuration: Json) -> None:
+    def __init__(
+        self, objects: Objects, clock: Clock, configuration: Json, minor: int = LATEST
+    ) -> None:
         """`configuration` is a PodSecurityConfiguration. Raises ValueError if it is invalid."""
         self._objects = objects
         self._clock = clock
         defaults = trees.members(configuration, "defaults")
-        self._default, faults = levels.default_policy(defaults)
+        self._default, faults = levels.default_policy(defaults, minor)
         if faults:
             message = "; ".join(f"{cause.field}: {cause.message}" for cause in faults)
             raise ValueError(f"PodSecurity: {message}")

@@ -7,6 +7,7 @@ from typing import Any
 
 from pybernetes.component import yaml_text
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.releases import LATEST
 from pybernetes.machinery.resource import Json
 
 from ..auth.authz import Authorizers
@@ -24,6 +25,8 @@ class Settings:
 
     enabled: frozenset[str]
     """Names of the enabled plugins."""
+    minor: int = LATEST
+    """The emulated Kubernetes release."""
     toleration_s: int
     """Default tolerationSeconds for not-ready and unreachable nodes."""
     controlled_toleration_s: int | None = None

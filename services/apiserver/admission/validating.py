@@ -62,7 +62,7 @@ def validating(caches: Caches, clock: Clock, settings: Settings) -> Iterator[Val
         images = ImagePolicyWebhook(configurations.get("ImagePolicyWebhook") or {}, clock)
         settings.closing.push_async_callback(images.close)
         yield images
-    yield PodSecurity(caches, clock, configurations.get("PodSecurity") or {})
+    yield PodSecurity(caches, clock, configurations.get("PodSecurity") or {}, settings.minor)
     if "PodNodeSelector" in enabled:
         from .placement import PodNodeSelector
 

@@ -25,6 +25,7 @@ from typing import Any, ClassVar, Final, Protocol
 from pybernetes.machinery import names
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.json_values import equal
+from pybernetes.machinery.releases import DEFAULT, Release
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.entries import Manager
 from pybernetes.schema.types import Type
@@ -70,6 +71,8 @@ class Context:
     """`status`, `ephemeralcontainers`, `finalize` …; empty for the main resource."""
     user: Requester | None = None
     """The authenticated user; None for the API server's own writes."""
+    release: Release = DEFAULT
+    """The emulated release; only set for a create."""
 
 
 OBJECT_METADATA: Final = ("labels", "annotations", "finalizers", "ownerReferences", "generation")

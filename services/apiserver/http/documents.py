@@ -13,6 +13,7 @@ from pybernetes.component.clock import Clock
 from pybernetes.component.metrics import CONTENT_TYPE as METRICS_TYPE
 from pybernetes.machinery.cached import cached_property
 from pybernetes.machinery.platforms import go_architecture
+from pybernetes.machinery.releases import Release
 from pybernetes.machinery.resource import Json
 
 from ..config import Config
@@ -31,21 +32,30 @@ if TYPE_CHECKING:
     from .openapi import OpenApi
 
 RESOURCE_METRICS = "metrics.k8s.io"
-VERSION: Json = {
-    "major": "1",
-    "minor": "36",
-    "emulationMajor": "1",
-    "emulationMinor": "36",
-    "minCompatibilityMajor": "1",
-    "minCompatibilityMinor": "35",
-    "gitVersion": "v1.36.0",
-    "gitCommit": "",
-    "gitTreeState": "",
-    "buildDate": "1970-01-01T00:00:00Z",
-    "goVersion": "",
-    "compiler": "CPython",
-    "platform": f"linux/{go_architecture(os.uname().machine)}",
-}
+_EMULATION_SINCE = 33
+"""The first release whose /version names the emulated and the oldest compatible release."""
+
+
+def version_of(release: Release) -> Json:
+    """Return the document at /version."""
+    emulation = {
+        "emulationMajor": "1",
+        "emulationMinor": str(release.minor),
+        "minCompatibilityMajor": "1",
+        "minCompatibilityMinor": str(release.minor - 1),
+    }
+    return {
+        "major": "1",
+        "minor": str(release.minor),
+        **(emulation if release.minor >= _EMULATION_SINCE else {}),
+        "gitVersion": release.git_version,
+        "gitCommit": "",
+        "gitTreeState": "",
+        "buildDate": "1970-01-01T00:00:00Z",
+        "goVersion": "",
+        "compiler": "CPython",
+        "platform": f"linux/{go_architecture(os.uname().machine)}",
+    }
 
 
 class Documents:
@@ -63,6 +73,7 @@ class Documents:
         """`metrics` and `targets` render `/metrics` and `/metrics/targets`."""
         self.health = health
         self._served = resources
+        self._version = version_of(resources.release)
         self._discovery = Discovery(
             each
             for each in resources.all()
@@ -102,7 +113,7 @@ class Documents:
             case [""]:
                 return self._plain("/", self._roots, request)
             case ["version"]:
-                return self._plain("/version", lambda: VERSION, request)
+                return self._plain("/version", lambda: self._version, request)
             case ["metrics"]:
                 return Response(200, await self._metrics(), METRICS_TYPE, (NO_CACHE,))
             case ["metrics", "targets"]:
@@ -137,7 +148,9 @@ class Documents:
 
         if page == "flagz":
             return zpages.flagz(accept, self._config)
-        return zpages.statusz(accept, VERSION, self._started, self._clock.now(), self._paths())
+        return zpages.statusz(
+            accept, self._version, self._started, self._clock.now(), self._paths()
+        )
 
     def _discover(self, top: str, request: Request) -> Response:
         negotiated = form(request.header("accept"), AGGREGATED)

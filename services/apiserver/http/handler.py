@@ -33,6 +33,7 @@ from ..core.auth.accesses import SELECTOR_VERBS, access_to, with_selectors
 from ..core.auth.grants import Access
 from ..core.custom.kind import CustomResource
 from ..core.tables.table import check_include
+from ..core.watching import list_rules
 from ..core.writing.scale import Scales
 from ..flow_control.admission import FlowControl
 from ..operations import Operations, Target
@@ -240,7 +241,8 @@ class Handler:
             path.name,
             path.subresource,
         )
-        resource_type = self._operations.resources.at(path.group, path.version, path.resource)
+        resources = self._operations.resources
+        resource_type = resources.at(path.group, path.version, path.resource)
         if resource_type is not None:
             resource = resource_type.resource
             lacks_namespace = resource.namespaced and path.name and not path.namespace
@@ -251,7 +253,7 @@ class Handler:
         route = _Route(
             access,
             resource_type,
-            "" if resource_type is None else deprecation_warning(resource_type),
+            "" if resource_type is None else deprecation_warning(resource_type, resources.release),
         )
         if resource_type is not None:
             self._routes.put((verb, requested), route, size_of(requested, access))
@@ -307,6 +309,7 @@ class Handler:
             send_initial_events=query.optional_flag("sendInitialEvents"),
             timeout_s=query.number("timeoutSeconds") or 0,
         )
+        list_rules.check_watch_list(options.send_initial_events, self._operations.resources.release)
         is_websocket = sockets.is_websocket_request(request)
         try:
             watch = await self._operations.watch(target, request_options.selectors(query), options)

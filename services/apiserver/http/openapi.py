@@ -21,6 +21,7 @@ from pybernetes.schema.openapi_operations import root
 from ..core.aggregation.swagger import merged
 from ..core.custom import documents as custom_documents
 from ..core.custom.definition import Definition
+from ..core.emulation.openapi import revised
 from ..served_resources import ServedResources
 from .messages import JSON_TYPE, Request, Response
 from .negotiate import accepted
@@ -114,9 +115,9 @@ class OpenApi:
     def _whole(self) -> "_Document":
         added = list(custom_documents.resources(self._served))
         if not added:
-            return _Document(partial(openapi_v2.document, self._scheme), "v2")
+            return self._document(partial(openapi_v2.document, self._scheme), "v2")
         full_scheme = partial(custom_documents.scheme_with, self._scheme, added)
-        return _Document(lambda: openapi_v2.document(full_scheme()), "v2")
+        return self._document(lambda: openapi_v2.document(full_scheme()), "v2")
 
     @cached_property
     def _parts(self) -> Mapping[str, "_Document"]:
@@ -125,20 +126,23 @@ class OpenApi:
             name = root(group, version)
             if name not in self._custom:
                 make = partial(custom_documents.document, self._scheme, added, group, version)
-                self._custom[name] = _Document(make, "v3", custom_documents.digest(added))
+                self._custom[name] = self._document(make, "v3", custom_documents.digest(added))
             parts[name] = self._custom[name]
         return parts
 
     @cached_property
     def _built_in(self) -> Mapping[str, "_Document"]:
         makers = openapi.documents(self._scheme)
-        return {name: _Document(make, "v3") for name, make in makers.items()}
+        return {name: self._document(make, "v3") for name, make in makers.items()}
 
     @cached_property
     def _index(self) -> Document:
         return Document(
             lambda: orjson.dumps(openapi.index(self._hashes(), self._external())), JSON_TYPE
         )
+
+    def _document(self, make: Callable[[], Json], version: str, digest: str = "") -> "_Document":
+        return _Document(lambda: revised(make(), self._served.release), version, digest)
 
     def _hashes(self) -> Mapping[str, str]:
         return {name: part.json.digest for name, part in self._parts.items()}

@@ -304,7 +304,7 @@ class ObjectsServicer(pb_grpc.ObjectsServicer):
         if lacks_namespace and self._requires_namespace and verb not in ("list", "watch"):
             raise BadRequest(f"{ref.resource} are namespaced: namespace is required")
         call.received(body, is_patch=verb == "patch")
-        if warning := deprecation_warning(resource_type):
+        if warning := deprecation_warning(resource_type, self._operations.resources.release):
             call.notes.warnings.append(warning)
         return Target(resource_type, ref.namespace, ref.name, ref.subresource, call.user)
 

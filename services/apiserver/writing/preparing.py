@@ -4,6 +4,8 @@ All of it is synchronous decision code. The steps follow the order in `core/reso
 """
 
 from collections.abc import Iterator
+from functools import partial
+from typing import TYPE_CHECKING
 
 import orjson
 
@@ -13,6 +15,7 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.memo import memoized
+from pybernetes.machinery.releases import DEFAULT
 from pybernetes.machinery.resource import Json
 from pybernetes.schema.entries import APPLY, UPDATE, Manager
 from pybernetes.schema.equality import aligned
@@ -21,13 +24,19 @@ from pybernetes.schema.scheme import ResourceType
 from pybernetes.schema.validate import validate, validate_update
 
 from ..core import strategies, trees
+from ..core.custom import finalizers
+from ..core.custom.kind import CustomResource
 from ..core.resource import Context, Requester, Strategy
+from ..core.warnings import object_warnings
 from ..core.writing import deletion, meta
 from ..core.writing.validated_specs import ValidatedSpecs
-from ..core.writing.validation import check_create, check_update
+from ..core.writing.validation import Revise, check_create, check_update
 from ..wire.decode import FieldValidation
 from .ownership import Ownership, set_managed_fields
 from .transact import Decision, Leave, Remove, Store
+
+if TYPE_CHECKING:
+    from ..core.emulation.writes import Emulation
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +67,9 @@ def _admission_options(manager: str, validation: FieldValidation, *, dry_run: bo
 class Preparer:
     """Defaults and validates objects of any resource before they are stored."""
 
-    def __init__(self, clock: Clock, ids: Ids) -> None:
+    def __init__(self, clock: Clock, ids: Ids, emulation: "Emulation | None" = None) -> None:
+        self._emulation = emulation
+        self._release = emulation.release if emulation else DEFAULT
         self.ownership = Ownership(clock)
         self._clock = clock
         self._ids = ids
@@ -103,13 +114,16 @@ class Preparer:
             entries = self.ownership.created(served, new, options.manager)
         meta.prepare_metadata_for_create(new, resource, namespace, now, self._ids)
         set_managed_fields(new, entries)
-        context = Context(now=now, user=options.user)
+        context = Context(now=now, user=options.user, release=self._release)
+        self._drop(served, new)
         strategy.prepare_for_create(new, context)
+        self._drop(served, new)
         _fill_empty_status(served, new)
         spec_key = self._validated.key(strategy, new)
         is_validated = spec_key in self._validated
         structural = _structural(served, new, is_validated=is_validated)
-        check_create(new, resource, strategy, structural, is_validated=is_validated)
+        revise = self._revision(served, new, None, "")
+        check_create(new, resource, strategy, structural, is_validated=is_validated, revise=revise)
         self._validated.add(spec_key)
 
     def replaced(
@@ -137,8 +151,10 @@ class Preparer:
         strategy.default(new)
         meta.prepare_metadata_for_update(new, old, resource, name=name, namespace=namespace)
         context = Context(now=self._clock.now(), subresource=subresource)
+        self._drop(served, new, old)
         comparable_old = aligned(served.type, old, new, is_status=subresource == "status")
         strategy.prepare_for_update(new, comparable_old, context)
+        self._drop(served, new, old)
         keeps_spec = strategy.validates_spec_only and new.get("spec") == old.get("spec")
         spec_key = None if keeps_spec else self._validated.key(strategy, new)
         is_validated = keeps_spec or spec_key in self._validated
@@ -151,6 +167,7 @@ class Preparer:
             validate_update(served.type, new, comparable_old),
             subresource=subresource,
             is_validated=is_validated,
+            revise=self._revision(served, new, comparable_old, subresource),
         )
         if subresource != "status":
             self._validated.add(spec_key)
@@ -165,6 +182,25 @@ class Preparer:
         if deletion.is_removable(new, strategy):
             return Remove(new)
         return Leave() if _is_same(new, old) else Store(new)
+
+    def warnings(self, served: ResourceType, new: Json, old: Json | None = None) -> list[str]:
+        """Return the API warnings for a valid object."""
+        if isinstance(served, CustomResource):
+            texts = finalizers.warnings(new, old)
+        else:
+            texts = object_warnings.of_write(served.resource, new, old)
+        return texts and self._release.warnings(texts)
+
+    def _drop(self, served: ResourceType, new: Json, old: Json | None = None) -> None:
+        """Drop what the release lacks: before a strategy reads it, and after one has set it."""
+        if self._emulation:
+            self._emulation.drop(served, new, old)
+
+    def _revision(
+        self, served: ResourceType, new: Json, old: Json | None, subresource: str
+    ) -> Revise | None:
+        emulation = self._emulation
+        return partial(emulation.causes, served, new, old, subresource) if emulation else None
 
     def _create_on_update(
         self,

@@ -7,6 +7,7 @@ the result is stored in the resource's storage version.
 from collections.abc import Callable, Sequence
 from dataclasses import field
 from functools import partial
+from typing import TYPE_CHECKING
 
 import orjson
 
@@ -21,7 +22,6 @@ from pybernetes.schema.scheme import ResourceType
 
 from ..admission.chain import Attributes, Chain, Stages
 from ..core import strategies, trees
-from ..core.custom import finalizers
 from ..core.custom.kind import CustomResource
 from ..core.resource import Requester
 from ..core.warnings import object_warnings
@@ -36,6 +36,9 @@ from .preparing import Preparer
 from .removal import deleting
 from .reviewing import Review, Want
 from .transact import Decision, Leave, Outcome, Remove, Store, Transactor
+
+if TYPE_CHECKING:
+    from ..core.emulation.writes import Emulation
 
 GENERATED_TRIES = 8
 """Attempts to generate a unique name, as in Kubernetes."""
@@ -63,10 +66,11 @@ class Registry:
         clock: Clock,
         ids: Ids,
         admission: Chain | None = None,
+        emulation: "Emulation | None" = None,
     ) -> None:
         self._transactor = transactor
         self._clock = clock
-        self._preparer = Preparer(clock, ids)
+        self._preparer = Preparer(clock, ids, emulation)
         self._admission = admission or Chain()
 
     def has_admission(self, verb: str, resource: Resource, subresource: str) -> bool:
@@ -112,7 +116,7 @@ class Registry:
             await run_decision(
                 partial(self._preparer.new, new, served, namespace, options, entries)
             )
-            warnings = dropped + _warnings(served, new)
+            warnings = dropped + self._preparer.warnings(served, new)
             with warn_on_error(warnings):
                 try:
                     outcome = await self._store_new(new, served, stages, attrs, version)
@@ -412,7 +416,7 @@ class Registry:
                 case Store(tree):
                     review.record(change.viewed(current), change.viewed(tree))
                     if not subresource:
-                        advice[:] = _warnings(served, tree, current)
+                        advice[:] = self._preparer.warnings(served, tree, current)
                     pending[version] = tree
                     stored = versions.to_storage(tree, served)
                     del pending[version]
@@ -439,13 +443,6 @@ class Registry:
             attrs.charge.end()
         warnings = [*warnings, *advice]
         return Written(await _served_json(outcome, served), outcome.is_new, warnings)
-
-
-def _warnings(served: ResourceType, new: Json, old: Json | None = None) -> list[str]:
-    """Return the API warnings for a valid object."""
-    if isinstance(served, CustomResource):
-        return finalizers.warnings(new, old)
-    return object_warnings.of_write(served.resource, new, old)
 
 
 @dataclass(frozen=True, slots=True)

@@ -85,7 +85,7 @@ class Pods(Strategy):
         obj["status"] = {"phase": "Pending", "qosClass": qos_class(obj)}
         if spec.get("schedulingGates"):
             obj["status"]["conditions"] = [dict(_GATED)]
-        scheduling.merge_label_keys(spec, trees.labels_of(obj))
+        scheduling.merge_label_keys(spec, trees.labels_of(obj), ctx.release)
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Reset the fields that this endpoint may not change, and reapply admission's defaults."""

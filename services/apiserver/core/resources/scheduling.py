@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from pybernetes.machinery import names
+from pybernetes.machinery.releases import Release
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -125,10 +126,11 @@ def validate_gates(spec: Json, field: str) -> Causes:
         seen.add(name)
 
 
-def merge_label_keys(spec: Json, labels: Mapping[str, str]) -> None:
+def merge_label_keys(spec: Json, labels: Mapping[str, str], release: Release) -> None:
     """Merge matchLabelKeys and mismatchLabelKeys into a new pod's label selectors, in place."""
     for constraint in trees.items(spec, "topologySpreadConstraints"):
-        _merge_keys(constraint, labels)
+        if not release.disables("MatchLabelKeysInPodTopologySpreadSelectorMerge"):
+            _merge_keys(constraint, labels)
     for kind in ("podAffinity", "podAntiAffinity") if spec.get("affinity") else ():
         pod_affinity = trees.members(spec, f"affinity.{kind}")
         for term in trees.items(pod_affinity, REQUIRED):

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
+from pybernetes.machinery.releases import Release
 from pybernetes.machinery.resource import Resource
 
 from ..rules import checks
@@ -27,6 +28,13 @@ def check_list(
 def check_watch(*, match: str, continue_: str, send_initial_events: bool | None) -> None:
     """Raise Invalid for conflicting watch options."""
     _raise_if_any(list(_watch_causes(match, continue_, send_initial_events)))
+
+
+def check_watch_list(send_initial_events: bool | None, release: Release) -> None:
+    """Raise Invalid for a streaming list in a release without them."""
+    if send_initial_events is not None and release.disables("WatchList"):
+        detail = f"{_INITIAL} is forbidden for watch unless the WatchList feature gate is enabled"
+        _raise_if_any([checks.forbidden(_INITIAL, detail)])
 
 
 def _list_causes(

@@ -1,6 +1,6 @@
 """Runs all validation of one write: structure, metadata and the kind's own rules."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from pybernetes.machinery import errors
 from pybernetes.machinery.causes import Cause
@@ -13,6 +13,9 @@ from . import meta
 CAUSES_MAX = 100
 """Maximum number of causes in an Invalid error; the rest are dropped."""
 
+Revise = Callable[[list[Cause]], list[Cause]]
+"""Maps the errors of the latest release to those of an emulated one."""
+
 
 def check_create(
     obj: Json,
@@ -21,6 +24,7 @@ def check_create(
     structural: Iterable[Cause] = (),
     *,
     is_validated: bool = False,
+    revise: Revise | None = None,
 ) -> None:
     """Raise Invalid unless the object may be stored.
 
@@ -38,6 +42,7 @@ def check_create(
         ],
         obj,
         resource,
+        revise,
     )
 
 
@@ -51,6 +56,7 @@ def check_update(
     *,
     subresource: str = "",
     is_validated: bool = False,
+    revise: Revise | None = None,
 ) -> None:
     """Raise Invalid unless `old` may become `new`.
 
@@ -72,6 +78,7 @@ def check_update(
         ],
         new,
         resource,
+        revise,
     )
 
 
@@ -85,7 +92,11 @@ def _unreported(
     return [cause for cause in structural if (cause.field, cause.reason) not in reported]
 
 
-def _raise_if_any(causes: list[Cause], obj: Json, resource: Resource) -> None:
+def _raise_if_any(
+    causes: list[Cause], obj: Json, resource: Resource, revise: Revise | None
+) -> None:
+    if revise:
+        causes = revise(causes)
     if not causes:
         return
     name = trees.name_of(obj) or trees.text(obj, "metadata.generateName")

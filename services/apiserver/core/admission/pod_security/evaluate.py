@@ -13,9 +13,6 @@ from . import baseline, parts, restricted
 from .levels import BASELINE, LATEST, PRIVILEGED, Level
 from .parts import Check, Finding
 
-_NEWEST: Final = 35
-"""The last version in which a check changed."""
-
 _BASELINE: Final[Mapping[str, Mapping[int, Check]]] = {
     "appArmorProfile": {0: baseline.app_armor_profile},
     "capabilities_baseline": {0: baseline.capabilities},
@@ -80,7 +77,9 @@ def findings(level: Level, metadata: Json, spec: Json) -> list[Finding]:
 
 @memoized
 def _checks(level: Level) -> tuple[Check, ...]:
-    version = _NEWEST if level.version == LATEST else min(int(level.version[3:]), _NEWEST)
+    version = level.newest
+    if level.version != LATEST:
+        version = min(int(level.version[3:]), version)
     baseline_checks, restricted_checks = _as_of(_BASELINE, version), _as_of(_RESTRICTED, version)
     if level.name == BASELINE:
         return tuple(baseline_checks.values())

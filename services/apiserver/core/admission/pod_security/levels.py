@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
+from pybernetes.machinery import releases
 from pybernetes.machinery.causes import Cause
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
@@ -32,6 +33,8 @@ class Level:
 
     name: str = PRIVILEGED
     version: str = LATEST
+    newest: int = releases.LATEST
+    """The cluster's minor version, which is what `latest` and any later version mean."""
 
     def __str__(self) -> str:
         return f"{self.name}:{self.version}"
@@ -100,7 +103,7 @@ def _fault(key: str, value: str, detail: str) -> Cause:
     return checks.invalid(f"metadata.labels[{PREFIX}{key}]", value, detail)
 
 
-def default_policy(configured: Json) -> tuple[Policy, list[Cause]]:
+def default_policy(configured: Json, newest: int = releases.LATEST) -> tuple[Policy, list[Cause]]:
     """Parse the configured default policy, and return it with its validation errors."""
     levels_by_mode, faults = {}, []
     for mode in MODES:
@@ -113,7 +116,7 @@ def default_policy(configured: Json) -> tuple[Policy, list[Cause]]:
         if not is_version(version):
             faults.append(checks.invalid(f"defaults.{mode}-version", version, _VERSIONS))
             version = LATEST
-        levels_by_mode[mode] = Level(name, version)
+        levels_by_mode[mode] = Level(name, version, newest)
     return Policy(**levels_by_mode), faults
 
 

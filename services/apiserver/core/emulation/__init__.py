@@ -1,0 +1,1 @@
+"""Emulates the API of an older release, or other feature gates; see `machinery/releases.toml`."""

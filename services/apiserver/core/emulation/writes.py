@@ -1,0 +1,101 @@
+"""Applies the release table to writes: drops what is missing, and revises the validation."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from functools import partial
+
+from pybernetes.machinery.causes import Cause
+from pybernetes.machinery.releases import Release
+from pybernetes.machinery.resource import Json
+from pybernetes.schema.scheme import ResourceType
+from pybernetes.schema.types import Types
+
+from . import expressions
+from .edits import EDITS, Edit, dropping
+from .parts import Parts
+from .rules import RULES, UPDATE_RULES, Rule
+
+
+class Emulation:
+    """Makes writes behave as in a release other than the default one.
+
+    As in Kubernetes, an object may go on using a feature that was switched off after it was stored.
+    """
+
+    def __init__(self, release: Release, types: Types) -> None:
+        self.release = release
+        self._edits: dict[str, list[tuple[str, Edit]]] = defaultdict(list)
+        for feature in release.missing:
+            lists = feature.lists
+            if feature.is_gate and not feature.state(release.minor):
+                continue  # its fields are unknown or invalid, not dropped
+            for name, edit in map(EDITS.__getitem__, lists.get("edits", ())):
+                self._edits[name].append((feature.name, edit))
+            # the API server itself sets some fields, so unknown ones are dropped too
+            for entry in (*lists.get("drops", ()), *lists.get("fields", ())):
+                name, _, field = entry.rpartition(".")
+                self._edits[name].append((feature.name, dropping(field)))
+        names = release.without("rules")
+        self._update_rules = [UPDATE_RULES[name] for name in names if name in UPDATE_RULES]
+        self._rules: dict[str, list[Rule]] = defaultdict(list)
+        for name, rule in (RULES[name] for name in names if name not in UPDATE_RULES):
+            self._rules[name].append(rule)
+        if functions := frozenset(release.without("functions")):
+            for name, keys in expressions.EXPRESSIONS.items():
+                self._rules[name].append(partial(expressions.check, functions, keys))
+        self._later_errors = [re.compile(each, re.DOTALL) for each in release.without("errors")]
+        self._edited, self._checked = Parts(types, self._edits), Parts(types, self._rules)
+
+    def drop(self, served: ResourceType, new: Json, old: Json | None = None) -> None:
+        """Remove the missing features from `new`, in place, except those that `old` uses."""
+        used: set[str] | None = None
+        for feature, part, changes in self._changes(served, new):
+            if used is None:
+                used = {feature for feature, _, _ in self._changes(served, old)}
+            for key, value in changes.items() if feature not in used else ():
+                if value is None:
+                    del part[key]
+                else:
+                    part[key] = value
+
+    def causes(
+        self, served: ResourceType, new: Json, old: Json | None, part: str, causes: list[Cause]
+    ) -> list[Cause]:
+        """Return this release's validation errors, given those of the latest one.
+
+        `part` is the subresource.
+        """
+        plural = served.resource.plural
+        revised = [
+            cause
+            for cause in causes
+            if not any(
+                pattern.match(f"{plural} {cause.field}: {cause.message}")
+                for pattern in self._later_errors
+            )
+        ]
+        if part != "status" and (broken := list(self._broken(served, new))):
+            tolerated = {rule for rule, _ in self._broken(served, old)}
+            revised += (cause for rule, cause in broken if rule not in tolerated)
+        if old is not None and served.type.handling is None:
+            for resource, update_rule in self._update_rules:
+                if resource == f"{plural}/{part}".rstrip("/"):
+                    revised += update_rule(new, old)
+        return revised
+
+    def _changes(self, served: ResourceType, obj: Json | None) -> Iterator[tuple[str, Json, Json]]:
+        for name, part, _ in self._edited.of(_type_name(served), obj):
+            for feature, edit in self._edits[name]:
+                if changes := edit(part):
+                    yield feature, part, changes
+
+    def _broken(self, served: ResourceType, obj: Json | None) -> Iterator[tuple[Rule, Cause]]:
+        for name, part, path in self._checked.of(_type_name(served), obj):
+            for rule in self._rules[name]:
+                yield from ((rule, cause) for cause in rule(part, path))
+
+
+def _type_name(served: ResourceType) -> str:
+    """Custom resources have no name here: nothing in them depends on the release."""
+    return served.type.name if served.type.handling is None else ""
