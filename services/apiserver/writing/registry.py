@@ -104,6 +104,8 @@ class Registry:
         generates = not trees.name_of(tree) and bool(trees.text(tree, "metadata.generateName"))
         new = tree
         version = trees.ensure(new, "metadata").pop("resourceVersion", None)
+        if options.dry_run:  # kube-apiserver checks it in its storage layer, which a dry run skips
+            version = None
         stages = self._admission.of("create", resource)
         attrs = creation(new, resource, namespace, options)
         if stages.mutating:

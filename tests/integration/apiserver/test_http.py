@@ -209,6 +209,14 @@ def test_a_dry_run_changes_nothing(api: ApiServerProcess) -> None:
     assert api.request("GET", f"{MAPS}/wet")[0] == 200
 
 
+def test_only_a_dry_run_may_create_an_object_with_a_resource_version(api: ApiServerProcess) -> None:
+    copy = {"metadata": {"name": "copy", "resourceVersion": "7"}}
+    assert api.request("POST", f"{MAPS}?dryRun=All", copy)[0] == 201
+    status, error = api.request("POST", MAPS, copy)
+    assert status == 400
+    assert error["message"] == "resourceVersion should not be set on objects to be created"
+
+
 def test_a_collection_is_deleted_by_selector(api: ApiServerProcess) -> None:
     create(api, "sweep-1", {"sweep": "yes"})
     create(api, "sweep-2", {"sweep": "no"})
