@@ -45,7 +45,16 @@ def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Co
     warnings += _fixed_settings(given)
     own = [*flags.for_service(Config, given, warnings)]
     config = configuration.parse(Config, PROGRAM, own, {})
+    if names := _controllers():
+        from pybernetes.services.controller.config import Config as ControllerConfig
+
+        with configuration.checking(CONTROLLERS, ",".join(names)):
+            ControllerConfig(controllers=names)
     return replace(config, grpc_listen=config.listen)
+
+
+def _controllers() -> tuple[str, ...]:
+    return tuple(os.environ.get(CONTROLLERS, "").replace(",", " ").split())
 
 
 def _gates(minor: int, entries: Sequence[str], warnings: list[str]) -> Iterator[str]:
@@ -97,7 +106,7 @@ def _serve(config: Config) -> int:
     from pybernetes.services.apiserver import app
 
     start = app.start
-    if (names := os.environ.get(CONTROLLERS, "")) or config.tls_ca is None:
+    if (names := _controllers()) or config.tls_ca is None:
         from . import controllers
 
         start = partial(controllers.start, names)
@@ -106,5 +115,13 @@ def _serve(config: Config) -> int:
     return run_with(PROGRAM, config, start)
 
 
+def main(version: str, *arguments: str) -> int:
+    """Run until SIGTERM; return the exit code."""
+    if arguments == ("--version",):
+        print("Kubernetes", releases.parse(version).git_version)
+        return 0
+    return program.run(PROGRAM, partial(configure, version, arguments), _serve)
+
+
 if __name__ == "__main__":
-    sys.exit(program.run(PROGRAM, partial(configure, sys.argv[1], sys.argv[2:]), _serve))
+    sys.exit(main(*sys.argv[1:]))

@@ -15,7 +15,7 @@ from pybernetes.services.controller.config import Config as ControllerConfig
 
 
 async def start(
-    names: str, config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack
+    names: tuple[str, ...], config: Config, tasks: asyncio.TaskGroup, resources: AsyncExitStack
 ) -> Service:
     """Start both. envtest keeps the key of its client CA, so we need another to authenticate."""
     directory = Path(resources.enter_context(TemporaryDirectory(prefix="pybernetes-envtest-")))
@@ -27,10 +27,12 @@ async def start(
     server = await apiserver.start(replace(config, tls_ca=bundle), tasks, resources)
     if names:
         settings = ControllerConfig(
+            controllers=names,
             listen="127.0.0.1:0",
             apiserver=config.listen.replace("0.0.0.0", "127.0.0.1"),
             leader_elect=False,
-            controllers=tuple(names.split(",")),
+            emulated_version=config.emulated_version,
+            feature_gates=config.feature_gates,
             tls_ca=config.tls_cert,
             tls_cert=client.cert,
             tls_key=client.key,

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from tests.support.envtest import Environment
+from tests.support.paths import ROOT
 from tests.support.waiting import until
 from tests.support.webhook_server import WebhookServer
 
@@ -98,6 +99,7 @@ def test_an_unsupported_version_prints_only_an_error(tmp_path: Path) -> None:
 @pytest.mark.quick
 def test_a_new_control_plane_has_only_what_kube_apiserver_creates(plane: Environment) -> None:
     assert plane.has_flag("etcd", "unsafe-no-fsync")
+    assert plane.request("GET", "/version")[1]["minor"] == "33"
     namespaces = ["default", "kube-node-lease", "kube-public", "kube-system"]
     assert names(plane, "/api/v1/namespaces") == namespaces
     service = plane.request("GET", "/api/v1/namespaces/default/services/kubernetes")[1]
@@ -208,10 +210,49 @@ def test_appended_flags_take_effect_or_are_named(unstarted: Environment) -> None
     assert ignored == ["--feature-gates=NoSuchGate=true", "--runtime-config=api/alpha=true", "--v"]
 
 
-def test_an_error_reaches_the_test_that_discards_the_output(assets: Path) -> None:
-    arguments = ["--cert-dir=.", "--enable-admission-plugins=Nothing"]
-    starter = "import subprocess as s, sys; sys.exit(s.call(sys.argv[1:], stderr=s.DEVNULL))"
-    command = [sys.executable, "-c", starter, assets / "kube-apiserver", *arguments]
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
+@pytest.mark.parametrize(
+    ("flag", "controllers", "error"),
+    [
+        ("--enable-admission-plugins=Nothing", "", 'plugin "Nothing" is unknown'),
+        ("--insecure-port=8080", "", "--insecure-port was removed"),
+        ("--v=2", "namespace,true", "PYBERNETES_ENVTEST_CONTROLLERS: Invalid value"),
+    ],
+)
+def test_an_error_reaches_the_test_that_discards_the_output(
+    assets: Path, flag: str, controllers: str, error: str
+) -> None:
+    suite = "import subprocess as s, sys; sys.exit(s.call(sys.argv[1:], stderr=s.DEVNULL))"
+    command = [sys.executable, "-c", suite, assets / "kube-apiserver", "--cert-dir=.", flag]
+    environ = {**os.environ, "PYBERNETES_ENVTEST_CONTROLLERS": controllers}
+    result = subprocess.run(command, capture_output=True, text=True, env=environ, check=False)
     assert result.returncode == 2
-    assert 'kube-apiserver: enable-admission-plugins plugin "Nothing" is unknown' in result.stderr
+    assert error in result.stderr
+
+
+def test_kube_apiserver_prints_its_version(assets: Path) -> None:
+    output = subprocess.check_output([assets / "kube-apiserver", "--version"], text=True)
+    assert output == "Kubernetes v1.33.0\n"
+
+
+SUITE = """
+import os, pathlib, subprocess, sys, tempfile
+from tests.support.envtest import Environment
+
+with tempfile.TemporaryDirectory() as home:
+    os.environ.update(HOME=home, XDG_CACHE_HOME="")
+    command = [sys.executable, "-m", "pybernetes", "envtest"]
+    assets = pathlib.Path(subprocess.check_output(command, text=True).strip())
+    with Environment(assets / "etcd", assets / "kube-apiserver", pathlib.Path(home)) as plane:
+        plane.start_etcd()
+        plane.start_apiserver()
+        print(plane.request("POST", "/api/v1/namespaces", {"metadata": {"name": "a"}})[0])
+"""
+
+
+@pytest.mark.needs("root", "setpriv")
+def test_a_user_who_is_not_root_runs_a_suite() -> None:
+    nobody = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
+    if subprocess.run([*nobody, "test", "-r", __file__], check=False).returncode != 0:
+        pytest.skip("a non-root user cannot read the tests")
+    command, environ = [*nobody, sys.executable, "-c", SUITE], {**os.environ, "TMPDIR": "/tmp"}
+    assert subprocess.check_output(command, cwd=ROOT, env=environ, text=True) == "201\n"
