@@ -41,6 +41,8 @@ class RegexpError(ValueError):
 class Regexp(Protocol):
     """A compiled pattern with a subset of the `re.Pattern` methods."""
 
+    groups: int
+
     def search(self, text: str) -> Any:
         """Return the first match, or None."""
         ...

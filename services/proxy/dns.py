@@ -16,6 +16,7 @@ from pybernetes.api.core_v1 import ConfigMap
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.informer import Informers
 from pybernetes.component.logs import get_logger
+from pybernetes.machinery.dns_names import COREDNS_CONFIG_MAPS
 
 from .config import Config
 from .core.answers import decide
@@ -34,8 +35,8 @@ TCP_BUFFER_BYTES_MAX = 128 << 10
 REBIND_S = 1.0
 """Delay between attempts to bind an address that is in use."""
 
-SETTINGS_FILE = "dns.json"
-"""The last valid content of the kube-dns ConfigMap."""
+SETTINGS_FILES = {"kube-dns": "dns.json"} | {name: f"{name}.json" for name in COREDNS_CONFIG_MAPS}
+"""The ConfigMaps in kube-system, and the files with their last valid content."""
 
 log = get_logger("dns")
 
@@ -48,18 +49,24 @@ def configure_dns(
     events: EventRecorder,
     tasks: asyncio.TaskGroup,
 ) -> "DnsServer":
-    """Build the DNS server, and start watching the kube-dns ConfigMap once it exists."""
+    """Build the DNS server, and start applying its ConfigMaps once one exists."""
     host = Resolvers(config.resolv_conf, own_addresses=(config.dns_address,))
     forwarder = Forwarder(host, tasks, random.SystemRandom(), network)
-    maps = informers.of(ConfigMap, namespace="kube-system", field_selector="metadata.name=kube-dns")
-    saved = None if config.data_dir is None else config.data_dir / SETTINGS_FILE
+    maps = {
+        name: informers.of(
+            ConfigMap, namespace="kube-system", field_selector=f"metadata.name={name}"
+        )
+        for name in SETTINGS_FILES
+    }
+    directory = config.data_dir
+    saved = {name: directory / file for name, file in SETTINGS_FILES.items()} if directory else {}
 
     async def configure() -> None:
-        if saved is None or not saved.exists():
-            await first_object(maps)
+        if not any(each.exists() for each in saved.values()):
+            await first_object(*maps.values())
         from .dns_config import DnsConfig
 
-        await DnsConfig(config, saved, maps, forwarder, events).run()
+        await DnsConfig(config, saved, maps, zone, forwarder, events).run()
 
     # start first, so that saved settings apply to all queries
     tasks.create_task(configure(), name="dns-config")

@@ -19,6 +19,7 @@ from pybernetes.machinery import host_ports
 from pybernetes.machinery.node_labels import SIMULATED, ZONE
 
 from . import snapshot
+from .core import host_address
 from .core.compiler import SERVICE_NAME_LABEL, Compiler, Key
 from .core.host_ports import NodeClaims
 from .core.machines import external_ip, node_ip, nodes_with_valid_ip
@@ -44,6 +45,8 @@ SAVE_PAUSE_FACTOR = 50
 """The pause between table writes, as a multiple of the last write's duration."""
 SAVE_RETRY_S = 2.0
 """The pause after a failed write; also the maximum pause."""
+
+HOSTS = Path("/etc/hosts")
 
 BY_SERVICE = "proxy-service"
 """Index of EndpointSlices by namespace/name of their Service."""
@@ -74,6 +77,7 @@ class Follower:
         self._nodes: Informer[Node] = informers.of(Node, label_selector=MACHINES)
         self._compiler = compiler
         self._zone = zone
+        self._named_host = _named_host()
         self._listeners = listeners
         self._refused = refused
         self._data_dir = data_dir
@@ -208,7 +212,9 @@ class Follower:
             self._served_nodes = nodes
             infos = {k: NodeInfo(v) if isinstance(v, str) else v for k, v in nodes.nodes.items()}
             self._compiler.update_nodes(infos, nodes.host_ports, nodes.machine)
-            self._zone.update_nodes({name: info.address for name, info in infos.items()})
+            pods = self._compiler.networks.pods
+            host = self._named_host or host_address.of_nodes(infos.values(), nodes.machine, pods)
+            self._zone.update_nodes({name: info.address for name, info in infos.items()}, host)
         for entry in update.entries:
             if entry.service is None and not entry.slices:
                 self._served.pop(entry.key, None)
@@ -220,6 +226,14 @@ class Follower:
         self._listeners.apply(changes.routes)
         for refusal in changes.refusals:
             self._refused(refusal)
+
+
+def _named_host() -> str:
+    try:
+        return host_address.in_hosts_file(HOSTS.read_text(errors="replace"))
+    except OSError as error:
+        log.warning("cannot read the hosts file", error=str(error))
+        return ""
 
 
 def _service_of(endpoint_slice: EndpointSlice | None) -> list[Key]:

@@ -7,8 +7,9 @@ waits for the original one, which times out.
 import asyncio
 import random
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from pathlib import Path
+from typing import NamedTuple
 
 from pybernetes.component.logs import get_logger
 
@@ -20,12 +21,23 @@ from .sockets import HOST, Network
 RESOLVER_TIMEOUT_S = 2.0
 """The timeout per upstream server, before the next one is tried. Clients give up after 5 s."""
 
+FALLBACK_TIMEOUT_S = 0.5
+"""The timeout for a name that cluster DNS can also resolve itself."""
+
 FORWARDS_MAX = 1_000
 """Maximum forwarded queries in flight; further ones get SERVFAIL."""
 
 Send = Callable[[bytes], None]
 
 log = get_logger("dns")
+
+
+class _Request(NamedTuple):
+    body: bytes
+    """The query without its ID."""
+    by_tcp: bool
+    servers: tuple[Server, ...]
+    timeout_s: float
 
 
 class Resolvers:
@@ -68,7 +80,7 @@ class Forwarder:
         self._tasks = tasks
         self._rng = rng
         self._network = network
-        self._waiting: dict[tuple[bytes, bool], list[tuple[Forward | Chase, Send]]] = {}
+        self._waiting: dict[_Request, list[tuple[Forward | Chase, Send]]] = {}
         self._count = 0
         self._probes: dict[bytes, bool] = {}
         """The name of each running loop probe, and whether this server has received it."""
@@ -76,51 +88,55 @@ class Forwarder:
     def forward(self, verdict: Forward | Chase, message: bytes, send: Send) -> None:
         """Forward a query and respond through `send`, possibly asynchronously."""
         query = verdict.query
-        name = verdict.target if isinstance(verdict, Chase) else query.name
-        servers = resolvers.servers_for(self.forwarding, name) or self._host.addresses()
+        name, timeout_s = query.name, RESOLVER_TIMEOUT_S
+        if isinstance(verdict, Chase):
+            name = verdict.forwarded_as
+            message = wire.build_query(query.ident, verdict.target, query.qtype)
+        servers = resolvers.servers_for(self.forwarding, name) or tuple(self._host.addresses())
+        if isinstance(verdict, Chase) and verdict.fallback:
+            servers, timeout_s = servers[:1], FALLBACK_TIMEOUT_S
         if name in self._probes:
             self._probes[name] = True
-            send(wire.build_answer(query, wire.SERVER_FAILURE))
+            send(_response(verdict, None))
         elif not servers:
-            code = wire.REFUSED if isinstance(verdict, Forward) else wire.SERVER_FAILURE
-            send(wire.build_answer(query, code))
+            is_refused = isinstance(verdict, Forward)
+            send(wire.build_answer(query, wire.REFUSED) if is_refused else _response(verdict, None))
         elif self._count >= FORWARDS_MAX:
             log.warning("too many forwarded queries", forwards=self._count)
-            send(wire.build_answer(query, wire.SERVER_FAILURE))
+            send(_response(verdict, None))
         else:
-            if isinstance(verdict, Chase):
-                message = wire.build_query(query.ident, name, query.qtype)
-            key = message[2:], query.by_tcp
-            if key not in self._waiting:
-                self._waiting[key] = []
-                self._tasks.create_task(self._resolve(*key, servers), name="dns-forward")
-            self._waiting[key].append((verdict, send))
+            request = _Request(message[2:], query.by_tcp, servers, timeout_s)
+            if request not in self._waiting:
+                self._waiting[request] = []
+                self._tasks.create_task(self._resolve(request), name="dns-forward")
+            self._waiting[request].append((verdict, send))
             self._count += 1
 
     async def detects_loop(self, domain: bytes, server: Server) -> bool:
         """Return whether a server forwards a random name in `domain` back to cluster DNS."""
         name = wire.encode_name(self._rng.randbytes(8).hex())[:-1] + domain
         self._probes[name] = False
-        await self._exchange(server, wire.build_query(b"", name, wire.TXT), by_tcp=False)
+        body = wire.build_query(b"", name, wire.TXT)
+        await self._exchange(server, _Request(body, False, (server,), RESOLVER_TIMEOUT_S))
         return self._probes.pop(name)
 
-    async def _resolve(self, body: bytes, by_tcp: bool, servers: Sequence[Server]) -> None:
+    async def _resolve(self, request: _Request) -> None:
         """Try the servers in turn, and pass on the first response."""
         response = None
-        for server in servers:
-            if response := await self._exchange(server, body, by_tcp=by_tcp):
+        for server in request.servers:
+            if response := await self._exchange(server, request):
                 break
-        for verdict, send in self._waiting.pop((body, by_tcp)):
+        for verdict, send in self._waiting.pop(request):
             self._count -= 1
             send(_response(verdict, response))
 
-    async def _exchange(self, server: Server, body: bytes, *, by_tcp: bool) -> bytes | None:
+    async def _exchange(self, server: Server, request: _Request) -> bytes | None:
         """Send a query with a random ID from a new source port, to resist spoofing."""
-        query = self._rng.randbytes(2) + body
+        query, by_tcp = self._rng.randbytes(2) + request.body, request.by_tcp
         kind = socket.SOCK_STREAM if by_tcp else socket.SOCK_DGRAM
         try:
             with self._socket(server[0], kind) as sock:
-                async with asyncio.timeout(RESOLVER_TIMEOUT_S):
+                async with asyncio.timeout(request.timeout_s):
                     return await (_by_tcp if by_tcp else _by_udp)(sock, server, query)
         except (OSError, EOFError) as error:  # TimeoutError is an OSError
             log.debug("resolver failed", address=server[0], error=repr(error))
@@ -140,6 +156,8 @@ def _response(verdict: Forward | Chase, response: bytes | None) -> bytes:
             return chase_response(verdict, response)
         except wire.Malformed as error:
             log.debug("malformed response of a resolver", error=str(error))
+    if isinstance(verdict, Chase) and verdict.fallback:
+        return verdict.fallback
     return wire.build_answer(verdict.query, wire.SERVER_FAILURE)
 
 

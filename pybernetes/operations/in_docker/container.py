@@ -19,6 +19,7 @@ from pybernetes.cluster import data_dirs, launch
 from pybernetes.cluster.spec import CLUSTERS, LOOPBACK, ClusterError
 from pybernetes.component.files import replace_file
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.dns_names import HOST_NAMES
 from pybernetes.machinery.host_restrictions import Restriction
 
 from ..up import STOP_TIMEOUT_S
@@ -85,6 +86,7 @@ class Container:
             *(f"--name={self.name}", "--hostname=pybernetes", "--init", "--tmpfs=/run"),
             *("--privileged", "--userns=host", "--cgroupns=private", "--no-healthcheck"),
             f"--stop-timeout={STOP_TIMEOUT_S}",
+            *(f"--add-host={each}:host-gateway" for each in HOST_NAMES),
             f"--volume={self.name}:{VOLUME}",
             f"--publish={LOOPBACK}::{tunnel.PORT}",
             *(f"--env={DATA_VARIABLE}={DATA}", f"--env={tunnel.TOKEN_VARIABLE}"),

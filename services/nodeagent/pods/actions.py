@@ -121,7 +121,7 @@ class PodActions:
                 ip=ip,
                 host_network=spec.host_network,
                 resolv_conf=self._resolv_conf(pod),
-                hosts=_hosts(pod, name, ip),
+                hosts=_hosts(pod, name, ip, shares_network=self.runtime.shares_network),
                 host_pid=spec.host_pid,
                 host_ipc=spec.host_ipc,
                 privileged=any(security_of(pod, each).privileged for each in all_containers(pod)),
@@ -380,8 +380,9 @@ class PodActions:
         return result.resolver.text
 
 
-def _hosts(pod: Pod, name: Name, ip: str) -> str:
-    return hosts(pod, name, ip, HOSTS.read_text() if pod.spec.host_network else "")
+def _hosts(pod: Pod, name: Name, ip: str, *, shares_network: bool) -> str:
+    node_hosts = HOSTS.read_text() if pod.spec.host_network else ""
+    return hosts(pod, name, ip, node_hosts, shares_network=shares_network)
 
 
 def _sysctls(spec: PodSpec) -> dict[str, str]:

@@ -4,13 +4,16 @@ from pybernetes.machinery.dataclass import dataclass
 
 from . import wire
 from .wire import Query
-from .zone import Missing, Zone
+from .zone import HOST_WIRE_NAMES, Missing, Target, Zone
 
 ALIASES_MAX = 8
 """Maximum length of a chain of ExternalName Services; a longer one is treated as a loop."""
 
 RESPONSES_MAX = 20_000
 """Maximum number of cached responses, about 5 MiB; the same as in CoreDNS."""
+
+OWN_NETWORKS = (bytes([0]), bytes([127]))
+"""The first bytes of the addresses that lead a pod to itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,11 +25,17 @@ class Forward:
 
 @dataclass(frozen=True, slots=True)
 class Chase:
-    """The name is a CNAME for an external name, whose records must be resolved upstream."""
+    """A CNAME or a rewrite leads to an external name, whose records must be resolved upstream."""
 
     query: Query
     records: tuple[bytes, ...]
     target: bytes
+    owner: bytes
+    """The name that the target's records get in the response."""
+    forwarded_as: bytes
+    """The name that selects the upstream servers."""
+    fallback: bytes = b""
+    """The response to send unless an upstream server promptly gives an address."""
 
 
 Verdict = bytes | Forward | Chase | None
@@ -62,13 +71,20 @@ def chase_response(chase: Chase, response: bytes) -> bytes:
     """
     header = wire.parse_header(response)
     record_types = (chase.query.qtype, wire.CNAME)
+    records = [each for each in wire.parse_answers(response) if each.rtype in record_types]
+    if chase.fallback and not any(map(_is_usable_address, records)):
+        return chase.fallback
     upstream_records = [
-        each.name + wire.record(each.rtype, each.ttl_s, each.data)
-        for each in wire.parse_answers(response)
-        if each.rtype in record_types
+        (chase.owner if each.name == chase.target else each.name)
+        + wire.record(each.rtype, each.ttl_s, each.data)
+        for each in records
     ]
     flags = wire.AUTHORITATIVE | wire.TRUNCATED * header.is_truncated
     return wire.build_answer(chase.query, header.code, flags, [*chase.records, *upstream_records])
+
+
+def _is_usable_address(record: wire.Record) -> bool:
+    return record.rtype == wire.A and not record.data.startswith(OWN_NETWORKS)
 
 
 def _error_code(zone: Zone, query: Query) -> int:
@@ -86,9 +102,15 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
     aliases: list[bytes] = []
     name, owner = query.name, wire.OWNER_IS_QUESTION
     for _ in range(ALIASES_MAX):
-        record_sets = zone.lookup(name)
+        try:
+            target = zone.target_of(name) if zone.target_of else Target(name, name, {})
+        except ValueError:  # a rewrite has made an invalid name
+            break
+        record_sets = target.records or zone.lookup(target.name)
         if record_sets is Missing.OUTSIDE:
-            return Chase(query, tuple(aliases), name) if aliases else Forward(query), False
+            if not aliases and target.name == name:
+                return Forward(query), False
+            return Chase(query, tuple(aliases), target.name, owner, target.forwarded_as), False
         if record_sets is Missing.NO_NAME:
             return _negative(zone, query, wire.NAME_ERROR, aliases), False
         if answer := record_sets.get(query.qtype):
@@ -96,9 +118,14 @@ def _resolve(zone: Zone, query: Query, rotation: int) -> tuple[Verdict, bool]:
             # clients take the first address
             first = rotation % len(answer.records) if rotates else 0
             records = [owner + each for each in answer.records[first:] + answer.records[:first]]
-            return wire.build_answer(
+            response = wire.build_answer(
                 query, wire.NO_ERROR, wire.AUTHORITATIVE, aliases + records, (), answer.additional
-            ), rotates
+            )
+            if target.name in HOST_WIRE_NAMES and not target.records:
+                # In the VM of Docker Desktop, only its resolver knows the user's machine.
+                docker = HOST_WIRE_NAMES[0]
+                return Chase(query, tuple(aliases), docker, owner, docker, response), False
+            return response, rotates
         if wire.CNAME not in record_sets:
             return _negative(zone, query, wire.NO_ERROR, aliases), False
         (alias,) = record_sets[wire.CNAME].records

@@ -4,21 +4,17 @@ Source: kube-dns, pkg/dns/config/config.go.
 Differs: the server of a stub domain must be an IP address, not a name.
 """
 
-import ipaddress
-import re
 from collections.abc import Mapping
 from typing import TypeVar
 
 import msgspec
 
-from pybernetes.machinery import names
-from pybernetes.machinery.names import PORT_MAX
+from pybernetes.machinery import coredns, names
 
 from . import wire
-from .resolvers import DNS_PORT, RESOLVERS_MAX, ROOT, Forwarding, Server
+from .resolvers import RESOLVERS_MAX, ROOT, Forwarding, Server
 
 STUB_DOMAINS, UPSTREAM = "stubDomains", "upstreamNameservers"
-_WITH_PORT = re.compile(r"(?:\[(.+)\]|([^:]+)):([0-9]{1,5})")
 
 T = TypeVar("T")
 
@@ -59,19 +55,10 @@ def _domain(path: str, domain: str, cluster_domain: str) -> bytes:
 def _servers(path: str, texts: list[str], own_server: Server) -> tuple[Server, ...]:
     if not 1 <= len(texts) <= RESOLVERS_MAX:
         raise ValueError(f"{path}: must have 1 to {RESOLVERS_MAX} servers")
-    servers = tuple(_server(path, text) for text in texts)
+    try:
+        servers = tuple(map(coredns.parse_server, texts))
+    except ValueError as error:
+        raise ValueError(f"{path}: {error}") from error
     if own_server in servers:
         raise ValueError(f"{path}: {own_server[0]} is cluster DNS itself, so queries would loop")
     return servers
-
-
-def _server(path: str, text: str) -> Server:
-    match = _WITH_PORT.fullmatch(text)
-    host, port = (match[1] or match[2], int(match[3])) if match else (text, DNS_PORT)
-    try:
-        address = ipaddress.ip_address(host)
-    except ValueError:
-        raise ValueError(f"{path}: {text!r} is not an IP address or IP:port") from None
-    if address.is_unspecified or address.is_multicast or not 0 < port <= PORT_MAX:
-        raise ValueError(f"{path}: {text!r} cannot be the address of a server")
-    return str(address), port

@@ -8,12 +8,14 @@ names resolve in any namespace.
 
 import struct
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
+from typing import NamedTuple
 
 from pybernetes.api.core_v1 import Service
 from pybernetes.api.discovery_v1 import EndpointSlice
+from pybernetes.machinery.dns_names import HOST_NAMES
 
 from . import wire
 from .localhost import LocalhostNames
@@ -22,6 +24,7 @@ from .records import TTL_S, Answer, RecordSets, address_records, names_of, packe
 SCHEMA_VERSION = b"1.1.0"
 SOA_TIMERS_S = (7200, 1800, 86_400, TTL_S)
 IPV6_NIBBLES = 32
+HOST_WIRE_NAMES = tuple(map(wire.encode_name, HOST_NAMES))
 
 Key = tuple[str, str]
 """Namespace and name of a Service."""
@@ -33,6 +36,16 @@ class Missing(Enum):
 
     NO_NAME = "there is no such name"
     OUTSIDE = "the name is outside the cluster's zones"
+
+
+class Target(NamedTuple):
+    """What users' rules make of a name."""
+
+    name: bytes
+    forwarded_as: bytes
+    """The name that selects the upstream servers."""
+    records: RecordSets
+    """The user's own records, which take priority."""
 
 
 class Zone:
@@ -48,6 +61,8 @@ class Zone:
         """The SOA record for negative responses."""
         self.responses: dict[bytes, bytes] = {}
         """UDP query → response, both without their ID. Filled by `answers.decide`, emptied here."""
+        self.target_of: Callable[[bytes], Target] | None = None
+        """Applies users' rules, if there are any. Raises ValueError."""
         self._domain = domain.rstrip(".")
         self._apex = wire.encode_name(domain)
         self._apex_labels = wire.labels_of(self._apex)
@@ -58,6 +73,7 @@ class Zone:
         """Address → its names, and whether it is the ClusterIP of that name."""
         self._localhost = LocalhostNames()
         self._nodes: Mapping[str, str] = {}
+        self._host_address = b""
         self._server = self._name("ns.dns")
         glue = address_records([packed(server_address)])
         version = bytes((len(SCHEMA_VERSION),)) + SCHEMA_VERSION
@@ -86,9 +102,17 @@ class Zone:
         self._fixed[self._apex][wire.SOA] = Answer((soa,))
         self.soa = self._apex + soa
 
-    def update_nodes(self, addresses: Mapping[str, str]) -> None:
-        """Replace the nodes' addresses. A name with dots is left to the upstream servers."""
-        self._nodes = addresses
+    def update_nodes(self, addresses: Mapping[str, str], host_address: str = "") -> None:
+        """Replace the nodes' addresses, and the one at which pods reach the host.
+
+        A node's name with dots is left to the upstream servers.
+        """
+        self._nodes, self._host_address = addresses, packed(host_address)
+        self.responses.clear()
+
+    def update_rules(self, target_of: Callable[[bytes], Target] | None) -> None:
+        """Replace users' rules."""
+        self.target_of = target_of
         self.responses.clear()
 
     def lookup(self, name: bytes) -> RecordSets | Missing:
@@ -97,6 +121,8 @@ class Zone:
         if labels[-depth:] != self._apex_labels:
             if len(labels) == 1 and labels[0] in self._nodes:
                 return address_records([packed(self._nodes[labels[0]])])
+            if name in HOST_WIRE_NAMES and self._host_address:
+                return address_records([self._host_address])
             if address := self._localhost.address_of(labels):
                 return address_records([address])
             return self._reverse(labels)

@@ -22,6 +22,7 @@ if sys.orig_argv[1:3] == ["-P", "-m"]:  # the forwarder
     os.execv(sys.executable, [*{WITHOUT_LINUX}, *sys.orig_argv[3:]])
 """
 PLUGIN_TEST = "def test_it(pyb_cluster): pass"
+GREET_HOST = "nc host.minikube.internal 8099 -e echo hello"
 BUILD_TIMEOUT_S = 900
 WEB = f"""
 apiVersion: v1
@@ -136,6 +137,12 @@ def check_ports(host):
     assert list(moved) == ["9000"]
     host.wait_for_page(moved["9000"])
     assert machine.kubectl("exec", "deployment/web", "--", "wget", "-qO-", "web") == "hello\n"
+    with machine.socket() as server:
+        server.bind(("", 8099))
+        server.listen()
+        machine.kubectl("exec", "deployment/web", "--", "sh", "-c", GREET_HOST)
+        with server.accept()[0] as client:
+            assert client.recv(9) == b"hello\n"
     rows = [each.split() for each in machine.path("/proc/1/net/tcp").read_text().splitlines()]
     assert {each[1].partition(":")[0] for each in rows if each[3] == "0A"} == {"0100007F"}
 

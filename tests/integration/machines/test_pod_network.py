@@ -27,6 +27,7 @@ TCP, UDP = socket.SOCK_STREAM, socket.SOCK_DGRAM
 SMALL_MTU = 1400
 HOST_PORT, NODE_PORT, VXLAN_PORT = 8080, 30080, 8472
 DEVICE = tunnel_device(PODS)
+HOST_QUERY = b"\0\1\1\0\0\1\0\0\0\0\0\0\4host\6docker\10internal\0\0\1\0\1"
 UNINITIALIZED = "node.cloudprovider.kubernetes.io/uninitialized"
 ROUTER_FILTER = """
 table ip strict {
@@ -138,6 +139,8 @@ def assert_services_work(control, pods, hosts, outside):
         assert socket.inet_aton(web) in client.exchange(spec.dns_address, 53, query, UDP)
     for host, pod in zip(hosts, pods, strict=True):
         gateway = pod.address.rpartition(".")[0] + ".1"
+        response = pod.exchange(spec.dns_address, 53, HOST_QUERY, UDP)
+        assert response.endswith(socket.inet_aton(gateway))
         assert outside.query(host.address, NODE_PORT, TCP, 100_000)[0] == "far"
         assert outside.query(host.address, HOST_PORT) == (pod.name, outside.address)
         for client in (*pods, *hosts):

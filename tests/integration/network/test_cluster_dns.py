@@ -1,4 +1,4 @@
-"""Cluster DNS in a real cluster: the kube-dns ConfigMap, and parity with CoreDNS."""
+"""Cluster DNS in a real cluster: its ConfigMaps, and parity with CoreDNS."""
 
 import json
 import signal
@@ -26,8 +26,36 @@ COREFILE = """.:53 {{
     kubeconfig {spec.kubeconfig} {spec.context}
     pods insecure
   }}
+  {override}
 }}
+{servers}
 """
+OVERRIDE = r"""
+rewrite name Exact.Example. web.default.svc.cluster.local
+rewrite name suffix .new.example .default.svc.cluster.local answer auto
+rewrite name prefix sub.a sub.b answer auto
+rewrite name substring .dev. .default.svc. answer auto
+rewrite stop {
+  name regex ^([a-z]+)-(default)\.example\.$ {1}.{2}.svc.cluster.local  # a comment
+  answer name (.*)\.(.*)\.svc\.cluster\.local {1}-{2}.example
+}
+hosts {
+  192.0.2.1 one.example "both.example" sub.b.example
+  2001:db8::99 both.example
+  fallthrough
+}
+"""
+SERVERS = """
+first.example:53, second.example {
+  BIND
+  errors
+  hosts {
+    192.0.2.2 first.example a.second.example one.example
+  }
+}
+"""
+REWRITTEN = ("exact", "db.new", "named.db.new", "nope.new", "web-default", "no-default")
+HOSTS_NAMES = ("sub.a", "one", "both", "first", "a.second")
 PORTS = [{"name": "http", "port": 80}, {"name": "dns", "port": 53, "protocol": "UDP"}]
 
 
@@ -75,6 +103,11 @@ def apply(cluster: LocalCluster, *objects: dict[str, Any]) -> None:
     cluster.kubectl("apply", "-f", "-", stdin=manifest)
 
 
+def config_map(name: str, data: dict[str, str]) -> dict[str, Any]:
+    metadata = {"name": name, "namespace": "kube-system"}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
+
+
 @pytest.mark.quick
 def test_configmap_sets_stub_domains_and_invalid_content_is_ignored(
     dns_cluster: LocalCluster,
@@ -83,8 +116,7 @@ def test_configmap_sets_stub_domains_and_invalid_content_is_ignored(
 
     def configure(stubs: object, *more: dict[str, Any]) -> None:
         data = {"stubDomains": json.dumps(stubs), "upstreamNameservers": f'["{UPSTREAM}"]'}
-        metadata = {"name": "kube-dns", "namespace": "kube-system"}
-        apply(cluster, *more, {"kind": "ConfigMap", "metadata": metadata, "data": data})
+        apply(cluster, *more, config_map("kube-dns", data))
 
     def resolve_last(name: str, *, tcp: bool = False) -> list[str]:
         return [str(each.rdata) for each in lookup(cluster_dns, name, tcp=tcp).rr][-1:]
@@ -125,6 +157,45 @@ def test_configmap_sets_stub_domains_and_invalid_content_is_ignored(
 
 
 @pytest.mark.quick
+@pytest.mark.parametrize("name", ["coredns-custom", "coredns"])
+def test_a_corefile_applies_at_once_and_survives_a_bad_edit_and_a_restart(
+    dns_cluster: LocalCluster, name: str
+) -> None:
+    cluster, cluster_dns = dns_cluster, dns_cluster.spec.dns_address
+
+    def configure(text: str) -> str:
+        command = ("kubectl", f"--kubeconfig={cluster.spec.kubeconfig}", "apply", "-f", "-")
+        manifest = json.dumps(config_map(name, {"Corefile": text}))
+        return subprocess.run(
+            command, input=manifest, capture_output=True, text=True, check=True
+        ).stderr
+
+    def records() -> list[tuple[str, str]]:
+        responses = (lookup(cluster_dns, f"{each}.test", tcp=True) for each in ("dns", "db"))
+        return [(str(each.rname), str(each.rdata)) for found in responses for each in found.rr]
+
+    expected = [("dns.test.", cluster_dns), ("db.test.", STUB)]
+    corefile = f"""test {{
+        log
+        rewrite name dns.test kube-dns.kube-system.svc.cluster.local
+        rewrite name suffix .test .corp
+        forward . {STUB}:8600
+    }}"""
+    with serving(Resolver(STUB), 8600, tcp=True):
+        assert "Warning: data[Corefile]: line 2: 'log' is ignored" in configure(corefile)
+        until(records, expected, ignoring=(OSError,))
+        assert "Warning: data[Corefile]: line 1: the { is not closed" in configure("test {")
+        selector = f"--field-selector=reason=InvalidDNSConfig,involvedObject.name={name}"
+        until(lambda: cluster.kubectl("get", "events", "-n=kube-system", selector, "-o=name"))
+        assert records() == expected
+        if name == "coredns-custom":
+            cluster.kill("proxy", signal.SIGKILL)
+            until(records, expected, ignoring=(OSError,))
+        cluster.kubectl("delete", "configmap", name, "-n=kube-system")
+        until(records, [])
+
+
+@pytest.mark.quick
 def test_kube_dns_resolves_to_the_dns_server(dns_cluster: LocalCluster) -> None:
     address, name = dns_cluster.spec.dns_address, "kube-dns.kube-system.svc.cluster.local"
     until(
@@ -152,12 +223,19 @@ def service_with(name: str, addresses: list[str], **spec: Any) -> list[dict[str,
     return [endpoint_slice, {"kind": "Service", "metadata": {"name": name}, "spec": spec}]
 
 
+def is_from_hosts(response: dnslib.DNSRecord) -> bool:
+    """Such responses differ in the TTL and the SOA record."""
+    return str(response.q.qname).removesuffix(".example.") in HOSTS_NAMES
+
+
 def content(response: dnslib.DNSRecord) -> object:
     """Return the comparable parts of a response, ignoring record order and which records survive
     truncation.
     """
     if response.header.tc:
         return "truncated", bool(response.rr)
+    if is_from_hosts(response):
+        return [(str(each.rname), str(each.rdata)) for each in response.rr], response.header.rcode
     records = sorted(each.toZone().lower() for each in response.rr)
     return response.header.rcode, response.header.aa, records, [a.rtype for a in response.auth]
 
@@ -176,7 +254,8 @@ def test_responses_match_coredns(dns_cluster: LocalCluster, tmp_path: Path) -> N
         for name, addresses in pods.items()
         for each in service_with(name, addresses, **specs.get(name, {"clusterIP": "None"}))
     ]
-    apply(cluster, empty, *objects)
+    custom_data = {"a.override": OVERRIDE, "b.server": SERVERS}
+    apply(cluster, config_map("coredns-custom", custom_data), empty, *objects)
     cluster_ip = cluster.kubectl("get", "service/web", "-o=jsonpath={.spec.clusterIP}")
     prefixes = ("", "named.", "unready.", "198-18-1-3.", "2001-db8--3.", "_http._tcp.", "_x._udp.")
     names = [f"{p}{name}.default.svc" for name in (*pods, "empty", "nope") for p in prefixes]
@@ -185,7 +264,10 @@ def test_responses_match_coredns(dns_cluster: LocalCluster, tmp_path: Path) -> N
     queries += [(f"{n}.default.pod.cluster.local", "A") for n in ("1-2-3-4", "1-2-3", "1--2")]
     addresses = [cluster_ip, *(each[index] for each in pods.values() for index in (0, 2))]
     queries += [(ip_address(each).reverse_pointer, "PTR") for each in addresses]
-    (tmp_path / "Corefile").write_text(COREFILE.format(address=COREDNS, spec=cluster.spec))
+    custom = [*(f"{each}.example" for each in REWRITTEN + HOSTS_NAMES), "web.dev.cluster.local"]
+    queries += [(name, qtype) for name in custom for qtype in ("A", "AAAA")]
+    more = {"override": OVERRIDE, "servers": SERVERS.replace("BIND", f"bind {COREDNS}")}
+    (tmp_path / "Corefile").write_text(COREFILE.format(address=COREDNS, spec=cluster.spec, **more))
     with ExitStack() as stack:
         command = ["coredns", "-quiet", "-conf", tmp_path / "Corefile"]
         stack.callback(stack.enter_context(subprocess.Popen(command)).kill)
@@ -194,6 +276,7 @@ def test_responses_match_coredns(dns_cluster: LocalCluster, tmp_path: Path) -> N
                 lambda s=server: lookup(s, "six.default.svc.cluster.local", "AAAA", tcp=True).rr,
                 ignoring=(OSError,),
             )
+        until(lambda: lookup(cluster_dns, "one.example").rr)
         for name, qtype in queries:
             for tcp in (False, True):
                 responses = [

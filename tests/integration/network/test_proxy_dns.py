@@ -32,10 +32,11 @@ class Datagrams(asyncio.DatagramProtocol):
 
 
 class Upstream:
-    """A fake upstream resolver that resolves every name to 192.0.2.1, or never responds."""
+    """A fake upstream resolver that resolves every name to one address, or never responds."""
 
     def __init__(self) -> None:
         self.is_silent = False
+        self.address = "192.0.2.1"
         self.queried_names: list[str] = []
 
     async def run(self, ready: asyncio.Future[int]) -> None:
@@ -52,7 +53,7 @@ class Upstream:
                 if not self.is_silent:
                     reply = question.reply()
                     reply.add_answer(
-                        dnslib.RR(question.q.qname, rdata=dnslib.A("192.0.2.1"), ttl=60)
+                        dnslib.RR(question.q.qname, rdata=dnslib.A(self.address), ttl=60)
                     )
                     transport.sendto(reply.pack(), address)
         finally:
@@ -125,6 +126,20 @@ async def test_service_name_resolves_over_udp(world: World) -> None:
     assert await world.addresses(WEB) == ["10.96.0.20"]
     assert await world.code("nope.shop.svc.cluster.local") == "NXDOMAIN"
     assert world.upstream.queried_names == []
+
+
+async def test_the_host_is_what_upstream_calls_it_or_else_the_node(world: World) -> None:
+    world.zone.update_nodes({}, "10.244.1.1")
+    (record,) = (await world.query("host.k3d.internal")).rr
+    assert (str(record.rname), str(record.rdata)) == ("host.k3d.internal.", "192.0.2.1")
+    assert (await world.query("host.k3d.internal", "AAAA")).rr == []
+    assert world.upstream.queried_names == ["host.docker.internal."]
+    world.upstream.address = "127.0.0.1"  # from a line in the host's /etc/hosts
+    assert await world.addresses("host.docker.internal") == ["10.244.1.1"]
+    world.upstream.is_silent = True
+    assert await world.addresses("host.minikube.internal") == ["10.244.1.1"]
+    world.resolv_conf.write_text("")
+    assert await world.addresses("host.docker.internal") == ["10.244.1.1"]
 
 
 async def test_several_queries_share_a_tcp_connection(world: World) -> None:

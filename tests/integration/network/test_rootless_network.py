@@ -85,6 +85,7 @@ class Rootless:
         """Run `pybernetes` as the unprivileged user."""
         environment = {**os.environ, "HOME": str(self.home), "XDG_STATE_HOME": str(self.home)}
         environment.pop("PYBERNETES_DATA_DIR", None)  # make's, which this user may not read
+        environment["PYBERNETES_PROXY_RESOLV_CONF"] = os.devnull  # no query leaves the machine
         data_dir_flag = f"--data-dir={self.home / 'data'}"
         return run(
             *as_non_root(), *self.wrapper, PYBERNETES, *arguments, data_dir_flag, env=environment
@@ -236,14 +237,15 @@ def test_the_api_server_reaches_a_pod(rootless: Rootless) -> None:
     assert rootless.pyb.kubectl("get", "--raw", path) == "b"
 
 
-@pytest.mark.parametrize("address", ["node", "127.1.2.3"])
+@pytest.mark.parametrize("address", ["node", "host.k3d.internal.", "127.1.2.3"])
 def test_a_pod_reaches_a_server_outside_the_cluster(rootless: Rootless, address: str) -> None:
     if "cannot reach nodes" in (rootless.spec.logs / "proxy.log").read_text():
         pytest.skip("this kernel has no NAT in nftables")
-    host = rootless.spec.node_ip(1) if address == "node" else address
+    host = address if address[0].isdigit() else rootless.spec.node_ip(1)
     with socket.create_server((host, 0)) as server, ThreadPoolExecutor() as threads:
         server.settimeout(WAIT_S)
-        program = f"import socket; print(socket.create_connection({server.getsockname()}).recv(9))"
+        target = host if address == "node" else address, server.getsockname()[1]
+        program = f"import socket; print(socket.create_connection({target}).recv(9))"
         output = threads.submit(rootless.pyb.exec, "a", sys.executable, "-IS", "-c", program)
         with server.accept()[0] as client:
             client.sendall(b"hello")

@@ -168,7 +168,7 @@ system:node-problem-detector
   patch core nodes/status
   create,update,patch core,events.k8s.io events
 system:node-proxier
-  list,watch core configmaps kube-dns
+  list,watch core configmaps coredns,coredns-custom,kube-dns
   list,watch core endpoints,services
   read core nodes
   create,update,patch core,events.k8s.io events

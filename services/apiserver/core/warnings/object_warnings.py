@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from pybernetes.machinery import names
+from pybernetes.machinery.dns_names import COREDNS_CONFIG_MAPS
 from pybernetes.machinery.resource import Json, Resource
 
 from .. import trees
@@ -220,6 +221,22 @@ def _secret(obj: Json) -> Warnings:
             return
 
 
+def _config_map(obj: Json) -> Warnings:
+    """Differs: cluster DNS is not CoreDNS, so what it ignores of a Corefile is reported."""
+    if trees.name_of(obj) not in COREDNS_CONFIG_MAPS:
+        return
+    if trees.text(obj, "metadata.namespace") != "kube-system":
+        return
+    from pybernetes.machinery import coredns  # few clusters need it
+
+    for key in trees.members(obj, "binaryData"):
+        yield f"binaryData[{key}]: ignored: cluster DNS reads only UTF-8 text in data"
+    try:
+        yield from coredns.parse(trees.members(obj, "data")).warnings
+    except ValueError as error:
+        yield f"{error}; cluster DNS keeps the last valid settings"
+
+
 def _service_account(obj: Json) -> Warnings:
     if _MOUNTABLE_SECRETS in trees.annotations_of(obj):
         yield (
@@ -253,6 +270,7 @@ def _crd(obj: Json) -> Warnings:
 
 _TEMPLATE: Final = _template_at("spec.template")
 _RULES: Final[Mapping[tuple[str, str], Rule]] = {
+    ("", "configmaps"): _config_map,
     ("", "nodes"): _node,
     ("", "persistentvolumeclaims"): _pvc,
     ("", "persistentvolumes"): _volume,

@@ -5,6 +5,7 @@ Source: kubelet, pkg/kubelet/kubelet_pods.go (GeneratePodHostNameAndDomain, ensu
 
 from pybernetes.api.core_v1 import Pod
 from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.dns_names import HOST_NAMES
 
 HOSTNAME_MAX = 63
 KERNEL_NAME_MAX = 64
@@ -55,14 +56,20 @@ def kernel_name(pod: Pod, name: Name) -> str:
     return name.full
 
 
-def hosts(pod: Pod, name: Name, ip: str, node_hosts: str = "") -> str:
-    """Return a pod's /etc/hosts; `node_hosts` is the node's file, for hostNetwork pods."""
+def hosts(pod: Pod, name: Name, ip: str, node_hosts: str, *, shares_network: bool) -> str:
+    """Return a pod's /etc/hosts; `node_hosts` is the node's file, for hostNetwork pods.
+
+    Differs: where all pods share the host's network and so lack cluster DNS, it names the host.
+    """
     if pod.spec.host_network:
         text = MANAGED_HOST_NETWORK + node_hosts
     else:
         names = f"{name.full}\t{name.host}" if name.domain else name.host
         text = f"{MANAGED}{ip}\t{names}\n"
     aliases = pod.spec.host_aliases
+    if shares_network:
+        aliased = {alias for each in aliases for alias in each.hostnames}
+        text += "".join(f"127.0.0.1\t{each}\n" for each in HOST_NAMES if each not in aliased)
     if aliases:
         text += "\n# Entries added by HostAliases.\n"
     return text + "".join("\t".join((each.ip, *each.hostnames)) + "\n" for each in aliases)

@@ -36,6 +36,22 @@ def container(name: str = "c", **parts: Any) -> Json:
     return {"name": name, "image": "a", **parts}
 
 
+def test_only_the_coredns_configmaps_are_checked_as_corefiles() -> None:
+    def of(name: str, namespace: str, text: str = "log", **parts: Any) -> list[str]:
+        metadata = {"name": name, "namespace": namespace}
+        obj = {"metadata": metadata, "data": {"a.override": text}, **parts}
+        return object_warnings.of_write(
+            resource({"apiVersion": "v1", "kind": "ConfigMap"}), obj, obj
+        )
+
+    assert of("other", "kube-system") == of("coredns", "default") == []
+    assert "line 1: 'log' is ignored" in of("coredns", "kube-system")[0]
+    assert of("coredns-custom", "kube-system", "hosts {", binaryData={"b.server": "//4="}) == [
+        "binaryData[b.server]: ignored: cluster DNS reads only UTF-8 text in data",
+        "data[a.override]: line 1: the { is not closed; cluster DNS keeps the last valid settings",
+    ]
+
+
 def test_ordinary_objects_have_no_warnings() -> None:
     port = {"containerPort": 80, "protocol": "TCP"}
     ports = [port, port | {"protocol": "UDP"}]

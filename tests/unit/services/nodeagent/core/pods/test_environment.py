@@ -14,7 +14,7 @@ from pybernetes.services.nodeagent.core.pods.environment import (
     expand,
     resource_value,
 )
-from pybernetes.services.nodeagent.core.pods.hosts import kernel_name, name_of
+from pybernetes.services.nodeagent.core.pods.hosts import hosts, kernel_name, name_of
 from tests.support.builders import pod_tree
 
 SETTINGS = ConfigMap(data={"A": "b", "file": "text"})
@@ -132,3 +132,18 @@ def test_nested_references_are_rejected_before_they_exhaust_memory() -> None:
 def test_arguments_have_the_same_expansion_limits(args: list[str], message: str) -> None:
     with pytest.raises(ConfigError, match=message):
         command(pod({"args": args}).spec.containers[0], {"BIG": "x" * (128 << 10)})
+
+
+def test_pods_that_share_the_host_network_find_the_host_in_their_hosts_file() -> None:
+    def lines(*, shares_network: bool) -> list[str]:
+        aliased = pod(hostAliases=[{"ip": "192.0.2.1", "hostnames": ["host.k3d.internal"]}])
+        name = name_of(aliased, "cluster.local")
+        text = hosts(aliased, name, "127.244.1.2", "", shares_network=shares_network)
+        return [each for each in text.splitlines() if each.endswith(".internal")]
+
+    assert lines(shares_network=False) == ["192.0.2.1\thost.k3d.internal"]
+    assert lines(shares_network=True) == [
+        "127.0.0.1\thost.docker.internal",
+        "127.0.0.1\thost.minikube.internal",
+        "192.0.2.1\thost.k3d.internal",
+    ]

@@ -1,0 +1,52 @@
+"""Applies the rewrites, hosts and forwards of the CoreDNS ConfigMaps to names in wire format."""
+
+from collections.abc import Iterable
+
+from pybernetes.machinery.coredns import Block
+
+from . import wire
+from .records import address_records, packed
+from .resolvers import ROOT, Forwarding, Server
+from .zone import Target
+
+
+class CustomNames:
+    """The server blocks of all ConfigMaps. As in CoreDNS, only the longest zone's apply."""
+
+    def __init__(self, blocks: Iterable[tuple[str, Block]]) -> None:
+        self._blocks: dict[bytes, list[Block]] = {ROOT: []}
+        for zone, block in blocks:
+            self._blocks.setdefault(_encoded(zone), []).append(block)
+
+    def target_of(self, name: bytes) -> Target:
+        """Return what to look up for a name. Raises ValueError if a rewrite makes it invalid."""
+        zone = name
+        while zone not in self._blocks:
+            zone = wire.parent_of(zone)
+        blocks = self._blocks[zone]
+        text = original = ".".join(wire.labels_of(name)) + "."
+        for rule in (rule for block in blocks for rule in block.rewrites):
+            if (renamed := rule.apply(text)) is not None:
+                text = renamed
+                if rule.is_last or len(text) > wire.NAME_BYTES_MAX:
+                    break
+        target = name if text == original else _encoded(text)
+        addresses = [packed(each) for block in blocks for each in block.hosts.get(text, ())]
+        has_own_servers = zone != ROOT and any(block.forwards for block in blocks)
+        return Target(target, name if has_own_servers else target, address_records(addresses))
+
+
+def forwarding_of(blocks: Iterable[tuple[str, Block]], own_server: Server) -> Forwarding:
+    """Return the servers by domain. A `forward` to cluster DNS itself is not needed."""
+    forwarding = {}
+    for zone, block in blocks:
+        for domain, servers in block.forwards.items():
+            outer, inner = sorted((zone, domain), key=len)
+            is_nested = outer == "." or f".{inner}".endswith(f".{outer}")
+            if is_nested and own_server not in servers:
+                forwarding[_encoded(inner)] = servers
+    return forwarding
+
+
+def _encoded(name: str) -> bytes:
+    return wire.encode_name(name.removesuffix("."))
