@@ -14,7 +14,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Final
 
 from pybernetes.api.coordination_v1 import Lease
-from pybernetes.api.core_v1 import Node
+from pybernetes.api.core_v1 import Node, NodeStatus
 from pybernetes.api.meta_v1 import ObjectMeta
 from pybernetes.client.events import EventRecorder
 from pybernetes.client.objects import ObjectsClient, PatchType
@@ -61,6 +61,8 @@ class _LastReport:
     reachable: bool = True
     unschedulable: bool = False
     revision: int = 0
+    desired: Json | None = None
+    stored: NodeStatus | None = None
 
 
 @dataclass(slots=True)
@@ -187,15 +189,17 @@ class Heartbeat:
         desired = await self._status(machine, node)
         faults = [each for each in (self._runtime.fault, self._fault) if each]
         node_conditions = conditions(report.health_of(self._evictions.pressures, faults), node, now)
-        if report.needs_report(node, desired, node_conditions, self._last_report.reported_at, now):
-            await self._client.patch(
+        last = self._last_report
+        stored = last.stored if last.desired == desired else None
+        if report.needs_report(node, desired, node_conditions, last.reported_at, now, stored):
+            written = await self._client.patch(
                 Node,
                 self._config.node_name,
                 report.patch(node, desired, node_conditions),
                 patch_type=PatchType.STRATEGIC,
                 subresource="status",
             )
-            self._last_report.reported_at = now
+            last.reported_at, last.desired, last.stored = now, desired, written.status
             self._emit_events(node, machine, node_conditions)
 
     async def _status(self, machine: Machine, node: Node) -> Json:

@@ -30,6 +30,8 @@ class Reporter:
         self._client = client
         self._messages: dict[str, str] = {}
         self._users: dict[str, ContainerUser] = {}
+        self._ineffective: tuple[str, PodStatus] | None = None
+        """A resourceVersion, and a status that did not change it: older APIs drop some fields."""
 
     async def report(self, inputs: Inputs, plan: Plan) -> Pod:
         """Compute the status and write it if it changed; return the updated pod."""
@@ -62,9 +64,9 @@ class Reporter:
     async def write_status(self, pod: Pod, desired: PodStatus) -> Pod:
         """Write a status if it changed; return the pod. Raises Conflict if `pod` is stale."""
         patch = status_patch(pod, desired)
-        if patch is None:
-            return pod
         meta = pod.metadata
+        if patch is None or self._ineffective == (meta.resource_version, desired):
+            return pod
         try:
             written = await self._client.patch(
                 Pod,
@@ -77,6 +79,7 @@ class Reporter:
         except NotFound:
             return pod  # deleted; the informer will report it
         newer = int(written.metadata.resource_version) > int(meta.resource_version)
+        self._ineffective = None if newer else (meta.resource_version, desired)
         return written if newer else pod
 
     async def delete(self, pod: Pod) -> None:

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.local_cluster import PYBERNETES, LocalCluster, failing, run
+from tests.support.waiting import until
 
 pytest_plugins = "pytester"
 
@@ -94,6 +95,22 @@ def test_load_balancers_get_distinct_addresses_without_ip_address_objects(pyb) -
     (second,) = holders()
     status = pyb.get("service", second)["status"]["loadBalancer"]
     assert (second != first, status["ingress"][0]["ip"]) == (True, address)
+
+
+@pytest.mark.pybernetes(kubernetes_version="1.31", runtime="fake")
+def test_a_node_does_not_keep_writing_fields_that_the_api_drops(pyb) -> None:
+    leases = pyb.cluster.in_namespace("kube-node-lease")
+
+    def lease() -> str:
+        return leases.get("lease", "node-1")["spec"]["renewTime"]
+
+    def after_a_heartbeat() -> dict[str, object]:
+        before = lease()
+        until(lambda: lease() != before)
+        return pyb.get("node", "node-1")["status"]
+
+    first = after_a_heartbeat()
+    assert ("features" in first, after_a_heartbeat()) == (False, first)
 
 
 ON_SEVERAL_VERSIONS = """

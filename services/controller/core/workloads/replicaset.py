@@ -58,6 +58,8 @@ class Observed:
     now: datetime
     last_error: str = ""
     """The API server's error for the previous reconcile's writes; empty if there was none."""
+    reports_terminating: bool = True
+    """Whether the API has `status.terminatingReplicas`."""
 
 
 def reconcile(observed: Observed) -> Iterator[Action]:
@@ -134,7 +136,7 @@ def write_status(observed: Observed, active: Sequence[Pod], terminating: int) ->
         observed_generation=owner.metadata.generation,
         conditions=_conditions(observed, desired_replicas(owner) - len(active)),
     )
-    if isinstance(status, ReplicaSetStatus):
+    if isinstance(status, ReplicaSetStatus) and observed.reports_terminating:
         status = msgspec.structs.replace(status, terminating_replicas=terminating)
     if status != owner.status:
         yield Patch(

@@ -18,21 +18,24 @@ from ..parts import ControllerContext, Loop
 O = TypeVar("O", ReplicaSet, ReplicationController)  # noqa: E741 (an owner)
 
 
-def replicasets(context: ControllerContext, _: Config) -> Loop:
-    caches = context.caches
-    return _replica_controller(context, "replicaset", "replicaset-controller", caches.replicasets)
+def replicasets(context: ControllerContext, config: Config) -> Loop:
+    owners = context.caches.replicasets
+    return _replica_controller(context, config, "replicaset", "replicaset-controller", owners)
 
 
-def replicationcontrollers(context: ControllerContext, _: Config) -> Loop:
+def replicationcontrollers(context: ControllerContext, config: Config) -> Loop:
     owners = context.caches.of(ReplicationController)
     owners.add_index("selector", lambda rc: (selector_key(rc, replicaset.selector_of(rc)),))
-    return _replica_controller(context, "replicationcontroller", "replication-controller", owners)
+    return _replica_controller(
+        context, config, "replicationcontroller", "replication-controller", owners
+    )
 
 
 def _replica_controller(
-    context: ControllerContext, name: str, component: str, owners: Informer[O]
+    context: ControllerContext, config: Config, name: str, component: str, owners: Informer[O]
 ) -> Loop:
     caches = context.caches
+    reports_terminating = not config.release.disables("DeploymentReplicaSetTerminatingReplicas")
 
     async def observe(key: Key) -> replicaset.Observed | None:
         owner = owners.get(*key)
@@ -41,9 +44,8 @@ def _replica_controller(
         candidate_pods = candidates(caches.pods, owner, replicaset.selector_of(owner))
         active = sum(pods.is_active(pod) for pod in candidate_pods)
         related = _related(owner) if active > replicaset.desired_replicas(owner) else ()
-        return replicaset.Observed(
-            owner, candidate_pods, related, context.clock.now(), controller.rejection_message(key)
-        )
+        now, error = context.clock.now(), controller.rejection_message(key)
+        return replicaset.Observed(owner, candidate_pods, related, now, error, reports_terminating)
 
     def _related(owner: ReplicaSet | ReplicationController) -> tuple[Pod, ...]:
         ref = controller_of(owner.metadata)

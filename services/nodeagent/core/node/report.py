@@ -182,8 +182,12 @@ def needs_report(
     conditions: Sequence[Json],
     reported_at: datetime | None,
     now: datetime,
+    stored: NodeStatus | None = None,
 ) -> bool:
-    """Return whether the Node's status is out of date, or a heartbeat is due."""
+    """Return whether the Node's status is out of date, or a heartbeat is due.
+
+    `stored` is the result of an earlier write of `desired`: an older API drops some fields.
+    """
     if reported_at is None or (now - reported_at).total_seconds() >= REPORT_INTERVAL_S:
         return True
     for each in conditions:
@@ -194,7 +198,7 @@ def needs_report(
             each["message"],
         ):
             return True
-    desired_status = msgspec.convert(desired, NodeStatus)
+    desired_status = stored or msgspec.convert(desired, NodeStatus)
     if "addresses" in desired and node.status.addresses != desired_status.addresses:
         return True
     return _comparable(node.status) != _comparable(desired_status)

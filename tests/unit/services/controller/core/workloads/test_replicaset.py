@@ -129,6 +129,12 @@ def test_terminating_and_terminal_pods_are_not_counted() -> None:
     assert "readyReplicas" not in status(result)
 
 
+def test_a_status_is_current_without_a_field_that_the_api_lacks() -> None:
+    idle = msgspec.structs.replace(replicaset(0), status=ReplicaSetStatus(observed_generation=4))
+    assert status(actions(idle))["terminatingReplicas"] == 0
+    assert list(reconcile(Observed(idle, (), (), NOW, reports_terminating=False))) == []
+
+
 def test_orphans_are_adopted_and_non_matching_pods_released() -> None:
     orphan = pod("orphan", metadata={"ownerReferences": []})
     relabelled = pod("relabelled", metadata={"labels": {"app": "debug"}})
