@@ -3,19 +3,22 @@
 import argparse
 import os
 import platform
+import secrets
 import shutil
 import sys
 import tempfile
 from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Any, NoReturn
 
 from pybernetes.cluster import data_dirs, kubeconfig, preflight, rootless, run_dir
 from pybernetes.cluster.spec import ClusterError, ClusterSpec, load
 from pybernetes.component.rpc_pair import VARIABLE, Pair
-from pybernetes.machinery import durations
+from pybernetes.machinery import durations, releases
 from pybernetes.operations import status
-from pybernetes.operations.kind import kubeconfigs
+from pybernetes.operations.kind import kubeconfigs, sudo
 from pybernetes.operations.up import purge, stop
 
 KIND_VERSION = "0.30.0"
@@ -31,6 +34,11 @@ IGNORED_VARIABLES = (
     "KIND_EXPERIMENTAL_PODMAN_NETWORK",
     "KIND_EXPERIMENTAL_CONTAINERD_SNAPSHOTTER",
 )
+VALUE_FLAGS = (
+    *("-n", "--name", "--kubeconfig", "--nodes", "--config", "--image", "--wait", "--type"),
+    *("-v", "--verbosity"),
+)
+SWITCHES = ("-q", "--quiet", "--internal", "--retain", "-A", "--all", "--all-clusters")
 
 Arguments = argparse.Namespace
 
@@ -42,15 +50,38 @@ class _Parser(argparse.ArgumentParser):
 
 def main(argv: Sequence[str]) -> int:
     """Run one command; return 0 or 1. Raises OSError."""
-    arguments = build_parser().parse_args(argv or ["--help"], Arguments(quiet=False, verbosity=0))
-    if arguments.verbosity:
-        _log(arguments, "WARNING: --verbosity is ignored: `kind export logs` has the details")
+    arguments = parse(argv or ["--help"])
     try:
+        if arguments.command is not _version and sudo.is_needed():
+            return sudo.run(argv)
+        if arguments.verbosity:
+            _log(arguments, "WARNING: --verbosity is ignored: `kind export logs` has the details")
         arguments.command(arguments)
     except ClusterError as error:
         print(f"ERROR: {error}", file=sys.stderr)
         return 1
     return 0
+
+
+def parse(argv: Sequence[str]) -> Arguments:
+    """Parse a command line. As in kind, flags may come before, between and after the words."""
+    words: list[str] = []
+    flags: list[str] = []
+    literal: list[str] = []
+    rest = iter(argv)
+    for each in rest:
+        name, _, value = each.partition("=")
+        if each == "--":
+            literal = [each, *rest]
+        elif not each.startswith("-"):
+            words.append(each)
+        elif name in SWITCHES and value in ("true", "false"):
+            flags += [name] if value == "true" else []
+        else:
+            has_value = any(flag.startswith(each) for flag in VALUE_FLAGS)  # or is abbreviated
+            flags += [each, *islice(rest, int(has_value))]
+    defaults = Arguments(quiet=False, verbosity=0)
+    return build_parser().parse_args([*words, *flags, *literal], defaults)
 
 
 def build_parser() -> argparse.ArgumentParser:
@@ -65,7 +96,6 @@ def build_parser() -> argparse.ArgumentParser:
         verb, _, noun = words.partition(" ")
         if noun and verb not in groups:
             group = verbs.add_parser(verb, help=f"Commands that {verb} something.")
-            _add_global(group)
             groups[verb] = group.add_subparsers(required=True, metavar="WHAT")
         sub = (groups[verb] if noun else verbs).add_parser(
             noun or verb, help=help, description=help
@@ -85,7 +115,9 @@ def build_parser() -> argparse.ArgumentParser:
 
     sub = command("create cluster", _create, "Create a cluster.", "name", "kubeconfig")
     sub.add_argument("--config", metavar="FILE", help="kind's config file; - for standard input")
-    sub.add_argument("--image", default="", help="node image; another version gets a warning")
+    sub.add_argument(
+        "--image", default="", help="node image; its tag chooses the Kubernetes version"
+    )
     sub.add_argument("--retain", action="store_true", help="keep a cluster that fails to start")
     text = "timeout, if longer than 5m; the command always waits until the cluster is ready"
     sub.add_argument("--wait", default="0", metavar="DURATION", help=text)
@@ -105,12 +137,17 @@ def build_parser() -> argparse.ArgumentParser:
     command("export kubeconfig", _export_kubeconfig, "Add a cluster to a kubeconfig.", *flags)
     sub = command("export logs", _export_logs, "Copy service and pod logs to a directory.", "name")
     sub.add_argument("directory", nargs="?", metavar="DIR", help="default: a temporary directory")
+    text = "Check that a release can be emulated; there is no image to build."
+    sub = command("build node-image", _build_image, text)
+    sub.add_argument("source", metavar="RELEASE", help="a Kubernetes release, such as v1.36.1")
+    sub.add_argument("--image", required=True, help="its tag must name that release")
+    sub.add_argument("--type", choices=["release"], help="sources and files cannot be emulated")
     command("version", _version, "Print the version of kind that is followed, and ours.")
     return parser
 
 
 def _add_global(parser: argparse.ArgumentParser, *, is_listed: bool = False) -> None:
-    """Add the flags that may appear before, between or after the subcommands."""
+    """Add the flags of every subcommand."""
     flags: dict[tuple[str, str], dict[str, Any]] = {
         ("-q", "--quiet"): {"action": "store_true", "help": "print only warnings and errors"},
         ("-v", "--verbosity"): {"type": int, "metavar": "N", "help": "ignored with a warning"},
@@ -185,11 +222,12 @@ def _create(arguments: Arguments) -> None:
         raise ClusterError(f"failed to create cluster: {text}")
     kubeconfigs.read(target)  # reject a damaged kubeconfig before anything starts
     _log(arguments, f'Creating cluster "{name}" ...')
-    for text in config.warnings(cluster, arguments.image, is_privileged=preflight.is_privileged()):
+    overrides = create.release_fields(cluster, arguments.image, partial(_log, arguments))
+    for text in config.warnings(cluster, is_privileged=preflight.is_privileged()):
         _log(arguments, f"WARNING: {text}")
     for variable in filter(os.environ.get, IGNORED_VARIABLES):
         _log(arguments, f"WARNING: {variable} is ignored: nodes are not containers")
-    overrides = create.spec_fields(name, cluster, lambda text: _log(arguments, text))
+    overrides |= create.spec_fields(name, cluster, partial(_log, arguments))
     # acts as a lock: only one of two concurrent commands may clean up
     directory.mkdir(mode=0o700, parents=True)
     try:
@@ -288,12 +326,22 @@ def _load_archives(arguments: Arguments) -> None:
 
 
 def _export_logs(arguments: Arguments) -> None:
-    from pybernetes.operations.kind.pod_logs import export
-
     spec = _existing(arguments)
-    directory = Path(arguments.directory or tempfile.mkdtemp(prefix="kind-logs-"))
+    temporary = Path(tempfile.gettempdir(), f"kind-logs-{secrets.token_hex(4)}")
+    directory = Path(arguments.directory or temporary)
     _log(arguments, f'Exporting logs for cluster "{_name(arguments)}" to:')
     print(directory, flush=True)
+    nodes = (spec.node_name(i) for i in spec.node_numbers)
+    entries = ("services", "kind-version.txt", "status.txt", *nodes)
+    with sudo.creating_for_user(*(directory / each for each in entries)):
+        if not arguments.directory:
+            directory.mkdir(mode=0o700)
+        _write_logs(arguments, spec, directory)
+
+
+def _write_logs(arguments: Arguments, spec: ClusterSpec, directory: Path) -> None:
+    from pybernetes.operations.kind.pod_logs import export
+
     shutil.copytree(spec.logs, directory / "services", dirs_exist_ok=True)
     (directory / "kind-version.txt").write_text(_version_line() + "\n")
     cluster_status = status.observe(spec)
@@ -302,6 +350,18 @@ def _export_logs(arguments: Arguments) -> None:
     )
     for problem in export(spec, directory) if cluster_status else ["the cluster is down"]:
         _log(arguments, f"WARNING: pod logs are missing: {problem}")
+
+
+def _build_image(arguments: Arguments) -> None:
+    from pybernetes.operations.kind.release import minor_of
+
+    try:
+        minor = releases.minor_of(arguments.source)
+    except ValueError as error:
+        raise ClusterError(f"cannot build a node image: {error}") from error
+    if minor_of(arguments.image) != minor:
+        raise ClusterError(f"the tag of --image chooses the version: it must be {arguments.source}")
+    _log(arguments, "WARNING: nothing was built: `kind create cluster` reads only the image's tag")
 
 
 def _version(arguments: Arguments) -> None:

@@ -18,9 +18,9 @@ from pybernetes.machinery.host_ports import ANY_IP
 from . import kubeadm
 
 CONTROL_PLANE = "control-plane"
-KUBERNETES_MINOR = "1.36"
-NODE_NAME_MAX = 64 - len("system:node:")
-"""A certificate's common name has at most 64 characters."""
+TAINT = f"node-role.kubernetes.io/{CONTROL_PLANE}:NoSchedule"
+NODE_NAME_MAX = 63
+"""The limit of the label kubernetes.io/hostname, in kind too."""
 NODE_FILES = (
     *("/etc/containerd", "/etc/kubernetes/manifests", "/etc/ssl/certs", "/var/lib/containerd"),
     *("/usr/local/share/ca-certificates", "/var/lib/etcd", "/var/lib/kubelet/config.json"),
@@ -30,7 +30,6 @@ NODE_FILES = (
 
 _NAME = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
 _SEPARATOR = re.compile(r"^---\s*$", re.MULTILINE)
-_IMAGE = re.compile(r"(?:.*/)?kindest/node:v(\d+\.\d+)\b.*")
 
 
 class _Strict(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename="camel"):
@@ -49,7 +48,7 @@ class PortMapping(_Strict, frozen=True, kw_only=True):
     @property
     def address(self) -> str:
         """The effective listen address."""
-        return self.listen_address if _is_loopback(self.listen_address) else LOOPBACK
+        return self.listen_address if _is_ipv4(self.listen_address) else LOOPBACK
 
 
 class Mount(_Strict, frozen=True, kw_only=True):
@@ -193,6 +192,15 @@ def labels(cluster: Cluster, index: int) -> dict[str, str]:
     return node_labels
 
 
+def taints(cluster: Cluster, index: int) -> list[str]:
+    """Return the taints of a node. As in kind, a cluster's only node takes pods."""
+    roles = [node.role for node in cluster.nodes]
+    chosen = [TAINT] if roles[index] == CONTROL_PLANE and "worker" in roles else []
+    for patch in patches(cluster, index):
+        chosen = chosen if patch.taints is None else patch.taints
+    return [each for each in chosen if each != TAINT or len(roles) > 1]
+
+
 def subnets(networking: Networking, *, is_privileged: bool) -> dict[str, str]:
     """Return the fields of ClusterSpec for the subnets that can be honoured."""
     requested = {"pod_cidr": networking.pod_subnet, "service_cidr": networking.service_subnet}
@@ -206,20 +214,10 @@ def api_address(networking: Networking) -> str:
     return LOOPBACK if address in ("", ANY_IP) or ":" in address else address
 
 
-def warnings(cluster: Cluster, image: str, *, is_privileged: bool) -> Iterator[str]:
-    """Yield a warning for each ignored setting. `image` is --image, which overrides the nodes'."""
-    images = {"--image": image}
-    if not image:
-        images = {f"nodes[{i}].image": node.image for i, node in enumerate(cluster.nodes)}
-    for field, name in images.items():
-        match = _IMAGE.fullmatch(name)
-        if name and not (match and match[1] == KUBERNETES_MINOR):
-            yield f"{field} {name} is ignored: the cluster runs Kubernetes {KUBERNETES_MINOR}"
-    for field, value, reason in (
-        ("featureGates", cluster.feature_gates, "feature gates cannot be changed"),
-        ("runtimeConfig", cluster.runtime_config, "the set of APIs cannot be changed"),
-    ):
-        yield from (f"{field}.{key} is ignored: {reason}" for key in value)
+def warnings(cluster: Cluster, *, is_privileged: bool) -> Iterator[str]:
+    """Yield a warning for each ignored setting, except for those of `release.choose`."""
+    for key in cluster.runtime_config:
+        yield f"runtimeConfig.{key} is ignored: the set of APIs cannot be changed"
     yield from _patch_warnings(cluster)
     for field, items, program in (
         ("kubeadmConfigPatchesJSON6902", cluster.json_patches, "kubeadm"),
@@ -279,8 +277,9 @@ def _node_warnings(node: Node) -> Iterator[str]:
         yield "kubeadmConfigPatchesJSON6902 is ignored: the cluster has no kubeadm of its own"
 
 
-def _is_loopback(address: str) -> bool:
+def _is_ipv4(address: str) -> bool:
     try:
-        return ipaddress.IPv4Address(address).is_loopback
+        ipaddress.IPv4Address(address)
     except ValueError:
         return False
+    return True

@@ -3,6 +3,7 @@
 import asyncio
 import io
 import os
+import socket
 from collections.abc import Callable, Iterator
 from contextlib import aclosing, redirect_stdout
 from pathlib import Path
@@ -10,31 +11,57 @@ from typing import Any
 
 from pybernetes.cluster import ports, preflight
 from pybernetes.cluster.spec import ISOLATED, LOOPBACK, ClusterError, ClusterSpec
+from pybernetes.component.netlink import Netlink
+from pybernetes.machinery import releases
 from pybernetes.machinery.errors import ApiError
+from pybernetes.machinery.host_ports import ANY_IP
 from pybernetes.services.nodeagent.core.volumes import extra_mounts
 
 from ..up import bring_up
-from . import config
-from .config import CONTROL_PLANE
+from . import config, release
 
-TAINT = f"node-role.kubernetes.io/{CONTROL_PLANE}:NoSchedule"
 SETTINGS = {
     "PYBERNETES_KIND_RUNTIME": "runtime",
     "PYBERNETES_KIND_IMAGES": "images",
     "PYBERNETES_KIND_ROOTLESS_NETWORK": "rootless_network",
 }
 """Environment variables for flags of `pybernetes up` that kind does not have."""
+VERSION_VARIABLE = "PYBERNETES_KIND_KUBERNETES_VERSION"
+"""The version of a cluster without a node image."""
+STRICT_VARIABLE = "PYBERNETES_KIND_STRICT_VERSION"
+"""If `true`, a node image whose version cannot be emulated is an error."""
+
+
+def release_fields(
+    cluster: config.Cluster, image: str, log: Callable[[str], None]
+) -> dict[str, str]:
+    """Return the version and the feature gates, as fields of ClusterSpec. Raises ClusterError."""
+    try:
+        default = releases.minor_of(os.environ.get(VERSION_VARIABLE, ""))
+    except ValueError as error:
+        raise ClusterError(f"{VERSION_VARIABLE}: {error}") from error
+    choice = release.choose(cluster, image, default)
+    for field, name in choice.unmet.items():
+        if os.environ.get(STRICT_VARIABLE) == "true":
+            raise ClusterError(
+                f"{field} {name} cannot be emulated: the tags of all nodes must name the same"
+                f" Kubernetes version, from {releases.SUPPORTED}"
+            )
+        log(f"WARNING: {field} {name} is ignored: the cluster runs Kubernetes {choice.version}")
+    for text in choice.warnings:
+        log(f"WARNING: {text}")
+    return {"kubernetes_version": choice.version, "feature_gates": choice.feature_gates}
 
 
 def spec_fields(name: str, cluster: config.Cluster, log: Callable[[str], None]) -> dict[str, Any]:
     """Return the fields of ClusterSpec for a config. Raises ClusterError."""
     names = config.node_names(name, cluster)
-    roles: list[str] = [node.role for node in cluster.nodes]
     nodes = [
         {
             "name": names[index],
-            "taints": [TAINT] if node.role == CONTROL_PLANE and "worker" in roles else [],
+            "taints": config.taints(cluster, index),
             "mirrors": index == config.api_server_node(cluster),
+            "addons": True,
             "mounts": [each.flag for each in node.extra_mounts],
             "port_mappings": list(_port_mappings(names[index], node, log)),
         }
@@ -84,9 +111,25 @@ def _port_mappings(name: str, node: config.Node, log: Callable[[str], None]) -> 
             log(f"WARNING: hostPort {port} is in use or needs root: {name} cannot listen there")
         else:
             log(f" • Port {each.address}:{port}/{protocol} leads to {name}:{each.container_port}")
-        # NodePorts and hostPorts already listen on 127.0.0.1.
-        if (each.address, port) != (LOOPBACK, each.container_port):
-            yield [each.address, port, each.container_port, protocol]
+        for address in _listen_addresses(each.address):
+            # NodePorts and hostPorts already listen on 127.0.0.1.
+            if (address, port) != (LOOPBACK, each.container_port):
+                yield [address, port, each.container_port, protocol]
+
+
+def _listen_addresses(address: str) -> list[str]:
+    """Return the host's addresses that a listenAddress stands for. Raises ClusterError.
+
+    A socket on 0.0.0.0 would take the port from the nodes, whose addresses are on our bridges.
+    """
+    if address.startswith("127."):
+        return [address]
+    bridges = {index for index, name in socket.if_nameindex() if name.startswith("pyb")}
+    with Netlink() as netlink:
+        own = [str(each.ip) for index, each in netlink.all_addresses() if index not in bridges]
+    if address not in (ANY_IP, *own):
+        raise ClusterError(f"listenAddress {address} is not an address of this machine")
+    return list(dict.fromkeys(own)) if address == ANY_IP else [address]
 
 
 def start(
@@ -104,31 +147,35 @@ def start(
     except ApiError as error:
         raise ClusterError(error.message) from error
     except TimeoutError as error:
-        raise ClusterError(f"the pods in kube-system are not ready in {timeout_s:.0f} s") from error
+        raise ClusterError(f"the mirror pods are not ready in {timeout_s:.0f} s") from error
     return spec
 
 
 async def _finish(spec: ClusterSpec, cluster: config.Cluster) -> None:
     """Label the nodes, which cannot set their own role label; wait for the mirror pods."""
-    from pybernetes.api.core_v1 import Node, Pod
+    from pybernetes.api.apps_v1 import Deployment
+    from pybernetes.api.core_v1 import Namespace, Node, Pod
     from pybernetes.client.connect import connect
 
-    from .mirror_pods import COMPONENTS, NAMESPACE
+    from .mirror_pods import ADDONS, COMPONENTS, STORAGE_NAMESPACE, deployment_of
 
     async with connect(spec.kubeconfig) as client:
+        await client.create(Namespace, {"metadata": {"name": STORAGE_NAMESPACE}})
+        for addon in ADDONS:
+            await client.create(Deployment, deployment_of(addon), addon.namespace)
         for index in range(len(cluster.nodes)):
             patch = {"metadata": {"labels": config.labels(cluster, index)}}
             await client.patch(Node, spec.node_name(index + 1), patch)
         while True:
-            pods = await client.list(Pod, NAMESPACE)
+            pods = await client.list(Pod)
             ready = [
                 container
                 for pod in pods.items
                 for container in pod.status.container_statuses
                 if container.ready
             ]
-            if len(ready) >= len(COMPONENTS):
+            if len(ready) >= len(COMPONENTS) + len(ADDONS):
                 return
             version = pods.resource_version
-            async with aclosing(client.watch(Pod, NAMESPACE, resource_version=version)) as events:
+            async with aclosing(client.watch(Pod, resource_version=version)) as events:
                 await anext(events, None)

@@ -5,10 +5,12 @@ from dataclasses import field
 from typing import Any
 
 from pybernetes.component import yaml_text
+from pybernetes.machinery import names
 from pybernetes.machinery.dataclass import dataclass
 
 KUBELET_ARGS = "nodeRegistration.kubeletExtraArgs"
 API_SERVER_ARGS = "apiServer.extraArgs"
+EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 
 
 @dataclass(slots=True)
@@ -22,6 +24,10 @@ class Patch:
     volumes: dict[str, str] = field(default_factory=dict)
     """Paths of the node, by their path in the API server's pod."""
     cert_sans: list[str] = field(default_factory=list)
+    taints: list[str] | None = None
+    """The node's taints, as KEY[=VALUE]:EFFECT; None leaves the default."""
+    feature_gates: dict[str, str] = field(default_factory=dict)
+    """The gates of any component: a cluster has one set."""
     unsupported: list[str] = field(default_factory=list)
     """The other fields, such as scheduler.extraArgs.v."""
 
@@ -39,8 +45,13 @@ def parse(text: str) -> Patch:
     for path, value in _leaves(tree, ""):
         section, _, name = path.rpartition(".")
         if is_node and path == f"{KUBELET_ARGS}.node-labels":
-            pairs = filter(None, map(str.strip, _text(path, value).split(",")))
-            patch.labels.update(pair.partition("=")[::2] for pair in pairs)
+            patch.labels.update(_pairs(path, value))
+        elif is_node and path == "nodeRegistration.taints":
+            patch.taints = [_taint(path, each) for each in _items(path, value)]
+        elif (is_node or is_cluster) and path.endswith("Args.feature-gates"):
+            patch.feature_gates.update(_pairs(path, value))
+        elif patch.kind == "KubeletConfiguration" and section == "featureGates":
+            patch.feature_gates[name] = _text(path, value)
         elif is_cluster and section == API_SERVER_ARGS:
             patch.arguments.append((name, _text(path, value)))
         elif is_cluster and path == "apiServer.certSANs":
@@ -76,6 +87,21 @@ def _text(path: str, value: Any) -> str:
     if not isinstance(value, str | int | float):
         raise ValueError(f"{path}: must be a string")
     return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def _pairs(path: str, value: Any) -> Iterator[tuple[str, str]]:
+    for pair in filter(None, map(str.strip, _text(path, value).split(","))):
+        yield pair.partition("=")[::2]
+
+
+def _taint(path: str, taint: Any) -> str:
+    match taint:
+        case {"key": str(key), "effect": effect} if effect in EFFECTS:
+            value = _text(path, taint.get("value") or "")
+            if problems := (*names.qualified_name(key), *names.label_value(value)):
+                raise ValueError(f"{path}: {key}={value}: {'; '.join(problems)}")
+            return f"{key}={value}:{effect}" if value else f"{key}:{effect}"
+    raise ValueError(f"{path}: each item must have a key and an effect: {', '.join(EFFECTS)}")
 
 
 def _volume(path: str, volume: Any) -> tuple[str, str]:

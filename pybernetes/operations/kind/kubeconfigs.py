@@ -14,6 +14,8 @@ from pybernetes.component.files import replace_file
 from pybernetes.machinery import yaml_values
 from pybernetes.machinery.resource import Json
 
+from . import sudo
+
 SECTIONS = ("clusters", "users", "contexts")
 LOCK_WAIT_S = 10.0
 LOCK_POLL_S = 0.02
@@ -54,9 +56,10 @@ def add(path: Path, added: Json) -> None:
     if path.exists() and not path.is_file():  # such as /dev/null, which must not be replaced
         path.write_bytes(_encode(added))
         return
-    path.parent.mkdir(parents=True, exist_ok=True)
-    with _locked(path):
-        _write(path, merged(read(path), added))
+    with sudo.creating_for_user(path):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        with _locked(path):
+            _write(path, merged(read(path), added))
 
 
 def remove(path: Path, name: str) -> None:

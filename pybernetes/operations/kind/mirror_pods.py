@@ -4,7 +4,7 @@ import re
 import signal
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any
+from typing import Any, NamedTuple
 
 from pybernetes.api.core_v1 import (
     ContainerState,
@@ -21,30 +21,45 @@ from pybernetes.api.core_v1 import (
 from pybernetes.cluster.plan import Process
 from pybernetes.services.nodeagent.core.pods.static import static_pod
 
-NAMESPACE = "kube-system"
-COMPONENTS = {
-    "store-1": "etcd",
-    "apiserver": "kube-apiserver",
-    "controller": "kube-controller-manager",
-    "scheduler": "kube-scheduler",
-    "proxy": "kube-proxy",
-}
-"""kubeadm's component names, by process name."""
+
+class Component(NamedTuple):
+    """A pod of kind, and the process that does its work."""
+
+    name: str
+    process: str
+    labels: dict[str, str]
+    namespace: str = "kube-system"
 
 
-def pod_of(process: Process, node: str) -> Pod:
-    """Return the static pod that stands for a process, with kubeadm's name and labels."""
-    name = COMPONENTS[process.name]
-    labels = {"component": name, "tier": "control-plane"}
-    command = [process.program, *process.flags]
+def _control_plane(name: str, process: str) -> Component:
+    return Component(name, process, {"component": name, "tier": "control-plane"})
+
+
+STORAGE_NAMESPACE = "local-path-storage"
+COMPONENTS = (
+    _control_plane("etcd", "store-1"),
+    _control_plane("kube-apiserver", "apiserver"),
+    _control_plane("kube-controller-manager", "controller"),
+    _control_plane("kube-scheduler", "scheduler"),
+    Component("kube-proxy", "proxy", {"k8s-app": "kube-proxy"}),
+)
+ADDONS = (
+    Component("coredns", "proxy", {"k8s-app": "kube-dns"}),
+    Component(
+        "local-path-provisioner", "controller", {"app": "local-path-provisioner"}, STORAGE_NAMESPACE
+    ),
+)
+"""The components that have a Deployment in kind."""
+PAUSE_IMAGE = "registry.k8s.io/pause:3.10"
+
+
+def pod_of(component: Component, process: Process, node: str) -> Pod:
+    """Return the static pod that stands for a process, with kind's name and labels."""
+    name, command = component.name, [process.program, *process.flags]
     tree = {
         "apiVersion": "v1",
         "kind": "Pod",
-        "metadata": {
-            "name": name,
-            "namespace": NAMESPACE,
-            "labels": {"k8s-app": name} if process.name == "proxy" else labels,
-        },
+        "metadata": {"name": name, "namespace": component.namespace, "labels": component.labels},
         "spec": {
             "hostNetwork": True,
             "priorityClassName": "system-node-critical",
@@ -52,6 +67,18 @@ def pod_of(process: Process, node: str) -> Pod:
         },
     }
     return static_pod(tree, process.name, node)
+
+
+def deployment_of(addon: Component) -> dict[str, Any]:
+    """Return a Deployment that scripts can wait for. The mirror pod needs no replica."""
+    template = {
+        "metadata": {"labels": addon.labels},
+        "spec": {"containers": [{"name": addon.name, "image": PAUSE_IMAGE}]},
+    }
+    return {
+        "metadata": {"name": addon.name, "labels": addon.labels},
+        "spec": {"replicas": 0, "selector": {"matchLabels": addon.labels}, "template": template},
+    }
 
 
 def status_of(pod: Pod, process: Mapping[str, Any], node_ip: str, now: datetime) -> PodStatus:

@@ -26,7 +26,7 @@ from pybernetes.services.nodeagent.runtime.protocol import LogLine
 from pybernetes.transport.tasks import TaskGroup
 
 from . import service_logs
-from .mirror_pods import COMPONENTS, NAMESPACE, pod_of, status_of
+from .mirror_pods import ADDONS, COMPONENTS, pod_of, status_of
 
 RETRY_FIRST_S = 0.1
 RETRY_MAX_S = 5.0
@@ -58,25 +58,29 @@ class KindNode:
         self._spec = spec
         self._node_ip = node_ip
         self.host_ports = [
-            Claim(f"{NAMESPACE}/{node['name']}", "", port, f"{node_ip}:{to}", address, protocol)
+            Claim(f"kube-system/{node['name']}", "", port, f"{node_ip}:{to}", address, protocol)
             for address, port, to, protocol in node["port_mappings"]
         ]
-        components = [each for each in processes(spec) if each.name in COMPONENTS]
-        self._pods = {
-            each.name: pod_of(each, node["name"]) for each in components if node["mirrors"]
-        }
-        """The mirror pods, by process name."""
+        # a cluster of an earlier release lacks the namespace of an addon
+        components = COMPONENTS + ADDONS if node.get("addons") else COMPONENTS
+        self._pods = [
+            (process.name, pod_of(each, process, node["name"]))
+            for process in processes(spec)
+            for each in components
+            if node["mirrors"] and each.process == process.name
+        ]
+        """The mirror pods, each with the name of its process."""
         self._processes: dict[str, Any] = {}
         self._changed = asyncio.Event()
 
     def find(self, namespace: str, name: str) -> Pod | None:
         """Return the pod of a service."""
-        pods = self._pods.values() if namespace == NAMESPACE else ()
-        return next((each for each in pods if each.metadata.name == name), None)
+        named = (each for _, each in self._pods if each.metadata.name == name)
+        return next((each for each in named if each.metadata.namespace == namespace), None)
 
     def logs(self, pod: Pod, *, follow: bool, tail: int | None) -> AsyncGenerator[LogLine, None]:
         """Yield the log of a service."""
-        (process,) = (name for name, each in self._pods.items() if each is pod)
+        (process,) = (name for name, each in self._pods if each is pod)
         return service_logs.read(self._spec.logs / f"{process}.log", follow=follow, tail=tail)
 
     async def run(self, pods: Informer[Pod], reporter: MirrorReporter) -> None:
@@ -117,8 +121,8 @@ class KindNode:
     async def _sync(self, pods: Informer[Pod], reporter: MirrorReporter) -> bool:
         """Write each status that differs; return whether all were current."""
         is_current, now = True, SystemClock().now().replace(microsecond=0)
-        for name, pod in self._pods.items() if self._processes else ():
-            cached_pod = pods.get(NAMESPACE, pod.metadata.name)
+        for name, pod in self._pods if self._processes else ():
+            cached_pod = pods.get(pod.metadata.namespace, pod.metadata.name)
             mirror = cached_pod if cached_pod is not None and mirrors(cached_pod, pod) else None
             desired_status = status_of(mirror or pod, self._processes[name], self._node_ip, now)
             if mirror is None or status_patch(mirror, desired_status):

@@ -159,8 +159,30 @@ def test_exit_codes_match_kind(user: User) -> None:
     assert user.kind("get clusters --bad") == (1, "", "ERROR: unrecognized arguments: --bad\n")
 
 
+@pytest.mark.parametrize(
+    ("namespace", "name", "label"),
+    [
+        ("kube-system", "coredns", "k8s-app=kube-dns"),
+        ("local-path-storage", "local-path-provisioner", "app=local-path-provisioner"),
+    ],
+)
+def test_a_script_can_wait_for_an_addon(user: User, namespace: str, name: str, label: str) -> None:
+    flags = f"--namespace={namespace} --timeout=60s"
+    ready = user.kubectl(f"wait pods -l {label} --for=condition=Ready {flags}")
+    assert ready == f"pod/{name}-{NODE} condition met\n"
+    user.kubectl(f"wait deployment/{name} --for=condition=Available {flags}")
+    assert "successfully" in user.kubectl(f"rollout status deployment/{name} {flags}")
+
+
 def test_a_mirror_pod_shows_the_restarts_and_the_log_of_its_service(user: User) -> None:
-    names = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-proxy", "kube-scheduler")
+    names = [
+        "coredns",
+        "etcd",
+        "kube-apiserver",
+        "kube-controller-manager",
+        "kube-proxy",
+        "kube-scheduler",
+    ]
     pod_names = user.kubectl("-n kube-system get pods -o name")
     assert pod_names.split() == [f"pod/{name}-{NODE}" for name in names]
     pod = f"-n kube-system pod/kube-scheduler-{NODE}"

@@ -2,7 +2,6 @@ import pytest
 
 from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.kind import config, create
-from pybernetes.services.nodeagent.core.node.report import VERSION
 
 HEAD = "kind: Cluster\napiVersion: kind.x-k8s.io/v1alpha4\n"
 
@@ -16,15 +15,26 @@ def test_nodes_are_named_and_tainted_as_by_kind() -> None:
     nodes = create.spec_fields("a", cluster, print)["kind_nodes"]
     assert [(each["name"], each["taints"], each["mirrors"]) for each in nodes] == [
         ("a-worker", [], False),
-        ("a-control-plane", [create.TAINT], True),
+        ("a-control-plane", [config.TAINT], True),
         ("a-worker2", [], False),
     ]
     assert create.spec_fields("a", parse("nodes:"), print)["kind_nodes"][0]["taints"] == []
 
 
-@pytest.mark.parametrize("name", ["A", "../a", "a-", "a" * 39])
+def test_a_patch_replaces_the_taints_of_its_nodes() -> None:
+    cluster = parse("""
+nodes: [{}, {role: worker}]
+kubeadmConfigPatches:
+- "{kind: InitConfiguration, nodeRegistration: {taints: []}}"
+- "{kind: JoinConfiguration, nodeRegistration: {taints: [{key: a, value: b, effect: NoExecute}]}}"
+""")
+    assert [config.taints(cluster, index) for index in (0, 1)] == [[], ["a=b:NoExecute"]]
+    assert list(config.warnings(cluster, is_privileged=True)) == []
+
+
+@pytest.mark.parametrize("name", ["A", "../a", "a-", "a" * 50])
 def test_a_bad_name_is_refused(name: str) -> None:
-    assert config.node_names("a" * 38, config.DEFAULT) == ["a" * 38 + "-control-plane"]
+    assert config.node_names("a" * 49, config.DEFAULT) == ["a" * 49 + "-control-plane"]
     with pytest.raises(ClusterError, match="cluster name"):
         config.node_names(name, config.DEFAULT)
 
@@ -46,7 +56,7 @@ nodes:
     }
     (node,) = create.spec_fields("a", cluster, print)["kind_nodes"]
     assert node["port_mappings"] == [["127.0.0.1", 8443, 443, "TCP"]]
-    assert list(config.warnings(cluster, f"kindest/node:{VERSION}", is_privileged=False)) == []
+    assert list(config.warnings(cluster, is_privileged=False)) == []
 
 
 def test_the_clusters_patches_label_the_nodes_of_their_kind() -> None:
@@ -62,7 +72,7 @@ kubeadmConfigPatches:
 """)
     assert config.labels(cluster, 0) == {"node-role.kubernetes.io/control-plane": "", "a": "1"}
     assert config.labels(cluster, 1) == {"b": "2"}
-    assert list(config.warnings(cluster, "", is_privileged=True)) == [
+    assert list(config.warnings(cluster, is_privileged=True)) == [
         "kubeadmConfigPatches[0]: nodeRegistration.kubeletExtraArgs.v is ignored: the cluster has"
         " no such setting"
     ]
@@ -70,22 +80,18 @@ kubeadmConfigPatches:
 
 def test_every_unsupported_setting_gets_a_warning() -> None:
     cluster = parse("""
-featureGates: {Foo: true}
 runtimeConfig: {api/alpha: "false"}
 kubeadmConfigPatches: ["{kind: KubeletConfiguration, maxPods: 5}"]
 containerdConfigPatchesJSON6902: [a]
 networking: {ipFamily: dual, apiServerAddress: 0.0.0.0, podSubnet: 10.1.0.0/16,
   serviceSubnet: 10.96.0.0/12, disableDefaultCNI: true, kubeProxyMode: ipvs, dnsSearch: []}
 nodes:
-- image: kindest/node:v1.3.6
-  extraMounts: [{hostPath: /a, containerPath: /b}, {hostPath: /a, containerPath: /var/lib/etcd}]
+- extraMounts: [{hostPath: /a, containerPath: /b}, {hostPath: /a, containerPath: /var/lib/etcd}]
   extraPortMappings: [{containerPort: 1, protocol: SCTP}, {containerPort: 2, listenAddress: "::"}]
 - role: worker
   kubeadmConfigPatches: ["{kind: ClusterConfiguration, apiServer: {extraArgs: {v: 2}}}"]
 """)
-    assert [text.split()[0] for text in config.warnings(cluster, "", is_privileged=True)] == [
-        "nodes[0].image",
-        "featureGates.Foo",
+    assert [text.split()[0] for text in config.warnings(cluster, is_privileged=True)] == [
         "runtimeConfig.api/alpha",
         "kubeadmConfigPatches[0]:",
         "nodes[1].kubeadmConfigPatches[0]:",
@@ -113,6 +119,10 @@ nodes:
         ("nodes: [{extraMounts: [{hostPath: a, containerPath: b}]}]", "containerPath"),
         ("kubeadmConfigPatches: [a]", "kubeadmConfigPatches[0]: must be a mapping with a kind"),
         ("kubeadmConfigPatches: ['{kind: A, extraArgs: [a]}']", "must have a name and a value"),
+        (
+            "kubeadmConfigPatches: ['{kind: InitConfiguration, nodeRegistration: {taints: [a]}}']",
+            "nodeRegistration.taints: each item must have a key and an effect",
+        ),
         ("nodes: [", "not YAML"),
     ],
 )

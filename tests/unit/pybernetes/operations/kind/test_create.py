@@ -4,6 +4,7 @@ import socket
 
 import pytest
 
+from pybernetes.cluster.spec import ClusterError
 from pybernetes.operations.kind import config, create
 
 
@@ -24,3 +25,13 @@ nodes: [{{extraPortMappings: [{{containerPort: 53, hostPort: {port}, protocol: {
     assert messages == [
         f"WARNING: hostPort {port} is in use or needs root: a-control-plane cannot listen there"
     ]
+
+
+def test_a_listen_address_that_the_machine_lacks_is_an_error() -> None:
+    text = b"""
+kind: Cluster
+apiVersion: kind.x-k8s.io/v1alpha4
+nodes: [{extraPortMappings: [{containerPort: 80, listenAddress: 203.0.113.9}]}]
+"""
+    with pytest.raises(ClusterError, match="is not an address of this machine"):
+        create.spec_fields("a", config.parse(text), print)
