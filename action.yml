@@ -32,40 +32,19 @@ runs:
       env:
         INPUT_PYTHON: ${{ inputs.python }}
       run: |
-        home="$RUNNER_TEMP/pybernetes"
-        "$INPUT_PYTHON" -m venv "$home/venv"
-        "$home/venv/bin/pip" install --quiet --disable-pip-version-check "$GITHUB_ACTION_PATH"
-        mkdir -p "$home/bin"
-        ln -sf "$home/venv/bin/pybernetes" "$home/bin/pybernetes"
-        ln -sf "$home/venv/bin/pybernetes" "$home/bin/kind"
+        source "$GITHUB_ACTION_PATH/kind-action/runner.sh"
+        install_pybernetes "$INPUT_PYTHON" "$GITHUB_ACTION_PATH"
         echo "$home/bin" >>"$GITHUB_PATH"
-    # Ubuntu 24.04 allows user namespaces only to programs with an AppArmor profile that says so.
     - name: Allow user namespaces
       shell: bash
       run: |
-        bin=$(realpath -- "$RUNNER_TEMP/pybernetes/venv/bin")
-        is_restricted=$("$bin/python" -P -c '
-        from pybernetes.cluster.host_isolation import namespace_restriction
-        from pybernetes.machinery.host_restrictions import APPARMOR
-        print(namespace_restriction() == APPARMOR)')
-        [ "$is_restricted" = True ] || exit 0
-        profile="abi <abi/4.0>, profile \"$bin/pybernetes\" flags=(unconfined) { userns, }"
-        if sudo -n apparmor_parser --replace --skip-cache <<<"$profile"; then
-          echo "Used sudo to load an AppArmor profile that allows $bin/pybernetes user namespaces."
-        else
-          echo "::warning::AppArmor restricts user namespaces, so pods have no images, volumes or" \
-            "cluster DNS. Fix: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0"
-        fi
-    # Without it, NetworkPolicies do not separate pods.
+        source "$GITHUB_ACTION_PATH/kind-action/runner.sh"
+        allow_user_namespaces
     - name: Load br_netfilter
       shell: bash
       run: |
-        [ ! -d /proc/sys/net/bridge ] || exit 0
-        if sudo -n modprobe br_netfilter; then
-          echo "Used sudo to load the kernel module br_netfilter."
-        else
-          echo "::warning::NetworkPolicies are not enforced. Fix: sudo modprobe br_netfilter"
-        fi
+        source "$GITHUB_ACTION_PATH/kind-action/runner.sh"
+        load_br_netfilter
     - name: Create the cluster
       shell: bash
       env:

@@ -157,6 +157,8 @@ def file_entries() -> Entries:
     programs = {each.stem for each in (ROOT / "pybernetes" / "testing").iterdir()}
     yield "python -m", [f"pybernetes.testing.{each}" for each in PROGRAMS if each in programs]
     yield "action inputs", yaml.safe_load((ROOT / "action.yml").read_text())["inputs"]
+    kind_action = yaml.safe_load((ROOT / "kind-action/action.yml").read_text())
+    yield "kind-action inputs", kind_action["inputs"]
 
 
 def merged(*groups: Iterable[tuple[str, Iterable[str]]]) -> Api:

@@ -134,7 +134,9 @@ def test_demo_runs_under_apparmor_and_why_command_reports_the_restriction(vm):
 def test_github_action_lifts_the_apparmor_restriction_only_for_pybernetes(vm):
     steps = yaml.safe_load((ROOT / "action.yml").read_text())["runs"]["steps"]
     (step,) = (each["run"] for each in steps if each["name"] == "Allow user namespaces")
-    allow = f"RUNNER_TEMP=~ bash -eo pipefail -c {shlex.quote(step)}"
+    allow = (
+        f"RUNNER_TEMP=~ GITHUB_ACTION_PATH=/opt/checkout bash -eo pipefail -c {shlex.quote(step)}"
+    )
     vm.user("pybernetes down --purge; mkdir pybernetes; ln -s /opt/checkout/.venv pybernetes/venv")
     assert f"Fix: {APPARMOR.fix}" in on_ubuntu(vm, allow)
     vm.root(ALLOW_SUDO)

@@ -112,10 +112,12 @@ REQUIREMENTS = {
     "libseccomp": Requirement("libseccomp2", check=lambda: bool(find_library("seccomp"))),
     "mkfs.ext4": Requirement("e2fsprogs"),
     "newuidmap": Requirement("uidmap"),
+    "node": Requirement("nodejs"),
     "openssl": Requirement("openssl"),
     "prometheus": Requirement("prometheus"),
     "promtool": Requirement("prometheus"),
     "setpriv": Requirement("util-linux"),
+    "sudo": Requirement("sudo"),
     "systemd": Requirement(
         "systemd",
         check=lambda: os.path.exists("/lib/systemd/systemd"),

@@ -32,13 +32,15 @@ def test_actionlint_accepts_the_action_and_our_workflows(tmp_path: Path) -> None
         "uses": "./",
         "with": {name: value["default"] for name, value in ACTION["inputs"].items()},
     }
+    other = {"uses": "./kind-action", "with": {"node_image": "kindest/node:v1.31.4"}}
     workflow = {
         "on": {"workflow_call": {"inputs": inputs}},
-        "jobs": {"test": {"runs-on": "ubuntu-latest", "steps": [use, *STEPS]}},
+        "jobs": {"test": {"runs-on": "ubuntu-latest", "steps": [use, other, *STEPS]}},
     }
     (tmp_path / ".git").mkdir()
     shutil.copytree(ROOT / ".github", tmp_path / ".github")
     (tmp_path / ".github/workflows/test.yml").write_text(yaml.safe_dump(workflow))
+    shutil.copytree(ROOT / "kind-action", tmp_path / "kind-action")
     shutil.copy(ROOT / "action.yml", tmp_path)
     result = subprocess.run(["actionlint"], cwd=tmp_path, capture_output=True, text=True)
     assert (result.returncode, result.stdout + result.stderr) == (0, "")

@@ -1,0 +1,146 @@
+#!/usr/bin/env bash
+# The action's main step. The runner passes each input as INPUT_NAME.
+set -euo pipefail
+here=$(dirname -- "$(realpath -- "$0")")
+source "$here/runner.sh"
+PATH="$home/bin:$PATH"
+
+# An input that a workflow sets to an empty string has its default.
+: "${INPUT_VERSION:=v0.31.0}" "${INPUT_CLUSTER_NAME:=chart-testing}" "${INPUT_WAIT:=60s}"
+: "${INPUT_VERBOSITY:=0}" "${INPUT_KUBECTL_VERSION:=v1.35.0}" "${INPUT_REGISTRY_IMAGE:=registry:2}"
+: "${INPUT_REGISTRY_NAME:=kind-registry}" "${INPUT_REGISTRY_PORT:=5000}"
+
+fail() {
+    echo "::error::$*"
+    exit 1
+}
+
+check_switches() {
+    local name
+    for name in registry registry_enable_delete install_only ignore_failed_clean cloud_provider; do
+        local -n value="INPUT_${name^^}"
+        [[ ${value:=false} =~ ^(true|false)$ ]] || fail "$name must be true or false"
+    done
+}
+
+# Sets `kubernetes` to the version of the default node image of kind's release.
+choose_kubernetes() {
+    [[ $INPUT_VERSION =~ ^v0\.([1-9][0-9]*)\.[0-9]+ ]] ||
+        fail "version must be a release of kind, such as v0.31.0"
+    case ${BASH_REMATCH[1]} in
+    24 | 25) kubernetes=1.31 ;;
+    26 | 27) kubernetes=1.32 ;;
+    28 | 29) kubernetes=1.33 ;;
+    30) kubernetes=1.34 ;;
+    31) kubernetes=1.35 ;;
+    32) kubernetes=1.36 ;;
+    *)
+        if ((BASH_REMATCH[1] < 24)); then kubernetes=1.31; else kubernetes=1.36; fi
+        [ -n "${INPUT_NODE_IMAGE:-}" ] || echo "::warning::The default Kubernetes version of kind" \
+            "$INPUT_VERSION cannot be emulated. A cluster without a node image gets $kubernetes."
+        ;;
+    esac
+}
+
+# A job may have put an older Python first on the PATH.
+install_once() {
+    [ ! -e "$home/bin/pybernetes" ] || return 0
+    local python check='import ensurepip, sys; sys.exit(sys.version_info < (3, 11))'
+    for python in python3 /usr/bin/python3 "${RUNNER_TOOL_CACHE:-}"/Python/3.*/*/bin/python3; do
+        if "$python" -c "$check" 2>/dev/null; then
+            install_pybernetes "$python" "$(dirname -- "$here")"
+            return
+        fi
+    done
+    fail "Pybernetes needs Python 3.11 or newer, with venv. Add actions/setup-python before this step."
+}
+
+# The settings are in a script, so that they hold for every later caller of `kind`.
+install_kind() {
+    local use_sudo=false
+    if [ "$EUID" != 0 ]; then
+        if sudo -n true 2>/dev/null; then
+            use_sudo=true
+        else
+            echo "::warning::Without passwordless sudo the cluster is rootless: it has no" \
+                "privileged pods and no host ports below 1024."
+            allow_user_namespaces
+        fi
+    fi
+    rm -f "$home/bin/kind"
+    cat >"$home/bin/kind" <<END
+#!$BASH
+export PYBERNETES_KIND_SUDO=$use_sudo PYBERNETES_KIND_STRICT_VERSION=true
+export PYBERNETES_KIND_KUBERNETES_VERSION=\${PYBERNETES_KIND_KUBERNETES_VERSION:-$kubernetes}
+exec $(printf %q "$home/venv/bin/pybernetes") kind "\$@"
+END
+    chmod +x "$home/bin/kind"
+}
+
+install_kubectl() {
+    [[ $INPUT_KUBECTL_VERSION =~ ^v1\.[0-9]+\.[0-9]+[-.a-z0-9]*$ ]] ||
+        fail "kubectl_version must be a release, such as v1.35.0"
+    local present platform url checksum file="$home/kubectl.partial"
+    present=$(kubectl version --client --output=yaml 2>/dev/null | sed -n 's/^ *gitVersion: //p') || present=
+    [ "$present" != "$INPUT_KUBECTL_VERSION" ] || return 0
+    platform=$(kind version)
+    url="https://dl.k8s.io/release/$INPUT_KUBECTL_VERSION/bin/${platform##* }/kubectl"
+    local curl=(curl --fail --silent --show-error --location --connect-timeout 20 --max-time 300)
+    if checksum=$("${curl[@]}" "$url.sha256") && "${curl[@]}" "$url" >"$file"; then
+        [ "$(sha256sum <"$file")" = "$checksum  -" ] || fail "$url has the wrong checksum"
+        chmod +x "$file"
+        mv "$file" "$home/bin/kubectl"
+        hash -r
+    elif [ -n "$present" ]; then
+        echo "::warning::Cannot download kubectl $INPUT_KUBECTL_VERSION. Using the runner's $present."
+    else
+        fail "Cannot download $url, and the runner has no kubectl."
+    fi
+}
+
+# Nodes use the runner's network, so one entry in /etc/hosts serves them and the job.
+start_registry() {
+    local address="$INPUT_REGISTRY_NAME:$INPUT_REGISTRY_PORT" as_root=(sudo -n)
+    [ "$EUID" != 0 ] || as_root=(env)
+    docker run --detach --restart=always --name="$INPUT_REGISTRY_NAME" \
+        --publish="$INPUT_REGISTRY_PORT:$INPUT_REGISTRY_PORT" \
+        --env="REGISTRY_HTTP_ADDR=:$INPUT_REGISTRY_PORT" \
+        --env="REGISTRY_STORAGE_DELETE_ENABLED=$INPUT_REGISTRY_ENABLE_DELETE" -- "$INPUT_REGISTRY_IMAGE"
+    echo "registry=$INPUT_REGISTRY_NAME" >>"$GITHUB_STATE"
+    local entry="127.0.0.1 $INPUT_REGISTRY_NAME"
+    grep -qxF -- "$entry" /etc/hosts || "${as_root[@]}" tee -a /etc/hosts <<<"$entry" ||
+        fail "registry needs passwordless sudo, to add $INPUT_REGISTRY_NAME to /etc/hosts"
+    echo "LOCAL_REGISTRY=$address" >>"$GITHUB_OUTPUT"
+    local variable=PYBERNETES_NODEAGENT_INSECURE_REGISTRIES
+    export "$variable=${!variable:+${!variable},}$address"
+}
+
+create_cluster() {
+    kind create cluster --name="$INPUT_CLUSTER_NAME" --config="${INPUT_CONFIG:-}" \
+        --kubeconfig="${INPUT_KUBECONFIG:-}" --image="${INPUT_NODE_IMAGE:-}" \
+        --wait="$INPUT_WAIT" --verbosity="$INPUT_VERBOSITY" 2>&1 |
+        sed -u 's/^WARNING: /::warning::/; s/^ERROR: /::error::/'
+    if [ "$INPUT_REGISTRY" = true ]; then # KEP-1755: how tools find a local registry
+        kubectl --kubeconfig="${INPUT_KUBECONFIG:-}" --namespace=kube-public \
+            create configmap local-registry-hosting \
+            --from-literal="localRegistryHosting.v1=host: \"$INPUT_REGISTRY_NAME:$INPUT_REGISTRY_PORT\""
+    fi
+    if [ "$INPUT_CLOUD_PROVIDER" = true ]; then
+        echo "Services of type LoadBalancer get an address without cloud-provider-kind."
+    fi
+}
+
+check_switches
+choose_kubernetes
+install_once
+echo "$home/bin" >>"$GITHUB_PATH"
+install_kind
+install_kubectl
+load_br_netfilter
+echo "cluster=$INPUT_CLUSTER_NAME" >>"$GITHUB_STATE"
+[ "$INPUT_REGISTRY" = false ] || start_registry
+if [ "$INPUT_INSTALL_ONLY" = false ]; then
+    create_cluster
+elif [ -n "${INPUT_CONFIG:-}${INPUT_NODE_IMAGE:-}" ]; then
+    echo "::warning::config and node_image have no effect with install_only."
+fi

@@ -1,0 +1,168 @@
+"""The action in kind-action/, run as a runner would: by a user who is not root."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.local_cluster import PYBERNETES
+from tests.support.machines.clusters import IMAGE, busybox_archive
+from tests.support.machines.lab import Lab
+from tests.support.paths import ROOT
+
+from ..node.test_rootless_runtime import NOBODY, as_non_root
+
+pytestmark = [pytest.mark.needs("setpriv", "node"), pytest.mark.timeout(300)]
+
+DIRECTORY = ROOT / "kind-action"
+ACTION = yaml.safe_load((DIRECTORY / "action.yml").read_text())
+DEFAULTS = {name: each.get("default", "") for name, each in ACTION["inputs"].items()}
+PRIVATE_ETC = """
+cp -a /etc /run/etc && mount --bind /run/etc /etc
+sed -i '/^root:/s|:/root:|:/run/root:|' /etc/passwd
+mkdir /run/root
+echo "127.0.0.1 $HOSTNAME" >>/etc/hosts
+"""
+ALLOW_SUDO = "echo 'nobody ALL=(ALL) NOPASSWD:ALL' >>/etc/sudoers"
+DOWNLOADS = """#!/bin/bash
+case ${!#} in
+    https://dl.k8s.io/release/v1.35.0/*/kubectl) cat ~/kubectl ;;
+    https://dl.k8s.io/release/v1.3[45].0/*/kubectl.sha256) sha256sum <~/kubectl | head -c64 ;;
+    https://dl.k8s.io/release/v1.34.0/*/kubectl) echo damaged ;;
+    *) exit 22 ;;
+esac
+"""
+CONFIG = """
+kind: Cluster
+apiVersion: kind.x-k8s.io/v1alpha4
+nodes: [{extraPortMappings: [{containerPort: 80, hostPort: 80, listenAddress: 0.0.0.0}]}]
+"""
+
+
+class Runner:
+    """A machine on which Pybernetes is installed already, with stand-ins for curl and docker."""
+
+    def __init__(self, lab: Lab, home: Path) -> None:
+        self.home = home
+        self.machine = lab.add("runner")
+        self.machine.run("bash", "-ec", PRIVATE_ETC)
+        programs = {
+            "bin/curl": DOWNLOADS,
+            "bin/docker": '#!/bin/sh\necho "$@" >>~/docker.log',
+            "kubectl": f'#!/bin/sh\nexec {shutil.which("kubectl")} "$@"',
+        }
+        for directory in ("bin", "pybernetes/bin"):
+            (home / directory).mkdir(parents=True)
+        for name, text in programs.items():
+            (home / name).write_text(text)
+            (home / name).chmod(0o755)
+        (home / "pybernetes/venv").symlink_to(sys.prefix)
+        (home / "pybernetes/bin/pybernetes").symlink_to(PYBERNETES)
+        for each in (home, home / "pybernetes", home / "pybernetes/bin"):
+            os.chown(each, NOBODY, NOBODY)
+        self.machine.env = {
+            **dict.fromkeys(("KUBECONFIG", "PYBERNETES_DATA_DIR", "XDG_STATE_HOME"), ""),
+            **dict.fromkeys(("HOME", "RUNNER_TEMP"), str(home)),
+            **{f"GITHUB_{name}": str(home / name) for name in ("PATH", "STATE", "OUTPUT")},
+            "PATH": f"{home}/bin:{os.environ['PATH']}",
+            "PYBERNETES_KIND_RUNTIME": "process",
+        }
+
+    def action(self, entry: str, **inputs: str) -> "subprocess.CompletedProcess[str]":
+        env = {f"INPUT_{name.upper()}": value for name, value in (DEFAULTS | inputs).items()}
+        if entry == "post":
+            env |= (f"STATE_{each}".split("=") for each in self.lines("STATE"))
+        command = ("env", f"--chdir={self.home}", "node", DIRECTORY / ACTION["runs"][entry])
+        return self.machine.attempt(*as_non_root(), *command, env=env, timeout_s=200)
+
+    def step(self, script: str) -> str:
+        script = f"cd; PATH={self.lines('PATH')[-1]}:$PATH; {script}"
+        return self.machine.run(*as_non_root(), "bash", "-ec", script, timeout_s=200)
+
+    def lines(self, name: str) -> list[str]:
+        return (self.home / name).read_text().splitlines()
+
+
+@pytest.fixture
+def runner(lab: Lab) -> Iterator[Runner]:
+    with tempfile.TemporaryDirectory(dir="/tmp") as home:
+        yield Runner(lab, Path(home))
+
+
+@pytest.mark.quick
+def test_the_scripts_read_every_input_and_repeat_its_default() -> None:
+    scripts = "".join((DIRECTORY / name).read_text() for name in ("main.sh", "post.sh"))
+    assert set(re.findall(r"\$\{?INPUT_(\w+)", scripts)) == {name.upper() for name in DEFAULTS}
+    assert dict(re.findall(r"INPUT_(\w+):=([^}]+)", scripts)) == {
+        name.upper(): value for name, value in DEFAULTS.items() if value not in ("", "false")
+    }
+
+
+@pytest.mark.needs("sudo", "busybox", "curl")
+def test_with_sudo_the_cluster_runs_as_root_and_the_files_are_the_users(runner: Runner) -> None:
+    runner.machine.run("bash", "-ec", ALLOW_SUDO)
+    (runner.home / "my $(config)").write_text(CONFIG)
+    (runner.home / "image.tar").write_bytes(busybox_archive())
+    result = runner.action("main", config="my $(config)", registry="true")
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert runner.lines("OUTPUT") == ["LOCAL_REGISTRY=kind-registry:5000"]
+    container = {
+        "name": "web",
+        "image": IMAGE,
+        "command": ["busybox", "httpd", "-f"],
+        "ports": [{"containerPort": 80, "hostPort": 80}],
+        "securityContext": {"privileged": True},
+    }
+    spec = json.dumps({"spec": {"containers": [container], "terminationGracePeriodSeconds": 0}})
+    runner.step(f"""
+        kind load --name chart-testing image-archive <(cat image.tar)
+        kubectl run web --image=none --overrides='{spec}'
+        kubectl wait pod/web --for=condition=Ready --timeout=120s
+        kubectl get -n kube-public configmap/local-registry-hosting
+        kind export logs out/logs --name chart-testing
+        kind --kubeconfig new/config create cluster --image kindest/node:v1.31.4""")
+    until_routed = ("--retry", "60", "--retry-delay", "1", "--retry-all-errors")
+    curl = (shutil.which("curl") or "", "-s", "--noproxy", "*", *until_routed)
+    for host in ("kind-registry", runner.machine.address):
+        assert "404 Not Found" in runner.machine.run(*curl, f"http://{host}/")
+    version = "kubectl get nodes -ojsonpath={..kubeletVersion}"
+    assert runner.step(f"{version}; {version} --kubeconfig new/config") == "v1.35.0v1.31.0"
+    assert runner.step("find out new .kube ! -user nobody; command -v kubectl") == (
+        f"{runner.home}/pybernetes/bin/kubectl\n"
+    )
+    assert runner.action("post").returncode == 0
+    assert runner.lines("docker.log")[-1] == "rm --force -- kind-registry"
+    assert runner.step("kind get clusters; kind delete cluster; kind get clusters") == "kind\n"
+
+
+def test_without_sudo_the_cluster_is_rootless_and_each_substitute_gets_a_warning(
+    runner: Runner,
+) -> None:
+    result = runner.action("main", version="v0.20.0", kubectl_version="v1.33.0", cluster_name="")
+    assert result.returncode == 0, result.stdout + result.stderr
+    for text in ("The default Kubernetes", "Without passwordless sudo", "Cannot download kubectl"):
+        assert f"::warning::{text}" in result.stdout
+    assert runner.step("kubectl get nodes -ojsonpath={..kubeletVersion}") == "v1.31.0"
+    assert runner.step("ls .pybernetes/clusters") == "kind-chart-testing\n"
+    assert runner.action("post").returncode == 0
+    assert runner.step("kind get clusters") == ""
+
+
+def test_an_input_that_cannot_be_honoured_fails_the_job(runner: Runner) -> None:
+    for inputs, message in (
+        ({"install_only": "yes"}, "install_only must be true or false"),
+        ({"version": "latest"}, "version must be a release of kind"),
+        ({"kubectl_version": "v1.34.0"}, "has the wrong checksum"),
+        ({"node_image": "kindest/node:v1.30.0"}, "kindest/node:v1.30.0 cannot be emulated"),
+    ):
+        result = runner.action("main", **inputs)
+        assert (result.returncode, message in result.stdout.partition("::error::")[2]) == (1, True)
+    assert runner.step("kind get clusters") == ""
