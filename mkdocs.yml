@@ -40,7 +40,7 @@ nav:
   - Reference:
       - Interfaces: [public-api.md, cli.md, python-api.md, grpc.md, metrics.md, state-metrics.md]
       - Components: [apiserver.md, store.md, nodes.md, node-autoscaling.md, runtimes.md]
-      - Compatibility: [limits.md, differences.md, conformance.md, repository/CHANGELOG.md, repository/SECURITY.md]
+      - Compatibility: [versions.md, limits.md, differences.md, conformance.md, repository/CHANGELOG.md, repository/SECURITY.md]
   - Design:
       - How it works: [repository/ARCHITECTURE.md, adr/README.md, dependencies.md, performance.md, robustness.md]
       - Changing it:

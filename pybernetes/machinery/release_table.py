@@ -8,6 +8,8 @@ from typing import Any
 
 from .dataclass import dataclass
 
+PATH = Path(__file__).with_name("releases.toml")
+
 
 @dataclass(frozen=True, slots=True)
 class Feature:
@@ -49,7 +51,7 @@ class Table:
 @cache
 def load() -> Table:
     """Return the table; loaded once."""
-    tree: dict[str, Any] = tomllib.loads(Path(__file__).with_name("releases.toml").read_text())
+    tree: dict[str, Any] = tomllib.loads(PATH.read_text())
     return Table(
         tuple(Feature(f"1.{minor}", f"{minor}!", lists) for minor, lists in tree["since"].items()),
         {name: Feature(name, entry.pop("history"), entry) for name, entry in tree["gates"].items()},

@@ -15,6 +15,7 @@ from bench_apiserver import Bench
 from pybernetes.cluster.pki import issuer
 from pybernetes.component.tls import client_ssl_context
 from tests.support.apiserver_process import ADMIN, ApiServerProcess
+from tests.support.kube_apiserver import command as kube_apiserver_command
 
 WAIT_S = 900
 BIN = Path(sys.executable).parent
@@ -28,7 +29,7 @@ class ControlPlane(ApiServerProcess):
 
     def _start(self, name: str, command: Any) -> None:
         if name == "apiserver" and self.kube_apiserver:
-            command = self._kube_apiserver()
+            command = kube_apiserver_command(self.kube_apiserver, self)
         elif command[0] != "etcd":
             command = [self.programs / command[0], *command[1:]]
         with (self.directory / f"{name}.log").open("ab") as log:
@@ -36,25 +37,6 @@ class ControlPlane(ApiServerProcess):
 
     def _wait_for_port(self, name: str, port: int) -> None:
         """Skip the wait, so that store and API server start concurrently, as under a supervisor."""
-
-    def _kube_apiserver(self) -> list[str]:
-        tls = self.certificates["kube-apiserver"]
-        key, public_key = self.directory / "sa.key", self.directory / "sa.pub"
-        public_key.write_bytes(issuer.public_key(key))
-        return [
-            self.kube_apiserver,
-            *(f"--etcd-servers=http://127.0.0.1:{self.store_port}", f"--secure-port={self.port}"),
-            *("--bind-address=127.0.0.1", "--advertise-address=192.0.2.1"),
-            *(f"--tls-cert-file={tls.cert}", f"--tls-private-key-file={tls.key}"),
-            *(f"--client-ca-file={tls.ca}", "--authorization-mode=RBAC"),
-            f"--service-account-key-file={public_key}",
-            f"--service-account-signing-key-file={key}",
-            "--service-account-issuer=https://kubernetes.default.svc",
-            "--service-cluster-ip-range=10.96.0.0/16",
-            "--endpoint-reconciler-type=none",
-            f"--disable-admission-plugins={self.disabled_plugins}",
-            *self.flags,
-        ]
 
     def until(self, method: str, path: str, body: Any = None) -> Any:
         """Repeat a request until it succeeds."""

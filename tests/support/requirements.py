@@ -145,6 +145,11 @@ REQUIREMENTS = {
     "minio": Requirement(advice="install minio-server", required_in_ci=False),
     "grpcurl": Requirement(advice="install grpcurl", required_in_ci=False),
     "tilt": Requirement(advice="install tilt", required_in_ci=False),
+    "kube-apiserver": Requirement(
+        advice="set KUBE_APISERVER to a kube-apiserver binary",
+        check=lambda: bool(shutil.which(os.environ.get("KUBE_APISERVER") or "kube-apiserver")),
+        required_in_ci=False,
+    ),
     "kube-scheduler": Requirement(
         advice="set KUBE_SCHEDULER to a kube-scheduler binary",
         check=lambda: bool(shutil.which(os.environ.get("KUBE_SCHEDULER") or "kube-scheduler")),

@@ -98,6 +98,8 @@ class Strategy:
     """Update errors, such as immutable fields, are reported before other validation errors."""
     validates_spec_only: ClassVar[bool] = False
     """`validate` reads only the spec, so it is skipped for a spec that is unchanged or cached."""
+    tolerates_stored_errors: ClassVar[bool] = True
+    """An update may keep what `validate` refuses, which an earlier release allowed."""
     allows_unqualified_finalizers: ClassVar[bool] = False
     """Finalizer names need not be qualified with a `/` path."""
     is_templated: ClassVar[bool] = False

@@ -25,6 +25,7 @@ class CustomStrategy(Strategy):
     skips_schema_validation = True
     needs_resource_version = True
     allows_unqualified_finalizers = True
+    tolerates_stored_errors = False  # ratcheting has its own rules
 
     def __init__(self, version: Version, type_: CustomType) -> None:
         self.has_status = version.has_status

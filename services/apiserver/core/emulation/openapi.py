@@ -16,6 +16,8 @@ def revised(document: Json, release: Release) -> Json:
         name, _, field = entry.rpartition(".")
         return schemas.get(schema_name(scheme.load().types[name]), {}), field
 
+    for schema, field in map(find, release.without("fields")):
+        schema.get("properties", {}).pop(field, None)  # CRDs refer to the latest metadata types
     for schema, field in map(find, release.without("optional")):
         schema["required"] = sorted({*schema.get("required", ()), field})
     for schema, field in map(find, release.without("required")):

@@ -78,7 +78,7 @@ class Emulation:
         if part != "status" and (broken := list(self._broken(served, new))):
             tolerated = {rule for rule, _ in self._broken(served, old)}
             revised += (cause for rule, cause in broken if rule not in tolerated)
-        if old is not None and served.type.handling is None:
+        if old is not None and _type_name(served) and new.get("spec") != old.get("spec"):
             for resource, update_rule in self._update_rules:
                 if resource == f"{plural}/{part}".rstrip("/"):
                     revised += update_rule(new, old)

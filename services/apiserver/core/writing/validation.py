@@ -66,6 +66,9 @@ def check_update(
     """
     is_status = subresource == "status"
     strategy_errors = () if is_validated or is_status else tuple(strategy.validate(new))
+    if strategy_errors and strategy.tolerates_stored_errors:
+        stored_errors = set(strategy.validate(old))
+        strategy_errors = tuple(cause for cause in strategy_errors if cause not in stored_errors)
     update_errors = tuple(strategy.validate_update(new, old, subresource=subresource))
     object_errors = [*_unreported(structural, strategy_errors, strategy), *strategy_errors]
     changes = [*_unreported(changed, update_errors, strategy), *update_errors]

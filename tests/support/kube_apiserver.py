@@ -1,0 +1,33 @@
+"""Runs kube-apiserver on etcd, as the reference for the Pybernetes API server."""
+
+import os
+import shutil
+
+from pybernetes.cluster.pki import issuer
+from tests.support.apiserver_process import ApiServerProcess
+
+
+def program() -> str | None:
+    """Return the path of kube-apiserver, or None if it is not installed."""
+    return shutil.which(os.environ.get("KUBE_APISERVER") or "kube-apiserver")
+
+
+def command(path: str, server: ApiServerProcess) -> list[str]:
+    """Return the command that runs kube-apiserver with a server's ports and certificates."""
+    tls = server.certificates["kube-apiserver"]
+    key, public_key = server.directory / "sa.key", server.directory / "sa.pub"
+    public_key.write_bytes(issuer.public_key(key))
+    return [
+        path,
+        *(f"--etcd-servers=http://127.0.0.1:{server.store_port}", f"--secure-port={server.port}"),
+        *("--bind-address=127.0.0.1", "--advertise-address=192.0.2.1"),
+        *(f"--tls-cert-file={tls.cert}", f"--tls-private-key-file={tls.key}"),
+        *(f"--client-ca-file={tls.ca}", "--authorization-mode=RBAC"),
+        f"--service-account-key-file={public_key}",
+        f"--service-account-signing-key-file={key}",
+        "--service-account-issuer=https://kubernetes.default.svc",
+        "--service-cluster-ip-range=10.96.0.0/16",
+        "--endpoint-reconciler-type=none",
+        f"--disable-admission-plugins={server.disabled_plugins}",
+        *server.flags,
+    ]

@@ -1,0 +1,48 @@
+import copy
+from random import Random
+
+import pytest
+
+from pybernetes.machinery import release_table
+from pybernetes.machinery.releases import LATEST, OLDEST, Release
+from pybernetes.schema import scheme
+from pybernetes.schema.normalise import normalise
+from pybernetes.services.apiserver.core.emulation.edits import EDITS
+from pybernetes.services.apiserver.core.emulation.rules import RULES, UPDATE_RULES
+from pybernetes.services.apiserver.core.emulation.writes import Emulation
+from tests.support.random_trees import tree_of
+
+TABLE = release_table.load()
+FEATURES = (*TABLE.releases, *TABLE.gates.values())
+
+
+def listed(*keys):
+    return {entry for feature in FEATURES for key in keys for entry in feature.lists.get(key, ())}
+
+
+def test_the_table_names_only_what_exists():
+    fields = {f"{type_.name}.{name}" for type_ in scheme.load().types for name in type_.fields}
+    entries = listed("fields", "drops", "required", "optional", "values")
+    assert {entry.partition("=")[0] for entry in entries} - fields == set()
+    assert (listed("edits"), listed("rules")) == ({*EDITS}, {*RULES, *UPDATE_RULES})
+    keys = {key for feature in FEATURES for key in feature.lists}
+    header = release_table.PATH.read_text().partition("\n\n")[0]
+    assert {key for key in keys if f" {key}" not in header} == set()
+
+
+@pytest.mark.parametrize("minor", range(OLDEST, LATEST))
+def test_any_object_is_checked_and_loses_only_what_the_stored_one_does_not_use(minor):
+    release, random = Release(minor), Random(minor)
+    older = scheme.without(frozenset(release.without("fields")))
+    emulation = Emulation(release, older.types)
+    for served in older.resources():
+        stored = tree_of(served.type, random, density=0.5)
+        kept, new = copy.deepcopy(stored), copy.deepcopy(stored)
+        emulation.drop(served, kept, stored)
+        assert kept == stored
+        assert emulation.causes(served, kept, stored, "", []) == []
+        emulation.drop(served, new)
+        once = copy.deepcopy(new)
+        emulation.drop(served, new)
+        assert new == once
+        assert normalise(served.type, new) == []
