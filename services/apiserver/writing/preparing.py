@@ -158,7 +158,7 @@ class Preparer:
         keeps_spec = strategy.validates_spec_only and new.get("spec") == old.get("spec")
         spec_key = None if keeps_spec else self._validated.key(strategy, new)
         is_validated = keeps_spec or spec_key in self._validated
-        check_update(
+        is_valid = check_update(
             new,
             comparable_old,
             resource,
@@ -169,7 +169,7 @@ class Preparer:
             is_validated=is_validated,
             revise=self._revision(served, new, comparable_old, subresource),
         )
-        if subresource != "status":
+        if is_valid and subresource != "status":
             self._validated.add(spec_key)
         operation = UPDATE if entries is None else APPLY
         if entries is None:

@@ -57,8 +57,8 @@ def check_update(
     subresource: str = "",
     is_validated: bool = False,
     revise: Revise | None = None,
-) -> None:
-    """Raise Invalid unless `old` may become `new`.
+) -> bool:
+    """Raise Invalid unless `old` may become `new`; return whether it needed no tolerance.
 
     `structural` are the schema's errors for `new`, and `changed` its immutability errors. Both are
     ignored if the strategy skips schema validation. A status update keeps the spec, which is
@@ -66,11 +66,11 @@ def check_update(
     """
     is_status = subresource == "status"
     strategy_errors = () if is_validated or is_status else tuple(strategy.validate(new))
-    if strategy_errors and strategy.tolerates_stored_errors:
-        stored_errors = set(strategy.validate(old))
-        strategy_errors = tuple(cause for cause in strategy_errors if cause not in stored_errors)
     update_errors = tuple(strategy.validate_update(new, old, subresource=subresource))
     object_errors = [*_unreported(structural, strategy_errors, strategy), *strategy_errors]
+    if strategy_errors and strategy.tolerates_stored_errors:
+        stored_errors = set(strategy.validate(old))
+        object_errors = [cause for cause in object_errors if cause not in stored_errors]
     changes = [*_unreported(changed, update_errors, strategy), *update_errors]
     _raise_if_any(
         [
@@ -83,6 +83,7 @@ def check_update(
         resource,
         revise,
     )
+    return not strategy_errors
 
 
 def _unreported(

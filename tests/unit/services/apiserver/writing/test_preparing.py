@@ -56,12 +56,14 @@ def test_equal_quantity_in_another_notation_keeps_the_generation(
     assert decision.tree["metadata"]["generation"] == generation
 
 
-def test_pod_spec_is_validated_only_if_it_changes() -> None:
+def test_an_update_may_keep_an_error_of_the_stored_object_but_add_none() -> None:
     old = create("Pod", spec={"containers": [CONTAINER]})
     old["spec"]["nodeName"] = "Not_A_Name"
     assert isinstance(replaced(old, lambda new: new["metadata"].update(labels={"a": "b"})), Store)
-    with pytest.raises(Invalid, match="nodeName"):
-        replaced(old, lambda new: new["spec"].update(activeDeadlineSeconds=1))
+    assert isinstance(replaced(old, lambda new: new["spec"].update(activeDeadlineSeconds=1)), Store)
+    with pytest.raises(Invalid, match=r"invalid: spec\.activeDeadlineSeconds") as refused:
+        replaced(old, lambda new: new["spec"].update(activeDeadlineSeconds=-1))
+    assert "nodeName" not in str(refused.value)
 
 
 def test_immutable_quantity_may_change_notation() -> None:
@@ -141,3 +143,15 @@ def test_malformed_managed_fields_do_not_replace_existing_ones(given: list[Json]
         new["metadata"]["managedFields"] = read
 
     assert isinstance(replaced(old, change), Leave)
+
+
+def test_a_tolerated_spec_is_not_cached_as_valid() -> None:
+    pods = scheme.load().by_kind("", "v1", "Pod")
+    old = create("Pod", spec={"containers": [CONTAINER]})
+    old["spec"]["nodeName"] = "Not_A_Name"
+    new = {**copy.deepcopy(old), "spec": {**old["spec"], "activeDeadlineSeconds": 1}}
+    preparer = Preparer(FakeClock(), SequentialIds())
+    namespace, name = old["metadata"]["namespace"], old["metadata"]["name"]
+    preparer.replaced(pods, namespace, name, old, new, Options())
+    with pytest.raises(Invalid, match="nodeName"):
+        preparer.new({**new, "metadata": {"name": "other"}}, pods, namespace, Options())
