@@ -17,7 +17,6 @@ PROGRAM = "kube-apiserver"
 CONTROLLERS = "PYBERNETES_ENVTEST_CONTROLLERS"
 DEFAULTS = {
     "addons": "false",
-    "anonymous-auth": "true",
     "enable-bootstrap-token-auth": "false",
     "service-cluster-ip-range": "10.0.0.0/24",
 }
@@ -27,6 +26,8 @@ DEFAULTS = {
 def configure(version: str, arguments: Sequence[str], warnings: list[str]) -> Config:
     """Return the settings for kube-apiserver's arguments. Raises ValueError."""
     given = {flag: [value] for flag, value in DEFAULTS.items()} | flags.parse(arguments)
+    if "authentication-config" not in given:  # its `anonymous` field excludes the flag
+        given.setdefault("anonymous-auth", ["true"])
     if "authorization-config" not in given:
         given.setdefault("authorization-mode", ["AlwaysAllow"])
     if directory := flags.take(given, "cert-dir"):
