@@ -414,6 +414,7 @@ def _apiserver(spec: ClusterSpec) -> Process:
         *((f"--workers={workers}",) if workers or spec.is_large else ()),
         f"--etcd-servers={store_endpoints(spec)}",
         f"--service-cidr={spec.service_cidr}",
+        f"--load-balancer-cidr={spec.load_balancer_range}",
         *((f"--extra-listen={endpoint}:{spec.api_port}",) if endpoint != spec.api_address else ()),
         f"--advertise-address={endpoint}",
         f"--advertise-port={spec.api_port}",

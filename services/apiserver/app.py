@@ -252,9 +252,13 @@ def _transactor(
     ids: Ids,
     rng: random.Random,
 ) -> Transactor:
-    allocation = Allocation(
-        lambda: ready_cidrs(caches), NodePorts(*config.node_ports), clock=clock, ids=ids, rng=rng
+    avoided = (
+        ""
+        if config.release.serves("networking.k8s.io", "ipaddresses")
+        else config.load_balancer_cidr
     )
+    ranges = (lambda: ready_cidrs(caches), NodePorts(*config.node_ports), avoided)
+    allocation = Allocation(*ranges, clock=clock, ids=ids, rng=rng)
     return Transactor(etcd, caches, allocation, Leases(etcd, clock), worker)
 
 

@@ -98,6 +98,9 @@ class Config(FlowControlOptions):
         "IP range for the cluster IPs of Services",
         alias="--service-cluster-ip-range",
     )
+    load_balancer_cidr: str = option(
+        "", "range that is not chosen for cluster IPs before 1.33, which has no IPAddress objects"
+    )
     node_port_range: str = option(
         "30000-32767",
         "port range for NodePort Services, as FIRST-LAST or FIRST+OFFSET",
@@ -159,6 +162,9 @@ class Config(FlowControlOptions):
             if "," in self.service_cidr:
                 raise ValueError("dual-stack is not supported; give one range")
             ipaddress.ip_network(self.service_cidr)
+        if self.load_balancer_cidr:
+            with checking("--load-balancer-cidr", self.load_balancer_cidr):
+                ipaddress.ip_network(self.load_balancer_cidr)
         if self.advertise_address:
             with checking("--advertise-address", self.advertise_address):
                 ipaddress.ip_address(self.advertise_address)

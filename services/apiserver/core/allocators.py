@@ -8,6 +8,7 @@ Source: KEP-3070 and KEP-3668; Kubernetes pkg/registry/core/service.
 import ipaddress
 import random
 from collections.abc import Callable, Container
+from contextlib import suppress
 from itertools import chain
 
 from pybernetes.machinery.errors import ApiError, Internal
@@ -35,8 +36,18 @@ class ClusterIps:
             self._size, _BAND_ADDRESSES_MIN, _BAND_ADDRESSES_MAX, _BAND_ADDRESSES_STEP
         )
 
-    def allocate(self, used: Container[str], rng: random.Random) -> str:
-        """Return a free address. Raises RangeFullError."""
+    def allocate(
+        self, used: Container[str], rng: random.Random, avoided: Container[object] = ()
+    ) -> str:
+        """Return a free address, if possible not in `avoided`. Raises RangeFullError."""
+
+        def is_unwanted(offset: int) -> bool:
+            address = self.network.network_address + 1 + offset
+            return address in avoided or str(address) in used
+
+        if avoided:
+            with suppress(RangeFullError):
+                return self._address(_pick(self._size, self._static, is_unwanted, rng))
         offset = _pick(self._size, self._static, lambda offset: self._address(offset) in used, rng)
         return self._address(offset)
 

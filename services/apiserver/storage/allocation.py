@@ -10,6 +10,7 @@ Addresses come from the existing ServiceCIDR objects. Source: KEP-1880.
 import random
 from collections.abc import Callable, Container, Iterator, Sequence
 from functools import lru_cache
+from ipaddress import ip_network
 
 import orjson
 
@@ -64,12 +65,14 @@ class Allocation:
         self,
         cidrs: Callable[[], tuple[str, ...]],
         node_ports: NodePorts,
+        avoided: str = "",
         *,
         clock: Clock,
         ids: Ids,
         rng: random.Random,
     ) -> None:
-        """`cidrs` returns the ready ServiceCIDR ranges."""
+        """`cidrs` returns the ready ServiceCIDR ranges. Addresses in `avoided` come last."""
+        self._avoided = ip_network(avoided) if avoided else ()
         self._cidrs = cidrs
         self._node_ports = node_ports
         self._clock = clock
@@ -129,7 +132,7 @@ class Allocation:
     def _free_address(self, ranges: Sequence[ClusterIps], used: Container[str]) -> str:
         for each in ranges:
             try:
-                return each.allocate(used, self._rng)
+                return each.allocate(used, self._rng, self._avoided)
             except RangeFullError:
                 continue
         raise exhausted("a serviceIP")

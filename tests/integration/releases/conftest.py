@@ -1,3 +1,5 @@
+"""API servers of any release, for the tests of this directory."""
+
 from contextlib import ExitStack
 
 import pytest

@@ -100,6 +100,18 @@ def test_authorization_comes_before_a_missing_api(oldest):
     bob.close()
 
 
+def test_without_ip_address_objects_cluster_ips_avoid_load_balancers_while_they_can(start):
+    ranges = ("--service-cidr=10.96.0.0/28", "--load-balancer-cidr=10.96.0.8/29")
+    session = start("--emulated-version=1.32", *ranges)
+    services = (
+        {"metadata": {"name": f"web-{number}"}, "spec": {"ports": [{"port": 80}]}}
+        for number in range(7)
+    )
+    created = [session.post("/api/v1/namespaces/default/services", each) for each in services]
+    *outside, last = (int(each["spec"]["clusterIP"].rpartition(".")[2]) for each in created)
+    assert (sorted(outside), last >= 8) == ([2, 3, 4, 5, 6, 7], True)
+
+
 def test_a_stored_object_keeps_a_feature_that_is_switched_off(start):
     session = start("--emulated-version=1.31", "--feature-gates=UserNamespacesSupport=true")
     assert session.post(PODS, pod("before", hostUsers=False))["spec"]["hostUsers"] is False
