@@ -73,6 +73,6 @@ def test_doctor_names_a_protobuf_that_is_too_old(python: Path, tmp_path: Path) -
     code, checks = doctor(PYTHONPATH=str(tmp_path))
     assert (code, {each["name"] for each in checks}) == (1, {"packages"})
     fixes = {each["message"].split()[0]: each["fix"] for each in checks}
-    assert fixes["pybernetes"] == "pip install 'protobuf>=5.29'"
+    assert fixes["pybernetes"] == "pip install 'protobuf!=7.34.*,>=5.29'"
     assert "protobuf" in fixes["grpcio-health-checking"]
     assert all(each["message"].endswith("but 4.25.8 is installed") for each in checks)
