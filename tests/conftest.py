@@ -28,6 +28,8 @@ FETCHED = TESTS.parent / ".clients" / "bin"
 os.environ["PATH"] = f"{FETCHED}{os.pathsep}{os.environ['PATH']}"
 # kubectl is short-lived, and would spend a quarter of its time on garbage collection.
 os.environ.setdefault("GOGC", "400")
+# make sets it for the developer's own cluster, which the tests' other users may not read.
+os.environ.pop("PYBERNETES_DATA_DIR", None)
 # Tests use grpcio and start programs in one process, which also runs many clusters.
 own_process.disable_grpc_fork_handlers()
 raise_descriptor_limit(65_536)

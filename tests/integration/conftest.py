@@ -29,6 +29,14 @@ def python_image() -> None:
         ensure_python_image()
 
 
+@pytest.fixture(autouse=True)
+def no_idle_cluster(request: pytest.FixtureRequest) -> None:
+    """At the end of a module, stop the cluster that `restore` keeps for its next call."""
+    if "pyb_factory" in request.fixturenames:
+        module = request.node.getparent(pytest.Module)
+        module.addfinalizer(request.getfixturevalue("pyb_factory").stop_idle)
+
+
 @pytest.fixture(scope="session", params=RUNTIMES)
 def cluster(
     request: pytest.FixtureRequest, pyb_factory: Clusters, kubectl: None

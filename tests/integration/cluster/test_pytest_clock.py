@@ -166,7 +166,6 @@ def test_a_copy_continues_from_the_time_of_its_snapshot(pyb_factory: Clusters) -
         copy.clock.advance("1h")
         conditions = copy.in_namespace(snapshot.namespace).get(Job, "a").status.conditions
         assert "DeadlineExceeded" in [each.reason for each in conditions]
-    pyb_factory.stop_idle()
 
 
 def test_a_cluster_that_is_not_dedicated_has_no_clock(pyb: Pyb, pyb_factory: Clusters) -> None:

@@ -66,7 +66,6 @@ def test_each_bug_is_found_once_and_its_lines_fail_until_it_is_fixed(
     assert run(ignored, "careless") == len(ignored.code) - 1
     assert run(ignored, "none") == len(ignored.code)
     assert run(stale, "careless") == len(stale.code) - 1
-    pyb_factory.stop_idle()
 
 
 def test_a_race_and_a_violated_invariant_fail_the_test_but_no_plan(

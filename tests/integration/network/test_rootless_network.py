@@ -84,7 +84,6 @@ class Rootless:
     def run(self, *arguments: str) -> str:
         """Run `pybernetes` as the unprivileged user."""
         environment = {**os.environ, "HOME": str(self.home), "XDG_STATE_HOME": str(self.home)}
-        environment.pop("PYBERNETES_DATA_DIR", None)  # make's, which this user may not read
         environment["PYBERNETES_PROXY_RESOLV_CONF"] = os.devnull  # no query leaves the machine
         data_dir_flag = f"--data-dir={self.home / 'data'}"
         return run(
