@@ -132,6 +132,8 @@ def status_patch(pod: Pod, desired: PodStatus) -> Json | None:
     tree["conditions"] = [_EMPTY | each for each in tree.get("conditions", ())] + deletions
     if desired.pod_ips:  # a new sandbox may have a different IP
         tree["podIPs"] = [{"$patch": "replace"}, *tree["podIPs"]]
+    if pod.status.host_ips and pod.status.host_ips != desired.host_ips:
+        tree["hostIPs"] = [{"$patch": "replace"}, *tree["hostIPs"]]
     return {"metadata": {"uid": pod.metadata.uid}, "status": tree}
 
 

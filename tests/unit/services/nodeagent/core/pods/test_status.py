@@ -99,3 +99,12 @@ async def test_a_late_status_patch_does_not_undo_a_terminal_phase(cached_phase: 
     with suppress(Conflict):
         api.store.patch(ref, late, "strategic", "status")
     assert api.get(Pod, "web", "default").status.phase == "Succeeded"
+
+
+async def test_a_new_node_ip_replaces_the_old_one() -> None:
+    api, ref = FakeObjects(), ObjectRef("", "pods", "default", "web")
+    old_status = {"hostIP": "10.0.0.9", "hostIPs": [{"ip": "10.0.0.9"}]}
+    api.put(Pod, pod_tree("web", uid="u") | {"status": old_status})
+    pod = api.get(Pod, "web", "default")
+    api.store.patch(ref, status_patch(pod, interim_status(pod)), "strategic", "status")
+    assert [each.ip for each in api.get(Pod, "web", "default").status.host_ips] == ["10.0.0.1"]
