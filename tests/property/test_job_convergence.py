@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from datetime import datetime
+from itertools import pairwise
 from typing import Any
 
 from hypothesis import given, settings
@@ -9,6 +10,7 @@ from hypothesis import strategies as st
 
 from pybernetes.api.batch_v1 import Job
 from pybernetes.api.core_v1 import Pod
+from pybernetes.services.apiserver.core.resources.job_status import validate_job_status
 from pybernetes.services.controller.core import pods
 from pybernetes.services.controller.core.actions import Action, Delete, RecheckAt
 from pybernetes.services.controller.core.batch import job, job_conditions, orphan
@@ -107,12 +109,15 @@ class Batch:
         return len({tree["metadata"]["uid"] for tree in trees if "containers" in tree["spec"]})
 
     def run(self, faults: Faults | None = None) -> Job:
-        """Run until the Job has converged and no recheck is pending."""
+        """Run until the Job has converged; the API server must accept each of its statuses."""
         while True:
             self.rechecks.clear()
             self.world.settle(faults)
             later = [when for when in self.rechecks if when > self.world.now]
             if not later:
+                versions = [past["jobs", "a"] for past in self.world.snapshots[1:]]
+                for old, new in pairwise(versions):
+                    assert list(validate_job_status(new, old)) == []
                 current_job: Job = self.world.one(Job, "a")
                 return current_job
             self.world.now = min(later)

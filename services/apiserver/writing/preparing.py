@@ -183,9 +183,15 @@ class Preparer:
             return Remove(new)
         return Leave() if _is_same(new, old) else Store(new)
 
-    def warnings(self, served: ResourceType, new: Json, old: Json | None = None) -> list[str]:
+    def warnings(
+        self, served: ResourceType, new: Json, old: Json | None = None, subresource: str = ""
+    ) -> list[str]:
         """Return the API warnings for a valid object."""
-        if isinstance(served, CustomResource):
+        if subresource:
+            texts = (
+                object_warnings.of_status(served.resource, new) if subresource == "status" else []
+            )
+        elif isinstance(served, CustomResource):
             texts = finalizers.warnings(new, old)
         else:
             texts = object_warnings.of_write(served.resource, new, old)

@@ -417,8 +417,7 @@ class Registry:
             match decision:
                 case Store(tree):
                     review.record(change.viewed(current), change.viewed(tree))
-                    if not subresource:
-                        advice[:] = self._preparer.warnings(served, tree, current)
+                    advice[:] = self._preparer.warnings(served, tree, current, subresource)
                     pending[version] = tree
                     stored = versions.to_storage(tree, served)
                     del pending[version]

@@ -360,6 +360,7 @@ RICH_POD: Json = {
                 },
             }
         ],
+        "serviceAccountName": "default",
         "volumes": [
             {"name": "tmp", "emptyDir": {"sizeLimit": "1Mi"}},
             {"name": "m", "configMap": {"name": "m", "items": [{"key": "k", "path": "p"}]}},

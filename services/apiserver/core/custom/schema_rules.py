@@ -98,6 +98,12 @@ def schema(field: str, tree: Json, *, has_status: bool) -> Causes:
         yield from rule_definitions.check(field, tree)
 
 
+def names_dialect(tree: Json) -> bool:
+    """Return whether any part of a schema has `$schema`."""
+    children = (child for _, child, _ in _subschemas(tree, _SchemaContext()))
+    return bool(tree.get("$schema")) or any(map(names_dialect, children))
+
+
 def _check_node(field: str, tree: Json, context: _SchemaContext) -> Causes:
     yield from _standard(field, tree, context)
     if tree.get("uniqueItems"):

@@ -68,7 +68,10 @@ class CustomResourceDefinitions(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Initialize status.storedVersions with the storage version."""
         super().prepare_for_create(obj, ctx)
-        obj["status"] = {"storedVersions": _stored(obj)[:1]}
+        obj["status"] = {
+            "acceptedNames": {"plural": "", "kind": ""},
+            "storedVersions": _stored(obj)[:1],
+        }
 
     def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
         """Add the storage version to status.storedVersions."""
@@ -144,7 +147,8 @@ class CustomResourceDefinitions(Strategy):
             )
 
     def validate_create(self, obj: Json) -> Causes:
-        """Require the API approval annotation in Kubernetes' own groups."""
+        """Forbid `$schema`, and require the API approval annotation in Kubernetes' own groups."""
+        yield from _dialects(obj)
         yield from approval.check(trees.text(obj, "spec.group"), trees.annotations_of(obj))
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -161,6 +165,8 @@ class CustomResourceDefinitions(Strategy):
             "spec.names.plural",
         ):
             yield from checks.immutable(path, trees.at(new, path), trees.at(old, path))
+        if not any(_dialects(old)):
+            yield from _dialects(new)
         annotations = trees.annotations_of(new), trees.annotations_of(old)
         yield from approval.check(trees.text(new, "spec.group"), *annotations)
 
@@ -180,6 +186,15 @@ def _shared(versions: list[Any]) -> Json:
         for key in _SHARED
         if first.get(key) and all(version.get(key) == first[key] for version in versions)
     }
+
+
+def _dialects(obj: Json) -> Causes:
+    is_shared = "schema" in _shared(trees.items(obj, "spec.versions"))
+    for path, version in trees.indexed(obj, "spec.versions"):
+        if schema_rules.names_dialect(trees.members(version, "schema.openAPIV3Schema")):
+            field = "spec.validation" if is_shared else f"{path}.schema"
+            detail = "OpenAPIV3Schema 'schema' is not supported"
+            yield checks.invalid(f"{field}.openAPIV3Schema", "", detail)
 
 
 def _group(group: str) -> Causes:

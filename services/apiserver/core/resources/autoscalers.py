@@ -79,15 +79,24 @@ class HorizontalPodAutoscalers(Strategy):
                 yield from _validate_scaling(scaling_rules, f"spec.behavior.{key}")
 
     def validate_create(self, obj: Json) -> Causes:
-        """Require an API group in scaleTargetRef."""
+        """Require an API group in scaleTargetRef, and a positive CPU target in v1."""
         yield from _validate_target_group(obj)
+        yield from _validate_cpu_target(obj)
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Require an API group if the target's type changes, and non-negative replica counts."""
         if _target_type(new) != _target_type(old):
             yield from _validate_target_group(new)
+        yield from checks.introduced(_validate_cpu_target, new, old)
         for key in ("currentReplicas", "desiredReplicas") if subresource == "status" else ():
             yield from checks.at_least(f"status.{key}", trees.at(new, f"status.{key}"), 0)
+
+
+def _validate_cpu_target(autoscaler: Json) -> Causes:
+    """Validate v1's target, which Kubernetes reports under its path in v2."""
+    utilization = trees.at(autoscaler, "spec.targetCPUUtilizationPercentage")
+    target = {"type": "Utilization", "averageUtilization": utilization}
+    yield from _validate_target(target, "spec.metrics[0].resource.target")
 
 
 def _target_type(autoscaler: Json) -> tuple[str, str]:

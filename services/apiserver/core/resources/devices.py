@@ -13,9 +13,11 @@ from ..rules import checks, device_rules
 from ..rules.checks import Causes
 from ..tables import columns as cols
 from .requirements import is_extended
+from .scheduling import validate_node_selector
 
 CONSUMERS_MAX: Final = 256
 """Maximum number of reservedFor entries in one ResourceClaim."""
+_CONFIG_SOURCES: Final = ("FromClaim", "FromClass")
 
 
 class DeviceClasses(Strategy):
@@ -92,12 +94,7 @@ class ResourceClaims(Strategy):
         if old_allocation is not None and allocation is not None:
             yield from checks.immutable("status.allocation", allocation, old_allocation)
         elif allocation is not None:
-            requests = device_rules.names_of(trees.items(new, "spec.devices.requests"))
-            yield from device_rules.each(
-                "status.allocation.devices.results",
-                trees.items(allocation, "devices.results"),
-                lambda path, found: device_rules.result(path, found, requests),
-            )
+            yield from _validate_allocation(new)
         devices = _allocated_devices(new)
         for path, device_status in trees.indexed(new, "status.devices"):
             if _identity(device_status) not in devices:
@@ -133,6 +130,24 @@ def _default_requests(spec: Json) -> None:
         for each in (request.get("exactly"), *trees.items(request, "firstAvailable")):
             if each is not None and each.get("allocationMode") == "ExactCount":
                 each["count"] = each.get("count") or 1
+
+
+def _validate_allocation(claim: Json) -> Causes:
+    requests = device_rules.names_of(trees.items(claim, "spec.devices.requests"))
+    field = "status.allocation.devices.results"
+    yield from device_rules.each(
+        field,
+        trees.items(claim, field),
+        lambda path, found: device_rules.result(path, found, requests),
+    )
+    field = "status.allocation.devices.config"
+    for path, config in trees.indexed(claim, field):
+        yield from checks.required_one_of(f"{path}.source", config.get("source"), _CONFIG_SOURCES)
+    configs_max = len(_CONFIG_SOURCES) * device_rules.REQUESTS_MAX
+    yield from device_rules.configurations(field, trees.items(claim, field), requests, configs_max)
+    field = "status.allocation.nodeSelector"
+    if (selector := trees.at(claim, field)) is not None:
+        yield from validate_node_selector(selector, field)
 
 
 def _allocated_devices(claim: Json) -> set[tuple[str, ...]]:

@@ -5,6 +5,7 @@ Source: Kubernetes pkg/registry/policy, pkg/apis/policy/validation.
 
 from typing import Final
 
+from pybernetes.machinery import names
 from pybernetes.machinery.resource import Json
 
 from .. import trees
@@ -25,6 +26,7 @@ class PodDisruptionBudgets(Strategy):
     has_status = True
     has_generation = True
     needs_resource_version = True
+    name_rule = staticmethod(names.path_segment)
     columns = (
         cols.NAME,
         cols.computed(

@@ -15,6 +15,7 @@ from ..tables import columns as cols
 from ..tables.columns import Column
 from . import workloads
 from .job_specs import INDEXED, validate_job_spec
+from .job_status import validate_job_status
 from .podspec import default_template
 
 UID_LABEL = "batch.kubernetes.io/controller-uid"
@@ -89,7 +90,7 @@ class Jobs(Strategy):
         spec.setdefault("completionMode", "NonIndexed")
         spec.setdefault("suspend", False)
         spec.setdefault("manualSelector", False)
-        replacement = "Failed" if spec.get("podFailurePolicy") else "TerminatingOrFailed"
+        replacement = "Failed" if "podFailurePolicy" in spec else "TerminatingOrFailed"
         spec.setdefault("podReplacementPolicy", replacement)
         pod_labels = workloads.template_labels(obj)
         if pod_labels and not trees.labels_of(obj):
@@ -133,6 +134,7 @@ class Jobs(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Forbid changing the selector, template and policies; parallelism may change."""
         if subresource:
+            yield from validate_job_status(new, old)
             return
         after, before = trees.members(new, "spec"), trees.members(old, "spec")
         completions = after.get("completions")

@@ -94,6 +94,11 @@ class Nodes(Strategy):
     def prepare_for_create(self, obj: Json, ctx: Context) -> None:
         """Keep the status, which a node reports when it registers."""
         obj.setdefault("status", {})
+        _drop_kubelet_config(obj, {})
+
+    def prepare_for_update(self, new: Json, old: Json, ctx: Context) -> None:
+        super().prepare_for_update(new, old, ctx)
+        _drop_kubelet_config(new, old)
 
     def validate(self, obj: Json) -> Causes:
         """Validate taints (reported under `metadata`), resource quantities and pod CIDRs."""
@@ -150,6 +155,13 @@ def _validate_resources(node: Json) -> Causes:
     for key in ("capacity", "allocatable"):
         for name, amount in trees.members(node, f"status.{key}").items():
             yield from validate_quantity(name, str(amount), f"status.{key}.{name}")
+
+
+def _drop_kubelet_config(new: Json, old: Json) -> None:
+    """Drop the fields of the removed dynamic kubelet configuration, unless already stored."""
+    for part, key in (("spec", "configSource"), ("status", "config")):
+        if key not in trees.members(old, part):
+            trees.members(new, part).pop(key, None)
 
 
 def _sync_pod_cidrs(spec: Json) -> None:

@@ -15,6 +15,7 @@ from ..rules import checks, diffs, ips
 from ..rules.checks import Causes
 from .pod_annotations import validate_annotation_update
 from .scheduling import REQUIRED
+from .security import validate_reported_user
 
 _IMMUTABLE_SPEC = (
     "pod updates may not change fields other than `spec.containers[*].image`,"
@@ -24,6 +25,11 @@ _IMMUTABLE_SPEC = (
 )
 _BUILT_IN_CONDITIONS = ("PodScheduled", "Ready", "Initialized")
 _RESTARTS_ALWAYS = "Always"
+_STATUS_LISTS = {
+    "containerStatuses": "containers",
+    "initContainerStatuses": "initContainers",
+    "ephemeralContainerStatuses": "",
+}
 
 
 def validate_pod_update(new: Json, old: Json) -> Causes:
@@ -66,16 +72,37 @@ def validate_pod_status(new: Json, old: Json) -> Causes:
             yield checks.forbidden("status.nominatedNodeName", text)
     yield from checks.immutable("status.qosClass", status.get("qosClass"), before.get("qosClass"))
     spec = trees.members(old, "spec")
-    for statuses, list_name in (
-        ("containerStatuses", "containers"),
-        ("initContainerStatuses", "initContainers"),
-        ("ephemeralContainerStatuses", ""),
-    ):
+    for statuses, list_name in _STATUS_LISTS.items():
         final = _finished_containers(trees.items(before, statuses), spec, list_name)
         if final:
             yield from _validate_stay_terminated(status, statuses, final)
     for key in ("podIPs", "hostIPs"):
         yield from _address_faults(status, key)
+    yield from checks.introduced(_status_faults, new, old)
+
+
+def _status_faults(pod: Json) -> Causes:
+    status = trees.members(pod, "status")
+    for path, part in (("status", status), *trees.indexed(pod, "status.conditions")):
+        if (generation := part.get("observedGeneration") or 0) < 0:
+            text = "must be a non-negative integer"
+            yield checks.invalid(f"{path}.observedGeneration", generation, text)
+    if (hosts := status.get("hostIPs")) and (first := hosts[0].get("ip")) != status.get("hostIP"):
+        yield checks.invalid("status.hostIPs[0].ip", first or "", "must be equal to `hostIP`")
+    seen = set()
+    for path, claim in trees.indexed(status, "resourceClaimStatuses", "status."):
+        name = claim.get("name") or ""
+        if all(name != each.get("name") for each in trees.items(pod, "spec.resourceClaims")):
+            text = "must match the name of an entry in `spec.resourceClaims`"
+            yield checks.invalid(f"{path}.name", name, text)
+        if name in seen:
+            yield checks.duplicate(f"{path}.name", name)
+        seen.add(name)
+        if (generated := claim.get("resourceClaimName")) is not None:
+            yield from checks.named(f"{path}.resourceClaimName", generated, names.dns1123_subdomain)
+    for statuses in _STATUS_LISTS:
+        for path, container in trees.indexed(status, statuses, "status."):
+            yield from validate_reported_user(trees.members(container, "user.linux"), path)
 
 
 def _comparable(spec: Json) -> Json:

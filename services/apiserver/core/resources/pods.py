@@ -123,6 +123,8 @@ class Pods(Strategy):
         if spec.get("nodeName") and spec.get("schedulingGates"):
             text = "cannot be set until all schedulingGates have been cleared"
             yield checks.forbidden("spec.nodeName", text)
+        if not spec.get("serviceAccountName"):
+            yield from _forbid_tokens(spec)
         yield from validate_annotations_match_fields(trees.annotations_of(obj), spec, "spec")
 
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
@@ -246,6 +248,14 @@ def _gated_sources(spec: Json) -> list[tuple[Json, str]]:
     ]
 
 
+def _forbid_tokens(spec: Json) -> Causes:
+    for field, volume in trees.indexed(spec, "volumes", "spec."):
+        for path, source in trees.indexed(volume, "projected.sources", f"{field}."):
+            if "serviceAccountToken" in source:
+                text = "must not be specified when serviceAccountName is not set"
+                yield checks.forbidden(f"{path}.serviceAccountToken", text)
+
+
 def _keep_priority(spec: Json, before: Json) -> None:
     """Keep the old priority and preemptionPolicy if omitted, like the Priority admission plugin."""
     for key in ("priority", "preemptionPolicy"):
@@ -270,10 +280,10 @@ def _keep_observed(status: Json, before: Json) -> None:
 
 
 def _sync_ips(status: Json) -> None:
-    """Keep podIP and podIPs, and hostIP and hostIPs, in sync."""
-    for single, plural in (("podIP", "podIPs"), ("hostIP", "hostIPs")):
-        entries = trees.items(status, plural)
-        if entries and entries[0].get("ip"):
-            status[single] = entries[0]["ip"]
-        elif status.get(single):
-            status[plural] = [{"ip": status[single]}]
+    """Keep podIP and podIPs in sync; podIP wins if they disagree."""
+    entries = trees.items(status, "podIPs")
+    first = entries[0].get("ip") if entries else None
+    if (address := status.get("podIP")) and address != first:
+        status["podIPs"] = [{"ip": address}]
+    elif first:
+        status["podIP"] = first

@@ -16,6 +16,7 @@ from ..resource import Context, Strategy
 from ..rules import checks, device_amounts, device_rules
 from ..rules.checks import Causes
 from ..tables import columns as cols
+from .scheduling import validate_node_selector
 
 DEVICES_MAX: Final = 128
 SPECIAL_DEVICES_MAX: Final = 64
@@ -86,10 +87,20 @@ class ResourceSlices(Strategy):
             items_max=SPECIAL_DEVICES_MAX if is_special else DEVICES_MAX,
         )
 
+    def validate_create(self, obj: Json) -> Causes:
+        yield from _node_selectors(obj)
+
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """The pool name, driver and nodeName are immutable."""
         for path in ("spec.pool.name", "spec.driver", "spec.nodeName"):
             yield from checks.immutable(path, trees.at(new, path), trees.at(old, path))
+        yield from checks.introduced(_node_selectors, new, old)
+
+
+def _node_selectors(obj: Json) -> Causes:
+    for path, part in (("spec", obj.get("spec")), *trees.indexed(obj, "spec.devices")):
+        if (selector := trees.at(part, "nodeSelector")) is not None:
+            yield from validate_node_selector(selector, f"{path}.nodeSelector")
 
 
 def _node_selection(spec: Json) -> Causes:

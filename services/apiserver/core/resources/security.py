@@ -157,6 +157,17 @@ def validate_os(spec: Json, field: str) -> Causes:
                     yield checks.forbidden(f"{path}.{key}", _NOT_WINDOWS)
 
 
+def validate_reported_user(user: Json, field: str) -> Causes:
+    """Validate the Linux user of the container status at `field`.
+
+    Differs: only negative IDs are refused, since nodes report the kernel's, which have 32 bits.
+    """
+    ids = [(key, user.get(key) or 0) for key in ("uid", "gid")]
+    for path, number in (*ids, *trees.indexed(user, "supplementalGroups")):
+        if number < 0:
+            yield from checks.within(f"{field}.user.linux.{path}", number, 0, _ID_MAX)
+
+
 def _contexts(spec: Json, field: str) -> Iterator[tuple[str, Json]]:
     for list_name in CONTAINER_LISTS:
         for path, container in trees.indexed(spec, list_name, f"{field}."):

@@ -14,6 +14,7 @@ from ..resource import Context, Strategy
 from ..rules import checks, diffs
 from ..rules.checks import Causes
 from . import volume_columns
+from .requirements import is_native
 from .volume_columns import BETA_CLASS_ANNOTATION
 
 ACCESS_MODES = ("ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod")
@@ -25,6 +26,11 @@ _OLD_SOURCES = (("", _PVC), ("snapshot.storage.k8s.io", "VolumeSnapshot"))
 _NOT_A_PVC = f"must be '{_PVC}' when referencing the default apiGroup"
 _SIZE = "spec.resources.requests.storage"
 _ATTRIBUTES = "volumeAttributesClassName"
+_RESIZES = "status.allocatedResourceStatuses"
+_RESIZE_STATES = (
+    *("ControllerResizeInProgress", "ControllerResizeInfeasible"),
+    *("NodeResizeInProgress", "NodeResizeInfeasible", "NodeResizePending"),
+)
 _IMMUTABLE_SPEC = (
     "spec is immutable after creation except resources.requests and volumeAttributesClassName for "
     "bound claims"
@@ -55,6 +61,7 @@ class PersistentVolumeClaims(Strategy):
     def validate_update(self, new: Json, old: Json, *, subresource: str = "") -> Causes:
         """Allow only binding once and, when bound, changing the size or VolumeAttributesClass."""
         if subresource:
+            yield from checks.introduced(_validate_status, new, old)
             return
         after, before = dict(trees.members(new, "spec")), dict(trees.members(old, "spec"))
         mode, size = after.get("volumeMode"), trees.text(new, _SIZE)
@@ -121,6 +128,22 @@ def validate_volume_mode(spec: Json, field: str) -> Causes:
     mode = spec.get("volumeMode")
     if mode is not None and mode not in VOLUME_MODES:
         yield checks.not_supported(f"{field}.volumeMode", mode, VOLUME_MODES)
+
+
+def _validate_status(pvc: Json) -> Causes:
+    for field in ("status.capacity", "status.allocatedResources"):
+        for name, amount in trees.members(pvc, field).items():
+            if (size := quantity.parse(amount)) < 0:
+                text = "must be a valid resource quantity"
+                yield checks.invalid(f"{field}[{name}]", int(size), text)
+    for field in (_RESIZES, "status.allocatedResources"):
+        for name in trees.members(pvc, field):
+            yield from checks.named(field, name, names.qualified_name)
+            if is_native(name):
+                yield from checks.one_of(field, name, ("storage",))
+    for name, state in trees.members(pvc, _RESIZES).items():
+        if state not in _RESIZE_STATES:
+            yield checks.not_supported(_RESIZES, name, _RESIZE_STATES)
 
 
 def _validate_sources(spec: Json, field: str) -> Causes:

@@ -19,6 +19,9 @@ from .podspec import validate_template
 
 UNMATCHED = "`selector` does not match template `labels`"
 _PERCENT_MAX = 100
+_OTHER_COUNTS = (
+    *("unavailableReplicas", "terminatingReplicas", "observedGeneration", "collisionCount"),
+)
 
 
 def validate_selector(obj: Json, kind: str) -> Causes:
@@ -142,7 +145,7 @@ def validate_status_counts(status: Json, *numbers: str, ready_at_most: str = "")
 
     `ready_at_most` is the field name to report if availableReplicas exceeds readyReplicas.
     """
-    for name in ("replicas", *numbers, "observedGeneration", "collisionCount"):
+    for name in ("replicas", *numbers, *_OTHER_COUNTS):
         yield from checks.at_least(f"status.{name}", status.get(name), 0)
     replicas = status.get("replicas") or 0
     for name in numbers:

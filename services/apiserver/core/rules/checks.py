@@ -109,6 +109,13 @@ def immutable(field: str, new: Any, old: Any) -> Causes:
         yield invalid(field, new, IMMUTABLE)
 
 
+def introduced(rule: Callable[[Any], Causes], new: Any, old: Any) -> Causes:
+    """Report the errors that an update adds, so that an invalid stored object stays writable."""
+    if errors := list(rule(new)):
+        known = set(rule(old))
+        yield from (each for each in errors if each not in known)
+
+
 def one_of(field: str, value: Any, supported: Iterable[str]) -> Found:
     """Require a string, if set, to be one of the supported values."""
     if value and value not in (allowed := tuple(supported)):

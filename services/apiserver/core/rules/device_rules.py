@@ -105,7 +105,9 @@ def selectors(field: str, items: list[Any]) -> Causes:
     yield from each(field, items, rule)
 
 
-def configurations(field: str, items: list[Any], request_names: Names | None = None) -> Causes:
+def configurations(
+    field: str, items: list[Any], request_names: Names | None = None, items_max: int = REQUESTS_MAX
+) -> Causes:
     """Validate opaque driver configurations and, in a ResourceClaim, their request references."""
 
     def rule(item_path: str, found: Json) -> Causes:
@@ -125,7 +127,7 @@ def configurations(field: str, items: list[Any], request_names: Names | None = N
             detail = "must be a valid JSON object"
             yield checks.invalid(f"{item_path}.opaque.parameters", "<value omitted>", detail)
 
-    yield from each(field, items, rule)
+    yield from each(field, items, rule, items_max=items_max)
 
 
 def pool(field: str, name: str) -> Causes:

@@ -123,8 +123,7 @@ def _unreachable(text: str, loopback: bool) -> tuple[str, ...]:
 
 def warnings(field: str, text: str) -> Iterator[str]:
     """Warn about an IP address that is not in canonical form."""
-    parsed = parse(text)
-    if parsed is not None:
+    if _address_errors(text, True) and (parsed := parse(text)) is not None:  # the first is memoized
         yield from _not_canonical(field, text, str(parsed), parsed.version, "IP address")
 
 

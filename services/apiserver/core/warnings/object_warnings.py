@@ -74,6 +74,16 @@ def of_write(resource: Resource, new: Json, old: Json | None) -> list[str]:
     return list(rule(new))
 
 
+def of_status(resource: Resource, obj: Json) -> list[str]:
+    """Return the warnings for an update of the status."""
+    return [
+        text
+        for field, suffix in _STATUS_ADDRESSES.get((resource.group, resource.plural), ())
+        for path, entry in trees.indexed(obj, field)
+        for text in ips.warnings(path + suffix, trees.text(entry, "ip"))
+    ]
+
+
 def _name(name: str, where: str) -> Warnings:
     if errors := names.dns1123_label(name):
         yield f"metadata.name: this is used in {where}, {_SURPRISING}: [{' '.join(errors)}]"
@@ -211,6 +221,30 @@ def _service(obj: Json) -> Warnings:
         yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'
 
 
+def _endpoints(obj: Json) -> Warnings:
+    for field, subset in trees.indexed(obj, "subsets"):
+        for key in ("addresses", "notReadyAddresses"):
+            for path, address in trees.indexed(subset, key, f"{field}."):
+                yield from ips.warnings(f"{path}.ip", trees.text(address, "ip"))
+
+
+def _endpoint_slice(obj: Json) -> Warnings:
+    if obj.get("addressType") == "FQDN":
+        yield "spec.addressType: FQDN endpoints are deprecated"
+    for field, endpoint in trees.indexed(obj, "endpoints"):
+        for path, address in trees.indexed(endpoint, "addresses", f"{field}."):
+            yield from ips.warnings(path, address)
+
+
+def _network_policy(obj: Json) -> Warnings:
+    for direction, peers in (("spec.ingress", "from"), ("spec.egress", "to")):
+        for field, rule in trees.indexed(obj, direction):
+            for path, peer in trees.indexed(rule, peers, f"{field}."):
+                block = f"{path}.ipBlock.cidr", trees.text(peer, "ipBlock.cidr")
+                for each in (block, *trees.indexed(peer, "ipBlock.except", f"{path}.")):
+                    yield from ips.cidr_warnings(*each)
+
+
 def _secret(obj: Json) -> Warnings:
     """Differs: only the presence of PEM is checked, not whether the key fits the certificate."""
     if obj.get("type") != "kubernetes.io/tls":
@@ -271,6 +305,7 @@ def _crd(obj: Json) -> Warnings:
 _TEMPLATE: Final = _template_at("spec.template")
 _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("", "configmaps"): _config_map,
+    ("", "endpoints"): _endpoints,
     ("", "nodes"): _node,
     ("", "persistentvolumeclaims"): _pvc,
     ("", "persistentvolumes"): _volume,
@@ -287,9 +322,17 @@ _RULES: Final[Mapping[tuple[str, str], Rule]] = {
     ("apps", "statefulsets"): _stateful_set,
     ("batch", "cronjobs"): _job_at("spec.jobTemplate.spec"),
     ("batch", "jobs"): _job_at("spec"),
+    ("discovery.k8s.io", "endpointslices"): _endpoint_slice,
     ("networking.k8s.io", "ingresses"): _ingress,
+    ("networking.k8s.io", "networkpolicies"): _network_policy,
     ("storage.k8s.io", "storageclasses"): _topologies,
 }
+_STATUS_ADDRESSES: Final = {
+    ("", "pods"): (("status.podIPs", ".ip"), ("status.hostIPs", ".ip")),
+    ("", "services"): (("status.loadBalancer.ingress", ""),),
+    ("networking.k8s.io", "ingresses"): (("status.loadBalancer.ingress", ""),),
+}
+"""Lists of IP addresses, each with what Kubernetes appends to an entry's path in a warning."""
 _ON_CREATION: Final = (
     ("", "pods"),
     ("", "serviceaccounts"),

@@ -103,7 +103,8 @@ def _finish(
     if job.spec.completions is not None and status.succeeded > job.spec.completions:
         text = "Too many succeeded pods running after completion count reached"
         events.insert(0, RecordEvent(job, "Warning", "TooManySucceededPods", text))
-    return msgspec.structs.replace(status, completion_time=now), events
+    end = max(now, status.start_time or now)  # an earlier leader's clock may have been ahead
+    return msgspec.structs.replace(status, completion_time=end), events
 
 
 def _sync_suspension(

@@ -184,3 +184,14 @@ def test_crd_defaults_singular_list_kind_and_conversion(validator: Validator) ->
     assert (names["singular"], names["listKind"]) == (kind.lower(), f"{kind}List")
     assert crd["spec"]["conversion"] == {"strategy": "None"}
     assert crd["status"]["storedVersions"] == ["v1"]
+
+
+def test_schema_keyword_is_refused_unless_stored(validator: Validator) -> None:
+    changes = {f"{PROPERTIES}.spec.$schema": "http://json-schema.org/schema#"}
+    refusal = [f"{ROOT}: Invalid value: \"\": OpenAPIV3Schema 'schema' is not supported"]
+    assert validator.create_errors(LAMPS, changes) == refusal
+    assert validator.update_errors(LAMPS, changes) == refusal
+    stored = validator.create(LAMPS)
+    (version,) = stored["spec"]["versions"]
+    version["schema"]["openAPIV3Schema"]["properties"]["spec"]["$schema"] = "a"
+    assert validator.stored_update_errors(stored, {"metadata.labels": {"a": "b"}}) == []

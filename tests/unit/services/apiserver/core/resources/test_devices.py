@@ -239,3 +239,24 @@ def test_device_status_is_dropped_on_deallocation(validator: Validator) -> None:
     assert allocated["status"]["devices"] == [gpu, disk]
     deallocated = validator.update(allocated, {"status.allocation": None}, "status")
     assert "devices" not in deallocated["status"]
+
+
+def test_allocation_config_and_node_selector_are_validated(validator: Validator) -> None:
+    allocation = {"devices": {"config": [{"requests": ["b"]}]}, "nodeSelector": {}}
+    config = "status.allocation.devices.config[0]"
+    assert validator.update_errors(CLAIM, {"status.allocation": allocation}, "status") == [
+        f"{config}.source: Required value",
+        f'{config}.requests[0]: Invalid value: "b": {UNKNOWN_REQUEST}',
+        f"{config}.opaque: Required value",
+        "status.allocation.nodeSelector.nodeSelectorTerms: Required value: must have at least one "
+        "node selector term",
+    ]
+
+
+def test_slice_node_selector_is_validated(validator: Validator) -> None:
+    terms = [{"matchExpressions": [{"key": "a", "operator": "In"}]}]
+    changes = {"spec.nodeName": None, "spec.nodeSelector.nodeSelectorTerms": terms}
+    assert validator.create_errors(SLICE, changes) == [
+        "spec.nodeSelector.nodeSelectorTerms[0].matchExpressions[0].values: Required value: must "
+        "be specified when `operator` is 'In' or 'NotIn'"
+    ]

@@ -216,3 +216,7 @@ def test_cron_job_name_is_limited_to_52_characters() -> None:
     assert create_errors("CronJob", "batch/v1", name=name, spec=spec) == [
         f'metadata.name: Invalid value: "{name}": must be no more than 52 characters'
     ]
+
+
+def test_an_empty_pod_failure_policy_replaces_failed_pods_only() -> None:
+    assert job(podFailurePolicy={})["spec"]["podReplacementPolicy"] == "Failed"

@@ -127,3 +127,20 @@ def test_hpa_replica_bounds_and_behavior_are_validated() -> None:
         f"{path}.policies[0].periodSeconds: Invalid value: 1801: must be less than or equal to "
         "1800",
     ]
+
+
+def test_dynamic_kubelet_configuration_is_dropped_unless_stored() -> None:
+    node = create("Node", spec={"configSource": {}}, status={"config": {"error": "a"}})
+    assert "config" not in node["status"]
+    assert "configSource" not in update(node, set_spec(configSource={}))["spec"]
+    node["spec"]["configSource"] = {}
+    assert "configSource" in update(node, set_spec(unschedulable=True))["spec"]
+
+
+def test_v1_cpu_target_must_be_positive() -> None:
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"}
+    spec = {"scaleTargetRef": target, "maxReplicas": 1, "targetCPUUtilizationPercentage": 0}
+    assert create_errors("HorizontalPodAutoscaler", "autoscaling/v1", spec=spec) == [
+        "spec.metrics[0].resource.target.averageUtilization: Invalid value: 0: must be greater "
+        "than 0"
+    ]

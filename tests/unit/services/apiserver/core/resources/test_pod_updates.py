@@ -157,3 +157,36 @@ def test_pod_ips_allow_one_address_per_family() -> None:
 def test_qos_class_is_immutable() -> None:
     actual = update_errors(pod(), set_status(qosClass="Guaranteed"), subresource="status")
     assert actual == ['status.qosClass: Invalid value: "Guaranteed": field is immutable']
+
+
+@pytest.mark.parametrize(
+    ("status", "messages"),
+    [
+        ({"hostIP": "10.0.0.1", "hostIPs": [{"ip": "10.0.0.1"}]}, []),
+        ({"hostIPs": [{"ip": "10.0.0.1"}]}, [
+            'hostIPs[0].ip: Invalid value: "10.0.0.1": must be equal to `hostIP`',
+        ]),
+        ({"conditions": [{"type": "Ready", "observedGeneration": -1}]}, [
+            "conditions[0].observedGeneration: Invalid value: -1: must be a non-negative integer",
+        ]),
+        ({"resourceClaimStatuses": [{"name": "gpu"}, {"name": "gpu"}, {"name": "disk"}]}, [
+            'resourceClaimStatuses[1].name: Duplicate value: "gpu"',
+            'resourceClaimStatuses[2].name: Invalid value: "disk": must match the name of an entry '
+            "in `spec.resourceClaims`",
+        ]),
+        ({"containerStatuses": [{"name": "c", "user": {"linux": {"uid": -1, "gid": 2**32 - 2}}}]}, [
+            "containerStatuses[0].user.linux.uid: Invalid value: -1: must be between 0 and "
+            "2147483647, inclusive",
+        ]),
+    ],
+)  # fmt: skip
+def test_status_fields_are_validated(status: Json, messages: list[str]) -> None:
+    old = pod(resourceClaims=[{"name": "gpu", "resourceClaimTemplateName": "a"}])
+    actual = update_errors(old, lambda new: new["status"].update(status), subresource="status")
+    assert actual == [f"status.{each}" for each in messages]
+
+
+def test_pod_ip_overrides_pod_ips() -> None:
+    status = {"podIP": "10.0.0.2", "podIPs": [{"ip": "10.0.0.1"}]}
+    updated = update(pod(), lambda new: new["status"].update(status), subresource="status")
+    assert updated["status"]["podIPs"] == [{"ip": "10.0.0.2"}]

@@ -173,3 +173,17 @@ def test_pv_phase_change_sets_last_phase_transition_time() -> None:
 
     status = update(volume, report, subresource="status")["status"]
     assert status == {"phase": "Available", "lastPhaseTransitionTime": "2026-01-02T03:04:05Z"}
+
+
+def test_pvc_status_has_valid_amounts_and_resize_states() -> None:
+    status = {
+        "capacity": {"storage": "-1"},
+        "allocatedResources": {"storage": "1Gi", "cpu": "1", "example.com/iops": "1"},
+        "allocatedResourceStatuses": {"storage": "Done", "example.com/iops": "NodeResizePending"},
+    }
+    found = update_errors(claim(), set_status(status), subresource="status")
+    assert [each.partition(": supported")[0] for each in found] == [
+        "status.capacity[storage]: Invalid value: -1: must be a valid resource quantity",
+        'status.allocatedResources: Unsupported value: "cpu"',
+        'status.allocatedResourceStatuses: Unsupported value: "storage"',
+    ]

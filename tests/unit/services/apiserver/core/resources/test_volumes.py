@@ -15,7 +15,7 @@ NOT_IQN = "must be valid format starting with iqn, eui, or naa"
 def errors(*volumes: dict[str, Any]) -> list[str]:
     """Return the validation errors of a pod with these volumes."""
     named_volumes = [{"name": f"v{index}", **volume} for index, volume in enumerate(volumes)]
-    spec = pod_template(volumes=named_volumes)["spec"]
+    spec = pod_template(volumes=named_volumes, serviceAccountName="a")["spec"]
     return create_errors("Pod", spec=spec)
 
 
@@ -227,4 +227,12 @@ def test_ephemeral_volume_is_validated_and_its_pvc_is_reserved() -> None:
         f"{template}.metadata.name: Forbidden: cannot be set",
         f"{template}.spec.accessModes: Required value: at least 1 access mode is required",
         f"{template}.spec.resources[storage]: Required value",
+    ]
+
+
+def test_a_projected_token_needs_a_service_account() -> None:
+    volume = {"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}
+    assert create_errors("Pod", spec=pod_template(volumes=[volume])["spec"]) == [
+        f"{V}.projected.sources[0].serviceAccountToken: Forbidden: must not be specified when "
+        "serviceAccountName is not set"
     ]

@@ -204,6 +204,9 @@ def test_volume_claim_templates_can_be_mounted_by_the_pod_template() -> None:
         ({"observedGeneration": -1}, [
             "observedGeneration: Invalid value: -1: must be greater than or equal to 0",
         ]),
+        ({"terminatingReplicas": -1}, [
+            "terminatingReplicas: Invalid value: -1: must be greater than or equal to 0",
+        ]),
         ({"replicas": 1, "readyReplicas": 2}, [
             "readyReplicas: Invalid value: 2: cannot be greater than status.replicas",
         ]),

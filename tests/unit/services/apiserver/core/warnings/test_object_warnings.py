@@ -150,7 +150,8 @@ def test_overlapping_volume_paths_get_warnings() -> None:
     token = {"serviceAccountToken": {"path": "dir"}}
     sources = [token, {"secret": {"name": "s", "items": items[1:]}}]
     assert pod_warnings(
-        volumes=[config_map_volume, {"name": "p", "projected": {"sources": sources}}]
+        volumes=[config_map_volume, {"name": "p", "projected": {"sources": sources}}],
+        serviceAccountName="a",
     ) == [
         'volume "v" (ConfigMap "c"): overlapping paths: "dir/b" with "dir"',
         'volume "p" (Projected): overlapping paths: "dir/b" (Secret "s") with "dir" '
@@ -256,3 +257,33 @@ def test_data_source_that_is_dropped_gives_a_warning() -> None:
     assert warning.startswith("spec.dataSource: ignored")
     source["apiGroup"] = "snapshot.storage.k8s.io"
     assert object_warnings.of_dropped(pvcs, {"spec": {"dataSource": source}}) == []
+
+
+UPPER = "2001:DB8::1"
+NOT_CANONICAL = f'IPv6 address "{UPPER}" should be in RFC 5952 canonical format ("2001:db8::1")'
+BLOCK = {"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.0.0.1/24"]}}
+
+
+@pytest.mark.parametrize(
+    ("group", "plural", "obj", "expected"),
+    [
+        ("", "endpoints", {"subsets": [{"addresses": [{"ip": "10.0.0.1"}, {"ip": UPPER}]}]},
+         f"subsets[0].addresses[1].ip: {NOT_CANONICAL}"),
+        ("discovery.k8s.io", "endpointslices", {"endpoints": [{"addresses": [UPPER]}]},
+         f"endpoints[0].addresses[0]: {NOT_CANONICAL}"),
+        ("discovery.k8s.io", "endpointslices", {"addressType": "FQDN"},
+         "spec.addressType: FQDN endpoints are deprecated"),
+        ("networking.k8s.io", "networkpolicies", {"spec": {"egress": [{"to": [{}, BLOCK]}]}},
+         'spec.egress[0].to[1].ipBlock.except[0]: CIDR value "10.0.0.1/24" is ambiguous in this '
+         'context (should be "10.0.0.0/24" or "10.0.0.1/32"?)'),
+    ],
+)  # fmt: skip
+def test_unusual_addresses_get_warnings(group: str, plural: str, obj: Json, expected: str) -> None:
+    assert object_warnings.of_new(Resource(group, "v1", "", plural, True), obj) == [expected]
+
+
+def test_unusual_addresses_in_a_status_get_warnings() -> None:
+    pod = {"apiVersion": "v1", "kind": "Pod", "status": {"podIPs": [{"ip": UPPER}]}}
+    assert object_warnings.of_status(resource(pod), pod) == [
+        f"status.podIPs[0].ip: {NOT_CANONICAL}"
+    ]
