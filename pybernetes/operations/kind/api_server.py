@@ -18,6 +18,8 @@ FIXED = (
     *("etcd_servers", "etcd_ca", "etcd_cert", "etcd_key", "tls_ca", "tls_cert", "tls_key"),
     *("advertise_address", "advertise_port", "service_account_key", "component_endpoints"),
     *("metrics_targets", "controlled_pod_toleration_s", "resource_metrics_discovery", "addons"),
+    "emulated_version",
+    "load_balancer_cidr",
 )
 """The settings that the cluster chooses."""
 AUDIT_LOG = "logs/audit.log"
