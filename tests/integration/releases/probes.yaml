@@ -215,6 +215,12 @@ probes:
     status: {startTime: "2026-01-02T03:04:05Z", conditions: [{type: Suspended, status: "True"}]}
     update: {spec: {template: {spec: {nodeSelector: {a: b}}}}}
   Job status: {kind: batch/v1/jobs, since: 32, subresource: status, update: {status: {completedIndexes: "1"}}}
+  Job that is only Complete:
+    kind: batch/v1/jobs
+    since: 32
+    subresource: status
+    update: {status: {active: 1, conditions: [{type: Complete, status: "True"}]}}
+  negative Job counter: {kind: batch/v1/jobs, since: 31, subresource: status, update: {status: {active: -1}}}
 
   quota scope:
     kind: v1/resourcequotas
