@@ -71,3 +71,10 @@ def test_the_default_release_does_not_read_the_table():
         "print(release.serves('', 'pods'), release.warnings(['a']), 'tomllib' in sys.modules)"
     )
     assert subprocess.check_output([sys.executable, "-c", program]) == b"True ['a'] False\n"
+
+
+def test_no_warning_pattern_starts_with_a_wildcard():
+    """It would be tried at every position of a warning, which can quote a user's long value."""
+    patterns = Release(OLDEST).without("warnings")
+    assert patterns
+    assert [each for each in patterns if each.startswith((".", "\\", "[", "("))] == []
