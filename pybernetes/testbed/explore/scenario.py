@@ -37,6 +37,15 @@ class Target:
     """Waits for the cluster and the operator within a step."""
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class AssertedStep(Step):
+    """A step that is not over before its assertions have held."""
+
+    unmet: Callable[[], Awaitable[str]]
+    """Checks them once, and returns what is wrong, or ""."""
+    timeout_s: float
+
+
 @dataclass(frozen=True, slots=True)
 class Scenario:
     """What a user does to the cluster while the operator runs."""
@@ -47,6 +56,8 @@ class Scenario:
     """Installs what the operator needs, such as CRDs. Every run starts from its result."""
     code: tuple[str, ...] = ()
     """The lines that a normal test needs before it starts the operator."""
+    notes: tuple[str, ...] = ()
+    """What the report must say about the scenario."""
 
 
 Invariant = Callable[[Sequence[Json]], object]
