@@ -66,12 +66,14 @@ async def running(
     template: ClusterSpec,
     keys: Path,
     restore: Callable[[ClusterSpec], Awaitable[None]] | None = None,
+    node_flags: tuple[str, ...] = (),
 ) -> AsyncIterator[ClusterSpec]:
     """Run a new cluster for the duration of a block; yield its spec once it is ready.
 
     It gets free CIDRs and ports, regardless of `template`. Certificates are cached in the directory
     `keys` for the next cluster; SHARED_KEYS in it replace new ones. `restore` may write the store's
-    data before the start. Raises ClusterError if a service crashes, also during the block.
+    data before the start. Each node agent also gets `node_flags`. Raises ClusterError if a service
+    crashes, also during the block.
     """
     with ExitStack() as resources:
         spec = _allocate_addresses(preflight.with_node_groups(template), resources)
@@ -83,7 +85,7 @@ async def running(
         if restore is not None:
             await restore(spec)
         crashes = _Crashes()
-        services = _Services(spec, crashes)
+        services = _Services(spec, crashes, node_flags)
         try:
             for plan in plans:
                 services.start(plan, sockets[plan.name])
@@ -247,8 +249,9 @@ class _Services:
 
     environ: Mapping[str, str] = {}
 
-    def __init__(self, spec: ClusterSpec, crashes: _Crashes) -> None:
+    def __init__(self, spec: ClusterSpec, crashes: _Crashes, node_flags: tuple[str, ...]) -> None:
         self._spec = spec
+        self._node_flags = node_flags
         self._crashes = crashes
         self._all: dict[str, _Service] = {}
 
@@ -256,6 +259,8 @@ class _Services:
         return iter(self._all.values())
 
     def start(self, plan: Process, sockets: dict[str, socket.socket]) -> None:
+        if plan.name.startswith("node-"):
+            plan = replace(plan, flags=(*plan.flags, *self._node_flags))
         config: Any
         if plan.name == AUTOSCALER:
             from pybernetes.services.scheduler.autoscaler import app

@@ -45,7 +45,7 @@ async def _serve(descriptor: int, directory: Path) -> int:
     write_to(NullOutput())
     os.set_inheritable(descriptor, False)
     pool = Channel(*await asyncio.open_connection(sock=socket.socket(fileno=descriptor)))
-    host = Host(directory)
+    host = Host(directory, skip_probe_delays=True)
     try:
         with suppress(EOFError):
             await _host_clusters(pool, host)

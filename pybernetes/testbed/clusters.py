@@ -12,6 +12,8 @@ The pool has a fork server, which imports the services once and forks a worker f
 it is sent. A worker hosts one in-process cluster after another, and exchanges pickles with the
 pool. When the sockets close, as they do when the parent is killed, the workers stop their clusters
 and the server removes their files.
+
+Fake pods skip the delays of their probes here, so they are Ready once the cluster has settled.
 """
 
 import asyncio

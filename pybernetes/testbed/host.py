@@ -69,8 +69,9 @@ class Running:
 class Host:
     """The clusters in one directory. Call `close` after releasing all of them."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, *, skip_probe_delays: bool = False) -> None:
         self._directory = directory
+        self._fake_flags = ("--skip-probe-delays",) if skip_probe_delays else ()
         self._numbers = count(1)
         self._spare: Running | None = None
 
@@ -83,13 +84,14 @@ class Host:
         else:
             template, restore = origin, None
         template = replace(template, data_dir=self._directory / f"in-process-{next(self._numbers)}")
+        node_flags = self._fake_flags if template.runtime == "fake" else ()
         loop = asyncio.get_running_loop()
         up: asyncio.Future[ClusterSpec] = loop.create_future()
         clock, stopping = MovableClock(_clock_offset(origin)), asyncio.Event()
 
         async def live() -> None:
             use_cluster_clock(clock)
-            async with in_process.running(template, keys, restore) as spec:
+            async with in_process.running(template, keys, restore, node_flags) as spec:
                 up.set_result(spec)
                 await stopping.wait()
 

@@ -42,7 +42,7 @@ from .node.statistics import Statistics
 from .pods.actions import PodActions
 from .pods.manager import PodManager
 from .pods.policy_gate import PolicyGate
-from .pods.prober import NoProber, Prober
+from .pods.prober import InstantProber, NoProber, Prober
 from .pods.references import ReferenceReader
 from .pods.reporter import MirrorReporter
 from .pods.static import follow_static
@@ -141,7 +141,8 @@ def _with_simulator(
 
     config, runtime = actions.config, actions.runtime
     simulator = Simulator(config, runtime, client, informers, pods, actions.addresses)
-    return replace(actions, prober=NoProber(runtime, config.release), simulator=simulator)
+    prober = (InstantProber if config.skip_probe_delays else NoProber)(runtime, config.release)
+    return replace(actions, prober=prober, simulator=simulator)
 
 
 def _connect(

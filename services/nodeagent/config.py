@@ -58,6 +58,9 @@ class Config(ReleaseOptions):
     runtime: str = option(
         "auto", "container runtime: auto (Docker if available), process, docker or cri"
     )
+    skip_probe_delays: bool = option(
+        False, "with --runtime fake, probes have succeeded as soon as their container runs"
+    )
     cri_socket: str = option(
         "unix:///run/containerd/containerd.sock", "containerd or CRI-O endpoint for --runtime cri"
     )
@@ -120,6 +123,8 @@ class Config(ReleaseOptions):
         if self.shutdown_on_sigterm not in ("auto", "always", "never"):
             value = self.shutdown_on_sigterm
             raise ValueError(f'--shutdown-on-sigterm: Unsupported value: "{value}"')
+        if self.skip_probe_delays and self.runtime != "fake":
+            raise ValueError("--skip-probe-delays: needs --runtime fake")
         if self.vxlan not in ("auto", "always"):
             raise ValueError(
                 f'--vxlan: Unsupported value: "{self.vxlan}": supported values: "auto", "always"'

@@ -11,7 +11,7 @@ from pybernetes.machinery.releases import DEFAULT, Release
 
 from ..boundaries import contained, raise_if_exhausted
 from ..core.pods.environment import ConfigError, probe_command
-from ..core.pods.probes import Kind, Verdict
+from ..core.pods.probes import Kind, Verdict, of
 from ..runtime.protocol import ContainerRuntime, StartError
 from . import connections, grpc_probe, http_probe
 from .counts import Counts, probe_labels
@@ -33,6 +33,10 @@ class Prober:
         self._runtime = runtime
         self.socket_for = runtime.socket_for
         self.counts = Counts()
+
+    def known_verdicts(self, container: Container) -> dict[Kind, Verdict]:
+        """Return the verdicts that a running container has without being probed."""
+        return {}
 
     async def perform(
         self, uid: str, container: Container, probe: Probe, ip: str, timeout_s: float
@@ -110,6 +114,13 @@ class NoProber(Prober):
 
     async def run(self, uid: str, name: str, command: Sequence[str]) -> Result:
         return True, ""
+
+
+class InstantProber(NoProber):
+    """A fake prober that waits for neither initialDelaySeconds nor successThreshold."""
+
+    def known_verdicts(self, container: Container) -> dict[Kind, Verdict]:
+        return {kind: Verdict(passing=True) for kind in of(container)}
 
 
 async def probe_loop(

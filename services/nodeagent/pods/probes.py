@@ -96,8 +96,9 @@ class PodProbes:
     def _begin(
         self, pod: Pod, observed: Observed, container: Container, run_id: str
     ) -> _ProbeState:
+        restored = _restored_verdicts(pod, container, run_id)
         state = self._states[container.name] = _ProbeState(
-            run_id, _restored_verdicts(pod, container, run_id)
+            run_id, restored | self._prober.known_verdicts(container)
         )
         if pod.metadata.deletion_timestamp is not None:
             return state  # as in the kubelet, a terminating pod is not probed

@@ -12,7 +12,7 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from pybernetes.api.core_v1 import ConfigMap, Node
+from pybernetes.api.core_v1 import ConfigMap, Node, Pod
 from pybernetes.client import connect
 from pybernetes.cluster import run_dir
 from pybernetes.cluster.spec import ClusterError
@@ -228,6 +228,29 @@ def test_the_marker_works_rootless_and_explains_bad_arguments(pytester: pytest.P
             "E *isolation: Invalid value: 'namespace'*",
         ]
     )
+
+
+async def test_the_pods_of_a_pool_skip_probe_delays_but_follow_rules(pyb_factory: Clusters) -> None:
+    probe = {"tcpSocket": {"port": 80}, "initialDelaySeconds": 600}
+    probes = {"startupProbe": probe, "readinessProbe": probe | {"successThreshold": 9}}
+
+    def pod(name: str, ready: str = "0s") -> Json:
+        metadata = {"name": name, "annotations": {"simulated.pybernetes.io/ready": ready}}
+        spec = {"containers": [{"name": "c", "image": "any", **probes}]}
+        return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
+
+    with pyb_factory(runtime="fake") as cluster:
+        pyb = cluster.namespace()
+        pyb.apply(pod("copied"))
+        taken = pyb.snapshot()
+        assert not pyb.get(Pod, "copied").status.container_statuses[0].ready
+    async with ClusterPool() as pool, pool.fresh(taken) as spec, connect(spec.kubeconfig) as client:
+        for each in (pod("new"), pod("held", "never"), pod("slow", "10m")):
+            await client.create(Pod, each, taken.namespace)
+        await settling.settle(spec)
+        pods = (await client.list(Pod, taken.namespace)).items
+    ready = {each.metadata.name for each in pods if each.status.container_statuses[0].ready}
+    assert ready == {"copied", "new"}
 
 
 async def test_a_pool_runs_copies_at_once_and_leaves_no_files(tmp_path, monkeypatch) -> None:
