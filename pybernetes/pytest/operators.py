@@ -7,17 +7,17 @@ from contextlib import AsyncExitStack
 from functools import wraps
 from os import PathLike
 from pathlib import Path
-from typing import Any, ParamSpec
+from typing import TYPE_CHECKING, Any, ParamSpec
 
-from pybernetes.cluster.ports import free_port
-from pybernetes.testbed import accounts
 from pybernetes.testbed import operator as testbed
 from pybernetes.testbed.operator import CONNECT_S, QUIET_S, STOP_S, Command
-from pybernetes.testbed.webhooks import Webhooks
 
 from .faults import faults_and_log
 from .namespace import Namespace
 from .teardown import Started
+
+if TYPE_CHECKING:
+    from pybernetes.testbed.launch import Settings
 
 P = ParamSpec("P")
 
@@ -33,8 +33,12 @@ class _Handle:
         await self._operator.kill()
         has_rivals = any(each.operator.is_running for each in self._cluster.operators)
         admin = None if has_rivals else (await self._cluster.access()).connection
-        port = self._started.webhooks.port if self._started.webhooks else 0
-        await self._operator.start(timeout_s, admin=admin, webhook_port=port)
+        await self._operator.start(timeout_s, admin=admin)
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """What `deploy` has left out of the project's files, or has no effect."""
+        return tuple(self._operator.notes)
 
     @property
     def is_running(self) -> bool:
@@ -99,6 +103,9 @@ async def operator(
     self: Namespace[Any],
     command: Command,
     *,
+    deploy: str | PathLike[str] | None = None,
+    deployment: str = "",
+    host_network: bool = False,
     service_account: str = "",
     env: Mapping[str, str] | None = None,
     cwd: str | PathLike[str] | None = None,
@@ -115,43 +122,67 @@ async def operator(
     gets WEBHOOK_PORT (`webhook_port`, or a free one) and WEBHOOK_CERT_DIR. `settle` waits until it
     has been idle for `quiet_s`. Raises AssertionError with its output if it exits, or has not
     connected after `timeout_s`.
-    """
-    from pybernetes.testbed.proxy.server import FaultProxy  # slow to import
 
-    cluster = self.cluster
-    if webhook_port and not (webhook_service and 0 < webhook_port < 1 << 16):
-        raise ValueError(f"webhook_port: {webhook_port}: must be a port, and needs webhook_service")
-    if webhook_service and cluster.spec is None:
-        raise ValueError("webhook_service: needs a cluster on this machine, outside Docker")
-    client = (await cluster.access()).client
-    async with AsyncExitStack() as stack:
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=cluster.directory)))
-        upstream = await accounts.of_operator(
-            cluster.kubeconfig, directory, cluster.authority, client, service_account, self.name
+    `deploy` is a kustomization, a chart or rendered YAML. It is installed, and the command runs in
+    place of the pod of its Deployment, or of `deployment`: `NAME` or `NAME/CONTAINER`. It then has
+    a network of its own, unless `host_network` is set.
+    """
+    from pybernetes.testbed.launch import Settings  # slow to import
+
+    cluster, project = self.cluster, None
+    if deploy is not None:
+        from pybernetes.testbed.deploy import read
+
+        project = await asyncio.to_thread(
+            read, Path(deploy), deployment=deployment, namespace=self.name
         )
-        faults, log = faults_and_log(self)
-        proxy = await stack.enter_async_context(FaultProxy(upstream, faults=faults, log=log))
-        webhooks = None
-        if webhook_service:
-            port = webhook_port or free_port()
-            webhooks = Webhooks(client, webhook_service, directory / "webhooks", port)
-            env = {**webhooks.variables, **(env or {})}
-        program = testbed.Operator(
-            command, proxy, env=env, cwd=None if cwd is None else Path(cwd), quiet_s=quiet_s
-        )
-        stack.push_async_callback(program.stop)
-        started = Started(self, program, webhooks, stack.pop_all())
+    elif deployment:
+        raise ValueError("deployment: needs deploy")
+    elif not webhook_service:  # it needs no certificates, and may share files with the test
+        env = {"TMPDIR": tempfile.gettempdir(), **(env or {})}
+    directory = None if cwd is None else Path(cwd)
+    settings = Settings(
+        project, service_account, env, directory, webhook_service, webhook_port, host_network
+    )
+    if settings.has_webhooks and cluster.spec is None:
+        subject = "deploy: a webhook" if project else "webhook_service:"
+        raise ValueError(f"{subject} needs a cluster on this machine, outside Docker")
+    started = await _launched(self, command, settings, quiet_s)
     cluster.operators.append(started)  # also if it fails: for the report and the cleanup
     started.held.callback(cluster.operators.remove, started)
     handle = Operator(self, started)
     try:
-        if webhooks is not None:
-            await webhooks.redirect()
         await handle._restart(timeout_s)
     except (testbed.OperatorError, asyncio.CancelledError):
-        await program.kill()
+        await started.operator.kill()
         raise
     return handle
+
+
+async def _launched(
+    namespace: Namespace[Any], command: Command, settings: "Settings", quiet_s: float
+) -> Started:
+    from pybernetes.testbed.launch import launch
+
+    cluster, held = namespace.cluster, AsyncExitStack()
+    if settings.deploy:  # unlike `install`, this records what the teardown must delete
+        await namespace.apply(*settings.deploy.objects, force=True)
+    faults, log = faults_and_log(namespace)
+    launching = launch(
+        command,
+        settings,
+        (await cluster.access()).connection,
+        kubeconfig=cluster.kubeconfig,
+        ca_dir=cluster.authority,
+        namespace=namespace.name,
+        faults=faults,
+        log=log,
+        quiet_s=quiet_s,
+    )
+    program = await held.enter_async_context(launching)
+    program.notes = settings.deploy.notes if settings.deploy else ()
+    held.push_async_callback(program.stop)
+    return Started(namespace, program, held)
 
 
 def _as_async(

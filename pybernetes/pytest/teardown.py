@@ -12,7 +12,7 @@ from pybernetes.machinery import errors
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json, Resource
 from pybernetes.testbed.operator import Operator, first_of, release_leadership
-from pybernetes.testbed.webhooks import ADMISSION, CRDS, Webhooks
+from pybernetes.testbed.webhooks import ADMISSION, CRDS
 
 from . import waiting
 from .access import Access
@@ -37,7 +37,6 @@ class Started:
 
     namespace: object
     operator: Operator
-    webhooks: Webhooks | None
     held: AsyncExitStack
 
 
@@ -73,8 +72,8 @@ async def close(namespace: _Namespace, *, keep_objects: bool = False) -> None:
     async with AsyncExitStack() as stack:
         for each in teardown.operators:
             stack.push_async_callback(each.held.aclose)
-            if each.webhooks is not None:
-                stack.push_async_callback(each.webhooks.restore)
+            if each.operator.webhooks is not None:
+                stack.push_async_callback(each.operator.webhooks.restore)
             for fault in each.operator.proxy.faults.all:
                 each.operator.proxy.faults.remove(fault)
         if keep_objects:
@@ -123,8 +122,8 @@ class _Teardown:
         for each in self.operators:
             for name in await self._webhooks_of_this_test(each):
                 await self._delete(name)
-            if each.webhooks is not None:
-                await each.webhooks.suspend()
+            if each.operator.webhooks is not None:
+                await each.operator.webhooks.suspend()
         if self.operators and len(self.operators) == len(self._cluster.operators):
             connection = (await self._cluster.access()).connection
             await release_leadership(connection, self.operators[0].operator.proxy.log)
@@ -137,9 +136,11 @@ class _Teardown:
             for resource in ADMISSION
             if each.resource == resource.plural
         ]
-        for resource, obj in started.webhooks.originals if started.webhooks else ():
-            if resource in ADMISSION and _revision(obj) > self._namespace.revision > 0:
-                found.append((resource, obj["metadata"]["name"], ""))
+        if webhooks := started.operator.webhooks:
+            found += [(resource, name, "") for resource, name in webhooks.created]
+            for resource, obj in webhooks.originals:
+                if resource in ADMISSION and _revision(obj) > self._namespace.revision > 0:
+                    found.append((resource, obj["metadata"]["name"], ""))
         return found
 
     async def _resources(self) -> list[Resource]:

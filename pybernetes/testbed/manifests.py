@@ -15,6 +15,13 @@ Manifest = Mapping[str, Any] | msgspec.Struct | str | PathLike[str]
 
 SUFFIXES = (".yaml", ".yml", ".json")
 """The suffixes of the files that are read from a directory, as in kubectl."""
+TEMPLATES = {
+    "kustomization.yaml": "kustomization",
+    "kustomization.yml": "kustomization",
+    "Kustomization": "kustomization",
+    "Chart.yaml": "chart",
+}
+"""The files that mark a directory which must be rendered."""
 
 _TEXT = "a text"
 
@@ -28,6 +35,17 @@ def objects(manifest: Manifest) -> Iterator[Json]:
     if not trees:
         raise ValueError(f"{_TEXT if _is_text(manifest) else manifest}: no objects to apply")
     yield from [each for source, tree in trees for each in _flattened(source, tree)]
+
+
+def parse(source: str, text: bytes) -> list[Json]:
+    """Return the objects of YAML text, which errors call `source`. Raises ValueError."""
+    trees = [(where, tree) for where, tree in _documents(source, text) if tree is not None]
+    return [each for where, tree in trees for each in _flattened(where, tree)]
+
+
+def template_kind(directory: Path) -> str:
+    """Return "kustomization", "chart" or ""."""
+    return next((kind for name, kind in TEMPLATES.items() if (directory / name).is_file()), "")
 
 
 def _flattened(source: str, tree: Any) -> Iterator[Json]:
@@ -55,8 +73,22 @@ def _trees(manifest: Manifest) -> Iterator[tuple[str, Any]]:
     elif _is_text(manifest):
         yield from _documents(_TEXT, str(manifest))
     else:
-        for file in _files(Path(manifest)):
-            yield from _documents(str(file), file.read_bytes())
+        # These come first, so that the error is not about a patch or a values file.
+        for file in sorted(_files(Path(manifest)), key=lambda each: each.name not in TEMPLATES):
+            documents = _documents(str(file), file.read_bytes())
+            if file.name in TEMPLATES and not any(_is_for_a_cluster(e) for _, e in documents):
+                raise ValueError(
+                    f"{file.parent}: is a {TEMPLATES[file.name]}, not plain manifests. Render it"
+                    " first, or if it installs the operator, pass it as --deploy (in Python,"
+                    " deploy=)"
+                )
+            yield from documents
+
+
+def _is_for_a_cluster(tree: Any) -> bool:
+    """Tell an object, such as Flux's Kustomization, from the configuration of a tool."""
+    has_kind = isinstance(tree, Mapping) and "kind" in tree and "apiVersion" in tree
+    return has_kind and not str(tree["apiVersion"]).startswith("kustomize.config.k8s.io/")
 
 
 def _documents(source: str, text: str | bytes) -> list[tuple[str, Any]]:

@@ -1,6 +1,6 @@
 """An operator under test: a program behind a fault proxy, which can be killed and awaited.
 
-    async with FaultProxy(kubeconfig) as proxy, Operator(["./manager"], proxy) as operator:
+    async with launch(["./manager"], settings, connection, ...) as operator:
         await operator.start()
         await settle([operator], components.settle, timeout_s=60)
 
@@ -18,7 +18,8 @@ import signal
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
@@ -28,10 +29,12 @@ from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.machinery import errors
 
 from .core.requests import Request, RequestLog
-from .process import Process
+from .process import ON_THE_HOST, Process
 
 if TYPE_CHECKING:
     from .proxy.server import FaultProxy
+    from .sandbox import Sandbox
+    from .webhooks import Redirection
 
 QUIET_S = 0.3
 """Longer than the usual short timers: client-go polls its caches every 0.1 s, and its default rate
@@ -48,6 +51,10 @@ LAST_ROUND_S = 5.0
 """The least time for the cluster to settle, so that it is not blamed for a busy operator."""
 OUTPUT_BYTES_MAX = 1 << 20
 LINES_SHOWN, LINE_CHARS_MAX, REQUESTS_SHOWN = 40, 500, 10
+TERMINAL_ESCAPE = re.compile(
+    r"\x1b(\[[0-?]*[ -/]*[@-~]?|[\]PX^_][^\x07\x1b\n]*(\x07|\x1b\\)?|[ -/]*[0-~]?)"
+)
+"""A control sequence, control string or other escape sequence of ECMA-48, or the start of one."""
 
 Command = Sequence[str | os.PathLike[str]]
 
@@ -64,7 +71,8 @@ class Operator:
     """Runs a command with the KUBECONFIG of a proxy. Leaving `async with` kills it.
 
     `env` is added to this process's environment. As in a pod, `$(NAME)` in it or in the command is
-    replaced by that variable. A fault that kills the operator leaves it down.
+    replaced by that variable. A fault that kills the operator leaves it down. `ports` are those of
+    its webhooks.
     """
 
     def __init__(
@@ -75,15 +83,21 @@ class Operator:
         env: Mapping[str, str] | None = None,
         cwd: Path | None = None,
         quiet_s: float = QUIET_S,
+        sandbox: "Sandbox | None" = None,
+        ports: Sequence[int] = (),
     ) -> None:
-        if isinstance(command, str | os.PathLike) or not command:
-            raise ValueError(f"command: must be a list of a program and its arguments: {command!r}")
+        check_command(command)
         if "KUBECONFIG" in (env or {}):
             raise ValueError("env: must not set KUBECONFIG; the operator gets one of its own")
         if not 0 < quiet_s < math.inf:
             raise ValueError(f"quiet_s: must be a positive number, not {quiet_s!r}")
         self.proxy = proxy
         self.quiet_s = quiet_s
+        self.webhooks: Redirection | None = None
+        """Those that have been sent to it."""
+        self.notes: Sequence[str] = ()
+        """Further lines for its report."""
+        self._sandbox, self._ports = sandbox, ports
         self._env = {"PYTHONUNBUFFERED": "1", **os.environ, "KUBECONFIG": str(proxy.kubeconfig)}
         for name in ("KUBERNETES_SERVICE_HOST", "KUBERNETES_SERVICE_PORT"):
             self._env.pop(name, None)  # in a pod, clients would prefer that pod's cluster
@@ -121,8 +135,8 @@ class Operator:
 
     @property
     def output(self) -> str:
-        """The last megabyte of standard output and standard error, of all its runs."""
-        return self._output.decode(errors="replace")
+        """The last megabyte of standard output and standard error, of all its runs, as text."""
+        return TERMINAL_ESCAPE.sub("", self._output.decode(errors="replace"))
 
     async def start(
         self,
@@ -131,7 +145,7 @@ class Operator:
         admin: Connection | None = None,
         webhook_port: int = 0,
     ) -> None:
-        """Start a process, and wait for its first request and its port. Raises OperatorError.
+        """Start a process, and wait for its first request and its ports. Raises OperatorError.
 
         With `admin`, the leadership of earlier processes is released first.
         """
@@ -142,31 +156,38 @@ class Operator:
             self._append(f"--- restarted after it {self._ending()} ---\n".encode())
         if admin is not None:
             await release_leadership(admin, self.proxy.log)
+        ports = [webhook_port] if webhook_port else list(self._ports)
         self._started_at, self._is_starting = time.monotonic(), True
         try:
-            self._process = process = Process(self.command, self._env, self._cwd, self._append)
-            self._is_wanted = True
+            with self._sandbox.reaper() if self._sandbox else nullcontext(ON_THE_HOST) as reaper:
+                process = Process(self.command, self._env, self._cwd, self._append, reaper)
+            self._process, self._is_wanted = process, True
             await process.started()
         except OSError as error:
             self._is_wanted = False
             raise OperatorError(f"cannot run {shlex.join(self.command)}: {error}") from None
         try:
             async with asyncio.timeout(timeout_s):
-                await first_of(self._ready(webhook_port), process.ended(None))
+                await first_of(self._ready(ports), process.ended(None))
         except TimeoutError:
             problem = "made no request (it must use the kubeconfig that $KUBECONFIG names)"
-            if self.proxy.is_connected.is_set():
-                problem = f"does not listen on {LOOPBACK}:{webhook_port}, its $WEBHOOK_PORT"
+            if self.proxy.is_connected.is_set() and ports:
+                problem = f"does not listen on {LOOPBACK}:{ports[0]}, its $WEBHOOK_PORT"
             await self.kill()
             raise OperatorError(
                 f"after {timeout_s:g} s, the operator {problem}\n{self.report()}"
             ) from None
         self.check()
 
-    async def _ready(self, port: int) -> None:
+    async def _ready(self, ports: list[int]) -> None:
+        """Wait for its first request, and remove each port once it is open."""
         await self.proxy.is_connected.wait()
-        while port and not await is_listening(LOOPBACK, port):  # noqa: ASYNC110 (there is no event)
-            await asyncio.sleep(SAMPLE_S)
+        is_open = self._sandbox.is_listening if self._sandbox else partial(is_listening, LOOPBACK)
+        while ports:
+            if await is_open(ports[0]):
+                del ports[0]
+            else:
+                await asyncio.sleep(SAMPLE_S)  # there is no event
 
     def _kill(self) -> None:
         self._is_wanted = False
@@ -251,7 +272,7 @@ class Operator:
     def report(self) -> str:
         """Return its command and state, the refused requests, and the end of its output."""
         state = "is running" if self.exit_code is None else self._ending()
-        parts = [f"Operator `{shlex.join(self.command)}` {state}."]
+        parts = [f"Operator `{shlex.join(self.command)}` {state}.", *self.notes]
         if refused := [each for each in self.proxy.requests if each.code >= 400]:
             parts += ["Refused requests:", counted(refused)]
         lines = self.output.splitlines()
@@ -266,6 +287,12 @@ class Operator:
         if requests := [each for each in self.requests_since(since) if not each.is_heartbeat]:
             return f"It keeps making requests:\n{counted(requests)}"
         return "It keeps using the CPU, receiving watch events, or waiting for a response."
+
+
+def check_command(command: Command) -> None:
+    """Raise ValueError unless it is a list of words."""
+    if isinstance(command, str | os.PathLike) or not command:
+        raise ValueError(f"command: must be a list of a program and its arguments: {command!r}")
 
 
 def _expanded(text: str, env: Mapping[str, str]) -> str:

@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from . import reaper
 
@@ -16,6 +17,17 @@ START_S = 60.0
 """How long the reaper may take to start the program, or to kill its descendants."""
 RESTING = (b"S", b"I", b"Z", b"X")
 """The thread states of proc(5) in which a thread neither runs nor waits for a CPU or a disk."""
+PYTHON = (sys.executable, "-I", "-S")
+
+
+class Reaper(NamedTuple):
+    """A reaper's script with its own arguments, and the descriptors that it inherits."""
+
+    arguments: tuple[str, ...] = (reaper.__file__,)
+    descriptors: tuple[int, ...] = ()
+
+
+ON_THE_HOST = Reaper()
 
 
 class Process:
@@ -27,6 +39,7 @@ class Process:
         env: Mapping[str, str],
         cwd: Path | None,
         on_output: Callable[[bytes], None],
+        parent: Reaper = ON_THE_HOST,
     ) -> None:
         """Start the command. Raises OSError if `cwd` does not exist."""
         self.pid = 0
@@ -36,7 +49,8 @@ class Process:
         self._failure = ""
         self._started, self._ended = asyncio.Event(), asyncio.Event()
         self._reaper = subprocess.Popen(
-            (sys.executable, "-I", "-S", reaper.__file__, *command),
+            (*PYTHON, *parent.arguments, *command),
+            pass_fds=parent.descriptors,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,

@@ -51,14 +51,16 @@ def _kill_when_orphaned(pid: int) -> None:
     send(-pid, SIGKILL)
 
 
-def _report(line: object) -> None:
+def report(line: object) -> None:
+    """Send a line to the parent."""
     try:  # noqa: SIM105
         os.write(1, f"{line}\n".encode())
     except BrokenPipeError:
         pass  # the parent is dead, and the command must still be killed
 
 
-def _main(command: list[str]) -> None:
+def main(command: list[str]) -> None:
+    """Run the command until it and its descendants are gone."""
     if sys.platform == "linux":  # adopt the descendants that leave the process group
         import ctypes
 
@@ -69,9 +71,9 @@ def _main(command: list[str]) -> None:
             command[0], command, os.environ, file_actions=files, setpgroup=0, setsigdef=[SIGPIPE]
         )
     except OSError as error:
-        _report(error.strerror)
+        report(error.strerror)
         return
-    _report(pid)
+    report(pid)
     _thread.start_new_thread(_kill_when_orphaned, (pid,))
     while (exited := os.wait())[0] != pid:
         pass
@@ -80,8 +82,8 @@ def _main(command: list[str]) -> None:
         for orphan in orphans:
             send(orphan, SIGKILL)
         os.wait()
-    _report(os.waitstatus_to_exitcode(exited[1]))
+    report(os.waitstatus_to_exitcode(exited[1]))
 
 
 if __name__ == "__main__":
-    _main(sys.argv[1:])
+    main(sys.argv[1:])

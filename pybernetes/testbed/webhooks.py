@@ -2,8 +2,10 @@
 
 import base64
 import copy
-from collections.abc import Iterator
+import tempfile
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -12,9 +14,11 @@ from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.machinery import errors
 from pybernetes.machinery.resource import Json, Resource
 
+from .core.client_configs import ADMISSION_KINDS, ServicePort, client_configs, service_port
+
 ADMISSION = tuple(
     Resource("admissionregistration.k8s.io", "v1", kind, f"{kind.lower()}s", namespaced=False)
-    for kind in ("MutatingWebhookConfiguration", "ValidatingWebhookConfiguration")
+    for kind in ADMISSION_KINDS
 )
 CRDS = Resource(
     "apiextensions.k8s.io",
@@ -25,43 +29,64 @@ CRDS = Resource(
 )
 
 
-class Webhooks:
-    """A serving certificate and a port that stand in for the Service of that name."""
+@cache
+def certificate() -> Mapping[str, bytes]:
+    """Return the files of the serving certificate that this process gives to operators."""
+    from pybernetes.cluster.pki.issuer import issue, make_ca  # slow to import
 
-    def __init__(self, client: ObjectsClient, service: str, directory: Path, port: int) -> None:
-        from pybernetes.cluster.pki.issuer import issue, make_ca  # slow to import
+    with tempfile.TemporaryDirectory() as directory:
+        ca = make_ca(Path(directory), name="webhooks")
+        files = issue(ca, "operator", (), (LOOPBACK, "localhost"), Path(directory), file_name="tls")
+        return {each.name: each.read_bytes() for each in (files.ca, files.cert, files.key)}
 
-        self.port = port
-        self.variables = {"WEBHOOK_PORT": str(port), "WEBHOOK_CERT_DIR": str(directory)}
+
+class Redirection:
+    """The webhooks that are sent to one operator."""
+
+    def __init__(self, client: ObjectsClient) -> None:
         self.originals: list[tuple[Resource, Json]] = []
-        """The webhook configurations and CRDs that `redirect` changed, as they were before."""
+        """The webhook configurations and CRDs that were changed, as they were before."""
+        self.created: list[tuple[Resource, str]] = []
+        """The webhook configurations that were added, by name."""
         self._client = client
-        self._service = service
-        ca = make_ca(directory, name="webhooks")
-        issue(ca, service, (), (LOOPBACK, "localhost"), directory, file_name="tls")
-        self._ca_bundle = base64.b64encode(ca.file.read_bytes()).decode()
 
-    async def redirect(self) -> None:
-        """Send the Service's webhook calls to the host. Raises ValueError if it has none."""
+    async def add(self, trees: Sequence[Json], ports: Mapping[ServicePort, int]) -> None:
+        """Configure the webhooks of a `Deploy`, with ports of the host. Raises ValueError."""
+        for tree in copy.deepcopy(trees):
+            resource = next(each for each in (*ADMISSION, CRDS) if each.kind == tree["kind"])
+            name = tree["metadata"]["name"]
+            tree["metadata"].pop("namespace", None)
+            for config in client_configs(tree):
+                _point(config, ports[service_port(config)])
+            try:
+                with suppress(errors.NotFound):
+                    self.originals.append((resource, await self._client.get_raw(resource, name)))
+                    await self._write(resource, tree, _settings(resource, tree))
+                    continue
+                self.created.append((resource, name))
+                await self._client.create_raw(resource, tree)
+            except (errors.Invalid, errors.BadRequest) as error:
+                raise ValueError(f"deploy: {error.message}") from None
+
+    async def redirect(self, service: str, port: int) -> None:
+        """Send a Service's webhook calls to the host. Raises ValueError if it has none."""
         others = set()
         for resource in (*ADMISSION, CRDS):
             for original in await self._client.list_raw(resource):
-                changed = copy.deepcopy(_settings(resource, original))
-                for config in _client_configs(resource, changed):
-                    if config["service"]["name"] != self._service:
-                        others.add(config["service"]["name"])
-                        continue
-                    path = config.pop("service").get("path", "")
-                    config["url"] = f"https://{LOOPBACK}:{self.port}{path}"
-                    config["caBundle"] = self._ca_bundle
-                if changed != _settings(resource, original):
+                tree = original | {"kind": resource.kind}
+                names = {each["service"]["name"] for each in client_configs(tree)}
+                others |= names
+                if service in names:
+                    for config in client_configs(tree := copy.deepcopy(tree)):
+                        if config["service"]["name"] == service:
+                            _point(config, port)
                     self.originals.append((resource, original))
-                    await self._write(resource, original, changed)
+                    await self._write(resource, original, _settings(resource, tree))
         if not self.originals:
             found = f"; there are webhooks for: {', '.join(sorted(others))}" if others else ""
             raise ValueError(
                 f"webhook_service: no webhook configuration or CRD refers to a Service named"
-                f' "{self._service}". Apply them before starting the operator{found}'
+                f' "{service}". Apply them before starting the operator{found}'
             )
 
     async def suspend(self) -> None:
@@ -72,7 +97,10 @@ class Webhooks:
                 await self._write(resource, original, lenient)
 
     async def restore(self) -> None:
-        """Undo `redirect` and `suspend`, in the objects that still exist."""
+        """Undo all changes, in the objects that still exist."""
+        while self.created:
+            with suppress(errors.NotFound):
+                await self._client.delete_raw(*self.created.pop())
         while self.originals:
             resource, original = self.originals.pop()
             await self._write(resource, original, _settings(resource, original))
@@ -90,8 +118,17 @@ def _settings(resource: Resource, obj: Json) -> Any:
     return obj["spec"].get("conversion", {}) if resource == CRDS else obj.get("webhooks", [])
 
 
-def _client_configs(resource: Resource, settings: Any) -> Iterator[Json]:
-    """Yield each clientConfig that names a Service."""
-    for webhook in [settings.get("webhook", {})] if resource == CRDS else settings:
-        if "service" in (config := webhook.get("clientConfig", {})):
-            yield config
+def _point(config: Json, port: int) -> None:
+    config["url"] = f"https://{LOOPBACK}:{port}{config.pop('service').get('path') or ''}"
+    config["caBundle"] = base64.b64encode(certificate()["ca.crt"]).decode()
+
+
+class Webhooks:
+    """A `Redirection` with its certificate, for a caller that does not use `launch`."""
+
+    def __init__(self, client: ObjectsClient, service: str, directory: Path, port: int) -> None:
+        directory.mkdir()
+        for name, content in certificate().items():
+            (directory / name).write_bytes(content)
+        self.variables = {"WEBHOOK_PORT": str(port), "WEBHOOK_CERT_DIR": str(directory)}
+        self.redirect = partial(Redirection(client).redirect, service, port)

@@ -1,0 +1,137 @@
+"""The reaper in a mount namespace of its own, and optionally a network namespace.
+
+    isolated_reaper.py DIRECTORY CHANNEL PORTS [COMMAND...]
+
+The command sees the files of DIRECTORY/files laid over the host's. With PORTS, which commas
+separate, it has only a loopback interface. The Unix socket CHANNEL then gets a listener for each
+port, and a new TCP socket of that network for each byte that it sends.
+
+Like the reaper, it imports little, and nothing of Pybernetes.
+"""
+
+import _socket
+import _thread
+import ctypes
+import os
+import struct
+import sys
+
+CLONE_NEWNS, CLONE_NEWUSER, CLONE_NEWNET = 0x00020000, 0x10000000, 0x40000000
+MS_BIND, MS_REC, MS_UNBINDABLE, MS_SLAVE = 1 << 12, 1 << 14, 1 << 17, 1 << 19
+SIOCSIFFLAGS, IFF_UP = 0x8914, 1
+FIRST_PORT = "/proc/sys/net/ipv4/ip_unprivileged_port_start"
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def _check(result: int, operation: str) -> None:
+    if result < 0:
+        raise OSError(number := ctypes.get_errno(), f"{operation}: {os.strerror(number)}")
+
+
+def _mount(source: str, target: str, flags: int, kind: bytes | None = None) -> None:
+    paths = os.fsencode(source), os.fsencode(target)
+    _check(_libc.mount(*paths, kind, ctypes.c_ulong(flags), None), f"mount {target}")
+
+
+def _unshare(kinds: int) -> None:
+    uid, gid = os.geteuid(), os.getegid()
+    if _libc.unshare(kinds) < 0:
+        _check(_libc.unshare(kinds | CLONE_NEWUSER), "unshare")
+        texts = {"setgroups": "deny", "uid_map": f"{uid} {uid} 1", "gid_map": f"{gid} {gid} 1"}
+        for name, text in texts.items():
+            with open(f"/proc/self/{name}", "wb") as file:
+                file.write(text.encode())
+
+
+def _bind(source: str, target: str) -> None:
+    """Make a file or directory appear in a tmpfs."""
+    if os.path.islink(source):
+        os.symlink(os.readlink(source), target)
+        return
+    if os.path.isdir(source):
+        os.mkdir(target)
+    else:
+        os.mknod(target)
+    _mount(source, target, MS_BIND | MS_REC)
+
+
+def _lay_over(files: str, view: str, directory: str) -> None:
+    """Add our entries of a directory, whose name ends with a slash, to the view of the host's."""
+    ours = {directory + name for name in os.listdir(files + directory)}
+    merged = {path for path in ours if os.path.isdir(path) and os.path.isdir(files + path)}
+    replaced = {path for path in ours if os.path.isfile(path) and os.path.isfile(files + path)}
+    if (new := ours - merged - replaced) or not ours:
+        # Mount points must not be created on the host, so a tmpfs gets all the entries.
+        _mount("tmpfs", view + directory, 0, b"tmpfs")
+        names = os.listdir(directory) if os.access(directory, os.R_OK) else ()
+        for path in ({directory + name for name in names} | ours) - new:
+            try:  # noqa: SIM105 (contextlib is slow to import)
+                _bind(path, view + path)
+            except (FileNotFoundError, PermissionError):
+                pass  # just deleted, or out of this user's reach anyway
+        for path in new:
+            _bind(files + path, view + path)
+    for path in replaced:
+        _mount(files + path, view + path, MS_BIND)
+    for path in merged:
+        _lay_over(files, view, f"{path}/")
+
+
+def _enter_view(directory: str) -> None:
+    cwd, view = os.getcwd(), f"{directory}/view"
+    os.makedirs(view, exist_ok=True)
+    _mount("", "/", MS_REC | MS_SLAVE)
+    _mount("/", view, MS_BIND | MS_REC)
+    _mount("", view, MS_UNBINDABLE)  # or it would contain itself
+    _lay_over(f"{directory}/files", view, "/")
+    os.chroot(view)
+    if os.path.isdir(cwd):  # a user may be in a directory whose parents are closed to them
+        os.chdir(cwd)
+
+
+def _send(channel: _socket.socket, sock: _socket.socket) -> None:
+    rights = (_socket.SOL_SOCKET, _socket.SCM_RIGHTS, struct.pack("i", sock.fileno()))
+    channel.sendmsg([b"."], [rights])
+    sock.close()
+
+
+def _hand_out_sockets(channel: _socket.socket) -> None:
+    try:
+        while channel.recv(1):
+            _send(channel, _socket.socket())
+    except ConnectionError:
+        pass  # the parent has ended
+
+
+def _isolate(directory: str, descriptor: str, ports: str) -> None:
+    channel = _socket.socket(fileno=int(descriptor))
+    os.set_inheritable(channel.fileno(), False)
+    _unshare(CLONE_NEWNS | (CLONE_NEWNET if ports else 0))
+    _enter_view(directory)
+    if ports:
+        any_socket, up = _socket.socket(), struct.pack("16sH22x", b"lo", IFF_UP)
+        _check(_libc.ioctl(any_socket.fileno(), SIOCSIFFLAGS, up), "set lo up")
+        if os.access(
+            FIRST_PORT, os.W_OK, effective_ids=True
+        ):  # as container runtimes do; it is this network's own
+            with open(FIRST_PORT, "wb") as file:
+                file.write(b"0")
+        for port in ports.split(","):
+            listener = _socket.socket()
+            listener.bind((b"127.0.0.1", int(port)))
+            listener.listen()
+            _send(channel, listener)
+        _thread.start_new_thread(_hand_out_sockets, (channel,))
+
+
+if __name__ == "__main__":
+    sys.path.append(os.path.dirname(__file__))
+    reaper = __import__("reaper")
+    try:
+        _isolate(*sys.argv[1:4])
+    except OSError as error:
+        reaper.report(f"cannot create its namespaces: {error}")
+        sys.exit(1)
+    if sys.argv[4:]:
+        reaper.main(sys.argv[4:])

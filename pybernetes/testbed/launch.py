@@ -1,0 +1,155 @@
+"""Prepares one copy of an operator: its credentials, fault proxy, files, ports and webhooks."""
+
+import os
+import tempfile
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pybernetes.client.connection import Connection
+from pybernetes.client.objects import ObjectsClient
+from pybernetes.cluster.ports import free_port
+from pybernetes.machinery.dataclass import dataclass
+
+from . import accounts
+from .core.faults import Faults
+from .core.requests import RequestLog
+from .operator import QUIET_S, Command, Operator, check_command
+from .proxy.server import FaultProxy
+from .webhooks import Redirection, certificate
+
+if TYPE_CHECKING:
+    from .core.deployments import Deploy
+    from .sandbox import Sandbox
+
+CERTIFICATES = "k8s-webhook-server/serving-certs"
+"""Where controller-runtime looks, below $TMPDIR."""
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    """How an operator is run; see `pyb.operator`. Raises ValueError."""
+
+    deploy: "Deploy | None" = None
+    service_account: str = ""
+    env: Mapping[str, str] | None = None
+    cwd: Path | None = None
+    webhook_service: str = ""
+    webhook_port: int = 0
+    host_network: bool = False
+
+    def __post_init__(self) -> None:
+        if self.deploy and self.webhook_service:
+            raise ValueError("webhook_service: not with deploy, which finds the webhooks itself")
+        if self.host_network and not self.deploy:
+            raise ValueError("host_network: needs deploy; without it, the host's network is used")
+        if self.webhook_port and not (self.has_webhooks and 0 < self.webhook_port < 1 << 16):
+            raise ValueError(
+                f"webhook_port: {self.webhook_port}: must be a port, and needs webhook_service, or"
+                " deploy with webhooks"
+            )
+
+    @property
+    def has_webhooks(self) -> bool:
+        """Whether the API server is to call the operator."""
+        return bool(self.webhook_service or (self.deploy and self.deploy.webhooks))
+
+    @property
+    def is_exclusive(self) -> bool:
+        """Whether only one copy can run at a time, because it has fixed ports on the host."""
+        if self.deploy is None:
+            return bool(self.webhook_port)
+        from .sandbox import can_isolate
+
+        return self.host_network or not can_isolate()
+
+
+@asynccontextmanager
+async def launch(
+    command: Command,
+    settings: Settings,
+    connection: Connection,
+    *,
+    kubeconfig: Path,
+    ca_dir: Path | None,
+    namespace: str,
+    faults: Faults | None = None,
+    log: RequestLog | None = None,
+    quiet_s: float = QUIET_S,
+) -> AsyncIterator[Operator]:
+    """Yield an operator that has not started yet, and kill it afterwards. Raises ValueError.
+
+    `connection` and `kubeconfig` are the administrator's, and `settings.deploy` is installed. The
+    webhooks stay redirected; `Operator.webhooks` can undo that.
+    """
+    check_command(command)
+    deploy, account, client = settings.deploy, settings.service_account, connection.client
+    if deploy and not account:
+        account = f"{deploy.pod.metadata.namespace}/{deploy.pod.spec.service_account_name}"
+    async with AsyncExitStack() as stack:
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="pybernetes-run-")))
+        user = await accounts.of_operator(kubeconfig, directory, ca_dir, client, account, namespace)
+        proxy = await stack.enter_async_context(FaultProxy(user, faults=faults, log=log))
+        certificates = directory / "tmp" / CERTIFICATES
+        _write({certificates / name: content for name, content in certificate().items()})
+        env, sandbox = {"TMPDIR": str(directory / "tmp")}, None
+        targets = deploy.ports if deploy else {}
+        targets = {service: settings.webhook_port or port for service, port in targets.items()}
+        ports = sorted(set(targets.values()))
+        if settings.webhook_service:
+            ports = [settings.webhook_port or free_port()]
+        if ports:
+            env |= {"WEBHOOK_PORT": str(ports[0]), "WEBHOOK_CERT_DIR": str(certificates)}
+        if deploy:
+            command, variables, sandbox = await _pod(command, settings, client, proxy, directory)
+            env |= variables
+        if sandbox:
+            stack.push_async_callback(sandbox.aclose)
+        env |= settings.env or {}
+        if deploy and env.get("ENABLE_WEBHOOKS") == "false":  # kubebuilder's switch
+            ports = []
+        operator = Operator(
+            command, proxy, env=env, cwd=settings.cwd, quiet_s=quiet_s, sandbox=sandbox, ports=ports
+        )
+        if ports:
+            operator.webhooks = webhooks = Redirection(client)
+            async with AsyncExitStack() as on_failure:
+                on_failure.push_async_callback(webhooks.restore)
+                if deploy:
+                    on_host = {port: sandbox.publish(port) if sandbox else port for port in ports}
+                    routes = {service: on_host[port] for service, port in targets.items()}
+                    await webhooks.add(deploy.webhooks, routes)
+                else:
+                    await webhooks.redirect(settings.webhook_service, ports[0])
+                on_failure.pop_all()
+        yield await stack.enter_async_context(operator)
+
+
+async def _pod(
+    command: Command, settings: Settings, client: ObjectsClient, proxy: FaultProxy, directory: Path
+) -> tuple[Command, Mapping[str, str], "Sandbox | None"]:
+    """Write the container's files; return the whole command, its variables, and its sandbox."""
+    from .core import containers  # only `deploy` needs these
+    from .deploy import inputs_of
+    from .sandbox import Sandbox, can_isolate, place
+
+    assert settings.deploy is not None
+    inputs, sandbox = await inputs_of(settings.deploy, client, settings.env or {}), None
+    places = {path: place(directory, path) for path in inputs.files}
+    _write({places[path]: content for path, content in inputs.files.items()})
+    if can_isolate():
+        ports = [each.container_port for each in settings.deploy.container.ports]
+        ports += (*settings.deploy.ports.values(), settings.webhook_port)
+        sandbox = Sandbox(directory, proxy.kubeconfig, ports, host_network=settings.host_network)
+    else:
+        inputs = containers.outside_a_pod(inputs, {path: str(at) for path, at in places.items()})
+    command = containers.command_with([os.fspath(word) for word in command], inputs.arguments)
+    return command, {**inputs.env, **(sandbox.variables if sandbox else {})}, sandbox
+
+
+def _write(files: Mapping[Path, bytes | None]) -> None:
+    for path, content in files.items():
+        (path if content is None else path.parent).mkdir(parents=True, exist_ok=True)
+        if content is not None:
+            path.write_bytes(content)

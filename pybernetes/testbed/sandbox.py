@@ -1,0 +1,180 @@
+"""The namespaces in which an operator finds a pod's files, and has its ports to itself.
+
+Each process gets new ones from isolated_reaper.py, which passes sockets of its network to this
+process. Connections are relayed through those: outwards to the fault proxy, inwards to webhooks.
+"""
+
+import asyncio
+import base64
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cache, partial
+from pathlib import Path
+from typing import Any
+
+from pybernetes.cluster.spec import LOOPBACK
+from pybernetes.component import yaml_text
+from pybernetes.services.nodeagent.pods.connections import relay
+from pybernetes.services.nodeagent.runtime.localhost import connected
+
+from .operator import first_of
+from .process import PYTHON, START_S, Reaper
+
+ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
+HOSTS, API_HOST, API_PORT = "/etc/hosts", "kubernetes.default.svc", 443
+"""Some clients, such as kopf's, use this name and not $KUBERNETES_SERVICE_HOST."""
+SCRIPT = str(Path(__file__).with_name("isolated_reaper.py"))
+
+Connect = Callable[[], Awaitable[socket.socket]]
+
+
+def place(directory: Path, path: str) -> Path:
+    """Return where to write the file that the sandbox of a directory shows at a path."""
+    return directory / "files" / os.path.realpath(os.path.join("/", path)).lstrip("/")
+
+
+@cache
+def can_isolate() -> bool:
+    """Return whether the host allows network and mount namespaces."""
+    if sys.platform != "linux":
+        return False
+    ours, theirs = socket.socketpair()
+    with ours, theirs, tempfile.TemporaryDirectory() as directory:
+        place(Path(directory), ACCOUNT).mkdir(parents=True)
+        command = (*PYTHON, SCRIPT, directory, str(theirs.fileno()), "0")
+        trial = subprocess.run(
+            command, pass_fds=[theirs.fileno()], capture_output=True, timeout=START_S, check=False
+        )
+    return trial.returncode == 0
+
+
+class Sandbox:
+    """Where the processes of one operator run, one after the other. The caller calls `aclose`."""
+
+    def __init__(
+        self, directory: Path, kubeconfig: Path, ports: Collection[int], *, host_network: bool
+    ) -> None:
+        """`kubeconfig` is that of the fault proxy, and `ports` are known to be the operator's."""
+        self._directory, self._kubeconfig, self._host_network = directory, kubeconfig, host_network
+        self._proxy_port = self._write_account()
+        self._api_ports = {self._proxy_port, API_PORT}.difference(ports)
+        self.variables = {
+            "KUBERNETES_SERVICE_HOST": LOOPBACK,
+            "KUBERNETES_SERVICE_PORT": str(self._proxy_port),
+        }
+        if not host_network:
+            (hosts := place(directory, HOSTS)).parent.mkdir(parents=True, exist_ok=True)
+            hosts.write_text(f"{LOOPBACK} localhost {socket.gethostname()} {API_HOST}\n", "utf-8")
+        self._channel: socket.socket | None = None
+        self._turn = asyncio.Lock()
+        self._outwards: asyncio.Task[None] | None = None
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def _write_account(self) -> int:
+        """Write the ServiceAccount's files with the proxy's current token; return its port."""
+        tree: Any = yaml_text.read(self._kubeconfig, strict=False)
+        cluster, account = tree["clusters"][0]["cluster"], place(self._directory, ACCOUNT)
+        account.mkdir(parents=True, exist_ok=True)
+        (account / "ca.crt").write_bytes(base64.b64decode(cluster["certificate-authority-data"]))
+        (account / "token").write_text(tree["users"][0]["user"]["token"], "utf-8")
+        (account / "namespace").write_text(tree["contexts"][0]["context"]["namespace"], "utf-8")
+        return int(cluster["server"].rpartition(":")[2])
+
+    @contextmanager
+    def reaper(self) -> Iterator[Reaper]:
+        """Yield what the next process is started with."""
+        self._write_account()
+        if self._outwards is not None:
+            self._outwards.cancel()
+        ours, theirs = socket.socketpair()
+        ours.setblocking(False)
+        self._outwards = self._spawn(self._serve(ours), ours)
+        with theirs:
+            ports = "" if self._host_network else ",".join(map(str, self._api_ports))
+            arguments = (SCRIPT, str(self._directory), str(theirs.fileno()), ports)
+            yield Reaper(arguments, (theirs.fileno(),))
+
+    def publish(self, port: int) -> int:
+        """Return the port of the host that leads to a port of the operator."""
+        if self._host_network:
+            return port
+        listener = socket.create_server((LOOPBACK, 0))
+        self._spawn(self._forward(listener, partial(self._connect, port)), listener)
+        return int(listener.getsockname()[1])
+
+    async def is_listening(self, port: int) -> bool:
+        """Return whether the operator accepts a TCP connection."""
+        with suppress(OSError), await self._connect(port):
+            return True
+        return False
+
+    async def aclose(self) -> None:
+        """Close all listeners and connections."""
+        tasks = list(self._tasks)
+        for task in tasks:
+            task.cancel()
+        if tasks:
+            await asyncio.wait(tasks)
+
+    def _spawn(self, work: Coroutine[Any, Any, None], owned: socket.socket) -> asyncio.Task[None]:
+        # Not in a TaskGroup, which would have to be left by the task that entered it.
+        task = asyncio.ensure_future(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(lambda _: owned.close())
+        return task
+
+    async def _serve(self, channel: socket.socket) -> None:
+        # No listener comes with the host's network, or from a reaper that reports a failure.
+        with suppress(ConnectionError), ExitStack() as stack:
+            listeners = [stack.enter_context(await _receive(channel)) for _ in self._api_ports]
+            self._channel = channel
+            to_proxy = partial(_connect_on_host, self._proxy_port)
+            await first_of(*(self._forward(each, to_proxy) for each in listeners))
+
+    async def _connect(self, port: int) -> socket.socket:
+        if self._host_network:
+            return await _connect_on_host(port)
+        async with self._turn:
+            if self._channel is None:
+                raise ConnectionRefusedError
+            self._channel.send(b".")
+            sock = await _receive(self._channel)
+        return await connected(sock, LOOPBACK, port)
+
+    async def _forward(self, listener: socket.socket, connect: Connect) -> None:
+        listener.setblocking(False)
+        while True:
+            client, _ = await asyncio.get_running_loop().sock_accept(listener)
+            self._spawn(_relay(client, connect), client)
+
+
+async def _connect_on_host(port: int) -> socket.socket:
+    return await connected(socket.socket(), LOOPBACK, port)
+
+
+async def _relay(client: socket.socket, connect: Connect) -> None:
+    with suppress(OSError), await connect() as server:  # the client reports a closed connection
+        for each in (client, server):
+            each.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        await relay(client, server, socket.SHUT_WR)
+
+
+async def _receive(channel: socket.socket) -> socket.socket:
+    """Return the next socket that a reaper sends. Raises ConnectionError if it has ended."""
+    loop, is_readable, number = asyncio.get_running_loop(), asyncio.Event(), channel.fileno()
+    loop.add_reader(number, is_readable.set)
+    try:
+        await is_readable.wait()
+    finally:
+        loop.remove_reader(number)
+    _, descriptors, _, _ = socket.recv_fds(channel, 1, 1)
+    if not descriptors:
+        raise ConnectionResetError
+    os.set_inheritable(descriptors[0], False)
+    return socket.socket(fileno=descriptors[0])
