@@ -1,26 +1,23 @@
 """A directory of YAML files as a scenario. docs/explore.md describes the layout."""
 
-import asyncio
 import json
 import re
 from collections.abc import AsyncGenerator, Sequence
-from contextlib import aclosing
 from functools import partial
 from pathlib import Path
 
-from pybernetes.client.objects import ObjectsClient, PatchType
-from pybernetes.client.resources import UnknownResource
+from pybernetes.client.connection import Connection
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import ApiError
-from pybernetes.machinery.resource import Json, Resource
+from pybernetes.machinery.resource import Json
 
-from . import manifests
+from . import applying, manifests
 from .core.report import Step
-from .explore.scenario import ExploreError, Scenario, Target
+from .explore.scenario import Scenario, Target
+from .kuttl import layout
+from .writes import CRD, blaming, send
 
 SETUP = "setup"
-ESTABLISHED_S = 30.0
-CRD = "CustomResourceDefinition"
+CHAINSAW = "chainsaw.kyverno.io/"
 INSTALLED_FIRST = ("Namespace", CRD)
 
 
@@ -56,22 +53,27 @@ def _quoted(text: str) -> str:
 
 def read(directory: Path) -> tuple[list[File], list[File]]:
     """Return the files of the setup, and the steps. Raises ValueError and OSError."""
-    setup: list[File] = []
     steps = []
     for path in _entries(directory):
         if not path.is_dir():
             steps.append(_file(path))
-        elif path.name == SETUP:
-            for entry in _entries(path):
-                setup += map(_file, _entries(entry) if entry.is_dir() else [entry])
-        elif _entries(path):
+        elif path.name != SETUP and _entries(path):
             raise ValueError(f"{path}: a scenario's only subdirectory is {SETUP}")
     if not steps:
         raise ValueError(f"{directory}: no steps; a step is a file such as 1-create.yaml")
-    for file in setup:
+    return _read_setup(directory / SETUP), steps
+
+
+def _read_setup(directory: Path) -> list[File]:
+    entries = _entries(directory) if directory.is_dir() else []
+    paths = [path for each in entries for path in (_entries(each) if each.is_dir() else [each])]
+    for path in paths:
+        if path.name in manifests.TEMPLATES:
+            _file(path)  # its error advises --deploy, unlike that of a patch beside it
+    for file in (files := [*map(_file, paths)]):
         if file.is_deletion:
             raise ValueError(f"{file.path}: only a step can delete objects, not the setup")
-    return setup, steps
+    return files
 
 
 def _entries(directory: Path) -> list[Path]:
@@ -104,11 +106,39 @@ def _file(path: Path) -> File:
     return file
 
 
-def scenario_of(directory: Path) -> Scenario:
-    """Read a scenario. Raises ValueError and OSError."""
+def scenario_of(directory: Path, *, is_deployed: bool = False) -> Scenario:
+    """Read a plain scenario or a kuttl test case. Raises ValueError and OSError.
+
+    `is_deployed` says that `--deploy` replaces the commands of a kuttl suite.
+    """
+    entries = [each for each in _entries(directory) if each.name != SETUP]
+    for path in (*entries, *directory.glob("*/chainsaw-test.y*ml")):
+        if layout.has_group(path, CHAINSAW):
+            raise ValueError(
+                f"{path}: Chainsaw tests are not supported; a scenario is a kuttl test case, or"
+                " a directory of manifests such as 1-create.yaml"
+            )
+    if any(map(layout.is_case, (directory, *entries))) or directory / layout.SUITE in entries:
+        return _of_kuttl(directory, is_deployed)
     setup, steps = read(directory)
     code = tuple(file.code for file in setup)
     return Scenario(partial(_steps, steps), partial(_setup, setup), code)
+
+
+def _of_kuttl(directory: Path, is_deployed: bool) -> Scenario:
+    from .kuttl import code, reader, steps  # CEL is slow to import
+
+    if not layout.is_case(directory) and (cases := reader.cases_in(directory)):
+        title = f"{directory} is a kuttl test suite; explore one of its test cases:"
+        raise ValueError("\n  ".join((title, *map(str, cases))))
+    case = reader.Case(directory, directory / SETUP, is_deployed=is_deployed)
+    setup = _read_setup(directory / SETUP)
+    return Scenario(
+        partial(steps.steps, case),
+        partial(steps.set_up, case, partial(_setup, setup)),
+        (*code.setup_code(case), *(file.code for file in setup)),
+        tuple(dict.fromkeys(case.notes)),
+    )
 
 
 async def _setup(files: Sequence[File], target: Target) -> None:
@@ -126,45 +156,13 @@ async def _steps(files: Sequence[File], target: Target) -> AsyncGenerator[Step, 
 
 async def _perform(file: File, tree: Json, target: Target) -> None:
     """Apply or delete an object. Raises ExploreError."""
-    client = target.connection.client.with_options(field_validation="Strict")
-    name = tree["metadata"].get("name")
-    try:
-        resource = await target.connection.resources.resolve(tree["kind"], tree["apiVersion"])
-        namespace = tree["metadata"].get("namespace") or target.namespace
-        namespace = namespace if resource.namespaced else ""
-        if file.is_deletion:
-            await client.delete_raw(resource, name, namespace, propagation="Background")
-        elif not name:
-            await client.create_raw(resource, tree, namespace)
-        else:
-            stored = await client.patch_raw(
-                resource, name, tree, namespace, patch_type=PatchType.APPLY, force=True
-            )
-            if stored["metadata"].get("deletionTimestamp"):
-                raise ExploreError(f"{file.path}: {tree['kind']} {name} is still being deleted")
-            if resource.kind == CRD:
-                await _established(client, resource, stored)
-    except UnknownResource:
-        raise ExploreError(
-            f"{file.path}: no kind {tree['kind']} in {tree['apiVersion']}; CRDs belong in the"
-            f" scenario's subdirectory {SETUP}"
-        ) from None
-    except ApiError as error:
-        raise ExploreError(f"{file.path}: {error.message}") from None
-    except TimeoutError:
-        raise ExploreError(
-            f"{file.path}: CRD {name} is not established; does another CRD use its names?"
-        ) from None
+    write = _delete if file.is_deletion else applying.apply
+    with blaming(file.path, tree["kind"], tree["apiVersion"]):
+        await send(partial(write, target.connection, tree, target.namespace), target)
 
 
-async def _established(client: ObjectsClient, crds: Resource, crd: Json) -> None:
-    selector, since = f"metadata.name={crd['metadata']['name']}", crd["metadata"]["resourceVersion"]
-    events = client.watch_raw(
-        crds, resource_version=since, field_selector=selector, bookmarks=False
-    )
-    async with asyncio.timeout(ESTABLISHED_S), aclosing(events):
-        while not any(
-            (each["type"], each["status"]) == ("Established", "True")
-            for each in crd.get("status", {}).get("conditions") or ()
-        ):
-            crd = (await anext(events)).object
+async def _delete(connection: Connection, tree: Json, namespace: str) -> Json:
+    resource = await connection.resources.resolve(tree["kind"], tree["apiVersion"])
+    namespace = (tree["metadata"].get("namespace") or namespace) if resource.namespaced else ""
+    name = tree["metadata"]["name"]
+    return await connection.client.delete_raw(resource, name, namespace, propagation="Background")

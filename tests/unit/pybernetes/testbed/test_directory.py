@@ -31,6 +31,7 @@ def test_steps_and_setup_are_in_name_order_with_numbers_by_value(tmp_path: Path)
         ({"1.yaml": MAP, "crds/a.yaml": MAP}, "/crds: a scenario's only subdirectory is setup"),
         ({"1.yaml": MAP, "setup/a/b/c.yaml": MAP}, "/setup/a/b: setup can have only one level"),
         ({"1.yaml": MAP, "setup/a.delete.yaml": MAP}, "/setup/a.delete.yaml: only a step can"),
+        ({"1.yaml": MAP, "setup/a/kustomization.yaml": "a: 1"}, "/setup/a: is a kust.*--deploy"),
         ({"1.yaml": "# nothing"}, "/1.yaml: no objects"),
         ({"1.yaml": "a: 1\nb: [\n"}, "/1.yaml: .*line"),
         ({"1.yaml": "replicas: 3"}, "/1.yaml: line 1: not an object"),

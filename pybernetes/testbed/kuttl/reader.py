@@ -1,0 +1,257 @@
+"""Reads a test case and its suite, and names everything in them that will not be run."""
+
+import os
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import field
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from pybernetes.api.meta_v1 import LabelSelector
+from pybernetes.cel.environment import Program
+from pybernetes.machinery import labels
+from pybernetes.machinery.dataclass import dataclass
+from pybernetes.machinery.errors import BadRequest
+from pybernetes.machinery.resource import Json
+
+from .. import manifests
+from ..core import kuttl
+from ..core.kuttl import Expression, Reference, TestAssert, TestStep, TestSuite
+from .layout import GROUP, NAME, SUITE, is_case, objects_in, role_of
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Document:
+    """An object to apply or to compare."""
+
+    path: Path
+    tree: Json
+    reference: Reference
+    is_alone: bool
+    """Whether its file has no other object."""
+
+
+@dataclass(slots=True)
+class CaseStep:
+    """The files that have the same number."""
+
+    name: str
+    step: TestStep = field(default_factory=TestStep)
+    step_path: Path | None = None
+    checks: TestAssert = field(default_factory=TestAssert)
+    checks_path: Path | None = None
+    programs: dict[Expression, Program] = field(default_factory=dict)
+    applies: list[Document] = field(default_factory=list)
+    asserts: list[Document] = field(default_factory=list)
+    errors: list[Document] = field(default_factory=list)
+
+    @property
+    def assertion_files(self) -> list[Path]:
+        """The files that assert something."""
+        paths = {each.path for each in self.asserts + self.errors}
+        if self.checks_path and self.checks != TestAssert(timeout=self.checks.timeout):
+            paths.add(self.checks_path)
+        return sorted(paths)
+
+
+class _TestFile(msgspec.Struct, rename="camel"):
+    test_run_selector: LabelSelector | None = None
+
+
+class Case:
+    """A directory of numbered files."""
+
+    def __init__(self, directory: Path, setup: Path, *, is_deployed: bool = False) -> None:
+        """Read it. Raises one ValueError with all problems, and OSError."""
+        self.directory = directory
+        self.suite, self.suite_path = TestSuite(), _suite_above(directory)
+        self.manifests: list[Document] = []
+        """What the suite installs."""
+        self.notes: list[str] = []
+        self._problems: list[str] = []
+        if self.suite_path:
+            with self._reading(self.suite_path):
+                self._read_suite(self.suite_path, is_set_up=is_deployed or setup.is_dir())
+        else:
+            self.notes.append(f"no {SUITE} found; the default timeout is {kuttl.TIMEOUT_S} s")
+        self.steps = [self._step(files) for _, files in sorted(self._files(setup).items())]
+        if not self.steps:
+            self._problems.append("no steps; a step is a file such as 00-create.yaml")
+        if self._problems:
+            lines = (f"{directory}: cannot run this kuttl test:", *dict.fromkeys(self._problems))
+            raise ValueError("\n  ".join(lines))
+
+    @contextmanager
+    def _reading(self, source: object) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            self._problems.append(f"{source}: {error.strerror}")
+        except (ValueError, msgspec.ValidationError, BadRequest) as error:
+            self._problems.append(f"{source}: {str(error).removeprefix(f'{source}: ')}")
+
+    def _parse(self, path: Path, tree: Json, kind: type[T]) -> T:
+        tree = kuttl.without_nulls(tree | dict.fromkeys(("apiVersion", "kind", "metadata")))
+        parsed = msgspec.convert(tree, kind)
+        if unused := ", ".join(kuttl.unused_fields(tree, msgspec.to_builtins(parsed))):
+            self.notes.append(f"{path}: not used: {unused}")
+        return parsed
+
+    def _read_suite(self, path: Path, *, is_set_up: bool) -> None:
+        self.notes.append(f"{path} is the test's suite")
+        suite = self.suite = self._parse(path, _suite_in(path), TestSuite)
+        if suite.commands and is_set_up:
+            self.notes.append(f"{path}: commands: not run; --deploy or setup/ replaces them")
+        elif suite.commands:
+            self._problems.append(
+                f"{path}: commands: not supported in a TestSuite; replace them with --deploy, or"
+                " with a subdirectory setup in the test, which may be empty"
+            )
+        for key, names in (("crdDir", [suite.crd_dir]), ("manifestDirs", suite.manifest_dirs)):
+            for name in filter(None, names):
+                with self._reading(f"{path}: {key}: {name}"):
+                    root = _of_suite(path, name)
+                    below = (each for each in root.rglob("*") if each.suffix in manifests.SUFFIXES)
+                    for file in sorted(below) if root.is_dir() else [root]:
+                        self._read_manifest(file, only_crds=key == "crdDir")
+
+    def _read_manifest(self, path: Path, *, only_crds: bool) -> None:
+        for tree in (trees := objects_in(path)):
+            if only_crds and tree["kind"] != "CustomResourceDefinition":
+                self.notes.append(f"{path}: {tree['kind']}: ignored, as by kuttl: not a CRD")
+            else:
+                self.manifests.append(_document(path, tree, "apply", is_alone=len(trees) == 1))
+
+    def _files(self, setup: Path) -> dict[int, list[Path]]:
+        steps: dict[int, list[Path]] = {}
+        others = []
+        for path in sorted(self.directory.iterdir()):
+            patterns = (".*", setup.name, SUITE, *self.suite.ignore_files)
+            if any(fnmatchcase(path.name, each) for each in patterns):
+                continue
+            if not (match := NAME.fullmatch(path.name)) or not match["index"]:
+                others.append(path.name)
+            elif files := sorted(path.iterdir()) if path.is_dir() else [path]:
+                steps.setdefault(int(match["index"]), []).extend(files)
+        if others:
+            self.notes.append(
+                f"{self.directory}: not steps, since kuttl needs names like 00-name.yaml:"
+                f" {', '.join(others)}"
+            )
+        return steps
+
+    def _step(self, files: list[Path]) -> CaseStep:
+        first = min(files, key=lambda each: role_of(each) != "apply")
+        step = CaseStep(str(first.relative_to(self.directory)))
+        for path in files:
+            with self._reading(path):
+                if not NAME.fullmatch(path.name) or path.is_dir():
+                    raise ValueError("a step's directory can have only files like name.yaml")
+                if path.name.endswith(".gotmpl.yaml"):
+                    raise ValueError("templates are not supported")
+                self._load(step, path, role_of(path))
+        spec = step.step
+        unsupported = [key for key in ("kubeconfig", "context") if getattr(spec, key)]
+        unsupported += [
+            f"commands[{n}].background" for n, each in enumerate(spec.commands) if each.background
+        ]
+        self._problems += [f"{step.step_path}: {each}: not supported" for each in unsupported]
+        for role, names in (("apply", spec.apply), ("assert", spec.assert_), ("error", spec.error)):
+            for name in names:
+                with self._reading(f"{step.step_path}: {role}: {name}"):
+                    root = self.directory / _local(kuttl.expand(name, os.environ))
+                    for path in sorted(root.glob("*.yaml")) if root.is_dir() else [root]:
+                        self._load(step, path, role)
+        return step
+
+    def _load(self, step: CaseStep, path: Path, role: str) -> None:
+        trees = objects_in(path)
+        headers = [
+            t for t in trees if t["kind"] == "TestFile" and t["apiVersion"].startswith(GROUP)
+        ]
+        for tree in headers:
+            selector = self._parse(path, tree, _TestFile).test_run_selector
+            if not labels.from_label_selector(selector).matches({}):
+                self.notes.append(f"{path}: ignored, as by kuttl without --test-run-labels")
+                return
+        documents = {"apply": step.applies, "assert": step.asserts, "error": step.errors}[role]
+        for tree in (each for each in trees if each not in headers):
+            with self._reading(f"{path}: {tree['kind']}"):
+                if tree["apiVersion"].startswith(GROUP):
+                    self._configure(step, path, tree, role)
+                elif tree["kind"] in ("TestStep", "TestAssert"):
+                    raise ValueError(f"apiVersion: must be {GROUP}v1beta1")
+                else:
+                    documents.append(_document(path, tree, role, is_alone=len(trees) == 1))
+
+    def _configure(self, step: CaseStep, path: Path, tree: Json, role: str) -> None:
+        if (tree["kind"], role) == ("TestStep", "apply"):
+            if step.step_path:
+                raise ValueError(f"the step already has one, in {step.step_path.name}")
+            step.step, step.step_path = self._parse(path, tree, TestStep), path
+        elif (tree["kind"], role) == ("TestAssert", "assert"):
+            if step.checks_path:
+                self.notes.append(f"{step.checks_path}: kuttl uses only a step's last TestAssert")
+            step.checks, step.checks_path = self._parse(path, tree, TestAssert), path
+            step.programs = step.checks.programs()
+        else:
+            raise ValueError(
+                "not allowed here; a TestStep belongs in a file like 00-name.yaml, and a TestAssert"
+                " in 00-assert.yaml"
+            )
+
+
+def _document(path: Path, tree: Json, role: str, *, is_alone: bool) -> Document:
+    if not isinstance(metadata := kuttl.without_nulls(tree.get("metadata") or {}), dict):
+        raise ValueError("metadata: must be a map")
+    if role == "apply" and not (metadata.get("name") or metadata.get("generateName")):
+        raise ValueError("metadata.name: Required value")
+    fields = metadata | {"apiVersion": tree["apiVersion"], "kind": tree["kind"]}
+    return Document(path, tree, msgspec.convert(fields, Reference), is_alone)
+
+
+def _local(name: str) -> str:
+    if re.match(r"\w+://", name):
+        raise ValueError("URLs are not supported; download the file")
+    if not name:
+        raise ValueError("the path is empty")
+    return name
+
+
+def _suite_above(directory: Path) -> Path | None:
+    """Return the nearest kuttl-test.yaml within the repository."""
+    for each in (directory.resolve() / SUITE).parents:
+        if (each / SUITE).is_file():
+            return Path(os.path.relpath(each / SUITE))
+        if (each / ".git").exists():
+            break
+    return None
+
+
+def _suite_in(path: Path) -> Json:
+    if not (suites := [each for each in objects_in(path) if each["kind"] == "TestSuite"]):
+        raise ValueError(f"{path}: has no TestSuite")
+    return suites[-1]
+
+
+def _of_suite(suite: Path, name: str) -> Path:
+    """Resolve a path: kuttl runs either beside the suite, or elsewhere with --config."""
+    return path if (path := suite.parent / _local(name)).exists() else Path(name)
+
+
+def cases_in(directory: Path) -> list[Path]:
+    """Return the test cases in a directory, and in the `testDirs` of its kuttl-test.yaml."""
+    roots = {directory}
+    if (path := directory / SUITE).is_file():
+        try:
+            suite = msgspec.convert(kuttl.without_nulls(_suite_in(path)), TestSuite)
+        except msgspec.ValidationError as error:
+            raise ValueError(f"{path}: {error}") from None
+        roots.update(_of_suite(path, each) for each in suite.test_dirs)
+    return sorted(each for root in roots for each in root.glob("*/") if is_case(each))

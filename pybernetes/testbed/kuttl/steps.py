@@ -1,0 +1,218 @@
+"""Performs the steps of a test case, and checks their assertions."""
+
+import asyncio
+import os
+import tempfile
+from collections.abc import AsyncGenerator, Awaitable, Callable
+from contextlib import aclosing, suppress
+from functools import partial
+from pathlib import Path
+
+from pybernetes.machinery.errors import AlreadyExists, NotFound
+from pybernetes.machinery.resource import Json, Resource
+
+from .. import accounts, applying
+from ..core.kuttl import TIMEOUT_S, Check, Command, Reference, violation
+from ..core.report import Step
+from ..explore.scenario import AssertedStep, ExploreError, Target
+from ..process import Process, Reaper
+from ..writes import CRD, WEBHOOK_IS_DOWN, blaming, send
+from .code import code_of
+from .reader import Case, CaseStep, Document
+
+OUTPUT_BYTES = 65_536
+SHOWN_LINES = 10
+OVERRIDES = ("HELM_KUBE", "HELM_NAMESPACE")
+"""The prefixes of variables that would lead a command to another cluster."""
+
+Waiter = Callable[[Callable[[], Awaitable[None]]], Awaitable[None]]
+
+
+async def set_up(case: Case, then: Callable[[Target], Awaitable[None]], target: Target) -> None:
+    """Install the suite's manifests. Raises ExploreError."""
+    if (namespace := case.suite.namespace) not in ("", target.namespace):
+        raise ExploreError(f"{case.suite_path}: namespace: pass --namespace {namespace}")
+    for document in case.manifests:
+        await _apply(document, target, "default")
+    await then(target)
+
+
+async def steps(case: Case, target: Target) -> AsyncGenerator[Step, None]:
+    """Yield each step as soon as it is performed. Raises ExploreError."""
+    with tempfile.TemporaryDirectory(prefix="pybernetes-kuttl-") as directory:
+        run = _Run(case, target, Path(directory))
+        for step, code in zip(case.steps, code_of(case), strict=True):
+            timeout_s = step.checks.timeout or run.timeout_s
+            await run.perform(step, timeout_s)
+            if step.assertion_files:
+                unmet = partial(run.unmet, step, timeout_s)
+                yield AssertedStep(step.name, code, unmet=unmet, timeout_s=timeout_s)
+            else:
+                yield Step(step.name, code)
+
+
+async def _locate(reference: Reference, target: Target, default: str) -> tuple[Resource, str]:
+    resource = await target.connection.resources.resolve(reference.kind, reference.api_version)
+    return resource, (reference.namespace or default) if resource.namespaced else ""
+
+
+async def _apply(document: Document, target: Target, default: str) -> None:
+    """Create an object, or else send it as a merge patch."""
+    client, tree, reference = target.connection.client, document.tree, document.reference
+
+    async def write() -> Json:
+        if reference.name:
+            with suppress(NotFound):
+                return await client.patch_raw(resource, reference.name, tree, namespace)
+        if resource.kind == CRD:  # the next object may need it to be established
+            return await applying.apply(target.connection, tree, namespace)
+        try:
+            return await client.create_raw(resource, tree, namespace)
+        except AlreadyExists:  # a controller was faster
+            return await client.patch_raw(resource, reference.name, tree, namespace)
+
+    with blaming(document.path, reference.kind, reference.api_version):
+        resource, namespace = await _locate(reference, target, default)
+        await send(write, target)
+
+
+class _Run:
+    def __init__(self, case: Case, target: Target, directory: Path) -> None:
+        self._cwd, self._target, self._client = case.directory, target, target.connection.client
+        self.timeout_s = case.suite.timeout if case.suite.timeout > 0 else TIMEOUT_S
+        self._env = {
+            **{name: value for name, value in os.environ.items() if not name.startswith(OVERRIDES)},
+            "NAMESPACE": target.namespace,
+            # A copy, because commands may change it.
+            "KUBECONFIG": str(accounts.in_namespace(target.spec.kubeconfig, directory, "default")),
+            "KUBECACHEDIR": str(directory / "cache"),
+            "PATH": os.pathsep.join((str(Path.cwd() / "bin"), *os.get_exec_path())),
+        }
+
+    async def perform(self, step: CaseStep, timeout_s: float) -> None:
+        await self._delete(step, timeout_s)
+        for index, command in enumerate(step.step.commands):
+            await self._command(command, f"{step.step_path}: commands[{index}]")
+        for document in step.applies:
+            await _apply(document, self._target, self._target.namespace)
+
+    async def _find(self, reference: Reference) -> list[Json]:
+        resource, namespace = await _locate(reference, self._target, self._target.namespace)
+        with suppress(NotFound):
+            if reference.name:
+                return [await self._client.get_raw(resource, reference.name, namespace)]
+            selector = ",".join(map("=".join, reference.labels.items()))
+            return [*await self._client.list_raw(resource, namespace, label_selector=selector)]
+        return []
+
+    async def _patiently(self, timeout_s: float, wait: Callable[[], Awaitable[None]]) -> None:
+        """Raise TimeoutError only if the operator, which may be down or slow, has had its time."""
+        try:
+            await _within(timeout_s, wait)
+        except TimeoutError:
+            await self._target.settle()
+            await _within(timeout_s, wait)
+
+    async def _delete(self, step: CaseStep, timeout_s: float) -> None:
+        source, target = f"{step.step_path}: delete", self._target
+        found = []
+        for reference in step.step.delete:
+            with blaming(source, reference.kind, reference.api_version):
+                resource, namespace = await _locate(reference, target, target.namespace)
+                found += [(resource, namespace, o["metadata"]) for o in await self._find(reference)]
+        for resource, namespace, metadata in found:
+            delete = partial(self._client.delete_raw, resource, metadata["name"], namespace)
+            with blaming(source, resource.kind, resource.api_version), suppress(NotFound):
+                await send(delete, target)
+        for resource, namespace, metadata in found:
+            try:
+                await self._patiently(timeout_s, partial(self._gone, resource, namespace, metadata))
+            except TimeoutError:
+                message = f"{resource.kind} {metadata['name']} is still being deleted"
+                raise ExploreError(f"{source}: {message}") from None
+
+    async def _gone(self, resource: Resource, namespace: str, metadata: Json) -> None:
+        """Differs: kuttl waits for the name to be free, and so races with a controller."""
+        client, name = self._client, f"metadata.name={metadata['name']}"
+        with suppress(NotFound):  # the CRD was deleted too
+            while True:
+                items, since = await client.list_raw_at(resource, namespace, field_selector=name)
+                if all(each["metadata"]["uid"] != metadata["uid"] for each in items):
+                    return
+                events = client.watch_raw(
+                    resource, namespace, resource_version=since, field_selector=name
+                )
+                async with aclosing(events):
+                    async for event in events:
+                        if event.type == "DELETED":
+                            return
+
+    async def _command(self, command: Command, source: str) -> None:
+        # With ignoreFailure, the timeout is a normal way to end.
+        wait = _within if command.ignore_failure else self._patiently
+        waiter = partial(wait, command.timeout or self.timeout_s)
+        failure, output = await self._execute(command, source, waiter)
+        if failure and WEBHOOK_IS_DOWN in output:
+            await self._target.settle()
+            failure, _ = await self._execute(command, source, waiter)
+        if failure and not command.ignore_failure:
+            raise ExploreError(failure)
+
+    async def _execute(self, command: Check, source: str, wait: Waiter) -> tuple[str, str]:
+        """Return the failure or "", and the output. Raises ExploreError if it cannot start."""
+        output = bytearray()
+
+        def keep(chunk: bytes) -> None:
+            output.extend(chunk)
+            del output[:-OUTPUT_BYTES]
+
+        process = None
+        try:
+            process = Process(command.arguments(self._env), self._env, self._cwd, keep, Reaper())
+            await process.started()
+            await wait(partial(process.ended, None))
+            failure = f"exited with {process.exit_code}" if process.exit_code else ""
+        except TimeoutError:
+            failure = "timed out"
+        except (OSError, ValueError) as error:
+            raise ExploreError(f"{source}: cannot run {command.command or 'sh'}: {error}") from None
+        finally:
+            if process:
+                process.kill()
+                await process.ended()
+        text = output.decode(errors="replace")
+        shown = [] if command.skip_log_output else text.splitlines()[-SHOWN_LINES:]
+        return failure and "\n  ".join((f"{source} {failure}", *shown)), text
+
+    async def unmet(self, step: CaseStep, timeout_s: float) -> str:
+        """Return the first assertion that does not hold. Commands cost most, and come last."""
+        try:
+            for documents, is_error in ((step.asserts, False), (step.errors, True)):
+                for each in documents:
+                    tree, found = each.tree, await self._read(each.path, each.reference)
+                    if problem := violation(each.reference, tree, found, is_error=is_error):
+                        return f"{each.path}: {problem}"
+            path, objects = step.checks_path, {}
+            for reference in step.checks.resource_refs:
+                if not (found := await self._read(path, reference)):
+                    return f"{path}: resourceRefs: {reference.kind} {reference.name} is missing"
+                objects[reference.ref] = found[0]
+            if problem := step.checks.untrue(step.programs, objects):
+                return f"{path}: {problem}"
+            for index, command in enumerate(step.checks.commands):
+                source = f"{path}: commands[{index}]"
+                failure, _ = await self._execute(command, source, partial(_within, timeout_s))
+                if failure:
+                    return failure
+        except ExploreError as error:
+            return str(error)
+        return ""
+
+    async def _read(self, path: Path | None, reference: Reference) -> list[Json]:
+        with blaming(path, reference.kind, reference.api_version):
+            return await self._find(reference)
+
+
+async def _within(timeout_s: float, wait: Callable[[], Awaitable[None]]) -> None:
+    async with asyncio.timeout(timeout_s if timeout_s > 0 else None):
+        await wait()

@@ -1,0 +1,42 @@
+"""How the steps of a directory send their writes."""
+
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
+from typing import TypeVar
+
+from pybernetes.client.resources import UnknownResource
+from pybernetes.machinery.errors import ApiError
+
+from .explore.scenario import ExploreError, Target
+
+CRD = "CustomResourceDefinition"
+WEBHOOK_IS_DOWN = "failed calling webhook"
+
+T = TypeVar("T")
+
+
+async def send(write: Callable[[], Awaitable[T]], target: Target) -> T:
+    """Write, and like a user do it again if a fault has just killed the operator's webhook."""
+    try:
+        return await write()
+    except ApiError as error:
+        if WEBHOOK_IS_DOWN not in error.message:
+            raise
+    await target.settle()
+    return await write()
+
+
+@contextmanager
+def blaming(file: object, kind: str, api_version: str) -> Iterator[None]:
+    """Turn the refusal of a file's object into an ExploreError."""
+    try:
+        yield
+    except UnknownResource:
+        raise ExploreError(
+            f"{file}: no kind {kind} in {api_version}; install CRDs with --deploy, or put them in"
+            " the scenario's subdirectory setup"
+        ) from None
+    except ApiError as error:
+        raise ExploreError(f"{file}: {error.message}") from None
+    except ValueError as error:
+        raise ExploreError(f"{file}: {error}") from None
