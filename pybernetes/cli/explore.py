@@ -2,9 +2,11 @@
 
 import argparse
 import os
+import shlex
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TextIO
 
@@ -26,12 +28,17 @@ def add_command(commands: Commands) -> None:
     help = "Find an operator's bugs: run a scenario once for each single fault."
     parser = commands.add("explore", _explore, help)
     parser.usage = "%(prog)s [OPTIONS] SCENARIO_DIR -- COMMAND..."
-    parser.epilog = "Exits with 0 without findings, 1 with findings, and 2 if it cannot explore."
+    parser.epilog = (
+        "Exits with 0 without findings, 1 with findings, 2 if it cannot explore, and 3 if the test"
+        " bed failed for some plans."
+    )
     add = parser.add_argument
     help = "YAML files, applied in name order; *.delete.yaml is deleted, setup/ is installed first"
     add("scenario", metavar="SCENARIO_DIR", help=help)
     add("operator", metavar="COMMAND", nargs="+", help="the operator, after --; it gets KUBECONFIG")
     add("--junit", metavar="FILE", type=Path, help="also write the report as JUnit XML")
+    help = "exit with 3 if the time limit leaves plans untried"
+    add("--fail-incomplete", action="store_true", help=help)
     help = f"Kubernetes version to emulate, {releases.SUPPORTED} (default {releases.DEFAULT.name})"
     add("--kubernetes-version", metavar="VERSION", default="", help=help)
     help = "feature gates of the API, as NAME=true or NAME=false; can be repeated"
@@ -51,14 +58,19 @@ def add_command(commands: Commands) -> None:
     option("--webhook-service", "NAME", "send the webhooks of this Service to the operator")
     help = "objects or a field not to compare; * is a wildcard; can be repeated"
     option("--ignore", "KIND[/NAME][:FIELD]", help, action="append")
-    help = "any of kill, fail, downtime, lost-response, stale-view, late-watch (default: all)"
+    help = (
+        "any of kill, fail, downtime, lost-response, stale-view, conflict, failed-read, late-watch"
+        " (default: all)"
+    )
     option("--faults", "KINDS", help, action="extend", type=lambda text: text.split(","))
+    help = "run only the plan of this name; * is a wildcard; can be repeated"
+    option("--plan", "NAME", help, "plans", action="append")
+    option("--shard", "N/TOTAL", "run only one part of the plans, such as 2/4")
     duration("--time-limit", "time_limit_s", "stop after this time (default 600)")
     help = "longest time that the operator takes to retry (default 5; 60 for kopf)"
     duration("--retry-delay", "retry_delay_s", help)
-    duration(
-        "--quiet-time", "quiet_s", "a step is over after this long without activity (default 1)"
-    )
+    help = "least time without activity that ends a step (default 1; pauses up to 10 are learned)"
+    duration("--quiet-time", "quiet_s", help)
     help = "longest time that the operator may take to connect, or for a step (default 60)"
     duration("--settle-timeout", "settle_s", help)
     option("--references", "N", "number of undisturbed runs (default 3)", type=int)
@@ -66,7 +78,10 @@ def add_command(commands: Commands) -> None:
 
 
 def _explore(arguments: argparse.Namespace) -> int:
+    import traceback
+
     from pybernetes.testbed import junit
+    from pybernetes.testbed.core.report import Outcome
     from pybernetes.testbed.explore.scenario import ExploreError
 
     name, file = arguments.scenario, arguments.junit
@@ -78,13 +93,17 @@ def _explore(arguments: argparse.Namespace) -> int:
         print(report.text)
         if file:
             file.write_bytes(junit.of_report(name, report))
-        return 1 if report.findings else 0
+        if report.findings:
+            return 1
+        has_errors = any(each.outcome is Outcome.ERROR for each in report.results)
+        return 3 if has_errors or (arguments.fail_incomplete and not report.is_complete) else 0
     except (ValueError, ExploreError, ClusterError) as error:
         message = str(error)
-    except OSError as error:
-        if not error.filename:
-            raise
-        message = f"{error.filename}: {error.strerror}"
+    except Exception as error:  # Python would exit with 1, which means findings
+        if isinstance(error, OSError) and error.filename:
+            message = f"{error.filename}: {error.strerror}"
+        else:
+            message = f"internal error\n{traceback.format_exc().rstrip()}"
     print(f"pybernetes: {message}", file=sys.stderr)
     if file:
         with suppress(OSError):  # reported above
@@ -126,7 +145,10 @@ def _report(arguments: argparse.Namespace) -> "Report":
         for number in (signal.SIGTERM, signal.SIGHUP):  # clean up as after Ctrl-C
             if signal.getsignal(number) != signal.SIG_IGN:
                 task.get_loop().add_signal_handler(number, task.cancel)
-        return await explore(scenario, command, options, origin, on_progress=display.show)
+        replay = partial(replay_command, arguments.words)
+        return await explore(
+            scenario, command, options, origin, on_progress=display.show, replay=replay
+        )
 
     try:
         with Display(sys.stderr) as display:
@@ -143,6 +165,15 @@ def _command(words: Sequence[str], parsed: Sequence[str]) -> Sequence[str]:
     return command
 
 
+def replay_command(words: Sequence[str], plan: str) -> str:
+    """Return the command line of an exploration, but for one plan and without a JUnit file."""
+    dropped, end = argparse.ArgumentParser(add_help=False), words.index("--")
+    for flag in ("--plan", "--shard", "--junit"):
+        dropped.add_argument(flag)
+    kept = dropped.parse_known_args(words[:end])[1]
+    return shlex.join(("pybernetes", *kept, "--plan", plan, *words[end:]))
+
+
 class Display:
     """Shows progress as a bar on a terminal, and as a few lines otherwise."""
 
@@ -150,9 +181,14 @@ class Display:
         self._stream = stream
         self._is_terminal = stream.isatty() and os.environ.get("TERM") != "dumb"
         self._logged: object = None
+        self._titles: set[str] = set()
 
     def show(self, progress: "Progress") -> None:
         """Show the newest state."""
+        for title in progress.titles:
+            if title not in self._titles:
+                self._titles.add(title)
+                self._write(f"{_ERASE_LINE * self._is_terminal}Found: {title}\n")
         done, total = progress.done, progress.total
         text = "Running the scenario without faults"
         if total:

@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from pybernetes.testbed.core.report import Outcome, Report, Step
+from pybernetes.testbed.core.reproduction import literal
 from pybernetes.testbed.explore import scenario as defaults
 from pybernetes.testbed.explore.scenario import ExploreError, Invariant, Options, Scenario, Target
 from pybernetes.testbed.operator import Command
@@ -45,6 +46,8 @@ async def explore(
     settle_s: float = defaults.SETTLE_S,
     references: int = defaults.REFERENCES,
     jobs: int | None = None,
+    plans: Sequence[str] = (),
+    shard: str = "1/1",
     check: bool = True,
 ) -> Report:
     """Run a scenario and an operator once for each single fault, in copies of this cluster.
@@ -70,12 +73,20 @@ async def explore(
         settle_s=settle_s,
         references=references,
         jobs=jobs,
+        plans=plans,
+        shard=shard,
     )
     if any(each.operator.is_running for each in self.cluster.operators):
         raise ValueError("explore: starts the operator itself; stop that of pyb.operator first")
     snapshot = await self.cluster.snapshot_in(self.name, verb="explore")
     try:
-        report = await engine.explore(_scenario(self.cluster, scenario), command, options, snapshot)
+        report = await engine.explore(
+            _scenario(self.cluster, scenario),
+            command,
+            options,
+            snapshot,
+            replay=lambda plan: f"pyb.explore(..., plans={literal([plan], self.name)})",
+        )
     except ExploreError as error:
         if isinstance(error.__cause__, pytest.skip.Exception):
             raise error.__cause__ from None

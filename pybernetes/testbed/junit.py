@@ -3,17 +3,17 @@
 import re
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
+from .core.plans import UNDISTURBED
 from .core.report import Outcome, Report
 
 _NOT_IN_XML = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
-REFERENCE = "undisturbed runs"
 
 
 def of_report(name: str, report: Report) -> bytes:
     """Return a test suite with one case for the undisturbed runs, and one for each plan."""
     suite = _element(None, "testsuite", name=name, time=f"{report.duration_s:.3f}")
     races = [each for each in report.findings if not each.plans]
-    case = _case(suite, REFERENCE)
+    case = _case(suite, UNDISTURBED)
     if races:
         text = "\n\n".join(each.text for each in races)
         _element(case, "failure", text, message=races[0].title)
@@ -23,15 +23,16 @@ def of_report(name: str, report: Report) -> bytes:
         if finding := findings.get(result.plan):
             _element(case, "failure", finding.text, message=finding.title)
         elif result.outcome is not Outcome.PASSED:
-            _element(case, "skipped", result.detail, message=result.outcome.value)
-    _element(suite, "system-out", "\n".join((*report.notes, report.summary)))
+            tag = "error" if result.outcome is Outcome.ERROR else "skipped"
+            _element(case, tag, result.detail, message=result.outcome.value)
+    _element(suite, "system-out", "\n".join((*report.remarks, *report.notes, report.summary)))
     return _document(suite)
 
 
 def of_error(name: str, message: str) -> bytes:
     """Return a test suite for an exploration that could not start."""
     suite = _element(None, "testsuite", name=name)
-    _element(_case(suite, REFERENCE), "error", message, message=message.partition("\n")[0])
+    _element(_case(suite, UNDISTURBED), "error", message, message=message.partition("\n")[0])
     return _document(suite)
 
 

@@ -212,7 +212,7 @@ class SetFault:
         if self.selected:
             reason = f"it selected {self.selected} of the operator's requests"
         elif fault.action == "stale_list" and same:
-            reason = "no list since had resourceVersion=0, and others are never stale"
+            reason = "no list since had resourceVersion=0 or was streamed; others are never stale"
         elif fault.action == "delay_watch" and any(each.verb == "watch" for each in same):
             reason = "no watch that it selects had an event"
         elif same:

@@ -4,10 +4,11 @@ from collections.abc import Iterator, Sequence
 from itertools import groupby
 
 from .plans import Attempt, Plan, is_compared_write
-from .reference import Difference, Race, Reference
+from .reference import Difference, Race, Reference, prominence
 from .report import Finding, Step
 from .reproduction import Start, reproduction
 from .requests import Request
+from .states import MASK
 
 DIFFERENCES_SHOWN = 5
 REQUESTS_SHOWN = 3
@@ -15,6 +16,7 @@ REQUESTS_SHOWN = 3
 LINE_LENGTH_MAX = 160
 
 _OF_OBJECTS = ("missing", "extra", "field", "recreated")
+_MASKED = f'"{MASK}"'
 _FAULTS = {
     "kill_after": "the operator is killed before it gets the response",
     "fail": "injected",
@@ -61,16 +63,21 @@ def of_attempt(
     waited = f", still after {attempt.waited_s:.0f} s" if attempt.waited_s else ""
     timeline = (*_timeline(attempt), f"result{waited}:", *_indented(differences))
     names = dict.fromkeys(map(str, (attempt.plan, *plans)))
-    summary = str(differences[0]).partition("\n")[0]
     code = tuple(reproduction(attempt, differences[0], start))
-    return Finding(f"{attempt.plan}: {summary}", timeline, code, tuple(names))
+    return Finding(title(attempt.plan, differences[0]), timeline, code, tuple(names))
+
+
+def title(cause: Plan | str, difference: Difference) -> str:
+    """Return the first line of a finding."""
+    return f"{cause}: {difference}".partition("\n")[0]
 
 
 def of_races(races: Sequence[Race], steps: Sequence[Step]) -> list[Finding]:
     """Return one finding for each step after which undisturbed runs begin to disagree."""
     found = []
+    races = [each for each in races if {v for values in each.values for v in values} != {_MASKED}]
     for step, group in groupby(sorted(races, key=lambda each: each.step), lambda each: each.step):
-        ordered = sorted(group, key=lambda each: each.path[:1] == ("metadata",))
+        ordered = sorted(group, key=prominence)
         timeline = (
             *map(_heading, range(step + 1), steps),
             "result, without any fault:",
@@ -84,8 +91,7 @@ def of_races(races: Sequence[Race], steps: Sequence[Step]) -> list[Finding]:
 def of_violation(step: int, difference: Difference, steps: Sequence[Step]) -> Finding:
     """Return the finding for something that goes wrong in an undisturbed run."""
     timeline = (*map(_heading, range(step + 1), steps), "result:", *_indented([difference]))
-    summary = str(difference).partition("\n")[0]
-    return Finding(f"without any fault: {summary}", timeline)
+    return Finding(title("without any fault", difference), timeline)
 
 
 def late_note(changes: Sequence[str]) -> str:
@@ -115,7 +121,7 @@ def _timeline(attempt: Attempt) -> Iterator[str]:
         entries += [
             (each.time, _described(each), each.fault in _FAULTS)
             for each in activity.requests
-            if is_compared_write(each)
+            if is_compared_write(each) or each.fault in _FAULTS
         ]
         for is_event, group in groupby(sorted(entries), key=lambda each: each[2]):
             lines = [text for text, _ in groupby(text for _, text, _ in group)]

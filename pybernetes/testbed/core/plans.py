@@ -2,14 +2,18 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import field, replace
+from difflib import get_close_matches
+from fnmatch import fnmatchcase
+from zlib import crc32
 
 from pybernetes.machinery.dataclass import dataclass
 
 from .faults import Action, Fault
+from .history import Change
 from .reference import Difference
 from .report import Step
-from .requests import Request
+from .requests import STREAMS, Request
 from .states import VOLATILE_RESOURCES, State, masked_name
 
 _WRITE = "a write that the operator makes in every run"
@@ -18,17 +22,27 @@ KINDS = {
     "fail": _WRITE,
     "downtime": "a step that changes an object",
     "lost-response": _WRITE,
-    "stale-view": "an operator that lists with resourceVersion=0",
+    "stale-view": "a streaming list, or one with resourceVersion=0, of a resource that changes",
+    "conflict": "an update or a patch that has a resourceVersion",
+    "failed-read": "a get or a list that does not go through an informer's cache",
     "late-watch": "a watch of a resource that a step changes",
 }
 """The kinds of plan, those that find the most bugs first, and what each needs."""
 SPAN_STEPS_MAX = 3
 """The most consecutive steps that the operator misses in one plan."""
+READS_MAX = 2
+"""How many of the same reads in one step get a plan."""
+URGENT_ALIKE_MAX = 3
+"""How many plans that are alike may run before all ordinary ones."""
+UNDISTURBED = "undisturbed runs"
+"""In place of a plan's name: only the runs without faults."""
 
-_ON_WRITES: dict[str, tuple[Action, str]] = {
-    "kill": ("kill_after", "kill after {}"),
-    "fail": ("fail", "{} fails with 500"),
-    "lost-response": ("lose_response", "the response to {} is lost"),
+_ON_REQUESTS: dict[str, tuple[Action, int, str]] = {
+    "kill": ("kill_after", 500, "kill after {}"),
+    "fail": ("fail", 500, "{} fails with 500"),
+    "lost-response": ("lose_response", 500, "the response to {} is lost"),
+    "conflict": ("fail", 409, "{} fails with 409"),
+    "failed-read": ("fail", 500, "{} fails with 500"),
 }
 
 
@@ -38,10 +52,24 @@ class Activity:
 
     step: Step
     requests: tuple[Request, ...]
-    changed: frozenset[str]
-    """The resources of the objects that anybody changed."""
+    changes: tuple[Change, ...]
     notes: tuple[tuple[float, str], ...] = ()
     """What was done to the operator, and when, by `time.monotonic`."""
+
+    @property
+    def changed(self) -> frozenset[str]:
+        """The resources of the objects that anybody changed."""
+        return frozenset(each.key.resource for each in self.changes)
+
+    @property
+    def deletions(self) -> list[Change]:
+        """The changes that begin a deletion, except those of derived objects."""
+        return [each for each in self.changes if each.begins_deletion and not each.is_derived]
+
+    @property
+    def terminating(self) -> dict[str, int]:
+        """By resource, the first revision at which an object waited for its finalizers."""
+        return {each.key.resource: each.revision for each in self.deletions[::-1] if each.new}
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +80,11 @@ class Plan:
     first: int
     last: int
     fault: Fault | None = None
+    number: int = 1
+    """Counts the same requests of a step. Unlike the fault's occurrence, it skips conflicts and
+    no-ops, so that a plan has the same name in every exploration."""
+    is_terminating: bool = field(default=False, kw_only=True)
+    """Whether a stale view is from the middle of a deletion in step `first`."""
 
     def __str__(self) -> str:
         steps = f"step {self.first}" if self.first else "startup"
@@ -61,12 +94,15 @@ class Plan:
             return f"downtime during {steps}"
         if self.kind == "late-watch":
             return f"late watch of {fault.resource} in {steps}"
+        if self.is_terminating:
+            view = f"a view of {fault.resource} from the deletion in step {self.first}"
+            return f"restart after step {self.last} on {view}"
         if self.kind == "stale-view":
             return f"restart on a view of {fault.resource} that lacks {steps}"
         name = "/".join(filter(None, (fault.namespace, fault.name)))
-        number = f" (#{fault.occurrence})" if fault.occurrence > 1 else ""
-        write = f"{fault.verb} {fault.resource} {name}".rstrip() + number
-        return f"{_ON_WRITES[self.kind][1].format(write)} in {steps}"
+        number = f" (#{self.number})" if self.number > 1 else ""
+        request = f"{fault.verb} {fault.resource} {name}".rstrip() + number
+        return f"{_ON_REQUESTS[self.kind][2].format(request)} in {steps}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,66 +138,134 @@ def is_compared_write(request: Request) -> bool:
 
 
 def plans_of(
-    runs: Sequence[Sequence[Activity]], stable: frozenset[str], kinds: Collection[str] = KINDS
+    runs: Sequence[Sequence[Activity]], stable: frozenset[str], custom: Collection[str] = ()
 ) -> list[Plan]:
     """Return the plans, most promising first. `stable` has the words that are not generated.
 
-    Plans that are alike, such as failures of the same write for ten objects, take turns with all
-    others, so that a time limit cuts off repetitions.
+    Those around deletions and the `custom` resources come first. Plans that are alike, such as
+    failures of the same write for ten objects, take turns with all others, so that a time limit
+    cuts off repetitions.
     """
-    plans = [each for each in (*_on_writes(runs, stable), *_on_steps(runs)) if each.kind in kinds]
     seen: Counter[tuple[object, ...]] = Counter()
     ranks = {}
-    for plan in plans:
+    for plan in (*_on_requests(runs, stable), *_on_steps(runs)):
+        urgency = _urgency(plan, custom, has_deletions=bool(runs[0][plan.first].deletions))
         target = (plan.fault.verb, plan.fault.resource) if plan.fault else plan.first
-        seen[similar := (plan.kind, target, plan.last - plan.first)] += 1
-        ranks[plan] = (seen[similar] + (plan.last - plan.first) // 2, [*KINDS].index(plan.kind))
+        seen[
+            alike := (plan.kind, target, plan.last - plan.first, plan.is_terminating, urgency)
+        ] += 1
+        ranks[plan] = (
+            -urgency if seen[alike] <= URGENT_ALIKE_MAX else 0,
+            seen[alike] + (plan.last - plan.first) // 2,
+            [*KINDS].index(plan.kind),
+        )
     return sorted(ranks, key=ranks.__getitem__)
 
 
-def _on_writes(runs: Sequence[Sequence[Activity]], stable: frozenset[str]) -> Iterator[Plan]:
-    """Yield the plans for the writes that every run makes, in whatever order."""
+def _urgency(plan: Plan, custom: Collection[str], *, has_deletions: bool) -> int:
+    fault = plan.fault
+    if fault is None or fault.verb.startswith("delete"):
+        return 2
+    is_custom = fault.resource.partition("/")[0] in custom
+    return int(is_custom or has_deletions) if fault.is_on_requests else 2 * is_custom
+
+
+def named(plans: Sequence[Plan], patterns: Sequence[str]) -> list[Plan]:
+    """Return the plans that have one of some names, or else match it. Raises ValueError."""
+    by_name: dict[str, Plan] = {}
+    for plan in plans:
+        by_name.setdefault(str(plan), plan)
+    chosen = set()
+    for pattern in patterns:
+        names = {pattern} & {*by_name, UNDISTURBED}
+        if not (names := names or {each for each in by_name if fnmatchcase(each, pattern)}):
+            similar = "".join(f"\n  {each}" for each in get_close_matches(pattern, by_name, 5, 0))
+            raise ValueError(f"there is no plan {pattern!r}; the most similar are:{similar}")
+        chosen |= names
+    return [plan for name, plan in by_name.items() if name in chosen]
+
+
+def shard_of(plan: Plan, shards: int, namespace: str) -> int:
+    """Return a number from 1, which depends neither on other plans nor on a test's namespace."""
+    return crc32(str(plan).replace(namespace, "").encode()) % shards + 1
+
+
+def _on_requests(runs: Sequence[Sequence[Activity]], stable: frozenset[str]) -> Iterator[Plan]:
+    """Yield the plans for the requests that every run makes, in whatever order."""
     for step, activities in enumerate(zip(*runs, strict=True)):
-        writes = [_writes(each.requests, stable) for each in activities]
-        for write in writes[0]:
-            if all(write in each for each in writes):
-                occurrence = min(each[write] for each in writes)
-                for kind, (action, _) in _ON_WRITES.items():
-                    fault = replace(write[0], action=action, occurrence=occurrence)
-                    yield Plan(kind, step, step, fault)
+        places = [_places(each.requests, stable) for each in activities]
+        for place in places[0]:
+            if all(place in each for each in places):
+                kind, selector, number = place
+                action, code, _ = _ON_REQUESTS[kind]
+                occurrence = min(each[place] for each in places)
+                fault = replace(selector, action=action, code=code, occurrence=occurrence)
+                yield Plan(kind, step, step, fault, number)
 
 
-def _writes(requests: Sequence[Request], stable: frozenset[str]) -> dict[tuple[Fault, int], int]:
-    """Return the occurrence of the n-th write with an effect, for each verb and object.
+def _kinds_for(request: Request) -> tuple[str, ...]:
+    if request.resource in ("", *VOLATILE_RESOURCES) or request.subresource in STREAMS:
+        return ()
+    if request.changed:
+        return ("kill", "fail", "lost-response", *["conflict"] * request.is_conditional)
+    return ("failed-read",) if request.verb in ("get", "list") and not request.allows_stale else ()
 
-    The two numbers differ after a conflict or a no-op.
-    """
-    writes = [each for each in requests if is_compared_write(each)]
-    effective: Counter[Fault] = Counter()
+
+def _places(
+    requests: Sequence[Request], stable: frozenset[str]
+) -> dict[tuple[str, Fault, int], int]:
+    """Return the occurrence of the request for each kind of plan, selector and `Plan.number`."""
+    numbers: Counter[Fault] = Counter()
     found = {}
-    for index, write in enumerate(writes):
-        if write.changed:
-            name = f"{write.generate_name}*" if write.generate_name else write.name
-            name, namespace = (masked_name(each, stable) for each in (name, write.namespace))
-            selector = Fault("fail", write.verb, write.target, name, namespace)
-            effective[selector] += 1
-            found[selector, effective[selector]] = sum(map(selector.selects, writes[: index + 1]))
+    for index, request in enumerate(requests):
+        if kinds := _kinds_for(request):
+            name = f"{request.generate_name}*" if request.generate_name else request.name
+            name, namespace = (masked_name(each, stable) for each in (name, request.namespace))
+            selector = Fault("fail", request.verb, request.target, name, namespace)
+            numbers[selector] += 1
+            if request.is_write or numbers[selector] <= READS_MAX:
+                occurrence = sum(map(selector.selects, requests[: index + 1]))
+                found |= {(kind, selector, numbers[selector]): occurrence for kind in kinds}
     return found
 
 
 def _on_steps(runs: Sequence[Sequence[Activity]]) -> Iterator[Plan]:
     requests = [request for each in runs[0] for request in each.requests]
     watched = {each.target for each in requests if each.verb == "watch"}
+    listed = watched | {each.target for each in requests if each.verb == "list"}
     cached = {each.target for each in requests if each.allows_stale}
     changed = [
         frozenset.intersection(*(each.changed for each in activities))
         for activities in zip(*runs, strict=True)
     ]
     for first in range(1, len(changed)):
-        for resource in sorted(watched & changed[first]):
+        for resource in sorted(watched & changed[first] - _transient(runs[0][first : first + 1])):
             yield Plan("late-watch", first, first, Fault("delay_watch", resource=resource))
         for last in range(first, min(first + SPAN_STEPS_MAX, len(changed))):
-            if changed[first] and changed[last]:
+            is_unseen = listed & _transient(runs[0][first : last + 1])
+            if changed[first] and changed[last] and not is_unseen:
                 yield Plan("downtime", first, last)
             for resource in sorted(cached & changed[first] & changed[last]):
-                yield Plan("stale-view", first, last, Fault("stale_list", resource=resource))
+                fault = Fault("stale_list", resource=resource)
+                if last > first and resource in runs[0][first].terminating:
+                    yield Plan("stale-view", first, last, fault, is_terminating=True)
+                yield Plan("stale-view", first, last, fault)
+
+
+def _transient(activities: Sequence[Activity]) -> set[str]:
+    """Return the resources of which the scenario creates and deletes an object within some steps.
+
+    An operator that misses those steps cannot know of the object.
+    """
+    requests = (request for each in activities for request in each.requests)
+    own = {(each.target, each.name) for each in requests if each.code == 201}
+    created, found = set(), set()
+    for change in (change for each in activities for change in each.changes):
+        key = change.key
+        if change.new and not change.old:
+            is_owned = change.is_derived or change.new["metadata"].get("ownerReferences")
+            if not is_owned and (key.resource, key.name) not in own:
+                created.add(key)
+        elif key in created and change.begins_deletion:
+            found.add(key.resource)
+    return found

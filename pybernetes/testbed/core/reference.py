@@ -88,6 +88,11 @@ class Race:
         return f"{self.key}: {subject} is {shown} of {len(self.values)} runs"
 
 
+def prominence(each: Difference | Race) -> tuple[bool, ...]:
+    """Sort whole objects before fields, a Namespace before its contents, and metadata last."""
+    return bool(each.path), each.path[:1] == ("metadata",), each.key.kind != "Namespace"
+
+
 def _shown(fields: Sequence[tuple[str, ...]]) -> list[str]:
     """Return some values of a field; long ones are cut around their first difference."""
     texts = [", ".join(each) or "not set" for each in fields]
@@ -200,9 +205,7 @@ class Reference:
                 counts = (str(groups[0].count),), (str(group.count),)
                 is_missing = group.count < groups[0].count
                 found.append(Difference("missing" if is_missing else "extra", key, (), *counts))
-        return sorted(
-            found, key=lambda each: (each.type == "field", each.path[:1] == ("metadata",))
-        )
+        return sorted(found, key=prominence)
 
     def _field_differences(
         self, key: Key, group: _Group, references: list[_Group]

@@ -30,6 +30,8 @@ class Outcome(Enum):
     """The fault never happened, so the run shows nothing."""
     NOT_RUN = "not run"
     """The time limit came first."""
+    ERROR = "not judged"
+    """The test bed failed in every repetition of the run."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +55,8 @@ class Finding:
     """The body of a normal test that fails for the same reason."""
     plans: tuple[str, ...] = ()
     """The plans that fail, starting with that of the timeline. A race has none."""
+    replay: str = ""
+    """The command, or the argument of `pyb.explore`, that runs only the first plan."""
 
     @property
     def text(self) -> str:
@@ -60,6 +64,8 @@ class Finding:
         lines = [self.title, *(indent(line, "    ") for line in self.timeline)]
         if self.plans[1:]:
             lines += ["  The same happens with:", *_listed(self.plans[1:])]
+        if self.replay:
+            lines += ["  To replay it:", f"    {self.replay}"]
         if self.code:
             lines += ["  As a test:", *(indent(line, "    ") for line in self.code)]
         return "\n".join(lines)
@@ -74,6 +80,8 @@ class Progress:
     findings: int
     waiting: int = 0
     """The number of runs that wait for the operator to retry."""
+    titles: tuple[str, ...] = ()
+    """Those of the findings so far."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,11 +92,14 @@ class Report:
     results: tuple[Result, ...]
     duration_s: float
     notes: tuple[str, ...] = ()
+    """Settings that had no effect, and fields that could not be compared."""
+    remarks: tuple[str, ...] = ()
+    """What needs no action, such as the kinds of fault that have no plan."""
 
     @property
     def is_complete(self) -> bool:
         """Whether every plan was run to its end within the time limit."""
-        return all(each.outcome is not Outcome.NOT_RUN for each in self.results)
+        return all(each.outcome not in (Outcome.NOT_RUN, Outcome.ERROR) for each in self.results)
 
     @property
     def summary(self) -> str:
@@ -109,6 +120,7 @@ class Report:
             (Outcome.UNCONFIRMED, "Unconfirmed: these differed, but not again when repeated:"),
             (Outcome.NOT_FIRED, "Not tested, because the fault never fired:"),
             (Outcome.NOT_RUN, "Not tested within the time limit:"),
+            (Outcome.ERROR, "Not judged, because the test bed failed:"),
         ):
             plans = tuple(
                 f"{each.plan}: {each.detail}" if each.detail else each.plan
@@ -117,6 +129,7 @@ class Report:
             )
             if plans:
                 blocks.append("\n".join((heading, *_listed(plans))))
+        blocks += filter(None, ["\n".join(self.remarks)])
         return "\n\n".join((*blocks, *self.notes, self.summary))
 
 

@@ -31,16 +31,21 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
     uids = f'{{each["metadata"]["uid"] for each in {objects}}}'
     plan, is_recreated = attempt.plan, difference.type == "recreated"
     for number, activity in enumerate(attempt.activities):
-        if number == plan.first:
-            lines += [
-                f"fault = {plan.fault.line(start.namespace)}" if plan.fault else "operator.kill()"
-            ]
         step = activity.step.code.splitlines() if number else [f"operator = {start.operator}"]
-        is_compared = number == attempt.previous and is_recreated
+        if number == plan.first:
+            fault = (
+                f"fault = {plan.fault.line(start.namespace)}" if plan.fault else "operator.kill()"
+            )
+            if plan.fault and plan.is_terminating:
+                hold = f"held = pyb.faults.delay_watch({json.dumps(plan.fault.resource)})"
+                step = [hold, *step, SETTLE, fault, "held.discard()"]
+            else:
+                lines.append(fault)
+        after = [f"uids = {uids}"] if number == attempt.previous and is_recreated else []
         if number == plan.last:
-            lines += _last_step(attempt, step, [f"uids = {uids}"] if is_compared else [])
+            lines += _last_step(attempt, step, after, start.namespace)
         else:
-            lines += [*step, SETTLE, *([f"uids = {uids}"] if is_compared else [])]
+            lines += [*step, SETTLE, *after]
     if is_recreated:
         lines.append(f"assert {uids} == uids")
     else:
@@ -49,7 +54,9 @@ def reproduction(attempt: Attempt, difference: Difference, start: Start) -> list
     return [*(f"import {each.partition('.')[0]}" for each in used), *lines]
 
 
-def _last_step(attempt: Attempt, step: list[str], after: list[str]) -> Iterator[str]:
+def _last_step(
+    attempt: Attempt, step: list[str], after: list[str], namespace: str
+) -> Iterator[str]:
     """Yield the step at which a plan ends; `after` belongs where that step matched."""
     kind, restart = attempt.plan.kind, ["operator.restart()"]
     held = "time.sleep(1)" if attempt.has_churned else SETTLE
@@ -67,7 +74,32 @@ def _last_step(attempt: Attempt, step: list[str], after: list[str]) -> Iterator[
             yield from (SETTLE, *restart)
         else:
             yield from ("fault.wait()", *(restart if attempt.has_restarted else ()))
+    if kind == "conflict":
+        yield from _other_write(attempt, namespace)
     yield from (SETTLE, *after)
+
+
+def _other_write(attempt: Attempt, namespace: str) -> Iterator[str]:
+    """Yield the change by another client that belongs to a conflict."""
+    fault = attempt.plan.fault
+    assert fault is not None
+    words = ["annotate", fault.resource.partition("/")[0], "--all", "conflict=true"]
+    if fault.namespace not in ("", namespace):
+        words.append(_scope(fault.namespace))
+    yield f"pyb.kubectl({json.dumps(words)[1:-1]})"
+
+
+def _scope(namespace: str) -> str:
+    return "-A" if "*" in namespace else f"-n={namespace}"
+
+
+def literal(value: object, namespace: str) -> str:
+    """Return a value as code, in which a test's random namespace is that of the new test."""
+    text = json.dumps(value, ensure_ascii=False)
+    if not namespace:
+        return text
+    text = text.replace(f'"{namespace}"', "pyb.namespace")
+    return text.replace(namespace, '" + pyb.namespace + "')
 
 
 def _objects(key: Key, namespace: str) -> str:
@@ -76,7 +108,7 @@ def _objects(key: Key, namespace: str) -> str:
     if key.namespace in ("", namespace):
         listed = f"pyb.list({resource})"
     else:
-        scope = "-A" if "*" in key.namespace else f"-n={key.namespace}"
+        scope = _scope(key.namespace)
         listed = f'json.loads(pyb.kubectl("get", {resource}, "{scope}", "-o=json"))["items"]'
     found = 'o["metadata"]["name"]'
     test = f"fnmatch.fnmatch({found}, {name})" if "*" in key.name else f"{found} == {name}"

@@ -1,5 +1,6 @@
 """The requests that an operator made, and the RBAC rules that they needed."""
 
+import re
 from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Final
@@ -27,6 +28,8 @@ COUNTERS_MAX: Final = 100_000
 SUMMARY_MAX: Final = 20
 
 HEARTBEATS: Final = ("leases", "kopfpeerings", "clusterkopfpeerings")
+ELECTION_S_MAX: Final = 300
+"""The longest duration of a leader's Lease; OpenShift's operators use up to 270 s."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,7 +62,10 @@ class Request:
     generate_name: str = ""
     """The prefix, if the API server generated the name."""
     allows_stale: bool = False
-    """Whether this is a list with `resourceVersion=0`, which may return old objects."""
+    """Whether this is an informer's first list, which may return old objects: one with
+    `resourceVersion=0`, or a streaming list, from which client-go falls back to that."""
+    is_conditional: bool = False
+    """Whether this is an update or a patch that has a resourceVersion, and so can conflict."""
 
     @property
     def stable_name(self) -> str:
@@ -100,6 +106,7 @@ class RequestLog:
         self.claims: dict[tuple[str, str, str], Request] = {}
         """The writes that would hold others up after the operator's end: for leader election, and
         the creation of webhook configurations. `clear` keeps them."""
+        self._early: set[tuple[str, str]] = set()
         self._counts: Counter[tuple[str, ...]] = Counter()
         self._verbs: dict[tuple[str, str], set[str]] = {}
 
@@ -120,20 +127,35 @@ class RequestLog:
         if revision > self.revisions.get(request.group, 0):
             self.revisions[request.group] = revision
 
-    def append(self, request: Request) -> None:
-        """Record a request with its outcome."""
+    def append(self, request: Request, *, is_starting: bool = False) -> None:
+        """Record a request with its outcome. `is_starting`: its process has listed nothing yet."""
         self.requests.append(request)
         self.total += 1
         is_webhook = request.resource.endswith("webhookconfigurations") and request.code == 201
         is_claim = request.changed and (request.is_heartbeat or is_webhook)
         if is_claim and len(self.claims) < COUNTERS_MAX:
             self.claims[request.target, request.namespace, request.name] = request
+            if is_starting:
+                self._early.add((request.namespace, request.name))
         if request.resource and request.verb and len(self._verbs) < COUNTERS_MAX:
             resource = "/".join(filter(None, (request.resource, request.subresource)))
             verbs = self._verbs.setdefault((request.group, resource), set())
             verbs.add(request.verb)
             if request.code == 201 or request.subresource in STREAMS:  # 201: an apply that created
                 verbs.add("create")
+
+    def is_leader_election(self, lease: Json, process_names: Iterable[str]) -> bool:
+        """Return whether a Lease that the operator wrote elects a leader, and is not a lock.
+
+        A process takes such a Lease before it begins to work, or briefly and in its own name.
+        """
+        metadata, spec = lease["metadata"], lease.get("spec") or {}
+        holder = spec.get("holderIdentity") or ""
+        names = "|".join(map(re.escape, filter(None, process_names)))
+        is_personal = re.fullmatch(rf"({names})([-_].*)?|.*_[-0-9a-f]{{36}}", holder)
+        is_brief = (spec.get("leaseDurationSeconds") or 0) <= ELECTION_S_MAX
+        is_early = (metadata["namespace"], metadata["name"]) in self._early
+        return bool(holder) and (is_early or (is_brief and bool(is_personal)))
 
     def clear(self) -> None:
         """Forget all requests, and count occurrences from 1 again."""

@@ -58,9 +58,13 @@ _BUILT_IN_IGNORES = (
     "services:spec.*odePort",
 )
 
+_TIME = r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?"
+_TIMESTAMP = re.compile(_TIME)
+_MARKERS = frozenset(("deletionTimestamp", "annotations", "data"))
+"""Where the presence of a time has a meaning, as in the annotation that restarts pods."""
 _NATURAL = re.compile(
     r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"  # a UID
-    r"|\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:?\d\d)?"
+    rf"|{_TIME}"
     r"|(?<![\d:])\d\d:\d\d:\d\d(?:\.\d+)?(?![\d:])"
     r"|(?<!\d)20\d\d[01]\d[0-3]\d[-_Tt]?\d{4}(?:\d\d)?(?!\d)"  # a time as part of a name
     r"|(?<![\d.])1[6-9]\d{8}(?:\d{3}){0,3}(?:\.\d+)?(?!\d)"  # Unix time, in s to ns
@@ -105,6 +109,8 @@ def is_derived(obj: Json) -> bool:
     metadata = obj["metadata"]
     if obj["kind"] == "Endpoints":
         return "endpoints.kubernetes.io/managed-by" in (metadata.get("labels") or ())
+    if (obj["kind"], metadata.get("name")) == ("ConfigMap", "kube-root-ca.crt"):
+        return True
     owners = _DERIVED.get(obj["kind"], ())
     return any(each["kind"] in owners for each in metadata.get("ownerReferences") or ())
 
@@ -161,6 +167,11 @@ class Ignores:
         self._cache: dict[tuple[int, object], tuple[Json, Fields]] = {}
         self.unused = set(patterns)
         """The user's patterns that have not matched anything yet."""
+
+    def add(self, pattern: str) -> None:
+        """Ignore more from now on."""
+        self._rules.append(_Ignore(pattern))
+        self._cache.clear()
 
     def hides(self, key: Key) -> bool:
         """Return whether a whole object is ignored."""
@@ -221,6 +232,8 @@ def _leaves(tree: Any, path: Path, mask: Callable[[str], str]) -> Iterator[tuple
             ]
             yield from _leaves(item, (*path, names[0] if names else ()), mask)
     elif isinstance(tree, str):
+        if mask is not str and _TIMESTAMP.fullmatch(tree) and _MARKERS.isdisjoint(path):
+            return
         for line in [f"{each}\n" for each in tree.splitlines()] if "\n" in tree else [tree]:
             yield path, json.dumps(mask(line), ensure_ascii=False)
     elif tree is not None:

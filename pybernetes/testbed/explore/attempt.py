@@ -4,17 +4,15 @@ import asyncio
 import time
 from contextlib import suppress
 
-from ..core.faults import SetFault
+from ..core.faults import Fault, SetFault
 from ..core.plans import Attempt, Plan
 from ..core.reference import Difference
 from ..core.states import State
 from ..operator import first_of
 from .references import Baseline
-from .run import Run, Setting, Stuck, running
-from .tasks import Slots
+from .run import MATCH_QUIET_S, Run, Setting, Stuck, running
+from .tasks import Slots, in_background, slowdown
 
-MATCH_QUIET_S = 0.15
-"""The quiet time after a step that matches and has no fault."""
 REPEATS = ("repeats",)
 """The path of the difference that the operator repeats a write without effect."""
 OUTDATED_CHANGES_MAX = 20
@@ -24,11 +22,16 @@ BLOCKED_S = 2.0
 
 
 async def attempt(
-    setting: Setting, baseline: Baseline, slots: Slots, plan: Plan, patience_s: float
+    setting: Setting, baseline: Baseline, slots: Slots, plan: Plan, *, is_patient: bool
 ) -> Attempt:
-    """Run a plan until the first step that differs."""
+    """Run a plan until the first step that differs. Raises ClusterError if that is in doubt."""
     async with slots.working(token := object()), running(setting) as run:
-        return await _Driver(setting, baseline, run, plan, patience_s, slots, token).drive()
+        driver = _Driver(setting, baseline, run, plan, is_patient, slots, token)
+        async with in_background(driver.cause_conflict()):
+            result = await driver.drive()
+        if result.differences or plan.kind == "control":
+            run.check_not_stalled()
+        return result
 
 
 class _Driver:
@@ -38,12 +41,12 @@ class _Driver:
         baseline: Baseline,
         run: Run,
         plan: Plan,
-        patience_s: float,
+        is_patient: bool,
         slots: Slots,
         token: object,
     ) -> None:
         self._baseline, self._run, self._plan = baseline, run, plan
-        self._quiet_s, self._patience_s = setting.options.quiet_s, patience_s
+        self._quiet_s, self._is_patient = setting.options.quiet_s, is_patient
         self._slots, self._token = slots, token
         self._steps = len(baseline.activities[0])
         self._final = max(n * bool(each.changed) for n, each in enumerate(baseline.activities[0]))
@@ -51,6 +54,8 @@ class _Driver:
         self._step, self._previous = 0, -1
         """The current step, and the last one that was compared."""
         self._fault: SetFault | None = None
+        self._revision = 0
+        """That of a stale view."""
         self._is_down = self._has_fired = self._has_churned = False
         self._waited_s = self._blocked_s = 0.0
         run.on_settle = self._on_settle
@@ -58,6 +63,22 @@ class _Driver:
     @property
     def _is_fired(self) -> bool:
         return self._has_fired or bool(self._fault and self._fault.hits)
+
+    @property
+    def _patience_s(self) -> float:
+        """A difference before the fault is reported as a race, without a repetition."""
+        is_final = self._is_patient or not self._is_fired
+        return self._baseline.confirmation_s if is_final else self._baseline.patience_s
+
+    async def cause_conflict(self) -> None:
+        """Change the object of an injected 409: an operator may rely on that watch event."""
+        if self._plan.kind != "conflict":
+            return
+        proxy, has_fired = self._run.operator.proxy, asyncio.Event()
+        proxy.faults.listeners.append(lambda: has_fired.set() if self._is_fired else None)
+        await has_fired.wait()
+        self._run.note("another client has written that object")
+        await self._run.observer.touch(next(each for each in proxy.requests if each.fault))
 
     async def drive(self) -> Attempt:
         run, began = self._run, time.monotonic()
@@ -107,8 +128,10 @@ class _Driver:
             await run.kill()
             run.note("the operator is killed")
             self._is_down = True
+        elif self._plan.kind == "stale-view":  # an informer that starts earlier must not get it
+            self._revision = run.observer.revision
         else:
-            self._fault = run.operator.proxy.faults.add(fault, run.observer.revision)
+            self._fault = run.operator.proxy.faults.add(fault)
 
     async def _perform(self) -> None:
         run, began, restarts = self._run, time.monotonic(), self._run.restarts
@@ -135,7 +158,7 @@ class _Driver:
         observer, seen = self._run.observer, None
         while seen != observer.changes.total() or not (seen or self._step > self._plan.first):
             seen = observer.changes.total()
-            await asyncio.sleep(BLOCKED_S)
+            await asyncio.sleep(BLOCKED_S * slowdown())
 
     @property
     def _is_holding(self) -> bool:
@@ -164,9 +187,13 @@ class _Driver:
             while max(changes.values(), default=0) < OUTDATED_CHANGES_MAX:  # noqa: ASYNC110
                 await asyncio.sleep(MATCH_QUIET_S)
 
+        async def rests() -> None:
+            await run.rest(self._quiet_s)
+            await self._outlast(self._baseline.pause_s())
+
         has_rested = False
         with suppress(Stuck):  # what is still wrong afterwards is found then
-            await first_of(churns(), run.rest(self._quiet_s))
+            await first_of(churns(), rests())
             has_rested = max(changes.values(), default=0) < OUTDATED_CHANGES_MAX
         self._has_churned = not has_rested
         changes.clear()
@@ -187,31 +214,51 @@ class _Driver:
         if self._is_down:
             await run.rest(MATCH_QUIET_S)  # the garbage collector, too, acts during a downtime
         await self._release()
-        differences = await self._compare(self._quiet_s)
-        if plan.kind == "stale-view" and self._fault and not differences:
+        if plan.kind == "stale-view" and plan.fault:
+            if differences := await self._compare(MATCH_QUIET_S):
+                return differences
+            await self._restart_on_stale_view(plan.fault)
+        return await self._compare(self._quiet_s, self._baseline.pause_s())
+
+    async def _restart_on_stale_view(self, fault: Fault) -> None:
+        run, plan, revision = self._run, self._plan, self._revision
+        if plan.is_terminating:
+            revision = run.activities[plan.first].terminating.get(fault.resource, 0)
+        if revision:
             await run.kill()
-            run.note(f"the operator restarts, and lists {self._fault.fault.resource} as they were")
+            self._fault = run.operator.proxy.faults.add(fault, revision)
+            run.note(f"the operator restarts, and lists {fault.resource} as they were")
             await run.start()
             await self._catch_up(self._fault)
-            differences = await self._compare(self._quiet_s)
-        return differences
 
     async def _outwait(self) -> list[Difference]:
         """Record an undisturbed step after waiting as long as a run that differs."""
-        await self._baseline.rest(self._run)
-        self._has_fired = not self._differences()  # whatever differs afterwards is late
-        async with self._slots.lent(self._token):
-            await asyncio.sleep(self._patience_s)
-        self._baseline.repeats_writes |= await self._baseline.rest(self._run)
+        self._has_fired = not await self._converge(self._quiet_s)
+        if self._has_fired:  # whatever differs afterwards is late
+            async with self._slots.lent(self._token):
+                await asyncio.sleep(self._patience_s)
+        self._baseline.repeats_writes |= await self._run.rest(self._quiet_s) is not None
         self._trace.append(self._run.observer.state())
         return self._run.violations()
+
+    async def _outlast(self, pause_s: float) -> None:
+        if pause_s:
+            async with self._slots.lent(self._token):
+                await self._run.outlast(pause_s)
 
     def _differences(self) -> list[Difference]:
         state = self._run.observer.state()
         return self._baseline.reference.differences(state, self._step, self._previous)
 
-    async def _compare(self, quiet_s: float) -> list[Difference]:
-        differences = await self._converge(quiet_s)
+    async def _compare(self, quiet_s: float, pause_s: float = 0) -> list[Difference]:
+        """End a step. Objects can also match during a pause in the middle of it."""
+        pause_s = pause_s or self._baseline.pause_s(self._step)
+        differences = await self._converge(MATCH_QUIET_S if pause_s else quiet_s)
+        if pause_s and not differences:
+            await self._outlast(pause_s)
+            differences = await self._converge(quiet_s)
+        if not differences and self._step not in self._baseline.transient:
+            differences = await self._run.until_asserted()
         self._trace.append(self._run.observer.state())
         if not differences:
             self._run.observer.end_step()
@@ -225,7 +272,7 @@ class _Driver:
         """
         run, baseline = self._run, self._baseline
         seen: set[object] = set()
-        deadline = time.monotonic()
+        began = woke = deadline = time.monotonic()
         while True:
             is_last = bool(seen) and time.monotonic() >= deadline
             repeated = await run.rest(self._quiet_s if is_last else quiet_s)
@@ -234,14 +281,17 @@ class _Driver:
             if repeated and not found and not baseline.repeats_writes:
                 found = [Difference("busy", path=REPEATS, message=f"writes never stop: {repeated}")]
             now = time.monotonic()
+            if not found:
+                baseline.saw_retry(woke - began)
             if not found or any(each.type == "recreated" for each in found):
                 return found
             progress = (frozenset(each.symptom for each in found), run.restarts, self._is_fired)
             if progress not in seen:
                 seen.add(progress)
-                deadline = now + self._patience_s
+                began, deadline = now, now + self._patience_s
             elif is_last:
-                self._waited_s = self._patience_s
+                self._waited_s = deadline - began
                 return found
             async with self._slots.lent(self._token):
                 await run.wait_for_change(max(0, deadline - now))
+                woke = time.monotonic()

@@ -1,40 +1,76 @@
-"""`explore`: the reference runs, then every plan, and the confirmation of what differed."""
+"""`explore`: runs a scenario without faults, then once for each plan, and confirms what differs.
+
+An exploration has three phases. The setup installs everything in one cluster, whose snapshot every
+run starts from. The undisturbed runs (`references.py`) yield the expected objects, the operator's
+pauses and the plans. Then the plans run concurrently (`attempt.py`), each through these states:
+
+    not run --> first run --+--> passed       the fault fired, and every step matched
+                   ^        +--> not fired    in ATTEMPTS runs
+                   |        +--> suspect --+--> failed       its cause is confirmed
+                   |                       +--> unconfirmed  it did not differ again
+                   +-----------------------+    once, if the baseline has learned to allow it
+
+Suspects that differ alike have one cause. It is confirmed when a more patient repetition of one of
+them differs in the same way, and a control, which waits as long without any fault, does not. The
+baseline learns from controls and from late retries, so attempts are judged again for the report.
+
+A run in which the test bed fails or stalls is repeated, and after RUNS_MAX its plan is not judged.
+The time limit leaves unfinished plans as not run. Neither affects the results of other plans.
+"""
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
-from dataclasses import field
+from dataclasses import field, replace
+from functools import partial
+from typing import TypeVar
+
+import grpc
 
 from pybernetes.api.core_v1 import Namespace
 from pybernetes.client.connection import open_connection
 from pybernetes.client.settle import NotSettledError
-from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.dataclass import dataclass
-from pybernetes.machinery.errors import AlreadyExists, ApiError
+from pybernetes.machinery.errors import AlreadyExists, ApiError, BadRequest, Invalid
 
 from ..accounts import FIELD_MANAGER
 from ..clusters import EMPTY, ClusterPool
 from ..core import findings
-from ..core.plans import KINDS, Attempt, Plan, is_compared_write, plans_of
+from ..core.plans import (
+    KINDS,
+    UNDISTURBED,
+    Attempt,
+    Plan,
+    is_compared_write,
+    named,
+    plans_of,
+    shard_of,
+)
 from ..core.reference import Difference
 from ..core.report import Outcome, Progress, Report, Result
 from ..core.reproduction import Start
 from ..core.states import Ignores
 from ..operator import Command
-from ..settling import settle
+from ..settling import components_of
 from ..snapshot import Snapshot, take
+from ..webhooks import CRDS
 from .attempt import REPEATS, attempt
 from .observer import decode
 from .references import Baseline
 from .run import Setting
 from .scenario import ExploreError, Options, Scenario, Target
-from .tasks import Slots, task_group
+from .tasks import Slots, slowdown, task_group
+
+R = TypeVar("R")
 
 ATTEMPTS = 2
 """How often a plan is run until its fault fires, and then until it differs a second time."""
-CONFIRMATION_S = 10.0
-"""A repetition waits this much longer, or twice as long if that is less."""
+RUNS_MAX = 3
+"""How often a run is made if the test bed fails."""
+_FAILURES = (ApiError, ClusterError, OSError, grpc.RpcError)
+"""How the test bed fails on a machine that is too slow or too full."""
 
 
 async def explore(
@@ -44,11 +80,13 @@ async def explore(
     origin: ClusterSpec | Snapshot = EMPTY,
     *,
     on_progress: Callable[[Progress], None] = lambda _: None,
+    replay: Callable[[str], str] = lambda _: "",
 ) -> Report:
     """Explore an operator's behaviour under single faults.
 
-    The clusters are copies of `origin`, or have its settings. Raises ValueError for invalid
-    options, ExploreError and ClusterError. Nothing is left running, also after a cancellation.
+    The clusters are copies of `origin`, or have its settings. `replay` says how to run the plan of
+    a name. Raises ValueError for invalid options, ExploreError and ClusterError. Nothing is left
+    running, also after a cancellation.
     """
     began, ignores = time.monotonic(), Ignores(options.ignore)
     on_progress(Progress(0, 0, 0))
@@ -57,17 +95,13 @@ async def explore(
         limit = asyncio.timeout(options.time_limit_s)
         try:
             async with limit:
-                snapshot = await _set_up(pool, origin, scenario, options)
+                snapshot = await _persist(partial(_set_up, pool, origin, scenario, options))
                 records = filter(
                     None, (decode(each.key, each.value, snapshot.spec) for each in snapshot.records)
                 )
                 start = dict(records)
                 setting = Setting(scenario, command, options, pool, snapshot, start, ignores)
-                baseline = Baseline(setting)
-                for count in (
-                    [1] * options.references if options.jobs == 1 else [options.references]
-                ):
-                    await baseline.record(count)
+                baseline = await _persist(partial(_record_baseline, setting))
                 exploration = _Exploration(setting, baseline, on_progress)
                 await exploration.run()
         except TimeoutError:
@@ -77,7 +111,30 @@ async def explore(
         raise ExploreError(
             f"the time limit of {options.time_limit_s:g} s ended during the undisturbed runs"
         )
-    return exploration.report(time.monotonic() - began)
+    random_namespace = options.namespace if isinstance(origin, Snapshot) else ""
+    report = exploration.report(time.monotonic() - began, random_namespace)
+    found = (replace(e, replay=replay((*e.plans, UNDISTURBED)[0])) for e in report.findings)
+    return replace(report, findings=tuple(found))
+
+
+async def _persist(
+    work: Callable[[], Awaitable[R]], failures: tuple[type[Exception], ...] = _FAILURES
+) -> R:
+    """Repeat some work while the test bed fails. Raises ClusterError with each failure."""
+    messages = []
+    for _ in range(RUNS_MAX):
+        try:
+            return await work()
+        except failures as error:
+            messages.append(f"{type(error).__name__}: {error}".removeprefix("ClusterError: "))
+    raise ClusterError("; ".join(dict.fromkeys(messages)))
+
+
+async def _record_baseline(setting: Setting) -> Baseline:
+    baseline, options = Baseline(setting), setting.options
+    for count in [1] * options.references if options.jobs == 1 else [options.references]:
+        await baseline.record(count)
+    return baseline
 
 
 async def _set_up(
@@ -97,15 +154,15 @@ async def _set_up(
         try:
             with suppress(AlreadyExists):
                 await connection.client.create(Namespace, {"metadata": {"name": options.namespace}})
-        except ApiError as error:
+        except (BadRequest, Invalid) as error:
             raise ValueError(f"namespace: {error.message}") from None
+        components = await components_of(spec, stack)
+        settle = partial(components.settle, options.settle_s * slowdown(), ignore_blocked=True)
         try:
-            await settle(spec, options.settle_s)
+            await settle()
             if scenario.setup is not None:
-                await scenario.setup(
-                    Target(spec, connection, options.namespace, lambda: settle(spec))
-                )
-                await settle(spec, options.settle_s)
+                await scenario.setup(Target(spec, connection, options.namespace, settle))
+                await settle()
         except NotSettledError as error:
             raise ExploreError(f"setup: {error}") from None
         return await take(spec, options.namespace)
@@ -127,31 +184,37 @@ class _Exploration:
     ) -> None:
         self._setting, self._baseline, self._on_progress = setting, baseline, on_progress
         self._slots = Slots(setting.options.jobs, self._show)
-        kinds = setting.options.faults or KINDS
-        self._plans = plans_of(baseline.activities, baseline.reference.stable, kinds)
+        runs, stable, options = baseline.activities, baseline.reference.stable, setting.options
+        keys = (*setting.start, *(change.key for each in runs[0] for change in each.changes))
+        plans = plans_of(runs, stable, {key.name for key in keys if key.kind == CRDS.kind})
+        if options.plans:  # this time, only some of the runs may have made the request
+            plans += [plan for run in runs for plan in plans_of([run], stable)]
+        kinds = options.faults or KINDS
+        plans = [each for each in plans if each.kind in kinds]
+        planned = {each.kind for each in plans}
+        self._unplanned = [f"{each} needs {KINDS[each]}" for each in kinds if each not in planned]
+        if not any(e.changed and is_compared_write(e) for each in runs[0] for e in each.requests):
+            message = "the operator changed no object in the undisturbed runs"
+            raise ExploreError(f"{message}\n{baseline.operator_report}")
+        if not plans:
+            raise ExploreError(f"there is no fault to try: {'; '.join(self._unplanned)}")
+        plans = named(plans, options.plans) if options.plans else plans
+        shard, shards = map(int, options.shard.split("/"))
+        self._plans = [e for e in plans if shard_of(e, shards, options.namespace) == shard]
         self._results = {each: Result(str(each), Outcome.NOT_RUN) for each in self._plans}
         self._done = 0
         self._causes: list[_Cause] = []
-        self._controls: dict[int, asyncio.Task[None]] = {}
+        self._controls: dict[int, asyncio.Task[ClusterError | None]] = {}
         self._late: set[object] = set()
         """The races that are only changes long after a step."""
 
     def _show(self) -> None:
-        confirmed = sum(each.confirmed is not None for each in self._causes)
-        self._on_progress(Progress(self._done, len(self._plans), confirmed, self._slots.waiting))
-
-    def _unplanned(self) -> list[str]:
-        """Describe the requested kinds of fault that have no plan."""
-        kinds = set(self._setting.options.faults) - {each.kind for each in self._plans}
-        return [f"{kind} needs {KINDS[kind]}" for kind in sorted(kinds)]
+        confirmed = (each.confirmed for each in self._causes if each.confirmed)
+        titles = tuple(findings.title(each.plan, each.differences[0]) for each in confirmed)
+        waiting = self._slots.waiting
+        self._on_progress(Progress(self._done, len(self._plans), len(titles), waiting, titles))
 
     async def run(self) -> None:
-        requests = [request for each in self._baseline.activities[0] for request in each.requests]
-        if not any(each.changed and is_compared_write(each) for each in requests):
-            message = "the operator changed no object in the undisturbed runs"
-            raise ExploreError(f"{message}\n{self._baseline.operator_report}")
-        if not self._plans:
-            raise ExploreError(f"there is no fault to try: {'; '.join(self._unplanned())}")
         self._show()
         async with task_group() as self._tasks:
             for plan in self._plans:
@@ -161,9 +224,8 @@ class _Exploration:
                 await asyncio.sleep(0)
 
     async def _attempt(self, plan: Plan, *, is_patient: bool = False) -> Attempt:
-        patience_s = self._baseline.patience_s
-        patience_s += min(CONFIRMATION_S, patience_s) if is_patient else 0
-        return await attempt(self._setting, self._baseline, self._slots, plan, patience_s)
+        arguments = (self._setting, self._baseline, self._slots, plan)
+        return await _persist(partial(attempt, *arguments, is_patient=is_patient), (Exception,))
 
     def _differences(self, of: Attempt) -> list[Difference]:
         """Judge an attempt again, by all that is known by now."""
@@ -178,11 +240,14 @@ class _Exploration:
 
     async def _explore(self, plan: Plan) -> None:
         try:
-            suspect = await self._try(plan)
-        finally:
-            self._slots.live.release()
-        if suspect is not None:
-            await self._confirm(suspect)
+            try:
+                suspect = await self._try(plan)
+            finally:
+                self._slots.live.release()
+            if suspect is not None:
+                await self._confirm(suspect)
+        except ClusterError as error:
+            self._results[plan] = Result(str(plan), Outcome.ERROR, str(error))
         self._done += 1
         self._show()
 
@@ -213,15 +278,20 @@ class _Exploration:
         if (cause := next(alike, None)) is None:
             self._causes.append(cause := _Cause(suspect))
         async with cause.lock:
-            if cause.confirmed is None:
+            if cause.confirmed is None and not self._is_excused(suspect):
                 cause.confirmed = await self._repeat(suspect)
         if cause.confirmed is not None and self._differences(suspect):
             cause.plans.append(suspect.plan)
             self._record(suspect, Outcome.FAILED)
-        elif self._differences(suspect) or not may_retry:
+        elif not (may_retry and self._is_excused(suspect)):
             self._record(suspect, Outcome.UNCONFIRMED, str(suspect.differences[0]).split("\n")[0])
         elif (again := await self._try(suspect.plan)) is not None:  # the later steps are untested
             await self._confirm(again, may_retry=False)
+
+    def _is_excused(self, suspect: Attempt) -> bool:
+        """Return whether its differences, or a later retry, have turned out to be normal."""
+        was_hasty = 0 < suspect.waited_s < self._baseline.patience_s - 1
+        return was_hasty or not self._differences(suspect)
 
     async def _repeat(self, suspect: Attempt) -> Attempt | None:
         """Return a repetition that fails alike, unless an undisturbed run does so too."""
@@ -229,20 +299,23 @@ class _Exploration:
             self._controls[suspect.step] = self._tasks.create_task(self._control(suspect.step))
         for _ in range(ATTEMPTS):
             repeated = await self._attempt(suspect.plan, is_patient=True)
-            await self._controls[suspect.step]
+            if error := await self._controls[suspect.step]:
+                raise error
             symptoms = {each.symptom for each in self._differences(suspect)}
-            if not symptoms:
+            differences = self._differences(repeated)
+            if repeated.has_fired and any(each.symptom in symptoms for each in differences):
+                return replace(repeated, differences=tuple(differences))
+            if self._is_excused(suspect):
                 break
-            if repeated.has_fired and any(
-                each.symptom in symptoms for each in self._differences(repeated)
-            ):
-                return repeated
         return None
 
-    async def _control(self, step: int) -> None:
+    async def _control(self, step: int) -> ClusterError | None:
         """Learn what an undisturbed run does if it waits as long after a step as a repetition."""
         baseline = self._baseline
-        control = await self._attempt(Plan("control", step, step), is_patient=True)
+        try:
+            control = await self._attempt(Plan("control", step, step), is_patient=True)
+        except ClusterError as error:
+            return error  # for the suspects; raising it would end all other plans
         for each in control.differences:
             if each.type in ("invariant", "crash", "busy", "scenario"):
                 baseline.violations.setdefault(each.symptom, (control.step, each))
@@ -251,16 +324,17 @@ class _Exploration:
             baseline.add(control.trace)
             if control.has_fired:
                 self._late |= set(baseline.reference.races) - before
+        return None
 
-    def report(self, duration_s: float) -> Report:
+    def report(self, duration_s: float, random_namespace: str) -> Report:
         baseline, setting = self._baseline, self._setting
         steps = [each.step for each in baseline.activities[0]]
         races = baseline.reference.races
         found = findings.of_races([v for k, v in races.items() if k not in self._late], steps)
         found += [findings.of_violation(*each, steps) for each in baseline.violations.values()]
-        start = Start(
-            setting.scenario.code, setting.options.call(setting.command), setting.options.namespace
-        )
+        options = setting.options
+        call = options.call(setting.command, baseline.pause_s(), random_namespace)
+        start = Start(setting.scenario.code, call, options.namespace)
         causes = [each for each in self._causes if each.confirmed and each.plans]
         for cause in sorted(causes, key=lambda each: self._plans.index(each.plans[0])):
             assert cause.confirmed is not None
@@ -273,7 +347,10 @@ class _Exploration:
         notes = [
             f"The ignore pattern {each} matched nothing." for each in sorted(setting.ignores.unused)
         ]
-        notes += [f"Not tried: {each}." for each in self._unplanned()]
+        notes += baseline.notes
+        remarks = [*setting.scenario.notes]
+        (notes if options.faults else remarks).extend(f"Not tried: {e}." for e in self._unplanned)
         if late := [str(races[each]) for each in races if each in self._late]:
             notes.append(findings.late_note(late))
-        return Report(tuple(found), tuple(self._results.values()), duration_s, tuple(notes))
+        results = tuple(self._results.values())
+        return Report(tuple(found), results, duration_s, tuple(notes), tuple(remarks))

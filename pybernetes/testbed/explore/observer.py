@@ -1,6 +1,7 @@
 """Follows every change of a cluster through one watch of its store."""
 
 import asyncio
+import time
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
@@ -27,6 +28,8 @@ from pybernetes.testbed.core.states import (
     words_of,
 )
 
+from ..core.history import Change
+from ..core.requests import Request
 from ..rewinding import is_housekeeping
 from .tasks import in_background
 
@@ -69,6 +72,8 @@ class Observer:
         self._derived: dict[Key, Json | None] = {}
         self.changes: Counter[Key] = Counter()
         """How often each object has changed in a way that is not ignored; the caller clears it."""
+        self.history: list[Change] = []
+        """Those changes; the caller clears it."""
         self.has_seen_kopf = False
         self.has_changed = asyncio.Event()
         """Set by each such change; the caller clears it."""
@@ -78,6 +83,18 @@ class Observer:
         request = pb.RangeRequest(key=etcd.REGISTRY[0])
         response = await pb_grpc.KVStub(self._channel).Range(request, timeout=etcd.CALL_S)
         return int(response.header.revision)
+
+    async def touch(self, request: Request) -> None:
+        """Give the object of a request a new resourceVersion, as a write by another client does."""
+        namespace = "" if request.resource == "namespaces" else request.namespace
+        parts = ("/registry", request.group, request.resource, namespace, request.name)
+        key = "/".join(filter(None, parts)).encode()
+        exists = pb.Compare(
+            key=key, result=pb.Compare.GREATER, target=pb.Compare.VERSION, version=0
+        )
+        put = pb.RequestOp(request_put=pb.PutRequest(key=key, ignore_value=True))
+        txn = pb.TxnRequest(compare=[exists], success=[put])
+        await pb_grpc.KVStub(self._channel).Txn(txn, timeout=etcd.CALL_S)
 
     async def follow(self) -> None:
         """Note the changes after `revision`, until cancelled. Raises ClusterError."""
@@ -110,13 +127,15 @@ class Observer:
         if self._ignores.hides(key):
             return
         if key in self._derived or is_derived(found[1]):
-            self._derived[key] = obj
+            old, self._derived[key] = self._derived.get(key), obj
         else:
             old, self._changed[key] = self._changed.get(key, self._start.get(key)), obj
             if is_deleted and key in self._existing:
                 self._deleted.add(key)
             if old and obj and self._ignores.fields(key, old) == self._ignores.fields(key, obj):
                 return
+        revision, has_owner = event.kv.mod_revision, key in self._derived
+        self.history.append(Change(time.monotonic(), revision, key, old, obj, has_owner))
         self.changes[key] += 1
         self.has_changed.set()
 

@@ -1,10 +1,17 @@
-"""The undisturbed runs, and what is learned from them."""
+"""The undisturbed runs, and what is learned from them.
+
+The first runs are patient: a step ends only after a long time without progress. The pauses after
+which they did make progress, such as sleeps and requeues, tell all later runs how long to wait.
+"""
 
 import time
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from typing import TypeVar
 
+from ..core import history
 from ..core.plans import Activity
 from ..core.reference import Difference, Reference
 from ..core.states import State
@@ -17,8 +24,14 @@ R = TypeVar("R")
 
 RETRY_MARGIN = 1.1
 """Retry delays have jitter."""
-LINGER, LINGERS_MAX = 1.5, 5
-"""A reference waits this many quiet times more for a timer, but not for ever for a periodic one."""
+LINGER = 1.5
+"""Every undisturbed run waits this many quiet times more for a timer."""
+PATIENT_S = 10.0
+"""A patient run waits this long for one, or as many quiet times if that is less."""
+CONFIRMATION_S = 10.0
+"""A difference must outlast the retry delay by this much, or by that delay if it is less."""
+REQUEUE_S = 30.0
+"""Unless the user states the retry delay, it must also outlast this common one."""
 PORT_ADVICE = (
     "Several copies of the operator run at once. Turn off the ports that it listens on, or run one"
     " job at a time."
@@ -41,16 +54,46 @@ class Baseline:
         """The step at which an invariant was first violated, by symptom."""
         self.repeats_writes = False
         """Whether the operator keeps making writes that have no effect."""
+        self.transient: set[int] = set()
+        """The steps whose assertions hold only for a while."""
+        self.notes: dict[str, None] = {}
+        self._pauses: defaultdict[int, list[list[float]]] = defaultdict(list)
+        """Those of each step in each patient run."""
+        self._rested_at: dict[Run, float] = {}
+        self._retry_s = 0.0
         self._is_kopf = False
         self._together = 1
+
+    def pause_s(self, step: int | None = None) -> float:
+        """Return a time that outlasts every pause of a step, or of all steps; 0 without any."""
+        steps = [*self._pauses] if step is None else [step]
+        pauses = (pause for each in steps for run in self._pauses[each] for pause in run)
+        return max(pauses, default=0) * RETRY_MARGIN
 
     @property
     def patience_s(self) -> float:
         """How long a run that differs is given to catch up."""
+        return max(self._stated_s, self._retry_s)
+
+    @property
+    def confirmation_s(self) -> float:
+        """How long a difference must last to be reported."""
+        options, stated_s = self._setting.options, self._stated_s
+        least_s = REQUEUE_S * RETRY_MARGIN if options.retry_delay_s is None else 0
+        return max(stated_s + min(CONFIRMATION_S, stated_s), least_s)
+
+    @property
+    def _stated_s(self) -> float:
         options = self._setting.options
         default_s = KOPF_RETRY_S if self._is_kopf else RETRY_S
         retry_s = default_s if options.retry_delay_s is None else options.retry_delay_s
-        return retry_s * RETRY_MARGIN + options.quiet_s
+        pauses_s = max((sum(run) for each in self._pauses.values() for run in each), default=0)
+        return (retry_s + pauses_s) * RETRY_MARGIN + options.quiet_s
+
+    def saw_retry(self, after_s: float) -> None:
+        """Learn that a run has caught up after so long."""
+        if after_s > self.patience_s:
+            self._retry_s = self.confirmation_s
 
     def add(self, trace: Sequence[State]) -> None:
         """Learn from the states of another undisturbed run."""
@@ -76,8 +119,7 @@ class Baseline:
                 for run in runs:
                     for each in run.violations():
                         self.violations.setdefault(each.symptom, (len(run.activities), each))
-                    run.end_step()
-                    run.observer.end_step()
+                    self._end_step(run)
                 if not all(goes_on := await _each(runs, Run.next_step)):
                     break
         self.operator_report = runs[0].operator.report()
@@ -85,36 +127,56 @@ class Baseline:
         if any(goes_on) or len(set(map(len, self.activities))) > 1:
             raise ExploreError("the scenario must have the same number of steps in every run")
 
+    def _end_step(self, run: Run) -> None:
+        """Leave out the requests that the operator made only because the run waited so long."""
+        end = max((self._rested_at.pop(run), *run.progress()))
+        run.end_step()
+        run.observer.end_step()
+        kept = (
+            each
+            for each in run.activities[-1].requests
+            if each.time <= end or each.verb == "watch" or each.allows_stale
+        )
+        run.activities[-1] = replace(run.activities[-1], requests=tuple(kept))
+
+    async def _finish_step(self, run: Run) -> None:
+        """Wait until an undisturbed step is over, and learn its pauses. Raises Stuck."""
+        step, began = len(run.activities), time.monotonic()
+        quiet_s, ignores = self._setting.options.quiet_s, self._setting.ignores
+        if unmet := await run.until_asserted():
+            raise Stuck(unmet[0])
+        self.repeats_writes |= await run.rest(quiet_s) is not None
+        self._rested_at[run] = time.monotonic()
+        self._is_kopf |= "kopf" in " ".join(run.operator.command) or run.observer.has_seen_kopf
+        wait_s = max(self.pause_s(step), quiet_s * LINGER)
+        if not any(each.verb == "watch" for each in run.operator.proxy.requests):
+            wait_s = max(wait_s, self.patience_s)  # it polls
+        if not self.activities and (run.observer.history or not step):
+            wait_s = max(wait_s, PATIENT_S * RETRY_MARGIN * min(1, quiet_s))
+        if not await run.outlast(wait_s):
+            for pattern in history.periodic(run.observer.history, ignores, quiet_s):
+                ignores.add(pattern)
+                self.notes[f"Not compared, because it changes periodically: {pattern}"] = None
+        self._pauses[step].append(history.pauses([began, *run.progress()], quiet_s))
+        if await run.unmet():
+            self.transient.add(step)
+
     async def _settle(self, runs: list[Run], traces: list[list[State]]) -> None:
         """Record the state after a step. Runs that disagree get the time to catch up."""
-        step, deadline = len(traces[0]), None
+        await _each(runs, self._finish_step)
+        step, deadline = len(traces[0]), time.monotonic() + self.confirmation_s
         while True:
-            self.repeats_writes |= any(await _each(runs, self.rest))
             for run, trace in zip(runs, traces, strict=True):
                 trace[step:] = [run.observer.state()]
             self._learn()
-            races = [each for each in self.reference.races.values() if each.step == step]
-            deadline = deadline or time.monotonic() + self.patience_s
-            left_s = deadline - time.monotonic()
-            if left_s <= 0 or not (races and len(self._traces) > 1):
+            if not any(each.step == step for each in self.reference.races.values()):
+                return
+            if (left_s := deadline - time.monotonic()) <= 0:
+                for run in runs:
+                    run.check_not_stalled()
                 return
             await first_of(*(run.wait_for_change(left_s) for run in runs))
-
-    async def rest(self, run: Run) -> bool:
-        """Wait until an undisturbed step is over; return whether the operator repeats a write."""
-        options = self._setting.options
-        repeated = await run.rest(options.quiet_s)
-        self._is_kopf |= "kopf" in " ".join(run.operator.command) or run.observer.has_seen_kopf
-        if not any(each.verb == "watch" for each in run.operator.proxy.requests):
-            return (
-                await run.rest(min(self.patience_s, options.settle_s / 2)) is not None
-            )  # it polls
-        for _ in range(LINGERS_MAX):
-            await run.wait_for_change(options.quiet_s * LINGER)
-            if not run.observer.has_changed.is_set():
-                break
-            repeated = await run.rest(options.quiet_s)
-        return repeated is not None
+            await _each(runs, lambda run: run.rest(self._setting.options.quiet_s))
 
 
 async def _each(runs: Sequence[Run], work: Callable[[Run], Awaitable[R]]) -> list[R]:
@@ -124,6 +186,7 @@ async def _each(runs: Sequence[Run], work: Callable[[Run], Awaitable[R]]) -> lis
         try:
             return await work(run)
         except Stuck as stuck:
+            run.check_not_stalled()
             step = len(run.activities)
             message = f"{f'step {step}' if step else 'startup'}, without any fault: {stuck}"
             if stuck.difference.type != "crash":

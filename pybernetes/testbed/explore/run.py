@@ -11,13 +11,14 @@ from pathlib import Path
 from pybernetes.client.connection import Connection, open_connection
 from pybernetes.client.settle import Components, NotSettledError
 from pybernetes.cluster.ports import free_port
-from pybernetes.cluster.spec import ClusterSpec
+from pybernetes.cluster.spec import ClusterError, ClusterSpec
 from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 
 from .. import accounts
 from ..accounts import FIELD_MANAGER
 from ..clusters import ClusterPool
+from ..core import history
 from ..core.plans import Activity, is_compared_write
 from ..core.reference import Difference
 from ..core.report import Step
@@ -29,8 +30,8 @@ from ..settling import components_of
 from ..snapshot import Snapshot
 from ..webhooks import Webhooks
 from .observer import Observer, observing
-from .scenario import ExploreError, Options, Scenario, Target
-from .tasks import in_background
+from .scenario import AssertedStep, ExploreError, Options, Scenario, Target
+from .tasks import in_background, slowdown
 
 STARTUP = Step("the operator starts")
 LIVENESS_S = 0.1
@@ -42,6 +43,14 @@ CHANGES_MAX = 100
 """An object that changes this often during one step never stops changing."""
 ANSWER_S = 5.0
 """The extra time for a cluster that does not settle to say why."""
+MATCH_QUIET_S = 0.15
+"""The quiet time where nothing more is expected, as after a step that matches and has no fault."""
+PING_S, STALL_S = 2.0, 5.0
+"""A cluster that responds this late can make correct clients fail, or lose their leadership."""
+ASSERTION_S = 0.5
+"""How often a step's assertions are checked; they can be commands, for which there is no event."""
+ASSERTION = ("assertion",)
+"""The path of the difference that they do not hold."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +88,7 @@ class Run:
         operator: Operator,
         webhook_port: int,
     ) -> None:
-        self._options = setting.options
+        self._options, self._ignores = setting.options, setting.ignores
         self._connection, self._components = connection, components
         self._webhook_port = webhook_port
         self.observer, self.operator = observer, operator
@@ -98,6 +107,25 @@ class Run:
         self._crash = ""
         self._step_began = 0.0
         self._notes: list[tuple[float, str]] = []
+        self._responded_at, self._silence_s = time.monotonic(), 0.0
+
+    @property
+    def _settle_s(self) -> float:
+        return self._options.settle_s * slowdown()
+
+    async def ping(self) -> None:
+        """Measure, until cancelled, the longest time in which the cluster or we did not run."""
+        while True:
+            await asyncio.sleep(PING_S)
+            await self.observer.current_revision()
+            self._silence_s = max(self._silence_s, time.monotonic() - self._responded_at)
+            self._responded_at = time.monotonic()
+
+    def check_not_stalled(self) -> None:
+        """Raise ClusterError if the machine may be to blame for what went wrong."""
+        stall_s = max(self._silence_s, time.monotonic() - self._responded_at) - PING_S
+        if stall_s > STALL_S:
+            raise ClusterError(f"the cluster of a run did not respond for {stall_s:.0f} s")
 
     def note(self, text: str) -> None:
         """Add a line to the timeline."""
@@ -107,7 +135,7 @@ class Run:
         """Start the operator. Raises Stuck."""
         try:
             await self.operator.start(
-                self._options.settle_s, admin=self._connection, webhook_port=self._webhook_port
+                self._settle_s, admin=self._connection, webhook_port=self._webhook_port
             )
         except OperatorError as error:
             if not (self.is_disturbed and isinstance(error, OperatorExited)):
@@ -157,14 +185,49 @@ class Run:
     def activity(self) -> Activity:
         """Return what has happened during the current step."""
         requests = tuple(self.operator.requests_since(self._step_began))
-        changed = frozenset(key.resource for key in self.observer.changes)
-        return Activity(self.step, requests, changed, tuple(self._notes))
+        return Activity(self.step, requests, tuple(self.observer.history), tuple(self._notes))
 
     def end_step(self) -> None:
         """Record the current step."""
         self.activities.append(self.activity())
         self._step_began, self._notes = time.monotonic(), []
         self.observer.changes.clear()
+        self.observer.history.clear()
+
+    async def unmet(self) -> list[Difference]:
+        """Return the failure of the current step's assertions, if any. Raises Stuck."""
+        self._check()
+        try:
+            message = await self.step.unmet() if isinstance(self.step, AssertedStep) else ""
+        except ExploreError as error:
+            message = str(error)
+        return [Difference("scenario", path=ASSERTION, message=message)] if message else []
+
+    async def until_asserted(self) -> list[Difference]:
+        """Like `unmet`, but give the assertions their time."""
+        step, began = self.step, time.monotonic()
+        timeout_s = step.timeout_s if isinstance(step, AssertedStep) else 0
+        while (unmet := await self.unmet()) and time.monotonic() < began + timeout_s * slowdown():  # noqa: ASYNC110
+            await asyncio.sleep(ASSERTION_S)
+        return unmet
+
+    def progress(self) -> list[float]:
+        """Return the times at which the current step has made progress."""
+        return history.progress(self.observer.history, self._ignores)
+
+    async def outlast(self, pause_s: float) -> bool:
+        """After `rest`, wait until there has been no progress for `pause_s`. Raises Stuck.
+
+        Returns False if there is no end to it.
+        """
+        seen, deadline = self.progress(), time.monotonic() + pause_s
+        limit = deadline + self._options.settle_s
+        while (left_s := deadline - time.monotonic()) > 0 and deadline <= limit:
+            await self.wait_for_change(left_s)
+            await self.rest(MATCH_QUIET_S)
+            if seen != (seen := self.progress()):
+                deadline = time.monotonic() + pause_s
+        return deadline <= limit
 
     async def rest(self, quiet_s: float) -> Request | None:
         """Wait until no object has changed for `quiet_s`, and the operator is idle or only polls.
@@ -173,7 +236,7 @@ class Run:
         """
         began = time.monotonic()
         try:
-            async with asyncio.timeout(self._options.settle_s + ANSWER_S):
+            async with asyncio.timeout(self._settle_s + ANSWER_S):
                 while True:
                     await self._is_up.wait()
                     await self._settle_cluster()
@@ -200,7 +263,7 @@ class Run:
 
     async def _settle_cluster(self) -> None:
         try:
-            await self._components.settle(self._options.settle_s, ignore_blocked=True)
+            await self._components.settle(self._settle_s, ignore_blocked=True)
         except NotSettledError as error:
             raise Stuck(Difference("busy", message=str(error))) from None
         await self.observer.catch_up()
@@ -274,4 +337,5 @@ async def running(setting: Setting) -> AsyncIterator[Run]:
         run = Run(setting, spec, connection, components, observer, operator, port)
         await enter(aclosing(run.steps))
         await enter(in_background(run.supervise()))
+        await enter(in_background(run.ping()))
         yield run

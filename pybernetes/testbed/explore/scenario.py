@@ -1,7 +1,7 @@
 """The input of an exploration: a scenario and its options."""
 
-import json
 import math
+import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from pathlib import Path
 
@@ -11,6 +11,7 @@ from pybernetes.machinery.dataclass import dataclass
 from pybernetes.machinery.resource import Json
 from pybernetes.testbed.core.plans import KINDS
 from pybernetes.testbed.core.report import Step
+from pybernetes.testbed.core.reproduction import literal
 
 TIME_LIMIT_S = 600.0
 QUIET_S = 1.0
@@ -80,7 +81,7 @@ class Options:
     retry_delay_s: float | None = None
     """The longest time that the operator takes to retry. None is 5 s, or 60 s for kopf."""
     quiet_s: float = QUIET_S
-    """A step is over when nothing has happened for this long."""
+    """The least time without activity that ends a step; longer pauses are learned."""
     settle_s: float = SETTLE_S
     """The longest time that the operator may take to connect, or stay busy after a step."""
     references: int = REFERENCES
@@ -91,6 +92,10 @@ class Options:
     ignore: Sequence[str] = ()
     """What not to compare: `KIND[/NAME][:FIELD]`, with `*` as a wildcard."""
     invariants: Sequence[Invariant] = ()
+    plans: Sequence[str] = ()
+    """The names of the plans to run, with `*` as a wildcard. Empty means all."""
+    shard: str = "1/1"
+    """Which part of the plans to run, and of how many."""
 
     def __post_init__(self) -> None:
         for name in ("time_limit_s", "retry_delay_s", "quiet_s", "settle_s"):
@@ -105,7 +110,7 @@ class Options:
                 name != "jobs" or value is not None
             ):
                 raise ValueError(f"{name}: Invalid value: {value!r}: must be {least} to {most}")
-        for name in ("faults", "ignore", "invariants"):
+        for name in ("faults", "ignore", "invariants", "plans"):
             if isinstance(value := getattr(self, name), str) or not isinstance(value, Sequence):
                 raise ValueError(f"{name}: Invalid value: {value!r}: must be a list")
         if unknown := [each for each in self.faults if each not in KINDS]:
@@ -114,15 +119,19 @@ class Options:
             )
         if not all(map(callable, self.invariants)):
             raise ValueError("invariants: each must be a function of the list of all objects")
+        found = re.fullmatch(r"([0-9]{1,4})/([0-9]{1,4})", str(self.shard))
+        if not found or not 0 < int(found[1]) <= int(found[2]):
+            raise ValueError(f"shard: Invalid value: {self.shard!r}: must be like 1/4, up to 4/4")
 
-    def call(self, command: Sequence[object]) -> str:
+    def call(self, command: Sequence[object], pause_s: float, random_namespace: str) -> str:
         """Return the call that starts the operator in a normal test."""
+        quiet_s = max(self.quiet_s, math.ceil(pause_s))
         values = {
             "service_account": self.service_account,
             "webhook_service": self.webhook_service,
-            "env": dict(self.env or {}),
+            "env": {name: str(value) for name, value in (self.env or {}).items()},
             "cwd": str(self.cwd or ""),
-            "quiet_s": self.quiet_s > QUIET_S and self.quiet_s,
+            "quiet_s": quiet_s > QUIET_S and quiet_s,
         }
-        given = (f", {name}={json.dumps(value)}" for name, value in values.items() if value)
-        return f"pyb.operator({json.dumps([*map(str, command)])}{''.join(given)})"
+        given = (f", {name}={literal(v, random_namespace)}" for name, v in values.items() if v)
+        return f"pyb.operator({literal([*map(str, command)], random_namespace)}{''.join(given)})"

@@ -15,6 +15,7 @@ RUNS_PER_CORE = 2
 """A run spends about half of its time making sure that nothing more happens."""
 LIVE_PER_CORE = 12
 """The limit for all runs, including those that wait."""
+SLOWDOWN_MAX = 10.0
 RUN_BYTES = 400 << 20
 """The memory to allow for a cluster and an operator."""
 
@@ -85,6 +86,11 @@ class Slots:
         if run in self._holders:
             self._holders.remove(run)
             self._working.release()
+
+
+def slowdown() -> float:
+    """Return the factor by which the machine's load stretches a timeout."""
+    return min(max(1.0, os.getloadavg()[0] / len(os.sched_getaffinity(0))), SLOWDOWN_MAX)
 
 
 def _free_bytes() -> int:

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, aclosing, suppress
-from dataclasses import replace
+from dataclasses import field, replace
 from typing import Final
 from urllib.parse import urlencode
 
@@ -33,8 +33,9 @@ from .watches import WatchRelay
 BODY_BYTES_MAX: Final = 32 << 20
 """The largest request, and the largest response that is read whole; others are streamed."""
 MESSAGE_CHARS_MAX: Final = 500
-_REPLACED: Final = ("resourceVersion", "limit")
+_REPLACED: Final = ("resourceVersion", "limit", "watch", "sendInitialEvents")
 """The parameters of a stale list that are not passed on: the watch cache returns no pages."""
+_METADATA: Final = "as=PartialObjectMetadata"
 _NOTHING: Final = Content()
 
 
@@ -49,6 +50,8 @@ class Session:
     kill: Callable[[], None]
     ended: asyncio.Event
     """Set when the process has been killed: nothing more is sent on its behalf."""
+    has_listed: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set by its first list or watch, with which its work begins."""
 
 
 async def refuse(reply: Reply, status: Json) -> None:
@@ -76,6 +79,7 @@ class Call:
         self._is_socket_watch = request.verb == "watch" and asked.upgrade == "websocket"
         self._revision_before = 0
         self._is_recorded = False
+        self._initial_events: list[bytes] = []
         self._in_flight = ExitStack()
 
     async def run(self) -> bool:
@@ -121,22 +125,37 @@ class Call:
         finally:
             session.faults.listeners.remove(changed.set)
 
-    def _target_and_fields(self) -> tuple[str, list[tuple[str, str]]]:
+    def _target_and_fields(self, verb: str) -> tuple[str, list[tuple[str, str]]]:
         asked = self._asked
         target = http.split_target(asked.target).decode("latin-1")
+        lines = ((name, value) for name in asked.headers for value in asked.headers.all(name))
+        fields = end_to_end(lines)
         if self._hit and self._action == "stale_list":
             query = [pair for pair in asked.query if not pair[0].startswith(_REPLACED)]
             query += [("resourceVersion", str(self._hit.revision))]
-            query += [("resourceVersionMatch", "Exact")]
+            query += [("watch", "true") if verb == "watch" else ("resourceVersionMatch", "Exact")]
             target = f"{target.partition('?')[0]}?{urlencode(query)}"
-        lines = ((name, value) for name in asked.headers for value in asked.headers.all(name))
-        fields = end_to_end(lines)
+            if self.request.verb == "watch":  # clients that prefer protobuf accept JSON too
+                form = f";{_METADATA}{'List' * (verb == 'list')};g=meta.k8s.io;v=v1"
+                accept = "application/json" + form * (_METADATA in asked.header("accept"))
+                fields = [*(e for e in fields if e[0].lower() != "accept"), ("Accept", accept)]
         if asked.upgrade and not self._is_socket_watch:
             fields += [("Connection", "Upgrade"), ("Upgrade", asked.header("upgrade"))]
         return target, fields
 
+    async def _list_stale(self) -> None:
+        """Read the objects of a stale streaming list. Raises Unavailable."""
+        sending = self._session.upstream.send("GET", *self._target_and_fields("list"), b"")
+        async with sending as answer:
+            body = b"".join([chunk async for chunk in answer.exchange.body(answer.head)])
+        if answer.head.status != 200:
+            raise Unavailable(messages.content_of(body).message)
+        self._initial_events = messages.initial_events(body)
+
     async def _forward(self) -> bool:
-        session, (target, fields) = self._session, self._target_and_fields()
+        if (self._action, self.request.verb) == ("stale_list", "watch"):
+            await self._list_stale()
+        session, (target, fields) = self._session, self._target_and_fields(self.request.verb)
         self._revision_before = session.log.revisions.get(self.request.group, 0)
         async with session.upstream.send(self._asked.method, target, fields, self._body) as answer:
             head, body = answer.head, None
@@ -173,6 +192,8 @@ class Call:
             request = replace(request, name=content.name, generate_name=content.generate_name)
         is_change = messages.has_changed(request.verb, content, self._revision_before)
         self._session.log.saw(request, content.revision)
+        if request.verb in ("list", "watch") and not request.is_heartbeat:
+            self._session.has_listed.set()
         self._session.log.append(
             replace(
                 request,
@@ -180,7 +201,8 @@ class Call:
                 code=code,
                 message="" if is_ok else content.message[:MESSAGE_CHARS_MAX],
                 changed=request.is_write and is_ok and is_change,
-            )
+            ),
+            is_starting=not self._session.has_listed.is_set(),
         )
         if self._hit and self._action != "delay":
             self._session.faults.hit(self._hit)
@@ -202,7 +224,7 @@ class Call:
         chunks = answer.exchange.body(answer.head)
         if not self._is_socket_watch:
             self._reply.start(answer.head.status, fields)
-            await relay.run(chunks, self._reply.write)
+            await relay.run(self._initial_events, chunks, self._reply.write)
             self._reply.end()
             return
         opening = HttpOpening(
@@ -214,7 +236,7 @@ class Call:
         async def send(event: bytes) -> None:
             await socket.send(event[wire.FRAME_HEAD_BYTES :] if is_protobuf else event.decode())
 
-        await sockets.run_send_only(socket, relay.run(chunks, send))
+        await sockets.run_send_only(socket, relay.run(self._initial_events, chunks, send))
         await opening.close()
 
     async def _relay_upgraded(self, answer: Response) -> None:

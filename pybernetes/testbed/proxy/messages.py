@@ -64,6 +64,9 @@ def describe(method: str, path: str, query: Query, body: bytes) -> Request:
     generated = content.generate_name and content.generate_name + RANDOM
     stores = parsed.group not in _REVIEWS and parsed.subresource not in _STORE_NOTHING
     is_dry_run = "dryRun" in query or (method == "DELETE" and _asks_for_dry_run(body))
+    version = query.text("resourceVersion")
+    is_streamed = verb == "watch" and query.text("sendInitialEvents").lower() == "true"
+    may_have_version = verb == "update" or (verb == "patch" and b"resourceVersion" in body)
     return Request(
         verb,
         parsed.group,
@@ -73,7 +76,8 @@ def describe(method: str, path: str, query: Query, body: bytes) -> Request:
         parsed.name or content.name or generated,
         is_write=verb in WRITE_VERBS and stores and not is_dry_run,
         generate_name=content.generate_name,
-        allows_stale=verb == "list" and query.text("resourceVersion") == "0",
+        allows_stale=version in ("", "0") if is_streamed else (verb, version) == ("list", "0"),
+        is_conditional=may_have_version and content_of(body).revision > 0,
     )
 
 
@@ -169,6 +173,15 @@ def read_event(event: bytes, *, is_protobuf: bool) -> tuple[str, int]:
         decoded = msgspec.json.decode(event, type=_Event)
         return decoded.type, _content(decoded.object).revision
     return "", 0
+
+
+def initial_events(listed: bytes) -> list[bytes]:
+    """Return a list in JSON as the events with which a streaming list begins."""
+    tree = orjson.loads(listed)
+    names = {"apiVersion": tree["apiVersion"], "kind": tree["kind"].removesuffix("List")}
+    end = tree["metadata"] | {"annotations": {"k8s.io/initial-events-end": "true"}}
+    events = [*(("ADDED", each) for each in tree["items"] or ()), ("BOOKMARK", {"metadata": end})]
+    return [orjson.dumps({"type": kind, "object": names | obj}) + b"\n" for kind, obj in events]
 
 
 def expired_event(*, is_protobuf: bool) -> bytes:

@@ -47,15 +47,20 @@ class WatchRelay:
         self._wake = asyncio.Event()
 
     async def run(
-        self, chunks: AsyncGenerator[bytes, None], send: Callable[[bytes], Awaitable[None]]
+        self,
+        initial: list[bytes],
+        chunks: AsyncGenerator[bytes, None],
+        send: Callable[[bytes], Awaitable[None]],
     ) -> None:
-        """Send whole events until the API server or a fault ends the watch."""
+        """Send `initial` at once, then events until the API server or a fault ends the watch."""
         self._faults.listeners.append(self._on_faults_changed)
         self._on_faults_changed()
         try:
             async with TaskGroup() as tasks:
                 reading = tasks.create_task(self._read(chunks))
                 with suppress(Disconnected):
+                    for event in initial:
+                        await send(event)
                     await self._deliver(send)
                 reading.cancel()
         finally:
