@@ -21,8 +21,8 @@ from pybernetes.cluster.spec import LOOPBACK
 from pybernetes.component import yaml_text
 from pybernetes.services.nodeagent.pods.connections import relay
 from pybernetes.services.nodeagent.runtime.localhost import connected
+from pybernetes.transport.tasks import TaskGroup
 
-from .operator import first_of
 from .process import PYTHON, START_S, Reaper
 
 ACCOUNT = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -135,7 +135,9 @@ class Sandbox:
             listeners = [stack.enter_context(await _receive(channel)) for _ in self._api_ports]
             self._channel = channel
             to_proxy = partial(_connect_on_host, self._proxy_port)
-            await first_of(*(self._forward(each, to_proxy) for each in listeners))
+            async with TaskGroup() as tasks:
+                for each in listeners:
+                    tasks.create_task(self._forward(each, to_proxy))
 
     async def _connect(self, port: int) -> socket.socket:
         if self._host_network:

@@ -19,6 +19,7 @@ INSTALLED_FIRST = ("Namespace", CRD, "PriorityClass", "ServiceAccount", "Secret"
 ADD_ONS = re.compile(r"(cert-manager\.io|certmanager\.k8s\.io|monitoring\.coreos\.com)/.*")
 SAME_AS_V1 = ("rbac.authorization.k8s.io/v1beta1", "policy/v1beta1", "scheduling.k8s.io/v1beta1")
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
+COPY = "-pybernetes"
 CHOOSE = "choose with --deployment (in Python, deployment=)"
 
 T = TypeVar("T")
@@ -71,6 +72,12 @@ def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
             webhooks += [] if foreign else [tree]
         elif kept := [each for each in tree["webhooks"] if each.get("clientConfig") not in foreign]:
             webhooks.append(tree | {"webhooks": kept})
+    if webhooks and _may_inject_a_ca(trees):
+        webhooks = [each for tree in webhooks for each in _with_a_copy(tree)]
+        notes.append(
+            f"The operator may write its own caBundle, so copies named *{COPY} of its webhook"
+            " configurations call it, and the originals have no rules."
+        )
     called = [service_port(each) for tree in webhooks for each in client_configs(tree)]
     objects += _implied(objects, pod, namespace)
     order = {kind: index for index, kind in enumerate(INSTALLED_FIRST)}
@@ -80,6 +87,25 @@ def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
     return Deploy(
         tuple(objects), pod, container, tuple(webhooks), ports, tuple(dict.fromkeys(notes))
     )
+
+
+def _may_inject_a_ca(trees: Sequence[Json]) -> bool:
+    rules = (each.get("rules") for each in trees if each["kind"] == "ClusterRole")
+    return any(
+        "webhookconfigurations" in str(at(rule, "resources"))
+        and re.search(r"update|patch|\*", str(at(rule, "verbs")))
+        for each in rules
+        if isinstance(each, list)
+        for rule in each
+    )
+
+
+def _with_a_copy(tree: Json) -> list[Json]:
+    """Return a webhook configuration that matches nothing, and a copy under another name."""
+    if tree["kind"] == CRD:
+        return [tree]
+    inert = tree | {"webhooks": [each | {"rules": []} for each in tree["webhooks"]]}
+    return [inert, copy.deepcopy(tree) | {"metadata": {"name": tree["metadata"]["name"] + COPY}}]
 
 
 def _title(tree: Json) -> str:
