@@ -6,7 +6,7 @@ import posixpath
 import re
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from itertools import dropwhile, takewhile
+from itertools import takewhile
 
 from msgspec.structs import replace
 
@@ -44,7 +44,8 @@ def _split(container: Container) -> tuple[list[str], list[str]]:
     """Return the words that name the image's program, and its arguments."""
     words = [*container.command, *container.args]
     if words and LAUNCHER.fullmatch(posixpath.basename(words[0])):
-        options = dropwhile(lambda word: not re.match(r"--\w", word), words)
+        starts = (i for i, word in enumerate(words) if re.fullmatch(r"--\w.*|\S*\.py", word))
+        options = words[next(starts, len(words)) :]
         arguments = [word for word in options if not word.endswith(".py")]
         return [word for word in words if word not in arguments], arguments
     count = 1 if container.command or (words and words[0].startswith("/")) else 0
@@ -58,7 +59,11 @@ def command_with(command: Sequence[str], arguments: Sequence[str]) -> list[str]:
         return word.lstrip("-").partition("=")[0] if word.startswith("-") else ""
 
     flags = set(map(flag, arguments)) - {""}
-    program = list(takewhile(lambda w: not w.startswith("--") and flag(w) not in flags, command))
+    # The long options of a launcher, as in `uv run --frozen python x.py`, are not the operator's.
+    prefixes = () if LAUNCHER.fullmatch(posixpath.basename(command[0])) else ("--",)
+    program = list(
+        takewhile(lambda w: not w.startswith(prefixes) and flag(w) not in flags, command)
+    )
     subcommand = list(takewhile(lambda word: not flag(word), arguments))
     repeated = len(subcommand) if program[1:][-len(subcommand) :] == subcommand else 0
     return [*program, *arguments[repeated:], *command[len(program) :]]

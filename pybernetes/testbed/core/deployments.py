@@ -78,6 +78,11 @@ def deploy_of(manifests: Sequence[Json], choice: str, namespace: str) -> Deploy:
             f"The operator may write its own caBundle, so copies named *{COPY} of its webhook"
             " configurations call it, and the originals have no rules."
         )
+    if converted := [each["metadata"]["name"] for each in webhooks if each["kind"] == CRD]:
+        notes.append(
+            "Objects that are created before the operator starts are not converted, and must have"
+            f" the storage version: {', '.join(converted)}."
+        )
     called = [service_port(each) for tree in webhooks for each in client_configs(tree)]
     objects += _implied(objects, pod, namespace)
     order = {kind: index for index, kind in enumerate(INSTALLED_FIRST)}
